@@ -58,6 +58,7 @@ function annotationsOf(result: Result): Annotation[] {
     ...rows,
     ...known,
     ...table.limits.map((message): Annotation => ({ level: "notice", title: "Limit", message })),
+    ...table.assumptions.map((message): Annotation => ({ level: "notice", title: "Assumed", message })),
   ];
 }
 

@@ -54,7 +54,7 @@ function renderDocument(result: Result, document: ReportDocument): string {
 
 const statusSign = { passed: "✅", failed: "❌", unknown: "❔", interrupted: "⏸️" } as const;
 
-function renderProperties({ groups, leftOut = "", limits, known }: PropertyTable): string[] {
+function renderProperties({ groups, leftOut = "", limits, assumptions, known }: PropertyTable): string[] {
   const rows = groups.flatMap(({ arm, rows }) =>
     rows.map((row) => ({ ...row, name: arm ? `${arm}: ${row.name}` : row.name })),
   );
@@ -72,7 +72,11 @@ function renderProperties({ groups, leftOut = "", limits, known }: PropertyTable
       .slice(0, maxCauses)
       .map(({ name, evidence }) => renderDetails(inline(name), codeBlock(evidence.slice(0, maxRows).join("\n")))),
     inline(leftOut, 1000),
-    renderList([...limits.map((limit) => `Limit: ${limit}`), ...known.map(({ label, text }) => `${label}: ${text}`)]),
+    renderList([
+      ...limits.map((limit) => `Limit: ${limit}`),
+      ...assumptions.map((line) => `Assumed: ${line}`),
+      ...known.map(({ label, text }) => `${label}: ${text}`),
+    ]),
   ];
 }
 

@@ -60,7 +60,7 @@ export const appOptions = {
   effect: option({
     group: effects,
     type: text("REGEX"),
-    whenAbsent: "a whole line, with --effect-file or --effect-command",
+    whenAbsent: "a whole line, with --effect-file, --effect-command or --effect-sql",
     examples: ["sent invoice (\\S+)"],
     summary: "The line that shows that a job was done. The part in parentheses identifies the job",
   }),
@@ -76,6 +76,12 @@ export const appOptions = {
     examples: ["psql -Atc 'SELECT order_id FROM payouts'"],
     summary:
       "Command that prints one line for each effect so far. The run calls it again and again. Not with --virtual",
+  }),
+  effectSql: option({
+    group: effects,
+    type: text("QUERY"),
+    examples: ["SELECT order_id FROM payouts"],
+    summary: "Query that has one row for each effect so far, with the name of the job first. Needs --postgres",
   }),
   effectHttp: option({
     group: effects,
@@ -118,6 +124,15 @@ export const appOptions = {
     summary: "How soon each request to APP_URL must be answered, also during a fault",
   }),
 
+  assume: listOption({
+    group: properties,
+    type: text("GUESS"),
+    split: false,
+    examples: ["job-lock=lock:*", "no-job-names"],
+    summary:
+      "State what the run would guess: job-names, job-lock=PATTERN, periodic-lock=KEY or machine-stalls. With no- in front, the opposite",
+  }),
+
   start: option({
     group: work,
     type: text("COMMAND"),
@@ -126,6 +141,13 @@ export const appOptions = {
     summary: "Command that adds all jobs. If it contains {id}, it runs once for each job",
   }),
   bullmq: option({ group: work, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
+  jobOptions: option({
+    group: work,
+    type: text("JSON"),
+    whenAbsent: "those of BullMQ; with --effect-sql, 50 attempts 2 s apart",
+    examples: ['{"attempts":3,"backoff":1000}'],
+    summary: "The options with which --bullmq adds each job",
+  }),
   http: flag({
     group: work,
     summary: "The program serves HTTP. Each worker gets a free PORT, and APP_URL balances over them",
@@ -141,13 +163,14 @@ export const appOptions = {
     type: text("HEADER"),
     split: false,
     examples: ["Authorization: Bearer test"],
-    summary: "A header for --request",
+    summary: "A header for --request. {id} and {uuid} are replaced, as in --data",
   }),
   data: option({
     group: work,
     type: text("JSON"),
     default: '{"id":"{id}"}',
-    summary: "Data of the jobs for --bullmq, or the body for --request. {id} is the number of the job",
+    summary:
+      "Data of the jobs for --bullmq, or the body for --request. {id} is the number of the job, and {uuid} a UUID that it keeps in every try",
   }),
   jobs: option({
     group: work,

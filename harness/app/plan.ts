@@ -11,7 +11,13 @@ const workSchema = z.discriminatedUnion("from", [
   /** A command for each job: `{id}` in it becomes the job's number. */
   z.object({ from: z.literal("command for each job"), command: z.string(), ...addedOneByOne }),
   /** Jobs that are added to a queue of BullMQ. */
-  z.object({ from: z.literal("bullmq"), queue: z.string(), data: z.string(), ...addedOneByOne }),
+  z.object({
+    from: z.literal("bullmq"),
+    queue: z.string(),
+    data: z.string(),
+    jobOptions: z.record(z.string(), z.unknown()).optional(),
+    ...addedOneByOne,
+  }),
   /** An HTTP request for each job. */
   z.object({
     from: z.literal("requests"),
@@ -36,6 +42,7 @@ const effectSourceSchema = z.discriminatedUnion("in", [
   z.object({ in: z.literal("output"), pattern: z.string() }),
   z.object({ in: z.literal("file"), path: z.string(), pattern: z.string() }),
   z.object({ in: z.literal("command"), command: z.string(), pattern: z.string() }),
+  z.object({ in: z.literal("sql"), query: z.string(), pattern: z.string() }),
   z.object({ in: z.literal("requests"), identity: requestIdentitySchema }),
 ]);
 export type EffectSource = z.infer<typeof effectSourceSchema>;
@@ -100,6 +107,8 @@ export const appPlanSchema = z.object({
   recoverWithinMs: z.number().optional(),
   /** How long a worker may take to start. Absent: 30 s, and more on a busy machine. */
   startWithinMs: z.number().optional(),
+  /** What the user has stated in place of guesses, by their names. */
+  assume: z.record(z.string(), z.boolean()).optional(),
   /** What the user gave, for `harness replay`: the options by their names in code, and the words after `--`. */
   given: z.object({ options: z.record(z.string(), z.array(z.string())), command: z.array(z.string()) }).optional(),
 });

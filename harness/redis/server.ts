@@ -45,6 +45,8 @@ export interface RedisServer {
   readonly admin: Redis;
   /** True while its process exists, stopped or not. */
   readonly alive: boolean;
+  /** True from `pause` until `resume`. */
+  readonly isPaused: boolean;
   /** Resolves if the server ends by itself, or is killed from outside of the run. Stays pending otherwise. */
   readonly unplannedExit: Promise<UnplannedExit>;
   ping(withinMs?: number): Promise<boolean>;
@@ -85,6 +87,7 @@ function serverHandle(
   const { name, redis } = options;
   let current = process;
   let killed: ServerProcess | undefined;
+  let paused: ServerProcess | undefined;
   let reportUnplanned: (exit: UnplannedExit) => void = () => {};
   const unplannedExit = new Promise<UnplannedExit>((resolve) => {
     reportUnplanned = resolve;
@@ -110,9 +113,16 @@ function serverHandle(
       return current.alive;
     },
     ping: (withinMs = 1_000) => answers(admin, withinMs),
-    pause: () => current.signal("SIGSTOP"),
+    get isPaused() {
+      return paused === current;
+    },
+    pause() {
+      paused = current;
+      return current.signal("SIGSTOP");
+    },
     async resume() {
       const started = current;
+      paused = undefined;
       if (started === killed) return;
       const failed = await tryResume(started, admin);
       // A fault has killed the server meanwhile, so there is nothing to resume.

@@ -41,6 +41,11 @@ export function uniteSimulations(
     leftOut: [...groupBy(leftOut, ({ text }) => text)].map(([text, same]) =>
       same.length === members.length ? text : `in ${same.map(({ simulation }) => simulation).join(", ")}: ${text}`,
     ),
+    ...(members.some(({ assumptions }) => assumptions) && {
+      assumptions: members.flatMap(({ simulation, assumptions = [] }) =>
+        assumptions.map((one) => ({ ...one, message: `${simulation}: ${one.message}` })),
+      ),
+    }),
     limits: members.flatMap(({ simulation: arm, limits = [] }) => limits.map((limit) => ({ ...limit, arm }))),
     warnings: members.flatMap(({ simulation, warnings }) => warnings.map((text) => `${simulation}: ${text}`)),
     schedules: sum(members, ({ schedules }) => schedules),

@@ -49,12 +49,24 @@ export const limitSchema = z.object({
 
 export type Limit = z.infer<typeof limitSchema>;
 
+/** A guess without which a property would have another state. */
+export const assumptionSchema = z.object({
+  name: z.string(),
+  /** What was taken for true and why, and what the verdict would be otherwise. */
+  message: z.string(),
+  /** The option that puts the user's knowledge in its place. */
+  override: z.string(),
+});
+
+export type Assumption = z.infer<typeof assumptionSchema>;
+
 /** The fields of a result that the verdict stands on. Results of version 0.1 get them when they are read. */
 export const verdictShape = {
   properties: z.array(propertySchema).optional(),
   /** What is not among the properties because of the subject or the options, in a few words each: `fencing: the lock has no tokens`. */
   leftOut: z.array(z.string()).optional(),
   limits: z.array(limitSchema).optional(),
+  assumptions: z.array(assumptionSchema).optional(),
   /** The entries of the file of known findings that are about the subjects of this run. */
   known: z.array(knownFindingSchema).optional(),
 } as const;

@@ -205,6 +205,7 @@ export function describeEvent(event: Evidence): string {
     case "fault":
       return describeFault(event, outcome);
     case "worker":
+      if (outcome === "shared-key") return visible(`sends ${event.detail?.text}`, 200);
       if (typeof event.detail?.text === "string") {
         const { command, text } = event.detail;
         return visible(command === undefined ? `prints: ${text}` : `${command} → ${text}`, 200);
@@ -230,9 +231,9 @@ export function describeEvent(event: Evidence): string {
 
 const replyOf = ({ detail }: Evidence): string => (typeof detail?.reply === "string" ? ` → ${detail.reply}` : "");
 
-function describeAnswer({ request, status, tookMs }: Record<string, unknown>): string {
+function describeAnswer({ request, status, tookMs, body }: Record<string, unknown>): string {
   const answer = status === 0 ? "no answer" : `status ${status}`;
-  return visible(`${request}: ${answer} after ${formatDuration(Number(tookMs))}`, 200);
+  return visible(`${request}: ${answer} after ${formatDuration(Number(tookMs))}${body ? `, "${body}"` : ""}`, 200);
 }
 
 function describeTrace(detail: TraceDetail | undefined, worker: string): string {

@@ -203,8 +203,8 @@ export function propertyRows({ groups, leftOut }: PropertyTable): Markup {
   return html`<div class="properties">${lists}${leftOut !== undefined && html`<p class="small quiet">${leftOut}</p>`}</div>`;
 }
 
-export const limitLines = ({ limits, known }: PropertyTable): Markup =>
-  html`${limits.map((limit) => html`<p class="limit"><strong>Limit:</strong> ${limit}</p>`)}${known.map(({ label, text }) => html`<p class="limit"><strong>${label}:</strong> ${text}</p>`)}`;
+export const limitLines = ({ limits, assumptions, known }: PropertyTable): Markup =>
+  html`${limits.map((limit) => html`<p class="limit"><strong>Limit:</strong> ${limit}</p>`)}${assumptions.map((line) => html`<p class="limit"><strong>Assumed:</strong> ${line}</p>`)}${known.map(({ label, text }) => html`<p class="limit"><strong>${label}:</strong> ${text}</p>`)}`;
 
 function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRow): Markup {
   const { sign, tone } = stateMarks[state];

@@ -15,6 +15,8 @@ export interface PropertyTable {
   leftOut: string | undefined;
   /** One line each. */
   limits: readonly string[];
+  /** The guesses that changed a verdict, one line each. */
+  assumptions: readonly string[];
   /** The known findings, one line for those that have the same to say. */
   known: readonly KnownLine[];
 }
@@ -56,10 +58,10 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
 
 /** Undefined: this kind of result has no properties, such as a comparison. */
 export function propertyTableOf(
-  result: Pick<Result, "properties" | "leftOut" | "limits" | "findings" | "known">,
+  result: Pick<Result, "properties" | "leftOut" | "limits" | "assumptions" | "findings" | "known">,
   { causes }: Pick<ReportDocument, "causes"> = {},
 ): PropertyTable | undefined {
-  const { properties = [], leftOut = [], limits = [] } = result;
+  const { properties = [], leftOut = [], limits = [], assumptions = [] } = result;
   if (properties.length === 0) return undefined;
   const known = causes ?? causesOf(result.findings);
   const arms = groupBy(properties, ({ arm = "" }) => arm);
@@ -83,6 +85,9 @@ export function propertyTableOf(
     })),
     leftOut: leftOut.length === 0 ? undefined : `Left out: ${visible(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
+    assumptions: assumptions.map(({ message, override }) =>
+      visible(`${message} To decide yourself: ${override}`, 1000),
+    ),
     known: listKnown(result.known ?? [], arms.size > 1),
   };
 }

@@ -3,8 +3,11 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
 
-/** Below the message of an assertion, Node may add a comparison, whose form depends on its version. */
-const ownPart = (message: string) => message.split("\n")[0];
+/**
+ * Below the message of an assertion, Node may add a comparison, whose form depends on its version. The time of the last probe depends on the
+ * pauses between probes, and not on the program.
+ */
+const ownPart = (message: string) => message.split("\n")[0].replace(/^[\d.]+ s (?=after the faults were healed)/, "");
 
 const projects = await Promise.all(releases.map(async (release) => ({ release, cwd: await unpack(release) })));
 afterAll(() => {

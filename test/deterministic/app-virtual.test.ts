@@ -50,7 +50,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect((await app(...safe, ...worker)).result.counterexample.message).toMatch(/was done twice/);
     const allowed = await app(...safe, "--guarantee", "at-least-once", ...worker);
     expect(allowed.exitCode, allowed.stdout).toBe(0);
-    expect(allowed.held).toEqual(expect.arrayContaining(["at least once", "recovery", "no crash", "producer"]));
+    expect(allowed.held).toEqual(expect.arrayContaining(["at least once", "recovery", "no crash"]));
     expect(allowed.result.leftOut.join()).toContain("failovers");
   });
 
@@ -68,12 +68,12 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     const source = readFileSync("test/fixtures/app/hour.mjs", "utf8").replace("sleep(40)", "sleep(2_000)");
     writeFileSync(join(cwd, "hour.mjs"), source.replaceAll('"waiting"', '"jobs"'));
     writeFileSync(join(cwd, "never.mjs"), source.replaceAll('"waiting"', '"jobs"').replace("3_600", "1e9"));
-    const killed = [...queue, "--guarantee", "at-most-once", "--only-faults", "worker-kill", "--", "node"];
+    const killed = [...queue, "--guarantee", "at-least-once", "--only-faults", "worker-kill", "--", "node"];
     const stuck = await app(...killed, "never.mjs");
     expect(stuck.violated).toEqual(["recovery"]);
     expect(stuck.result.counterexample.message).toContain("work still waited in unacked_index");
     const late = await app(...killed, "hour.mjs");
-    expect([late.exitCode, late.stdout]).toEqual([2, expect.stringContaining("for a timeout of the program")]);
+    expect([late.exitCode, late.result.limits[0].message]).toEqual([0, expect.stringContaining("in unacked_index")]);
   });
 
   test("the receiver of effects gets every request, but its answer may be lost", async () => {
@@ -188,6 +188,54 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     const refused = await project().app(...orders, "--workers", "3", "--env", "TOKEN=wanted-token", "--", "npm start");
     expect(refused.exitCode).toBe(64);
     expect(refused.stderr).toContain("Without any fault, no work was accepted");
+    expect(refused.stderr).toContain('POST /orders/3: status 401, "log in first"');
+  });
+
+  test("the exit code of --start decides whether its job was accepted, and only without a fault is an error a mistake", async () => {
+    const { cwd, app } = project();
+    const client = `const post = (path) => fetch(process.env.APP_URL + path, { method: "POST" });
+      const [taken, order] = [await post("/taken"), await post("/orders/" + process.argv[2])];
+      process.exit(taken.status === 409 && order.ok ? 0 : 1);`;
+    writeFileSync(join(cwd, "client.mjs"), client);
+    const load = ["--http", "--start", "node client.mjs {id}", "--only-faults", "refuse"];
+    const { exitCode, stdout } = await app(...load, "--", "npm start");
+    expect(exitCode, stdout).toBe(0);
+    const refused = await app(...load, "--env", "TOKEN=wanted-token", "--", "npm start");
+    expect([refused.exitCode, refused.stderr]).toEqual([64, expect.stringContaining("POST /taken: status 401")]);
+  });
+
+  test("an end by a signal is a crash, and one key for all jobs loses them", async () => {
+    const { cwd, app } = project();
+    const source = readFileSync(join(cwd, "server.mjs"), "utf8");
+    writeFileSync(join(cwd, "aborts.mjs"), `${source}\nredis.on("close", () => process.abort());`);
+    const crashed = await app(...orders, "--only-faults", "reset", "--", "node aborts.mjs");
+    expect(crashed.result.counterexample).toMatchObject({
+      property: "no crash",
+      message: expect.stringContaining("SIGABRT"),
+    });
+    const charge =
+      'await fetch(process.env.EFFECTS_URL + url, { method: "POST", headers: { "Idempotency-Key": "k" } });';
+    writeFileSync(join(cwd, "one-key.mjs"), source.replace(/console\.log\(.*\);/, charge));
+    const shared = await app(...orders, "--effect-http", "path", "--", "node one-key.mjs");
+    expect(shared.result.counterexample.message).toContain("Different jobs share one Idempotency-Key");
+  });
+
+  test("rows are effects, in virtual time and for real", async () => {
+    const { harness, app } = project();
+    const rows = [...orders, "--postgres", "schema.sql", "--env", "ROWS=1", "--effect-sql", "SELECT url FROM orders"];
+    const found = await app(...rows, "--only-faults", "reset", "--", "npm start");
+    expect(found.result.counterexample.message).toMatch(/^Job \/orders\/\d was done twice/);
+    const real = await harness([
+      "app",
+      "--json",
+      "--listen=0",
+      "--faults=none",
+      "--jobs=5",
+      ...rows,
+      "--",
+      "npm start",
+    ]);
+    expect(real.result?.jobs, real.stderr).toMatchObject({ expected: 5, done: 5, twice: 0 });
   });
 
   test("with --postgres, a check reads the rows, in virtual time and for real", async () => {

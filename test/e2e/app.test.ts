@@ -17,7 +17,7 @@ test.concurrent("--env reaches the producer and the check, which finds the effec
   );
   expect(result?.jobs).toMatchObject({ done: 9, twice: 0 });
   expect(stderr.match(/^worker 1 \| sent invoice \d$/gm)).toHaveLength(9);
-  expect(states).toMatchObject({ "exactly once": "held", check: "violated", never: "violated", producer: "held" });
+  expect(states).toMatchObject({ "exactly once": "held", check: "violated", never: "violated" });
   const [line = ""] = result?.properties?.flatMap((one) => ("evidence" in one && one.evidence) || []) ?? [];
   expect(JSON.parse(line)).toMatchObject({ job: "1", worker: 1, text: "sent invoice 1", timeMs: expect.any(Number) });
 });
@@ -94,6 +94,9 @@ test.for([
   [{ never: ["a"], role: ["node api.js"] }, "--role node api.js: write NAME=COMMAND"],
   [{ never: ["a"], role: ["worker=sleep 1"] }, "there is a role worker already"],
   [{ never: ["a"], onlyFaults: ["reset"], faults: ["none"] }, "--only-faults chooses among the default faults"],
+  [{ effectSql: "SELECT 1" }, "--effect-sql reads the private PostgreSQL"],
+  [{ never: ["a"], assume: ["job-lock="] }, "--assume job-lock=: write job-names"],
+  [{ never: ["a"], bullmq: "q", jobOptions: "3" }, "--job-options 3: write an object"],
   [{}, "Or say what else must hold"],
 ] as const)("%j is refused", async ([options, message], { expect }) => {
   await expect(runFromCode({ ...options, command: worker, cwd: home })).rejects.toThrow(message);

@@ -233,7 +233,7 @@ test.concurrent("requests wait while Redis is paused, unless the service has a t
   expect(result).toMatchObject({ jobs: { lost: 0 }, outcomes: [{ did: "returned errors" }] });
 });
 
-test.concurrent("a producer that fails under faults fails the run", async ({ expect }) => {
+test.concurrent("a producer that a fault refuses has not had its job accepted, and that is all", async ({ expect }) => {
   const start = `node -e 'fetch(process.env.APP_URL + "/orders/{id}").then(({ ok }) => process.exit(ok ? 0 : 1))'`;
   const options = [
     "--http",
@@ -247,7 +247,9 @@ test.concurrent("a producer that fails under faults fails the run", async ({ exp
     "TIMEOUT_MS=500",
     ...given("redis-pause(for=6s)"),
   ];
-  expect((await runApp(options, service)).classes).toEqual(["producer failed"]);
+  const { result, exitCode, why } = await runApp(options, service);
+  expect(exitCode, why).toBe(0);
+  expect(result?.trials?.[1]?.refused).toBeGreaterThan(0);
 });
 
 test.concurrent("the evidence has the command by which a restarted worker takes back the jobs of others", async ({
@@ -300,6 +302,32 @@ test.concurrent("a client of sentinels runs with their topology, and gets this a
     service,
   );
   expect(states.recovery, why).toBe("held");
+});
+
+test.concurrent("a client that stays with a hung primary is stuck, and one that follows the sentinels recovers", async ({
+  expect,
+}) => {
+  const options = ["--request", "POST /orders/{id}", "--workers", "1", "--topology", "sentinel"];
+  const hung = [...options, "--only-faults", "redis-pause", "--recover-within", "15s"];
+  const stays = await runApp(hung, service);
+  expect(stays.classes, stays.why).toEqual(["stays on the hung primary"]);
+  const follows = await runApp([...hung, "--env", "LISTENS=1"], service);
+  expect(follows.exitCode, follows.why).toBe(0);
+});
+
+test.concurrent("a client that gives up after 12 s does not outlast the default outage", async ({ expect }) => {
+  const options = [
+    "--request",
+    "POST /orders/{id}",
+    "--workers",
+    "1",
+    "--only-faults",
+    "refuse",
+    "--recover-within",
+    "5s",
+  ];
+  const { classes, why } = await runApp([...options, "--env", "TIMEOUT_MS=1000", "--env", "TRIES=12"], service);
+  expect(classes, why).toEqual(["stuck process"]);
 });
 
 test.concurrent("keys in two slots are a warning on one server, and fail on a cluster", async ({ expect }) => {

@@ -1,3 +1,5 @@
+import { z } from "zod";
+import { GUESS_NAMES } from "../../app/infer/guess.ts";
 import type { appOptions } from "../../app/options.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
@@ -29,6 +31,7 @@ export function readPlan(values: AppValues, command: readonly string[]): AppPlan
     answerWithinMs: values.answerWithin,
     recoverWithinMs: values.recoverWithin,
     startWithinMs: values.startWithin,
+    assume: values.assume.length > 0 ? Object.fromEntries(values.assume.map(readStatement)) : undefined,
   };
   refuseContradictions(values, plan);
   return plan;
@@ -65,12 +68,16 @@ function refuseContradictions(values: AppValues, { effects, check, never = [], h
       "--header belongs to --request. Add this, or leave the header out.",
     ],
     [
+      values.jobOptions !== undefined && values.bullmq === undefined,
+      "--job-options belongs to --bullmq. Add this, or leave the options out.",
+    ],
+    [
       values.http && values.request === undefined && values.start === undefined,
       "--http needs requests: add --request 'GET /', or --start with a command that sends them to $APP_URL.",
     ],
     [
       !effects && !scenario && values.guarantee !== "exactly-once",
-      "--guarantee counts the effects of jobs. Add --effect, --effect-file, --effect-command or --effect-http.",
+      "--guarantee counts the effects of jobs. Add --effect, --effect-file, --effect-sql, --effect-command or --effect-http.",
     ],
   ];
   for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
@@ -80,7 +87,7 @@ function refuseContradictions(values: AppValues, { effects, check, never = [], h
     misplaced
       ? `${misplaced} stands after \`--\`, where the command of your program is. Put it before.`
       : "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'. " +
-          "If a file, a database or an HTTP request shows it, use --effect-file, --effect-command or --effect-http. " +
+          "If a file, a database or an HTTP request shows it, use --effect-file, --effect-sql, --effect-command or --effect-http. " +
           "Or say what else must hold, with --check, --never or --request.",
     { code: "NO_EFFECT" },
   );
@@ -121,10 +128,21 @@ function readVariable(written: string): [string, string] {
   return [name, value];
 }
 
+function readStatement(written: string): [string, boolean] {
+  const name = written.replace(/^no-/, "");
+  const isKnown = (known: string) => (known.endsWith("=") ? name.startsWith(known) && name !== known : name === known);
+  if (GUESS_NAMES.some(isKnown)) return [name, name === written];
+  throw badValue(
+    "assume",
+    written,
+    "write job-names, job-lock=PATTERN, periodic-lock=KEY or machine-stalls, or one of them after no-",
+  );
+}
+
 /** The plan is stored as JSON, which has no infinity. */
 const MAX_PER_SECOND = 1e9;
 
-function readWork({ start, bullmq, request, header, data, jobs, rate }: AppValues): Work {
+function readWork({ start, bullmq, request, header, data, jobOptions, jobs, rate }: AppValues): Work {
   const [one, other] = Object.entries({ start, bullmq, request }).flatMap(([flag, value]) =>
     value === undefined ? [] : [flag],
   );
@@ -145,16 +163,27 @@ function readWork({ start, bullmq, request, header, data, jobs, rate }: AppValue
     };
   }
   if (bullmq !== undefined) {
-    try {
-      JSON.parse(data.replaceAll("{id}", "1"));
-    } catch (error) {
-      throw badValue("data", data, `it is not JSON (${messageOf(error)})`);
-    }
-    return { from: "bullmq", queue: bullmq, data, jobs, perSecond };
+    readJson("data", data, data.replaceAll("{id}", "1"));
+    const options = jobOptions === undefined ? undefined : readJobOptions(jobOptions);
+    return { from: "bullmq", queue: bullmq, data, jobOptions: options, jobs, perSecond };
   }
   if (start === undefined) return { from: "program" };
   if (!start.includes("{id}")) return { from: "command", command: start };
   return { from: "command for each job", command: start, jobs, perSecond };
+}
+
+function readJson(flag: string, written: string, text = written): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    throw badValue(flag, written, `it is not JSON (${messageOf(error)})`);
+  }
+}
+
+function readJobOptions(written: string): Record<string, unknown> {
+  const parsed = z.record(z.string(), z.unknown()).safeParse(readJson("job-options", written));
+  if (parsed.success) return parsed.data;
+  throw badValue("job-options", written, `write an object, such as '{"attempts":3}'`);
 }
 
 function readHeader(written: string): [string, string] {
@@ -164,17 +193,24 @@ function readHeader(written: string): [string, string] {
   return [name, value];
 }
 
-function readEffects({ effect, effectHttp, effectCommand, effectFile }: AppValues): EffectSource | undefined {
+function readEffects({
+  effect,
+  effectHttp,
+  effectCommand,
+  effectFile,
+  effectSql,
+}: AppValues): EffectSource | undefined {
+  const sources = { file: effectFile, command: effectCommand, sql: effectSql, http: effectHttp };
+  const [one, other] = Object.entries(sources).flatMap(([name, value]) =>
+    value === undefined ? [] : `--effect-${name}`,
+  );
+  if (other !== undefined)
+    throw impossible(`${one} and ${other} both show which jobs were done. Leave one of them out.`);
   if (effectHttp !== undefined) {
-    if (effect ?? effectFile ?? effectCommand) {
-      throw impossible(
-        "With --effect-http, HTTP requests show which jobs were done: leave out --effect, --effect-file and --effect-command.",
-      );
-    }
+    if (effect !== undefined)
+      throw impossible("With --effect-http, HTTP requests show which jobs were done: leave out --effect.");
     return { in: "requests", identity: readIdentity(effectHttp) };
   }
-  if (effectFile !== undefined && effectCommand !== undefined)
-    throw impossible("--effect-file and --effect-command both show which jobs were done. Leave one of them out.");
   const pattern = effect ?? "^.+$";
   // With an empty alternative, the pattern matches the empty text. The match has one entry for each group, plus one.
   if (effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1)
@@ -183,6 +219,7 @@ function readEffects({ effect, effectHttp, effectCommand, effectFile }: AppValue
       pattern,
       "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'",
     );
+  if (effectSql !== undefined) return { in: "sql", query: effectSql, pattern };
   if (effectCommand !== undefined) return { in: "command", command: effectCommand, pattern };
   if (effectFile !== undefined) return { in: "file", path: effectFile, pattern };
   return effect === undefined ? undefined : { in: "output", pattern };

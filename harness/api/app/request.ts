@@ -83,6 +83,10 @@ export function makePlan(
   seed: number,
   context: RequestContext,
 ): AppPlan & { given: GivenToApp } {
+  if (values.effectSql !== undefined && values.postgres === undefined)
+    throw impossible(
+      "--effect-sql reads the private PostgreSQL of the run. Add --postgres, or read a database of yours with --effect-command.",
+    );
   const set = Object.keys({ ...appOptions, ...virtualOptions }).filter(
     (key) => key !== "shard" && (origins[key]?.kind ?? "default") !== "default",
   );

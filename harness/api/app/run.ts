@@ -69,6 +69,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         cwd: io.cwd,
         plan: surroundings.plan,
         environment: surroundings.environment,
+        database: surroundings.database,
         signal: AbortSignal.any([io.signal, stopped]),
         afterBaseline: requireDatabaseUse,
         runId: folder.id,

@@ -1,6 +1,7 @@
 // What the commands of a real run find around them: a private PostgreSQL, and variables that lead away from the user's own servers.
 import { join } from "node:path";
 import { type AppPlan, listCommands } from "../../app/plan.ts";
+import type { Database } from "../../app/program/effect-lists.ts";
 import { learnProjectSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { nameAddress } from "../../core/host-names.ts";
@@ -14,6 +15,7 @@ import {
 import { openTripwire } from "../../core/own-servers/tripwire.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { keepSecret } from "../../core/secrets.ts";
+import { MAIN_DATABASE, POSTGRES_PORT, SUPERUSER } from "../../simulation/postgres/address.ts";
 import { openGateway } from "../../simulation/postgres/gateway.ts";
 import { postgresSetupSchema } from "../../simulation/postgres/setup.ts";
 import { startAndSetUp } from "../../simulation/postgres/start-plain.ts";
@@ -33,6 +35,8 @@ export interface Surroundings {
   /** The plan, with the variables that lead to the private servers. It is not stored. */
   plan: AppPlan;
   environment: Variables;
+  /** The private PostgreSQL, for the queries of the run itself. */
+  database: Database | undefined;
   /** Aborts with a UsageError when the run must stop, because the programs use another server. */
   stopped: AbortSignal;
   /** Call it when the programs have done their first jobs. Stops the run if none of them has reached the private PostgreSQL. */
@@ -60,6 +64,7 @@ export async function openSurroundings(wanted: Wanted, run: Run<"app">, io: Comm
   return {
     plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env, ...tripwire.variables } },
     environment: database?.environment ?? io.environment,
+    database: database && { address: { ...database.socket, user: SUPERUSER, database: MAIN_DATABASE, ssl: false } },
     stopped: stop.signal,
     requireDatabaseUse() {
       if (database?.wasUsed() === false) stop.abort(new UsageError(NEVER_REACHED, { code: "OTHER_POSTGRES" }));
@@ -99,5 +104,7 @@ async function startDatabase(written: string, run: Run<"app">, { cwd, environmen
   const server = await startAndSetUp(setup, join(cwd, "package.json"), await run.supervisor(), signal);
   const gateway = await openGateway(server.folder, { fail: (error) => run.breakOff(error) }, environment);
   keepSecret(gateway.password);
-  return { ...gateway, close: () => gateway.close().finally(server.end) };
+  // The run goes around the gateway, so that its own queries do not count as a use by the program.
+  const socket = { host: server.folder, port: POSTGRES_PORT };
+  return { ...gateway, socket, close: () => gateway.close().finally(server.end) };
 }

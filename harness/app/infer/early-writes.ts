@@ -1,6 +1,6 @@
-import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
-import { commandsByJob, effectsOf, jobCommandOf } from "./locks.ts";
+import { type AppEvent, type CommandEvent, type EffectEvent, listEffects } from "../record/events.ts";
+import { commandsByJob } from "./locks.ts";
 
 /** A request by which a worker changed Redis. */
 export interface Write {
@@ -19,24 +19,21 @@ export interface EarlyWrite {
 
 const MAX_JOBS = 100;
 
-/** The writes of a calm round that come between the start of a job and its effect, the earliest first. */
+/** The writes of a baseline that come between the start of a job and its effect, the earliest first. */
 export function earlyWritesIn(
-  events: readonly HistoryEvent[],
+  events: readonly AppEvent[],
   writes: readonly Write[],
-  taken: readonly { effect: HistoryEvent; take: HistoryEvent }[],
+  taken: readonly { effect: EffectEvent; take: CommandEvent }[],
 ): EarlyWrite[] {
-  const named = groupBy(
-    [...commandsByJob(events).values()].flat(),
-    (one) => `${one.atNs} ${jobCommandOf(one).kindOfRequest}`,
-  );
+  const named = groupBy([...commandsByJob(events).values()].flat(), (one) => `${one.atNs} ${one.detail.kindOfRequest}`);
   // A worker may have several jobs at once.
-  const isOfAnother = ({ atNs, kind }: Write, { job }: HistoryEvent) =>
+  const isOfAnother = ({ atNs, kind }: Write, { job }: EffectEvent) =>
     named.get(`${atNs} ${kind}`)?.every((one) => one.job !== job);
   // If no command shows which job it is about, a job begins after the last one of its worker.
   const jobs =
     taken.length > 0
       ? taken.map(({ effect, take }) => ({ effect, worker: take.worker, sinceNs: take.atNs }))
-      : [...groupBy(effectsOf(events).slice(0, MAX_JOBS), ({ worker }) => `${worker}`).values()].flatMap((own) =>
+      : [...groupBy(listEffects(events).slice(0, MAX_JOBS), ({ worker }) => `${worker}`).values()].flatMap((own) =>
           own.map((effect, index) => ({ effect, worker: effect.worker, sinceNs: own[index - 1]?.atNs ?? 0 })),
         );
   const early = jobs.flatMap(({ effect, worker, sinceNs }) => {

@@ -1,5 +1,7 @@
-import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
+import { count } from "../../core/words.ts";
+import { type AppEvent, type CommandEvent, isLockEvent, type LockEvent, processOf } from "../record/events.ts";
+import type { Guess, Stated } from "./guess.ts";
 import { hasRole, queueWith } from "./queues.ts";
 
 /** All locks whose keys have the same pattern. */
@@ -23,7 +25,7 @@ export interface SeenLock {
 }
 
 /** The pattern of a key. Numbers, and long words of digits and letters, are replaced by `*`. */
-export function lockName(key: string): string {
+export function keyPattern(key: string): string {
   return key
     .split(/([:/.{}|]+)/)
     .map((part) => (/\d/.test(part) ? "*" : part))
@@ -53,19 +55,20 @@ interface Counted extends Omit<SeenLock, "ofJobs" | "ofLeader"> {
  * The locks in these events, those that were acquired most often first. A key is a lock if its holders release or renew it themselves,
  * or if its name says so. Cache entries, counters and "done" markers are written in the same way, but nobody holds them.
  */
-export function seenLocks(events: readonly HistoryEvent[]): SeenLock[] {
+export function seenLocks(events: readonly AppEvent[], stated?: Stated): SeenLock[] {
   const locks = new Map<string, Counted>();
   const holderOf = new Map<string, number>();
   let effects = 0;
   for (const event of events) {
-    const { op, phase, key, detail, worker } = event;
+    const { op, phase, worker } = event;
     const holder = `${event.round} ${processOf(event)}`;
     if (op === "effect") {
       effects += 1;
       for (const lock of locks.values()) if (worker === 0 || lock.holders.has(holder)) lock.covered += 1;
     }
-    if (key === undefined || (op !== "acquire" && op !== "extend" && op !== "release")) continue;
-    const name = lockName(key);
+    if (!isLockEvent(event)) continue;
+    const { key, detail } = event;
+    const name = keyPattern(key);
     const lock = locks.get(name) ?? nothingCounted(name);
     locks.set(name, lock);
     const isHolder = holderOf.get(key) === worker;
@@ -82,9 +85,9 @@ export function seenLocks(events: readonly HistoryEvent[]): SeenLock[] {
       lock.holders.delete(holder);
       if (isHolder) lock.releasedByHolder += 1;
       // A lock without a lease never expires. So a worker that deletes it unchecked still deletes its own lock.
-      if (worker > 0 && lock.leaseMs !== null && detail?.checked === false) lock.unguarded = true;
+      if (worker > 0 && lock.leaseMs !== null && detail.checked === false) lock.unguarded = true;
     }
-    if (typeof detail?.leaseMs === "number") lock.leaseMs = Math.max(lock.leaseMs ?? 0, detail.leaseMs);
+    if (typeof detail.leaseMs === "number") lock.leaseMs = Math.max(lock.leaseMs ?? 0, detail.leaseMs);
   }
   const all = [...locks.values()].filter(({ name, granted }) => granted > 0 && !hasRole("recheck", name));
   const isReleased = ({ releasedByHolder, released }: Counted) =>
@@ -95,13 +98,24 @@ export function seenLocks(events: readonly HistoryEvent[]): SeenLock[] {
     isReleased(lock) || isNamedLock(lock.name) || (lock.granted <= 2 && lock.extendedByHolder > lock.granted);
   const hasLeader = effects > 0 && !all.some(isForEach);
   return all
-    .filter(isHeld)
+    .filter((lock) => isHeld(lock) || stated?.[nameLockGuess(lock)])
     .map((counted) => {
       const { releasedByHolder: _, extendedByHolder: __, holders: ___, covered, ...lock } = counted;
-      const ofLeader = hasLeader && lock.granted <= 2 && covered >= LEADERS_PART * effects;
-      return { ...lock, ofLeader, ofJobs: ofLeader || isForEach(counted) };
+      const isOfLeader = hasLeader && lock.granted <= 2 && covered >= LEADERS_PART * effects;
+      const ofJobs = stated?.[nameLockGuess(lock)] ?? (isOfLeader || isForEach(counted));
+      return { ...lock, ofLeader: ofJobs && isOfLeader, ofJobs };
     })
     .sort((a, b) => b.granted - a.granted);
+}
+
+const nameLockGuess = ({ name }: Pick<SeenLock, "name">): string => `job-lock=${name}`;
+
+/** Ownership is tested only for the locks of jobs. */
+export function describeLockGuess(lock: SeenLock): Guess {
+  const { name, granted, released, ofJobs } = lock;
+  const counts = `It was acquired ${count(granted, "time")}, and released ${count(released, "time")}.`;
+  const evidence = `${name} was ${ofJobs ? "" : "not "}taken for the lock of a job, which its holder releases for at least half of the grants. ${counts}`;
+  return { name: nameLockGuess(lock), isAssumed: ofJobs, evidence };
 }
 
 const nothingCounted = (name: string): Counted => ({
@@ -119,33 +133,11 @@ const nothingCounted = (name: string): Counted => ({
   holders: new Set(),
 });
 
-export const effectsOf = (events: readonly HistoryEvent[]): HistoryEvent[] =>
-  events.filter(({ op }) => op === "effect");
-
-/** What a command did to a job. It is a part of the detail of a `trace` event with the name of this job. */
-export interface JobCommand {
-  command: string;
-  /** For a script: its name or hash, and its first key. */
-  args: readonly string[];
-  keys: readonly string[];
-  /** `nothing`, in older histories: a write that changed nothing. */
-  does: "reads" | "moves" | "removes" | "nothing";
-  /** True: the reply contained the job. */
-  gets: boolean;
-  /** The fields from here on are absent in older histories. */
-  kindOfRequest?: string;
-  reply?: string | undefined;
-  /** The words of the reply that may be an id of the job. */
-  ids?: readonly string[] | undefined;
-}
-
-export const jobCommandOf = ({ detail }: HistoryEvent): JobCommand => detail as unknown as JobCommand;
-
 /** The commands about each job, by its name. */
-export const commandsByJob = (events: readonly HistoryEvent[]): ReadonlyMap<string, HistoryEvent[]> =>
+export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, CommandEvent[]> =>
   groupBy(
-    events.filter(({ op, job }) => op === "trace" && job !== undefined),
-    ({ job = "" }) => job,
+    events.filter((event) => event.op === "trace"),
+    ({ job }) => job,
   );
 
 /** The time in which one process had a lock. */
@@ -153,35 +145,30 @@ export interface SeenHold {
   key: string;
   worker: number;
   incarnation: number;
-  grant: HistoryEvent;
+  grant: LockEvent;
   /** The last renewal. */
-  renewal?: HistoryEvent;
+  renewal?: LockEvent;
   /** When the lease ends, with all renewals, in ns. */
   leaseEndNs: number;
-  release?: HistoryEvent;
+  release?: LockEvent;
   /** True: another worker deleted the lock, and did not know whose it was. */
   isStolen?: boolean;
   /** The next hold of the key. */
   next?: SeenHold;
 }
 
-/** One process of a worker: `2.1` until worker 2 is replaced, then `2.2`. */
-export const processOf = ({ worker, incarnation = 1 }: Pick<HistoryEvent, "worker" | "incarnation">): string =>
-  `${worker}.${incarnation}`;
-
-export function seenHolds(events: readonly HistoryEvent[]): SeenHold[] {
+export function seenHolds(events: readonly AppEvent[]): SeenHold[] {
   const latest = new Map<string, SeenHold>();
   /** The last token with which each process tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();
   const holds: SeenHold[] = [];
-  for (const event of events) {
+  for (const event of events.filter(isLockEvent)) {
     const { op, phase, key, worker, incarnation = 1, atNs, detail } = event;
-    if (key === undefined) continue;
     const byProcess = `${processOf(event)} ${key}`;
     if (op === "acquire") tried.set(byProcess, event.token);
     if (phase !== "ok") continue;
     const current = latest.get(key);
-    const leaseEndNs = typeof detail?.leaseMs === "number" ? atNs + detail.leaseMs * 1e6 : Number.POSITIVE_INFINITY;
+    const leaseEndNs = typeof detail.leaseMs === "number" ? atNs + detail.leaseMs * 1e6 : Number.POSITIVE_INFINITY;
     if (op === "acquire") {
       const hold: SeenHold = { key, worker, incarnation, grant: event, leaseEndNs };
       if (current) current.next = hold;
@@ -194,7 +181,7 @@ export function seenHolds(events: readonly HistoryEvent[]): SeenHold[] {
       current.release = event;
       // A worker that never tried to get the lock may release it on behalf of the other. A check does not help if all tokens are the same.
       const isForeign = worker > 0 && current.worker > 0 && worker !== current.worker && tried.has(byProcess);
-      current.isStolen = isForeign && (detail?.checked === false || tried.get(byProcess) === current.grant.token);
+      current.isStolen = isForeign && (detail.checked === false || tried.get(byProcess) === current.grant.token);
     }
   }
   return holds;

@@ -1,5 +1,5 @@
 import type { Redis } from "ioredis";
-import { lockName } from "./locks.ts";
+import { keyPattern } from "./locks.ts";
 import { hasRole } from "./queues.ts";
 
 /** The jobs that Redis has. A server of the user has data of others, too, so nothing is read there. */
@@ -31,7 +31,7 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
   return {
     async open({ areJobsMissing }) {
       const found = await onEach((admin) => workIn(admin, areJobsMissing && usual !== undefined));
-      return new Map(found.filter(([key]) => !usual?.has(lockName(key))));
+      return new Map(found.filter(([key]) => !usual?.has(keyPattern(key))));
     },
     clients: () =>
       onEach(async (admin) =>
@@ -40,7 +40,7 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
         ),
       ),
     async noteAllDone() {
-      usual = new Set((await onEach((admin) => workIn(admin, true))).map(([key]) => lockName(key)));
+      usual = new Set((await onEach((admin) => workIn(admin, true))).map(([key]) => keyPattern(key)));
     },
     givenUp: () =>
       onEach(async (admin) => (await keysIn(admin, "list", "set", "zset")).filter((key) => hasRole("givenUp", key))),

@@ -38,7 +38,7 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
     if (mistake) doubts.push(`${mistake} ${NAME_ADVICE}`);
     if (surplus)
       doubts.push(
-        `More different effects were seen than there were jobs, such as "${surplus.name}". So a job that is done twice may look like two. ${NAME_ADVICE}`,
+        `The effect "${surplus.name}" belongs to no job that still lacked one. So a job that is done twice may look like two. ${NAME_ADVICE}`,
       );
     const plain = { ...trial, losesWrites: false };
     const wouldViolate =

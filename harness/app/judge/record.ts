@@ -22,7 +22,7 @@ export interface Unit {
   accepted: boolean | undefined;
   /** True: the run sees effects, and this unit must have one. */
   owesEffect: boolean;
-  /** True: all offered work had its effect under another name already. */
+  /** True: its effect fits no offered work that still lacked one. */
   isSurplus?: boolean;
   effects: Effect[];
 }
@@ -65,13 +65,13 @@ export interface TrialKind {
   fault: string | null;
   role?: string | undefined;
   /** True: it must hit a job, and tests the guarantee. */
-  aimed?: boolean;
+  aimed?: boolean | undefined;
   /** True: every deployment has it, so the guarantee excuses nothing. */
-  graceful?: boolean;
+  graceful?: boolean | undefined;
   /** True: only some deployments have it, and the user has not named it. Its harm is a limit. */
-  tolerated?: boolean;
+  tolerated?: boolean | undefined;
   /** True: Redis lost writes, and the user has not asked for it. No program can keep its data right then. */
-  losesWrites?: boolean;
+  losesWrites?: boolean | undefined;
 }
 
 export interface Trial extends TrialKind {

@@ -13,7 +13,7 @@ interface Bullmq {
     name: string,
     options: { connection: object },
   ) => {
-    add(name: string, data: unknown): Promise<unknown>;
+    add(name: string, data: unknown, options?: object): Promise<unknown>;
     on(event: "error", listener: () => void): void;
   };
 }
@@ -25,6 +25,7 @@ interface Ioredis {
 
 export interface QueueAccess {
   cwd: string;
+  jobOptions: object | undefined;
   /** Evaluates a file of a package. Default: Node does. */
   require?(file: string): unknown;
   connect(ioredis: Ioredis): Redis | Cluster;
@@ -38,6 +39,8 @@ export function connectToServers(ioredis: Ioredis, { topology, node }: AppServer
   const sentinels = group && {
     name: group.primaryName,
     sentinels: group.sentinels.map(({ host, port }) => ({ host, port })),
+    // The run's own client must leave a primary that hangs.
+    failoverDetector: true,
   };
   const addresses = nodes.map(({ address }) => address);
   return cluster
@@ -54,7 +57,7 @@ export function connectToServers(ioredis: Ioredis, { topology, node }: AppServer
  * it sends a job again only if Redis has refused it. If the reply is lost, `add` resolves with false.
  * @throws UnavailableError if the package is not there
  */
-export function openQueue(name: string, access: QueueAccess, isCalm: () => boolean, signal: AbortSignal) {
+export function openQueue(name: string, access: QueueAccess, isFaultFree: () => boolean, signal: AbortSignal) {
   const { Queue, ioredis } = loadBullmq(access);
   const connection = access.connect(ioredis);
   connection.on("error", () => {});
@@ -66,9 +69,10 @@ export function openQueue(name: string, access: QueueAccess, isCalm: () => boole
     async add(data: unknown): Promise<boolean> {
       while (!signal.aborted) {
         try {
-          if (connection.status === "ready") return Boolean(await Promise.race([queue.add(name, data), givenUp]));
+          if (connection.status === "ready")
+            return Boolean(await Promise.race([queue.add(name, data, access.jobOptions), givenUp]));
         } catch (error) {
-          if (isCalm() && !signal.aborted)
+          if (isFaultFree() && !signal.aborted)
             throw new UsageError(`--bullmq ${name}: a job cannot be added: ${messageOf(error)}`, {
               code: "START_FAILED",
             });

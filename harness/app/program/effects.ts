@@ -1,12 +1,11 @@
 import { open, stat } from "node:fs/promises";
 import { createServer, type IncomingMessage } from "node:http";
 import { StringDecoder } from "node:string_decoder";
-import { UsageError } from "../../core/errors.ts";
-import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { EffectSource, RequestIdentity } from "../plan.ts";
+import { type Database, followList, listLines, listRows } from "./effect-lists.ts";
 import { serve } from "./http.ts";
 import { plainLine } from "./program.ts";
-import { quotable, quotedLines, runCommand, type Shell } from "./shell.ts";
+import { quotable, type Shell } from "./shell.ts";
 
 /** Something that a job did to the outside world, such as sending a mail. */
 export interface SeenEffect {
@@ -16,8 +15,6 @@ export interface SeenEffect {
   text: string;
   /** The key by which the receiver recognises a repetition. */
   key?: string | undefined;
-  /** True: a repetition that the receiver recognises, so that it does no harm. */
-  harmless?: boolean | undefined;
 }
 
 /** Finds the effects of all workers. */
@@ -44,10 +41,18 @@ const unused: EffectWatch = {
   async close() {},
 };
 
-/** Only effects that a command lists need the shell. */
+interface WatchOptions {
+  workers: number;
+  onEffect: OnEffect;
+  /** Runs the command of `--effect-command`. */
+  shell?: Shell;
+  /** Answers the query of `--effect-sql`. */
+  database?: Database | undefined;
+}
+
 export async function watchEffects(
   source: EffectSource | undefined,
-  { workers, shell, onEffect }: { workers: number; shell?: Shell; onEffect: OnEffect },
+  { workers, shell, database, onEffect }: WatchOptions,
 ): Promise<EffectWatch> {
   if (source === undefined) return unused;
   if (source.in === "requests") return { ...unused, ...(await startReceiver(source.identity, workers, onEffect)) };
@@ -59,7 +64,8 @@ export async function watchEffects(
   };
   if (source.in === "output") return { ...unused, read };
   if (source.in === "file") return { ...unused, close: await followFile(source.path, (line) => read(0, line)) };
-  return { ...unused, ...(await followCommand(source.command, shell!, (line) => read(0, line))) };
+  const list = source.in === "sql" ? listRows(source.query, database!) : listLines(source.command, shell!);
+  return { ...unused, ...(await followList(list, (line) => read(0, line))) };
 }
 
 /**
@@ -87,57 +93,6 @@ function unquoted(quoted: string): string {
   } catch {
     return quoted.slice(1, -1);
   }
-}
-
-const ASK_EVERY_MS = 500;
-const ANSWER_LIMIT_MS = 60_000;
-
-/** Runs a command again and again, and reports the lines that are new. It prints all effects so far, in any order. */
-async function followCommand(
-  command: string,
-  shell: Shell,
-  onLine: (line: string) => void,
-): Promise<Pick<EffectWatch, "caughtUp" | "close">> {
-  let known: Map<string, number> | undefined;
-  async function ask(): Promise<void> {
-    const counts = new Map<string, number>();
-    const { failure, lastLines } = await runCommand(command, shell, {
-      signal: AbortSignal.timeout(ANSWER_LIMIT_MS),
-      onLine(raw, isError) {
-        const line = raw.trim();
-        if (!isError && line !== "") counts.set(line, (counts.get(line) ?? 0) + 1);
-      },
-    });
-    if (failure !== undefined) {
-      throw new UsageError(`--effect-command ${command} ${failure}.${quotedLines(lastLines)}`, { code: "NO_EFFECTS" });
-    }
-    // What the command prints at first was there before this round.
-    for (const [line, count] of known ? counts : [])
-      for (let seen = known?.get(line) ?? 0; seen < count; seen++) onLine(line);
-    known = counts;
-  }
-  let asking = ask();
-  await asking;
-  const caughtUp = () => {
-    asking = asking.catch(() => {}).then(ask);
-    return asking;
-  };
-  const over = new AbortController();
-  const following = (async () => {
-    while (!over.signal.aborted) {
-      const startedMs = performance.now();
-      // A database may refuse a query now and then. Only an answer that the run waits for must come.
-      await caughtUp().catch(() => {});
-      await sleepUnlessAborted(Math.max(ASK_EVERY_MS, 3 * (performance.now() - startedMs)), over.signal);
-    }
-  })();
-  return {
-    caughtUp,
-    async close() {
-      over.abort();
-      await following;
-    },
-  };
 }
 
 const LOOK_EVERY_MS = 20;
@@ -195,16 +150,12 @@ const LONGEST_BODY = 1 << 20;
 /** A connection that the receiver closes may have a request on its way, which would look like a lost job. */
 const NO_TIMEOUTS = { keepAliveTimeout: 0, headersTimeout: 0, requestTimeout: 0 };
 
-/**
- * Web servers for the requests of the program, one for each worker. They accept every request. Two requests with the same
- * Idempotency-Key are one effect, because a receiver that knows this header ignores the second.
- */
+/** Web servers for the requests of the program, one for each worker. They accept every request. */
 async function startReceiver(
   identity: RequestIdentity,
   workers: number,
   onEffect: OnEffect,
 ): Promise<Pick<EffectWatch, "urlOf" | "hang" | "close">> {
-  const knownKeys = new Set<string>();
   let hanging: Promise<void> | undefined;
   async function receive(request: IncomingMessage, worker: number): Promise<void> {
     const body = await readBody(request);
@@ -212,10 +163,7 @@ async function startReceiver(
     // These methods only read, so they are no effects.
     const found = /^(GET|HEAD|OPTIONS)$/.test(method) ? undefined : identityOf(identity, { url, headers, body });
     const key = headers["idempotency-key"]?.toString();
-    const harmless = key !== undefined && knownKeys.has(key);
-    if (key !== undefined) knownKeys.add(key);
-    if (found !== undefined)
-      onEffect({ identity: found, text: quotable(`${method} ${url} ${body}`), key, harmless }, worker);
+    if (found !== undefined) onEffect({ identity: found, text: quotable(`${method} ${url} ${body}`), key }, worker);
     await hanging;
   }
   const servers = await Promise.all(

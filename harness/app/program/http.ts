@@ -11,6 +11,7 @@ import {
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { Work } from "../plan.ts";
+import { quotable } from "./shell.ts";
 
 /** What became of a request that the balancer passed on. */
 export interface Answer {
@@ -21,7 +22,24 @@ export interface Answer {
   /** 0: there was no answer. The connection broke, or the client gave up. */
   status: number;
   tookMs: number;
+  /** The beginning of the body, if the status is 400 or more. */
+  body?: string | undefined;
 }
+
+const SHOWN_ANSWERS = 5;
+
+/** `POST /orders/7: status 400, "no such customer"`. */
+export const describeAnswer = ({ request, status, body }: Omit<Answer, "worker">): string =>
+  `${request}: ${status === 0 ? "no answer" : `status ${status}`}${body ? `, "${body}"` : ""}`;
+
+/** The last of these requests with their answers, for messages. */
+export const quotedAnswers = (answers: readonly Omit<Answer, "worker">[]): string =>
+  answers.length === 0
+    ? ""
+    : `\nThe last requests:\n${answers
+        .slice(-SHOWN_ANSWERS)
+        .map((answer) => `  ${describeAnswer(answer)}`)
+        .join("\n")}`;
 
 interface LocalServer {
   url: string;
@@ -91,12 +109,10 @@ export async function startBalancer({ workers, connect, onAnswer }: BalancerOpti
       request.on("error", () => resolve(undefined)).once("close", () => socket.destroy());
       write(request);
     }).catch(() => void socket?.destroy());
-    onAnswer({
-      worker,
-      request: `${options.method} ${options.path}`,
-      status: answer?.statusCode ?? 0,
-      tookMs: performance.now() - startedMs,
-    });
+    const tookMs = performance.now() - startedMs;
+    const status = answer?.statusCode ?? 0;
+    const body = answer && status >= 400 ? await peekAtBody(answer) : undefined;
+    onAnswer({ worker, request: `${options.method} ${options.path}`, status, tookMs, body });
     return answer;
   }
 
@@ -128,6 +144,32 @@ export async function startBalancer({ workers, connect, onAnswer }: BalancerOpti
   };
 }
 
+/** Some servers send the body a moment after the head. */
+const BODY_WITHIN_MS = 100;
+const LONGEST_BODY = 200;
+
+/** The first text of a body, on one line. It stays in the stream. */
+async function peekAtBody(answer: IncomingMessage): Promise<string | undefined> {
+  if (answer.headers["content-encoding"]) return undefined;
+  const isUnderWay = () => answer.readableLength === 0 && !answer.complete && !answer.destroyed;
+  answer.on("error", () => {});
+  for (let waitedMs = 0; isUnderWay() && waitedMs < BODY_WITHIN_MS; waitedMs += 10)
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  if (answer.readableLength === 0) return undefined;
+  const bytes: Buffer = answer.read(answer.readableLength);
+  answer.unshift(bytes);
+  return quotable(bytes.toString().replace(/\s+/g, " ").trim()).slice(0, LONGEST_BODY) || undefined;
+}
+
+/** What stands for `{id}` and `{uuid}` in the request or the data of one job. */
+export interface JobIds {
+  id: string;
+  uuid: string;
+}
+
+export const fillIds = (text: string, { id, uuid }: JobIds): string =>
+  text.replaceAll("{id}", id).replaceAll("{uuid}", uuid);
+
 const TRIES = 4;
 const FIRST_BACKOFF_MS = 200;
 
@@ -144,15 +186,15 @@ interface SendOptions {
  */
 export async function sendRequest(
   work: Extract<Work, { from: "requests" }>,
-  id: string,
+  job: JobIds,
   { balancer, timeoutMs, tries: most = TRIES, signal }: SendOptions,
 ): Promise<number> {
   const { method } = work;
-  const fill = (text: string) => text.replaceAll("{id}", id);
+  const fill = (text: string) => fillIds(text, job);
   const body = /^(GET|HEAD|DELETE|OPTIONS)$/.test(method) ? undefined : fill(work.data);
   const headers = {
     host: new URL(balancer.url).host,
-    "idempotency-key": id,
+    "idempotency-key": job.uuid,
     ...(body === undefined ? {} : { "content-type": "application/json" }),
     ...Object.fromEntries(Object.entries(work.headers).map(([name, value]) => [name.toLowerCase(), fill(value)])),
   };

@@ -1,28 +1,34 @@
+import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { UsageError } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import type { Journal } from "../../history/journal.ts";
 import type { Work } from "../plan.ts";
+import { listAnswers } from "../record/events.ts";
+import type { Recorder } from "../record/recorder.ts";
 import { openQueue, type QueueAccess } from "./bullmq-queue.ts";
-import { type Balancer, sendRequest } from "./http.ts";
+import { type Balancer, fillIds, type JobIds, quotedAnswers, sendRequest } from "./http.ts";
 import { type CommandEnd, quotedLines } from "./shell.ts";
 
 interface LoadOptions {
   work: Work;
   /** All jobs of a run have different numbers. */
   nextId(): number;
-  isCalm(): boolean;
+  /** The UUIDs of jobs follow from it. */
+  seed: number;
+  /** True: no fault can be the reason why a job cannot be added. */
+  isFaultFree(): boolean;
+  /** False: the command that adds a batch has no fresh work for a second time. */
+  canRepeat: boolean;
   /** False: no effect is expected of a request, so a redirect accepts it, too. */
   hasEffects: boolean;
   runProducer(command: string, signal: AbortSignal): Promise<CommandEnd>;
-  journal: Pick<Journal, "now" | "record">;
+  recorder: Recorder;
   bullmq: QueueAccess;
   /** The balancer, and how long a request of the run waits for its answer. */
   http: { balancer: Balancer; timeoutMs: number } | undefined;
-  /** How many requests have failed at the balancer so far. */
-  failedRequests(): number;
   /** True: the producer sends requests to the workers, and does not write to Redis. */
   isClient(): boolean;
+  onAccepted?(): unknown;
   /** When the producer last wrote to Redis, ns. */
   producedNs(): number;
   signal: AbortSignal;
@@ -32,14 +38,18 @@ interface LoadOptions {
 export interface Load {
   /**
    * Adds this many jobs one by one, at the user's rate, without waiting for answers. A command that adds all jobs is
-   * started once instead. `tries` limits those of a request. With `mayFail`, a command that fails in the calm round does not end the run.
+   * started once instead. `tries` limits those of a request. With `mayFail`, a command that fails in the baseline does not end the run.
    */
   add(jobs: number, options?: { tries?: number; mayFail?: boolean }): Promise<void>;
   /** How often `add` was called. */
   readonly calls: number;
+  /** Whether the run can give these workers more work now. */
+  canAdd(): boolean;
+  /** True: the producer sends requests to the workers, and does not write to Redis. */
+  isClient(): boolean;
   /** How many commands and requests may still add a job. */
   pending(): number;
-  /** Rejects if the producer fails in the calm round. Under faults, this is a finding. */
+  /** Rejects if the producer fails without any fault. Under a fault, its job is only not accepted. */
   readonly broken: Promise<never>;
   close(): Promise<void>;
 }
@@ -47,14 +57,20 @@ export interface Load {
 /** Many scripts do not close their queue, so they never end. After this time without a write, in ms, their jobs count as added. */
 const STAYS_AFTER_MS = 15_000;
 
+/** A UUID of version 4, which is the same for the same seed and job. */
+function makeUuid(seed: number, id: string): string {
+  const hex = createHash("sha1").update(`${seed} ${id}`).digest("hex");
+  return hex.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
+}
+
 export function createLoad(options: LoadOptions): Load {
-  const { work, nextId, isCalm, runProducer, journal, http, failedRequests, isClient, producedNs } = options;
+  const { work, nextId, isFaultFree, runProducer, recorder, http, isClient, producedNs } = options;
   const over = new AbortController();
   const signal = AbortSignal.any([options.signal, over.signal]);
   setMaxListeners(0, signal);
   const running = new Set<Promise<unknown>>();
   const commands = new Set<Promise<unknown>>();
-  const queue = work.from === "bullmq" ? openQueue(work.queue, options.bullmq, isCalm, signal) : undefined;
+  const queue = work.from === "bullmq" ? openQueue(work.queue, options.bullmq, isFaultFree, signal) : undefined;
   let calls = 0;
   let breakWith: (error: unknown) => void = () => {};
   const broken = new Promise<never>((_, reject) => {
@@ -67,25 +83,28 @@ export function createLoad(options: LoadOptions): Load {
     void one.catch(breakWith).finally(() => all.delete(one));
   }
 
-  /** Resolves with true when the command has succeeded, or when it has added its jobs and stays. */
-  async function produce(command: string, mayFail = false): Promise<boolean> {
-    const startedNs = journal.now();
+  /**
+   * Resolves with true when the command has succeeded, or when it has added its jobs and stays.
+   * @param onFailure is also called if a command that seemed to stay fails later
+   */
+  async function produce(command: string, mayFail: boolean, onFailure?: () => void): Promise<boolean> {
+    const startedNs = recorder.now();
     const ending = runProducer(command, signal).then(({ failure, wasEnded, lastLines }) => {
       if (failure === undefined || wasEnded) return !wasEnded;
-      if (isCalm() && !mayFail)
-        throw new UsageError(`--start ${command} ${failure}.${quotedLines(lastLines)}`, { code: "START_FAILED" });
-      journal.record({
-        op: "round",
-        phase: "fail",
-        outcome: "producer",
-        detail: { command, failure, lines: lastLines },
-      });
+      if (isFaultFree() && !mayFail) {
+        const answers = listAnswers(recorder.events).filter(({ atNs }) => atNs > startedNs);
+        const output = lastLines.length === 0 && answers.length > 0 ? "" : quotedLines(lastLines);
+        const requests = quotedAnswers(answers.map(({ detail }) => detail));
+        throw new UsageError(`--start ${command} ${failure}.${output}${requests}`, { code: "START_FAILED" });
+      }
+      recorder.mark("producer", { command, failure, lines: lastLines });
+      onFailure?.();
       return false;
     });
     track(commands, ending);
     while (
       isClient() ||
-      journal.now() - Math.max(startedNs, work.from === "command" ? producedNs() : 0) < STAYS_AFTER_MS * 1e6
+      recorder.now() - Math.max(startedNs, work.from === "command" ? producedNs() : 0) < STAYS_AFTER_MS * 1e6
     ) {
       const outcome = await Promise.race([ending, sleepUnlessAborted(1_000, signal)]);
       if (typeof outcome === "boolean" || signal.aborted) return outcome === true;
@@ -94,31 +113,33 @@ export function createLoad(options: LoadOptions): Load {
   }
 
   /** Resolves with true if the job was accepted. */
-  async function addOne(id: string, tries: number | undefined): Promise<boolean> {
-    if (work.from === "bullmq") return (await queue?.add(JSON.parse(work.data.replaceAll("{id}", id)))) === true;
+  async function addOne(job: JobIds, tries: number | undefined): Promise<boolean> {
+    if (work.from === "bullmq") return (await queue?.add(JSON.parse(fillIds(work.data, job)))) === true;
     if (work.from === "requests" && http) {
-      const status = await sendRequest(work, id, { ...http, tries, signal });
+      const status = await sendRequest(work, job, { ...http, tries, signal });
       return status >= 200 && status < (options.hasEffects ? 300 : 400);
     }
-    const failedBefore = failedRequests();
-    // A client such as curl ends with code 0 after an error status, too.
+    // Only the command knows which answers it expects, so its exit code decides.
     return (
-      "command" in work && (await produce(work.command.replaceAll("{id}", id))) && failedRequests() === failedBefore
+      "command" in work &&
+      (await produce(work.command.replaceAll("{id}", job.id), false, () => recorder.noteRefusal(job.id)))
     );
   }
 
   async function addJob(tries: number | undefined): Promise<void> {
-    const job = String(nextId());
-    journal.record({ op: "arrive", phase: "invoke", job });
-    const isAdded = await addOne(job, tries);
-    journal.record({ op: "arrive", phase: isAdded ? "ok" : "info", job });
+    const id = String(nextId());
+    const uuid = makeUuid(options.seed, id);
+    recorder.noteOffer(id, "data" in work ? uuid : undefined);
+    const isAccepted = await addOne({ id, uuid }, tries);
+    recorder.noteOfferEnd(id, isAccepted);
+    if (isAccepted) options.onAccepted?.();
   }
 
   async function addBatch(command: string, mayFail: boolean): Promise<void> {
-    journal.record({ op: "arrive", phase: "invoke" });
+    recorder.noteOffer();
+    const isAdded = await produce(command, mayFail);
     // Which requests of a client were accepted is not known.
-    const isBatch = (await produce(command, mayFail)) && !isClient();
-    journal.record({ op: "round", phase: "info", outcome: "load-end", detail: { isBatch } });
+    recorder.mark("load-end", { isBatch: isAdded && !isClient(), hasFailed: !isAdded && !signal.aborted });
   }
 
   return {
@@ -137,6 +158,11 @@ export function createLoad(options: LoadOptions): Load {
         if (!signal.aborted) track(running, addJob(tries));
       }
     },
+    canAdd() {
+      if (work.from === "command") return calls === 0 || (running.size === 0 && options.canRepeat);
+      return work.from !== "program";
+    },
+    isClient,
     pending: () => running.size,
     async close() {
       over.abort();

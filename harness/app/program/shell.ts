@@ -64,6 +64,12 @@ export function keepLine(lines: string[], line: string): void {
 /** A line as it may be stored. A program may print its environment, which has the password of Redis. */
 export const quotable = (line: string): string => blankSecrets(line).trimEnd().slice(0, LONGEST_LINE);
 
+/** The last line that names an error, or none. */
+export function findLastError(lines: readonly string[]): string | undefined {
+  const line = lines.findLast((each) => /(Error|Exception)\b|fatal|panic/.test(each));
+  return line === undefined ? undefined : quotable(line.trim());
+}
+
 /** What a program wrote last, for messages. */
 export function quotedLines(lines: readonly string[]): string {
   if (lines.length === 0) return " It wrote nothing.";

@@ -2,13 +2,13 @@ import { setMaxListeners } from "node:events";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { FaultWorker } from "../../faults/fault.ts";
 import type { EarlyWrite } from "../infer/early-writes.ts";
-import { lockName } from "../infer/locks.ts";
+import { keyPattern } from "../infer/locks.ts";
 import { kindWithReply } from "../infer/profile.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
+import type { HeldLock } from "../trial/activity.ts";
 import { isQuiet } from "../trial/progress.ts";
-import type { LiveHold } from "./live-state.ts";
-import { type Injected, inject, planned, type Stage, slowdown, type TrialStage, until } from "./stage.ts";
+import { type Injected, inject, planned, type Stage, type TrialStage, until } from "./stage.ts";
 
 /**
  * A fault that must hit a worker in a job. A signal from outside would come too late for a short job. So the proxy holds back each reply to the
@@ -35,16 +35,6 @@ export interface Aim {
 
 /** An aim of the trial with this index in its round. */
 type TrialAim = Aim & { trial: number };
-
-/** The detail of the mark `aimed`. */
-interface Aimed {
-  /** The id of the fault. */
-  fault: string;
-  /** The worker got none of the replies from this time on, ns. */
-  heldSinceNs: number;
-  /** The locks of jobs that it had. */
-  keys: string[];
-}
 
 const STEP_MS = 20;
 /** How long a worker may take to start and to get a job, in ms. */
@@ -93,7 +83,7 @@ interface Aiming {
 
 /** Lets each fault hit the first worker that fits. Resolves when the run is ready for the jobs. */
 export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): Promise<Aiming> {
-  const { plan, profile, live, load, workers, journal, observation } = stage;
+  const { plan, profile, activity, load, workers, journal, observation } = stage;
   const startedNs = journal.now();
   const waiting = [...aims];
   const injected: Promise<void>[] = [];
@@ -106,9 +96,11 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
   const ending = AbortSignal.any([stage.signal, noMore.signal]);
   setMaxListeners(0, ending);
   const holdsOf = (worker: number) =>
-    live.holds().filter((hold) => hold.worker === worker && hold.incarnation === workers.incarnationOf(worker));
+    activity
+      .heldLocks()
+      .filter((hold) => hold.worker === worker && hold.incarnation === stage.recorder.incarnationOf(worker));
 
-  function fits({ at, lock }: Aim, held: readonly Request[], holds: readonly LiveHold[], sinceNs: number): boolean {
+  function fits({ at, lock }: Aim, held: readonly Request[], holds: readonly HeldLock[], sinceNs: number): boolean {
     if (at === "any command") return held.length > 0 || journal.now() - startedNs > IDLE_MS * 1e6;
     if (held.length === 0 && profile.usesKeys) return false;
     // A worker that does not wait for the reply may have had its effect by now. Then the next job is tried.
@@ -117,17 +109,19 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
         (one) =>
           kindOf(one) === at.kind &&
           one.value !== "null" &&
-          (at.leadMs < 2 * STEP_MS || live.workedNs(one.worker) < one.atNs),
+          (at.leadMs < 2 * STEP_MS || activity.workedNs(one.worker) < one.atNs),
       );
     if (at === "before the TTL") return held.some((one) => profile.withoutTtl.has(kindWithReply(one)));
     if (profile.jobLocks.length > 0 && holds.length === 0) return false;
     if (at === "last read" && profile.lastRead !== undefined)
       return held.some((one) => kindOf(one) === profile.lastRead);
     if (lockedJobs)
-      return holds.some((hold) => hold.sinceNs > sinceNs && (lock ?? lockName(hold.key)) === lockName(hold.key));
-    if (profile.takes.size === 0) return live.workedNs() > startedNs;
+      return holds.some((hold) => hold.sinceNs > sinceNs && (lock ?? keyPattern(hold.key)) === keyPattern(hold.key));
+    if (profile.dequeueCommands.size === 0) return activity.workedNs() > startedNs;
     return held.some(
-      (one) => profile.takes.get(kindOf(one)) === false || (profile.takes.has(kindOf(one)) && one.texts.length > 0),
+      (one) =>
+        profile.dequeueCommands.get(kindOf(one)) === false ||
+        (profile.dequeueCommands.has(kindOf(one)) && one.texts.length > 0),
     );
   }
 
@@ -136,16 +130,18 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     held
       .flatMap((one) => [...one.texts, ...keysOf(one)])
       .flatMap(wordsOf)
-      .some((word) => isJobName(word) && (live.done.get(word) ?? 0) > sinceNs);
+      .some((word) => isJobName(word) && (activity.done.get(word) ?? 0) > sinceNs);
 
   /** Aborts when other workers have acquired these locks, have done their jobs, and have changed what this one is about to overwrite. */
-  function takenOver(holds: readonly LiveHold[], held: readonly Request[]): AbortSignal {
+  function takenOver(holds: readonly HeldLock[], held: readonly Request[]): AbortSignal {
     const taken = new AbortController();
     const sinceNs = journal.now();
     const given = [...held];
-    const isDone = ({ key }: LiveHold) =>
-      live.grantedNs(key) > sinceNs &&
-      (leaders.has(lockName(key)) ? live.workedNs() > live.grantedNs(key) : live.releasedNs(key) > sinceNs);
+    const isDone = ({ key }: HeldLock) =>
+      activity.grantedNs(key) > sinceNs &&
+      (leaders.has(keyPattern(key))
+        ? activity.workedNs() > activity.grantedNs(key)
+        : activity.releasedNs(key) > sinceNs);
     const reads = held.filter((one) => profile.lateWrite && kindOf(one) === profile.lastRead);
     let isStale = reads.length === 0;
     const stopListening = observation.onRequest((one) => {
@@ -179,17 +175,17 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
       const sinceNs = journal.now();
       const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
       // A file or a database names no worker. Then only the name of the job, in the reply that brought it, tells whose effect it is.
-      const isNamed = [...profile.takes.values()].includes(true) && [...live.done.keys()].some(isJobName);
+      const isNamed = [...profile.dequeueCommands.values()].includes(true) && [...activity.done.keys()].some(isJobName);
       for (let trips = 0; trips < (isSeen || isNamed ? MAX_ROUND_TRIPS : 1); trips++) {
         await requests.close();
         await replies.open();
-        const limitMs = (2 * profile.jobMs + OUTPUT_MS) * slowdown();
-        if (await until(stage.signal, () => live.workedNs(worker) > sinceNs, limitMs, STEP_MS)) break;
+        const limitMs = (2 * profile.jobMs + OUTPUT_MS) * stage.clock.slowdown();
+        if (await until(stage.signal, () => activity.workedNs(worker) > sinceNs, limitMs, STEP_MS)) break;
         // An effect of an unknown worker may be from this worker. One more round trip would then acknowledge its job.
-        if (isSeen && live.workedNs(0) > sinceNs) break;
+        if (isSeen && activity.workedNs(0) > sinceNs) break;
         if (isSeen) continue;
         const isDone = () => hasEffect(held, sinceNs);
-        await until(stage.signal, isDone, trips === 0 ? STORED_EFFECT_MS * slowdown() : 0, STEP_MS);
+        await until(stage.signal, isDone, trips === 0 ? STORED_EFFECT_MS * stage.clock.slowdown() : 0, STEP_MS);
         await observation.effects.caughtUp();
         if (isDone()) break;
       }
@@ -216,9 +212,9 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
       }
       await observation.caughtUp();
       const holds = holdsOf(worker);
-      for (const { key } of holds) if (!leaders.has(lockName(key))) hitNs.set(key, journal.now());
+      for (const { key } of holds) if (!leaders.has(keyPattern(key))) hitNs.set(key, journal.now());
       const one = inject(stage, fault, aim.trial, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
-      stage.mark("aimed", { fault: one.id, heldSinceNs, keys: holds.map(({ key }) => key) } satisfies Aimed);
+      stage.recorder.mark("aimed", { fault: one.id, heldSinceNs, keys: holds.map(({ key }) => key) });
       injected.push(one.over);
       // A worker that is told to end needs its replies to do so.
       await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * STEP_MS, stage.signal) : one.begun);
@@ -230,15 +226,19 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     });
     try {
       const limitNs =
-        (AIM_LIMIT_MS + 2 * stage.startupMs + 2 * profile.paceMs + (leaders.size > 0 ? profile.timeoutsMs : 0)) * 1e6;
+        (AIM_LIMIT_MS +
+          2 * stage.expected.startupMs +
+          2 * profile.paceMs +
+          (leaders.size > 0 ? profile.timeoutsMs : 0)) *
+        1e6;
       for (let freeNs = journal.now(); own().length > 0 && !ending.aborted; ) {
         if (journal.now() - Math.max(freeNs, lastHitNs) > limitNs) break;
         await sleepUnlessAborted(STEP_MS, ending);
         if (held.length > 0) await observation.caughtUp();
         const holds = holdsOf(worker);
-        const isSecondTry = ({ key, sinceNs }: LiveHold) => {
+        const isSecondTry = ({ key, sinceNs }: HeldLock) => {
           const atNs = hitNs.get(key) ?? Number.POSITIVE_INFINITY;
-          return sinceNs > atNs && live.releasedNs(key) < atNs;
+          return sinceNs > atNs && activity.releasedNs(key) < atNs;
         };
         const aim = holds.some(isSecondTry) ? undefined : own().find((each) => fits(each, held, holds, heldSinceNs));
         if (aim) {
@@ -249,7 +249,10 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
           await Promise.race([over, until(ending, () => own().length === 0, Number.POSITIVE_INFINITY).catch(() => {})]);
           // A worker that goes on after a pause acts on what it had read. The next fault must not prevent that.
           if (aim.at === "last read" && own().length > 0)
-            await sleepUnlessAborted(Math.min(2 * profile.jobMs + OUTPUT_MS, LONG_JOB_MS) * slowdown(), ending);
+            await sleepUnlessAborted(
+              Math.min(2 * profile.jobMs + OUTPUT_MS, LONG_JOB_MS) * stage.clock.slowdown(),
+              ending,
+            );
           freeNs = journal.now();
         }
         await pass();
@@ -266,7 +269,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
   // When all jobs are done and no more can be added, nothing is left to hit.
   const isUsedUp = () =>
     load.calls > 0 &&
-    !stage.canAdd() &&
+    !load.canAdd() &&
     load.pending() === 0 &&
     plan.effects !== undefined &&
     !stage.ledger().some(isUndone) &&

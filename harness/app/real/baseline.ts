@@ -3,10 +3,12 @@ import { UsageError } from "../../core/errors.ts";
 import { capital } from "../../results/causes.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import { listRoles, servesHttp } from "../plan.ts";
+import { quotedAnswers } from "../program/http.ts";
 import { quotedLines } from "../program/shell.ts";
+import { listAnswers } from "../record/events.ts";
 import { who } from "../record/evidence.ts";
-import { isAtWork, isQuiet, openWork, sum } from "../trial/progress.ts";
-import { type Stage, type Step, slowdown, until } from "./stage.ts";
+import { isAtWork, isQuiet, readOpenWork, sum } from "../trial/progress.ts";
+import { type Stage, type Step, until } from "./stage.ts";
 
 /** If nothing happens for this time, in ms, the round ends, even if work is left. */
 const PATIENCE_MS = 15_000;
@@ -20,7 +22,7 @@ const ENDLESS_MS = 8_000;
 const DELIVERY_MS = { redis: 1_000, other: 10_000 };
 
 /** The round without faults. It shows that the program can be tested, and how it works. */
-export const calmStep = (jobs: number, isFollowed: boolean): Step => ({
+export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
   name: "calm",
   lastsMs: ENDLESS_MS,
   async play(stage) {
@@ -33,19 +35,24 @@ export const calmStep = (jobs: number, isFollowed: boolean): Step => ({
   },
   /** Probes need fresh work. A second run of the command shows whether it has any. */
   async afterwards(stage) {
-    const { plan, live, load, journal, signal } = stage;
-    if (plan.work.from !== "command" || !isFollowed || !plan.effects || live.done.size === 0) return;
-    stage.mark("again");
+    const { plan, activity, load, journal, signal } = stage;
+    if (plan.work.from !== "command" || !isFollowed || !plan.effects || activity.done.size === 0) return;
+    stage.recorder.mark("again", {});
     await load.add(0, { mayFail: true });
     await until(signal, () => load.pending() === 0, LONG_JOB_MS);
     const addedNs = journal.now();
-    await until(signal, () => live.workedNs() > addedNs, stage.isClient() ? 0 : DELIVERY_MS.redis * slowdown());
+    await until(
+      signal,
+      () => activity.workedNs() > addedNs,
+      load.isClient() ? 0 : DELIVERY_MS.redis * stage.clock.slowdown(),
+    );
     await untilDone(stage);
   },
 });
 
 /** @throws UsageError if neither Redis nor a worker gets anything from the producer */
-async function firstJobArrives({ plan, load, observation, signal }: Stage, command: string): Promise<void> {
+async function firstJobArrives(stage: Stage, command: string): Promise<void> {
+  const { plan, load, observation, signal } = stage;
   await load.add(1);
   const hasArrived = async () => {
     await observation.caughtUp();
@@ -53,7 +60,7 @@ async function firstJobArrives({ plan, load, observation, signal }: Stage, comma
   };
   await until(signal, async () => load.pending() === 0 || (await hasArrived()), Number.POSITIVE_INFINITY);
   const waitsInRedis = observation.idleKinds.size > 0 && !servesHttp(plan);
-  if (await until(signal, hasArrived, DELIVERY_MS[waitsInRedis ? "redis" : "other"] * slowdown())) return;
+  if (await until(signal, hasArrived, DELIVERY_MS[waitsInRedis ? "redis" : "other"] * stage.clock.slowdown())) return;
   throw new UsageError(
     `Neither the Redis of this run nor a worker received anything from "${command}". If it has added jobs, they are in another Redis. ` +
       `The address is in REDIS_URL${plan.http ? ", and that of the workers in APP_URL" : ""}. If the command reads another variable: --env 'NAME={url}'.`,
@@ -63,22 +70,22 @@ async function firstJobArrives({ plan, load, observation, signal }: Stage, comma
 
 /** Resolves with false if Redis has refused the commands of the program, as a cluster does. */
 async function untilDone(stage: Stage): Promise<boolean> {
-  const firstWorkMs = Math.max(FIRST_WORK_MS * slowdown(), stage.plan.startWithinMs ?? 0);
-  const { plan, servers, live, load, journal, observation, signal } = stage;
+  const firstWorkMs = Math.max(FIRST_WORK_MS * stage.clock.slowdown(), stage.plan.startWithinMs ?? 0);
+  const { plan, servers, activity, load, journal, observation, signal } = stage;
   const startedNs = journal.now();
   let [movedNs, leastDepth, lastWorkedNs, longestGapMs] = [startedNs, Number.POSITIVE_INFINITY, 0, 0];
-  const isRefused = () => live.workedNs() === 0 && /^CROSSSLOT/.test(observation.lastError() ?? "");
+  const isRefused = () => activity.workedNs() === 0 && /^CROSSSLOT/.test(observation.lastError() ?? "");
   await until(
     signal,
     async () => {
-      const depth = sum((await openWork(stage, false)).values());
-      const [nowNs, workedNs] = [journal.now(), live.workedNs()];
+      const depth = sum((await readOpenWork(stage, false)).values());
+      const [nowNs, workedNs] = [journal.now(), activity.workedNs()];
       const msSince = (ns: number) => (nowNs - ns) / 1e6;
       if (depth < leastDepth || load.pending() > 0) [movedNs, leastDepth] = [nowNs, depth];
       if (lastWorkedNs > 0) longestGapMs = Math.max(longestGapMs, (workedNs - lastWorkedNs) / 1e6);
       lastWorkedNs = workedNs;
       const idleMs = msSince(Math.max(movedNs, plan.effects || plan.http || depth === 0 ? workedNs : 0));
-      if (workedNs === 0 || (plan.effects && live.done.size === 0)) {
+      if (workedNs === 0 || (plan.effects && activity.done.size === 0)) {
         if (isRefused()) return msSince(startedNs) > ENDLESS_MS / 2;
         // Every request has been answered, and none well.
         const isAnswered = workedNs === 0 && plan.work.from === "requests" && load.pending() === 0;
@@ -88,7 +95,7 @@ async function untilDone(stage: Stage): Promise<boolean> {
       if (plan.work.from === "program") return msSince(startedNs) > ENDLESS_MS;
       if (load.pending() > 0) return false;
       const missing = plan.effects && "jobs" in plan.work ? stage.ledger().filter(isUndone).length : undefined;
-      const isDrained = missing === undefined ? depth === 0 && (servers.node.owned || stage.isClient()) : missing === 0;
+      const isDrained = missing === undefined ? depth === 0 && (servers.node.owned || load.isClient()) : missing === 0;
       // Without locks, a job that a worker has taken shows nowhere.
       const isInHand =
         missing === undefined && depth === 0 && idleMs > 2 * longestGapMs && observation.undone().length > 0;
@@ -102,12 +109,12 @@ async function untilDone(stage: Stage): Promise<boolean> {
   return !isRefused();
 }
 
-function silence({ plan, servers, workers, observation }: Stage, depth: number): UsageError {
+function silence({ plan, servers, workers, observation, recorder }: Stage, depth: number): UsageError {
   const { effects, work } = plan;
   const lines = workers.lastLines();
   const heldBack =
     " The program wrote nothing. Perhaps it collects its output, as most languages do when it does not go to a terminal. Let it write each line at once (in Ruby: $stdout.sync = true).";
-  const failed = observation.lastFailedAnswer();
+  const failed = listAnswers(recorder.events).flatMap(({ phase, detail }) => (phase === "fail" ? detail : []));
   const refused = observation.lastError();
   const away = servers.connected.has(0)
     ? []
@@ -117,18 +124,18 @@ function silence({ plan, servers, workers, observation }: Stage, depth: number):
     names.length > 0
       ? ` ${capital(names.join(" and "))} ${names.length === 1 ? "has" : "have"} not connected to Redis. If a start takes longer: --start-within.`
       : "";
-  const why =
-    failed !== undefined
-      ? ` The last request that failed was ${failed.request}: ${failed.status === 0 ? "no answer" : `status ${failed.status}`}.`
-      : refused !== undefined
-        ? ` The last error of Redis: ${refused}`
-        : !servers.node.owned || work.from === "program" || servesHttp(plan)
-          ? ""
-          : depth > 0
-            ? ` Jobs wait in Redis (${depth}), but no worker takes them. Check that the program uses this queue.`
-            : " No jobs wait in Redis: either the program did them, or none were added.";
-  const output = lines.length > 0 ? quotedLines(lines) : effects?.in === "output" && !failed ? heldBack : "";
-  return new UsageError(`${whatIsMissing(plan)}${plan.roles ? absent : ""}${why}${output}`, { code: "NO_EFFECTS" });
+  function findHint(): string {
+    if (failed.length > 0) return "";
+    if (refused !== undefined) return ` The last error of Redis: ${refused}`;
+    if (!servers.node.owned || work.from === "program" || servesHttp(plan)) return "";
+    if (depth > 0)
+      return ` Jobs wait in Redis (${depth}), but no worker takes them. Check that the program uses this queue.`;
+    return " No jobs wait in Redis: either the program did them, or none were added.";
+  }
+  const withoutLines = effects?.in === "output" && failed.length === 0 ? heldBack : "";
+  const output = lines.length > 0 ? quotedLines(lines) : withoutLines;
+  const message = `${whatIsMissing(plan)}${plan.roles ? absent : ""}${findHint()}${output}${quotedAnswers(failed)}`;
+  return new UsageError(message, { code: "NO_EFFECTS" });
 }
 
 function whatIsMissing({ effects, http }: Stage["plan"]): string {
@@ -141,6 +148,8 @@ function whatIsMissing({ effects, http }: Stage["plan"]): string {
       return "No request came. The variable EFFECTS_URL has the address. If the program reads another variable, set it: --env 'NAME={effects}'.";
     case "command":
       return `${effects.command} printed no new line that matches ${effects.pattern}. Each job must add a line that an earlier run has not.`;
+    case "sql":
+      return `${effects.query} gave no new row. Each job must add a row, whose first column names the job.`;
     case "file":
       return existsSync(effects.path)
         ? `No line of ${effects.path} matched ${effects.pattern}.`

@@ -7,10 +7,10 @@ import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
 import { installedFaketime } from "../../redis/faketime.ts";
 import type { Profile } from "../infer/profile.ts";
 import { type AppPlan, listRoles, type Role, servesHttp } from "../plan.ts";
-import type { PlannedTrial } from "../trial/trial.ts";
 import type { Aim } from "./aim.ts";
 import { announcesAddresses } from "./servers.ts";
 import { RECEIVER_HANG } from "./stage.ts";
+import type { PlannedTrial } from "./steps.ts";
 
 interface Circumstances {
   plan: AppPlan;
@@ -23,7 +23,8 @@ interface Circumstances {
   environment: Readonly<Record<string, string | undefined>>;
 }
 
-const OUTAGE_MS = 9_000;
+/** A managed Redis may be away for this long in a failover or while it is patched. */
+const OUTAGE_MS = 30_000;
 /** Longer than the 10 s after which many clients give up, in ms. */
 const LATE_MS = 11_000;
 const CLOCK_OFFSET_MS = 2_000;
@@ -31,7 +32,7 @@ const CLOCK_OFFSET_MS = 2_000;
 const GRACE_MS = 30_000;
 
 /** A kill follows so many of the last writes before an effect. If effects are seen late, the very last may really come after the effect. */
-const LAST_WRITES = { requests: 1, output: 2, file: 3, command: 3 };
+const LAST_WRITES = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
 
 const time = (ms: number) => formatDurationMs(Math.ceil(ms));
 
@@ -94,7 +95,9 @@ const clientsOf = ({ workers }: AppPlan): string =>
 
 /** A trial of the fault with these parameters. */
 const trialOf = (fault: string, parameters: string, lastsMs: number, timing: PlannedTrial["timing"] = "after") => ({
-  ...{ fault, lastsMs, timing },
+  fault,
+  lastsMs,
+  timing,
   text: `${fault.split("(")[0]}(${parameters})`,
 });
 
@@ -122,12 +125,10 @@ function faultsOfConnections({ plan, profile, topology }: Circumstances): Planne
 function faultsOfServers({ plan, profile, topology }: Circumstances): PlannedTrial[] {
   const target = `target=${clientsOf(plan)}`;
   const awayMs = (profile.leaseMs ?? LATE_MS - 1_000) + 1_000;
-  const away = trialOf(
-    "redis-pause",
-    `for=${time(awayMs)}${topology === "sentinel" ? ", target=node:1" : ""}`,
-    awayMs,
-    "amid",
-  );
+  const away =
+    topology === "sentinel"
+      ? trialOf("redis-pause", "for=1h, target=node:1", LATE_MS, "until replaced")
+      : trialOf("redis-pause", `for=${time(awayMs)}`, awayMs, "amid");
   const isPausable = topology !== "external" && topology !== "cluster";
   const isManaged = !announcesAddresses(topology);
   return [
@@ -145,12 +146,10 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circu
   // A role that takes no jobs from Redis, such as an API or a scheduler, is hit at any of its commands.
   const takesJobs = role === undefined || workers.some((worker) => takers.includes(worker));
   const aimed = (fault: string, parameters: string, ...moments: Pick<Aim, "at" | "lock" | "endsWhenTakenOver">[]) => ({
-    ...{
-      fault,
-      role,
-      aimed: true,
-      lastsMs: Math.max(fault === "partition" ? LATE_MS : 0, 0.7 * timeoutsMs) + 2 * paceMs,
-    },
+    fault,
+    role,
+    aimed: true,
+    lastsMs: Math.max(fault === "partition" ? LATE_MS : 0, 0.7 * timeoutsMs) + 2 * paceMs,
     aims: (takesJobs ? moments : [{ at: "any command" } as const]).map((moment) => ({
       ...moment,
       workers,

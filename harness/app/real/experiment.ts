@@ -1,27 +1,32 @@
 import { join } from "node:path";
 import { makeFolders, writing } from "../../core/storage-error.ts";
+import { duration } from "../../core/words.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { freePort } from "../../redis/server.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import { covers, type FindingKey } from "../../verdict/finding-key.ts";
-import { createStudy } from "../infer/profile.ts";
+import { createStudy, type Profile } from "../infer/profile.ts";
 import { scriptNames } from "../infer/script-names.ts";
 import { judgeApp } from "../judge/judge.ts";
 import { jobsOf } from "../plan.ts";
 import { readRecord } from "../record/read-record.ts";
-import { recoveryBoundMs } from "../trial/probe.ts";
-import { givenStep, trialStep } from "../trial/trial.ts";
-import { calmStep } from "./baseline.ts";
+import { parseRounds } from "../record/read-round.ts";
+import { recoveryBoundMs } from "../trial/recovery-bound.ts";
+import { baselineStep } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
 import { type AppServerOptions, openAppServers } from "./servers.ts";
 import type { Step } from "./stage.ts";
+import { givenStep, type PlannedTrial, trialStep } from "./steps.ts";
 
 export interface ExperimentOptions
   extends Omit<AppServerOptions, "workers" | "seed">,
-    Pick<RoundOptions, "plan" | "folder" | "cwd" | "environment" | "startedAtMonotonicNs" | "onLine" | "signal"> {
+    Pick<
+      RoundOptions,
+      "plan" | "folder" | "cwd" | "environment" | "database" | "startedAtMonotonicNs" | "onLine" | "signal"
+    > {
   /** The default faults that are left out. */
   skipped: readonly string[];
   /** The only default faults that run. Empty: all. */
@@ -40,12 +45,32 @@ export interface ExperimentOptions
   onPhase(phase: RoundPhase, endsAtMs: (() => number) | undefined, violations: number): void;
 }
 
-/** How many jobs the calm round has, if the run adds them one by one. */
-const CALM_JOBS = 20;
+/** How many jobs the baseline has, if the run adds them one by one. */
+const BASELINE_JOBS = 20;
 /** A step whose faults missed their jobs is played at most this often. */
 const MAX_TRIES = 3;
 /** About how long new workers take to start, in ms. */
 const START_MS = 2_000;
+/** A trial adds a batch before its fault, with it, as its probe, and to confirm the probe. */
+const BATCHES_PER_TRIAL = 4;
+/** A run that will take longer says so, and begins with the trials that most often fail. */
+const LONG_RUN_MS = 600_000;
+/** If such a run has a violation after this time, it starts no further trial. */
+const FAILED_RUN_MS = 210_000;
+
+const takesJobs = (trials: readonly PlannedTrial[]): boolean => trials.some(({ aims, graceful }) => aims && !graceful);
+
+function describeLongRun(totalMs: number, { batchMs }: Profile): string {
+  const isOfBatch = BATCHES_PER_TRIAL * batchMs > 10 * START_MS;
+  const cause = isOfBatch
+    ? `, because --start takes ${duration(batchMs * 1e6)}, and each trial runs it up to four times`
+    : "";
+  const smaller = isOfBatch ? "let --start add fewer jobs, or one job with {id}, or " : "";
+  return (
+    `This run will take about ${Math.round(totalMs / 60_000)} minutes${cause}. To shorten it, ${smaller}choose trials with --only-faults. ` +
+    `If it finds a violation, it starts no trial after the first ${duration(FAILED_RUN_MS * 1e6)}.`
+  );
+}
 
 /**
  * Plays a round without faults, which shows how the program works, and then rounds with faults. The journals have what happened.
@@ -54,6 +79,7 @@ export async function runAppExperiment(
   options: ExperimentOptions,
 ): Promise<Pick<AppResult, "faultsReason" | "leftOut">> {
   const { plan, folder, given, tell, signal } = options;
+  const startedMs = performance.now();
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   const servers = await openAppServers({ ...options, workers: plan.workers, seed: plan.seed });
   try {
@@ -65,7 +91,8 @@ export async function runAppExperiment(
     let scripts: ReadonlyMap<string, string> | undefined;
     let steps: Step[] = [];
     let current: { step: Step; endsAtMs: number } | undefined;
-    const msOf = (all: readonly Step[]) => all.reduce((sum, { lastsMs }) => sum + lastsMs + START_MS, 0);
+    let batchesMs = 0;
+    const msOf = (all: readonly Step[]) => all.reduce((sum, { lastsMs }) => sum + lastsMs + START_MS + batchesMs, 0);
     const common = {
       ...options,
       servers,
@@ -88,40 +115,49 @@ export async function runAppExperiment(
     };
     async function judgeRound() {
       const { armRounds } = await readStoredHistory(folder);
-      const judgement = judgeApp(
-        readRecord(
-          plan,
-          armRounds.filter((one) => one.round === 1 || one.round === round),
-        ),
+      const rounds = parseRounds(
+        plan,
+        armRounds.filter((one) => one.round === 1 || one.round === round),
       );
+      const judgement = judgeApp(readRecord(plan, rounds));
       const harms = judgement.harms.filter(({ excuse }) => !excuse);
       const fresh = harms.filter(({ property, kind, trial: { fault } }) => {
         const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
         return !options.known?.some((known) => covers(known, found));
       });
       violations += fresh.length;
-      return { ...judgement, isAllKnown: harms.length > 0 && fresh.length === 0, events: armRounds[0]?.events ?? [] };
+      return { ...judgement, isAllKnown: harms.length > 0 && fresh.length === 0, events: rounds[0]?.events ?? [] };
     }
 
-    const isCalmOnly = given?.faults.length === 0;
-    const jobs = isCalmOnly ? jobsOf(plan.work) : Math.min(jobsOf(plan.work), CALM_JOBS);
+    const isBaselineOnly = given?.faults.length === 0;
+    const jobs = isBaselineOnly ? jobsOf(plan.work) : Math.min(jobsOf(plan.work), BASELINE_JOBS);
     const study = createStudy();
-    const { facts } = await playRound({ ...common, round, study, profile: undefined }, calmStep(jobs, !isCalmOnly));
+    const { facts } = await playRound(
+      { ...common, round, study, profile: undefined },
+      baselineStep(jobs, !isBaselineOnly),
+    );
     if (!signal.aborted) options.afterBaseline?.();
-    if (signal.aborted || isCalmOnly)
-      return { faultsReason: null, leftOut: isCalmOnly ? ["recovery (--faults none)"] : [] };
-    const calm = await judgeRound();
-    if (calm.isWrongWhenCalm && !calm.isAllKnown)
+    if (signal.aborted || isBaselineOnly)
+      return { faultsReason: null, leftOut: isBaselineOnly ? ["recovery (--faults none)"] : [] };
+    const baseline = await judgeRound();
+    if (baseline.isWrongWhenCalm && !baseline.isAllKnown)
       return { faultsReason: null, leftOut: ["all faults, as it went wrong without them"] };
 
-    const profile = study.profileOf(plan, calm.events, facts);
+    const profile = study.profileOf(plan, baseline.events, facts);
     const faultsReason = describeTimeouts(profile, recoveryBoundMs(plan, profile));
     tell(`Nothing went wrong without faults. ${faultsReason}`);
     const { rounds, leftOut } = given
       ? { rounds: [], leftOut: [] as string[] }
       : planDefaultTrials({ ...options, profile });
+    batchesMs = BATCHES_PER_TRIAL * profile.batchMs;
     steps = given ? [givenStep(given.faults, given.lastsMs)] : rounds.map(trialStep);
-    for (let tries = 1; steps.length > 0 && !signal.aborted && !(options.bail && violations > 0); ) {
+    const isLong = steps.length > 1 && msOf(steps) > LONG_RUN_MS;
+    if (isLong) {
+      tell(describeLongRun(msOf(steps), profile));
+      steps = rounds.toSorted((a, b) => Number(takesJobs(b)) - Number(takesJobs(a))).map(trialStep);
+    }
+    const isOverdue = () => isLong && performance.now() - startedMs > FAILED_RUN_MS;
+    for (let tries = 1; steps.length > 0 && !signal.aborted && !(violations > 0 && (options.bail || isOverdue())); ) {
       round += 1;
       const { again } = await playRound({ ...common, round, study: undefined, profile }, steps[0]!);
       await judgeRound();
@@ -130,7 +166,10 @@ export async function runAppExperiment(
       tries = isAimedAgain ? tries + 1 : 1;
       steps = [...(isAimedAgain ? [again] : []), ...steps.slice(1)];
     }
-    if (steps.length > 0 && !signal.aborted) leftOut.push(`${steps.map(({ name }) => name).join(", ")} (--bail)`);
+    if (steps.length > 0 && !signal.aborted) {
+      const why = options.bail ? "--bail" : "the run was long and had failed; --only-faults runs them";
+      leftOut.push(`${steps.map(({ name }) => name).join(", ")} (${why})`);
+    }
     return { faultsReason, leftOut };
   } finally {
     await servers.close();

@@ -2,8 +2,9 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { isScript } from "../../redis/commands.ts";
-import { type JobCommand, partsOf } from "../infer/locks.ts";
+import { partsOf } from "../infer/locks.ts";
 import { sha1 } from "../infer/script-names.ts";
+import type { CommandEvent } from "../record/events.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
 
 /** Remembers the commands of a round, so that those of one job can be shown as evidence. */
@@ -209,7 +210,7 @@ function eventOf(
     : value === "null"
       ? "nil"
       : (value ?? (onlyReads(request) ? texts[0] : undefined));
-  const command: JobCommand = {
+  const command: CommandEvent["detail"] = {
     command: name,
     args: shown.map((arg) => blankSecrets(arg).slice(0, LONGEST_ARGUMENT)),
     keys,

@@ -2,6 +2,8 @@ import { readFileSync } from "node:fs";
 import { waitedForProcessorMs } from "../../core/process-state.ts";
 import { descendantsOf } from "../../core/supervisor/process-identity.ts";
 import type { Journal } from "../../history/journal.ts";
+import type { Usage } from "../record/events.ts";
+import type { Recorder } from "../record/recorder.ts";
 import type { AppServers } from "./servers.ts";
 import type { Workers } from "./workers.ts";
 
@@ -13,7 +15,7 @@ const WAITS_EVERY_MS = 500;
 /**
  * Records when the machine gives this process no time, and for how long workers, proxy and Redis wait for a processor. Both excuse what is late.
  */
-export function watchMachine(journal: Journal): { stalledMs(): number; stop(): void } {
+export function watchMachine(journal: Journal, recorder: Recorder): { stalledMs(): number; stop(): void } {
   let stalledMs = 0;
   let lastNs = journal.now();
   const stalls = setInterval(() => {
@@ -29,33 +31,24 @@ export function watchMachine(journal: Journal): { stalledMs(): number; stop(): v
     const now = new Map(family.map(({ pid }) => [pid, waitedForProcessorMs(pid)]));
     const waitedMs = Math.round(Math.max(0, ...[...now].map(([pid, ms]) => ms - (before.get(pid) ?? ms))));
     before = now;
-    if (waitedMs > WAITS_EVERY_MS / 10)
-      journal.record({ op: "round", phase: "info", outcome: "waited", detail: { waitedMs } });
+    if (waitedMs > WAITS_EVERY_MS / 10) recorder.mark("waited", { waitedMs });
   };
   const waits = process.platform === "linux" ? setInterval(noteWaits, WAITS_EVERY_MS) : undefined;
   return { stalledMs: () => stalledMs, stop: () => [stalls, waits].forEach(clearInterval) };
 }
 
-/** What one worker uses. 0: not known. */
-export interface Usage {
-  incarnation: number;
-  connections: number;
-  memoryMb: number;
-}
-
-export async function measureWorkers({
-  servers,
-  workers,
-}: {
+export async function measureWorkers(stage: {
   servers: AppServers;
   workers: Workers;
+  recorder: Recorder;
 }): Promise<Usage[]> {
+  const { servers, workers, recorder } = stage;
   const owners = (await servers.stored.clients().catch(() => [])).map(({ address }) => servers.workerAt(address));
   return workers.all.map((_, index) => {
     const pid = workers.pidOf(index + 1) ?? 0;
     const family = pid > 0 ? [pid, ...descendantsOf([{ pid, startTime: "" }]).map((one) => one.pid)] : [];
     return {
-      incarnation: workers.incarnationOf(index + 1),
+      incarnation: recorder.incarnationOf(index + 1),
       connections: owners.filter((worker) => worker === index + 1).length,
       memoryMb: Math.round([...new Set(family)].reduce((sum, one) => sum + readResidentKb(one), 0) / 1024),
     };

@@ -1,13 +1,11 @@
 import type { FaultWorker } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../../faults/triggers.ts";
+import type { WorkInHand } from "../trial/activity.ts";
 
 interface MomentOptions {
   workers(): readonly FaultWorker[];
   workInHand(worker: number): Promise<WorkInHand>;
 }
-
-/** The work that a worker has now: a job before its effect, a job after its effect, or none. */
-export type WorkInHand = "job" | "done job" | "none";
 
 /** The events for which the user's faults wait, such as the third job of the second worker. */
 export interface Moments {

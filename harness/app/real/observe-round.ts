@@ -1,31 +1,27 @@
-import type { HistoryEvent } from "../../contracts/history.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
-import type { Journal, JournalEntry } from "../../history/journal.ts";
+import type { Journal } from "../../history/journal.ts";
 import { crossSlot } from "../../redis/cluster-slots.ts";
-import { type Habits, watchHabits } from "../infer/habits.ts";
 import type { LockStep } from "../infer/lock-traffic.ts";
+import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
 import type { Profile, Study } from "../infer/profile.ts";
 import type { AppPlan } from "../plan.ts";
+import type { Database } from "../program/effect-lists.ts";
 import { type EffectWatch, type SeenEffect, watchEffects } from "../program/effects.ts";
-import type { Answer } from "../program/http.ts";
 import { quotable, type Shell } from "../program/shell.ts";
+import { listAnswers, listEffects, type WorkerDetail, type WorkerEventName } from "../record/events.ts";
+import { ARM, type Recorder } from "../record/recorder.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
+import type { Activity } from "../trial/activity.ts";
 import { createJobTrail } from "./job-trail.ts";
-import type { LiveState } from "./live-state.ts";
 import type { Moments } from "./moments.ts";
 import type { AppServers } from "./servers.ts";
 import { watchTraffic } from "./traffic.ts";
 
-/** The name of the program in histories. The history of a lock run has the name of the lock there. */
-export const ARM = "app";
-
 /** The limit of kept commands of other clients. These commands show how jobs were added. */
 const MAX_FOREIGN_COMMANDS = 100_000;
-/** Commands are recorded for this many jobs of the calm round. */
+/** Commands are recorded for this many jobs of the baseline. */
 const FOLLOWED = 50;
-/** So many lines that match a pattern of `--never` are recorded in a round. */
-const MAX_LINES = 1_000;
 const SAMPLE_NS = 500e6;
 /** A line that reports an error. Indented lines are the rest of one. */
 const ERROR = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READONLY|NOSCRIPT)/;
@@ -35,9 +31,8 @@ const OTHER_TOPOLOGY_MS = 3_000;
 /** What is seen of the workers from outside: their output, their effects, their answers, and their commands to Redis. */
 export interface Observation {
   effects: EffectWatch;
-  habits: Habits;
+  periodicCommands: PeriodicCommands;
   readLine(worker: number, line: string): void;
-  noteAnswer(answer: Answer): void;
   /** From now on, effects count. Before that, workers do jobs that an earlier run left in a database. */
   startAdding(): void;
   /** The kinds of requests that workers sent before this. */
@@ -49,11 +44,6 @@ export interface Observation {
   hasReceived(): boolean;
   /** The last error reply of Redis. */
   lastError(): string | undefined;
-  /** How many requests had no answer or an error status, and the last of them. */
-  failedRequests(): number;
-  lastFailedAnswer(): Answer | undefined;
-  /** The effects so far, as lines of NDJSON for the user's check. */
-  effectLines(): string[];
   /** Calls back for each request of a worker, when Redis has replied. Returns a function that stops this. */
   onRequest(listener: (request: Request) => void): () => void;
   /** Waits until all commands that Redis has executed so far are read. */
@@ -74,35 +64,36 @@ export interface Observed {
   round: number;
   servers: AppServers;
   startedAtMonotonicNs: string;
-  /** The calm round is studied. Later rounds have its profile. */
+  /** The baseline is studied. Later rounds have its profile. */
   study: Study | undefined;
   profile: Profile | undefined;
   nameOfScript(hash: string): string | undefined;
   shell: Shell;
+  /** The private PostgreSQL, if the run has one. */
+  database?: Database | undefined;
   journal: Journal;
-  live: LiveState;
+  recorder: Recorder;
+  activity: Activity;
   moments: Moments;
-  incarnationOf(worker: number): number;
 }
 
 export async function observeRound(observed: Observed): Promise<Observation> {
-  const { plan, round, servers, study, profile, journal, live, moments, incarnationOf } = observed;
+  const { plan, round, servers, study, profile, journal, recorder, activity, moments } = observed;
+  const { incarnationOf } = recorder;
   const startNs = BigInt(observed.startedAtMonotonicNs);
   const trail = createJobTrail(observed.nameOfScript);
-  const never = (plan.never ?? []).map((pattern) => ({ pattern, expression: new RegExp(pattern) }));
   const listeners = new Set<(request: Request) => void>();
-  const seen: HistoryEvent[] = [];
   const idleKinds = new Set<string>();
-  const habits = watchHabits(plan, journal.now, incarnationOf);
+  const periodicCommands = watchPeriodicCommands(plan, journal.now, incarnationOf);
   const foreign: (Request & { client: string })[] = [];
   /** The last blocking command of each client. */
   const blocking = new Map<string, readonly Command[]>();
   const recordedNs = new Map<string, number>();
-  let forbiddenLines = 0;
   let isAdding = plan.work.from === "program";
-  let [earlier, hasReceived, hasUsedKeys, hasWarned] = [0, false, false, false];
-  let failedRequests = 0;
-  let lastFailedAnswer: Answer | undefined;
+  let hadEffects = false;
+  let hasReceived = false;
+  let hasUsedKeys = false;
+  let hasWarned = false;
   let lastError: string | undefined;
   let otherTopology: NodeJS.Timeout | undefined;
   let breakWith: (error: Error) => void = () => {};
@@ -111,38 +102,18 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   });
   broken.catch(() => {});
 
-  const record = (worker: number, outcome: string, detail?: JournalEntry["detail"]) =>
-    journal.record({ op: "worker", phase: "info", outcome, worker, incarnation: incarnationOf(worker), detail });
-
   /** What may happen very often is recorded at most twice a second for each worker. */
-  function sample(worker: number, outcome: string, detail?: () => JournalEntry["detail"]): void {
-    const [name, nowNs] = [`${worker} ${outcome}`, journal.now()];
-    if (nowNs < (recordedNs.get(name) ?? 0) + SAMPLE_NS) return;
-    recordedNs.set(name, nowNs);
-    record(worker, outcome, detail?.());
+  function sample<Name extends WorkerEventName>(worker: number, name: Name, detail: () => WorkerDetail<Name>): void {
+    const [kind, nowNs] = [`${worker} ${name}`, journal.now()];
+    if (nowNs < (recordedNs.get(kind) ?? 0) + SAMPLE_NS) return;
+    recordedNs.set(kind, nowNs);
+    recorder.noteWorker(worker, name, detail());
   }
 
-  function noteEffect({ identity, text, key, harmless }: SeenEffect, worker: number): void {
-    if (!isAdding) {
-      earlier += 1;
-      return;
-    }
-    if (harmless) live.noteWork(worker);
-    const event: HistoryEvent = {
-      atNs: journal.now(),
-      round,
-      arm: ARM,
-      op: "effect",
-      phase: "ok",
-      job: identity,
-      worker,
-      incarnation: incarnationOf(worker),
-      outcome:
-        harmless && live.done.has(identity) ? "fenced" : live.noteEffect(identity, worker) ? "first" : "repeated",
-      detail: { text, key },
-    };
-    seen.push(event);
-    journal.record(event);
+  function noteEffect(effect: SeenEffect, worker: number): void {
+    hadEffects = true;
+    if (!isAdding) return;
+    recorder.noteEffect(effect, worker);
     study?.noteEffect(worker);
     // A line of a file may come from any worker.
     for (let one = 1; one <= plan.workers; one++) if (worker === 0 || worker === one) moments.come(one, "effect");
@@ -151,11 +122,12 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   /** Redis has accepted a request of a worker. */
   function noteAccepted(request: Pick<Request, "worker" | "commands">): void {
     const kind = kindOf(request);
-    habits.note(request);
+    periodicCommands.note(request);
     if (!isAdding) idleKinds.add(kind);
     else if (!idleKinds.has(kind)) hasReceived = true;
     // If it is not known how a worker asks for work, any request may be that. A service shows by its answers that it works.
-    if (profile && (profile.asks.size > 0 ? profile.asks.has(kind) : !plan.http)) live.noteAsked(request.worker);
+    if (profile && (profile.pollCommands.size > 0 ? profile.pollCommands.has(kind) : !plan.http))
+      activity.noteReady(request.worker);
   }
 
   function noteExchange(worker: number, { atNs, requests, texts, value, error }: Exchange): void {
@@ -176,12 +148,12 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     hasUsedKeys = true;
     const refusable = study && !hasWarned && !servers.topology.cluster ? crossSlot(requests) : undefined;
     if (refusable)
-      record(0, "warning", {
+      recorder.noteWorker(0, "warning", {
         text: `On a cluster, ${refusable.command} would fail with CROSSSLOT. Try --topology cluster.`,
       });
     hasWarned ||= refusable !== undefined;
     trail.note(request);
-    study?.noteRequest(request, live.workInHand(worker) !== "none");
+    study?.noteRequest(request, activity.workInHand(worker) !== "none");
     for (const listener of listeners) listener(request);
     if (value === "error") return;
     noteAccepted(request);
@@ -193,8 +165,8 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       (value !== "null" || plan.work.from === "program") &&
       !onlyReads(request)
     ) {
-      live.noteWork(worker);
-      sample(worker, "works");
+      activity.noteWork(worker);
+      sample(worker, "works", () => ({}));
     }
   }
 
@@ -207,23 +179,25 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       }, OTHER_TOPOLOGY_MS);
     }
     if (!hasKeys || worker === 0) return;
-    lastError = quotable(error);
+    const text = quotable(error);
+    lastError = text;
     const outcome = /^CROSSSLOT|non local key/.test(error) ? "cross-slot" : "refused";
-    sample(worker, outcome, () => ({ command, text: lastError }));
+    sample(worker, outcome, () => ({ command, text }));
   }
 
   const effects = await watchEffects(plan.effects, {
     workers: plan.workers,
     shell: observed.shell,
+    database: observed.database,
     onEffect: noteEffect,
   });
   const stopListening = servers.onReply(noteExchange);
   const traffic = await watchTraffic(servers, journal.now, {
     onStep(step, atNs) {
       const incarnation = incarnationOf(step.worker);
-      live.noteStep(step, incarnation);
+      activity.noteLockStep(step, incarnation);
       recordStep(journal, step, incarnation, atNs);
-      if (step.step === "granted" && live.isWork(step.key)) moments.come(step.worker, "grant");
+      if (step.step === "granted" && activity.isJobLock(step.key)) moments.come(step.worker, "grant");
     },
     onCommand(words, { worker, client, atNs }) {
       // The proxy reports a command with its reply. A blocking command may never get one.
@@ -249,53 +223,21 @@ export async function observeRound(observed: Observed): Promise<Observation> {
 
   return {
     effects,
-    habits,
+    periodicCommands,
     idleKinds,
     broken,
     readLine(worker, line) {
       effects.read(worker, line);
-      for (const { pattern, expression } of never) {
-        if (expression.test(line) && forbiddenLines++ < MAX_LINES)
-          record(worker, "never", { pattern, text: quotable(line) });
-      }
+      recorder.noteLine(worker, line);
       if (profile && ERROR.test(line)) sample(worker, "error", () => ({ text: quotable(line) }));
-    },
-    noteAnswer({ worker, ...detail }) {
-      const isGood = detail.status > 0 && detail.status < 400;
-      hasReceived = true;
-      if (detail.status > 0 && detail.status < 500) live.noteAsked(worker);
-      if (isGood) live.noteWork(worker);
-      else [failedRequests, lastFailedAnswer] = [failedRequests + 1, { worker, ...detail }];
-      journal.record({
-        op: "deliver",
-        phase: isGood ? "ok" : "fail",
-        worker,
-        incarnation: incarnationOf(worker),
-        detail,
-      });
     },
     startAdding() {
       isAdding = true;
     },
-    hadEffects: () => earlier + seen.length > 0,
+    hadEffects: () => hadEffects,
     producedNs: () => foreign.findLast(isOfProducer)?.atNs ?? 0,
-    hasReceived: () => hasReceived || live.workedNs() > 0,
+    hasReceived: () => hasReceived || activity.workedNs() > 0 || listAnswers(recorder.events).length > 0,
     lastError: () => lastError,
-    failedRequests: () => failedRequests,
-    lastFailedAnswer: () => lastFailedAnswer,
-    effectLines() {
-      const epochMs = Date.now() - journal.now() / 1e6;
-      return seen.map(({ job, atNs, worker, outcome, detail }) => {
-        const effect = {
-          job,
-          timeMs: Math.round(epochMs + atNs / 1e6),
-          worker,
-          ...detail,
-          harmless: outcome === "fenced",
-        };
-        return `${JSON.stringify(effect)}\n`;
-      });
-    },
     onRequest(listener) {
       listeners.add(listener);
       return () => listeners.delete(listener);
@@ -309,12 +251,14 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     },
     undone() {
       noteProducer();
+      const seen = listEffects(recorder.events);
       return seen.length === 0 ? [] : trail.undone(seen);
     },
     recordJobs(wrong) {
       noteProducer();
+      const seen = listEffects(recorder.events);
       // Without faults, a few jobs that were done once show by which commands the program gets its jobs.
-      const jobs = [...new Set([...seen.slice(0, study ? FOLLOWED : 0).map(({ job }) => `${job}`), ...wrong])];
+      const jobs = [...new Set([...seen.slice(0, study ? FOLLOWED : 0).map(({ job }) => job), ...wrong])];
       if (jobs.length === 0) return;
       for (const event of trail.follow(
         jobs.map((job) => ({ round, arm: ARM, job })),

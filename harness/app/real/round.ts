@@ -2,12 +2,15 @@ import { setMaxListeners } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TopologyName } from "../../contracts/fault.ts";
-import type { FaultDetail, HistoryEvent } from "../../contracts/history.ts";
+import type { FaultDetail } from "../../contracts/history.ts";
 import { UsageError } from "../../core/errors.ts";
 import { endForeign, type Supervisor } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
-import type { CalmFacts } from "../infer/profile.ts";
+import { beforeSecondBatch } from "../infer/job-names.ts";
+import { chooseJobOptions } from "../infer/job-options.ts";
+import type { BaselineFacts } from "../infer/profile.ts";
+import { measureSlowdown } from "../infer/timeouts.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
 import { roleOf, servesHttp } from "../plan.ts";
 import { connectToServers } from "../program/bullmq-queue.ts";
@@ -15,18 +18,23 @@ import { makeEnvironment } from "../program/environment.ts";
 import { type Balancer, connectTo, startBalancer } from "../program/http.ts";
 import { createLoad, type Load } from "../program/load.ts";
 import { type Environment, outputFile, quotedLines, runCommand, type Shell } from "../program/shell.ts";
-import { beforeSecondBatch, readLedger } from "../record/ledger.ts";
+import { readLedger } from "../record/ledger.ts";
 import { DIAGNOSED } from "../record/read-record.ts";
-import { liveState } from "./live-state.ts";
-import { measureWorkers, watchMachine } from "./machine.ts";
+import { ARM, Recorder } from "../record/recorder.ts";
+import { Activity } from "../trial/activity.ts";
+import { makeExpectations } from "./expectations.ts";
+import { watchMachine } from "./machine.ts";
 import { createMoments } from "./moments.ts";
-import { ARM, type Observation, type Observed, observeRound } from "./observe-round.ts";
-import type { Stage, Step } from "./stage.ts";
+import { type Observation, type Observed, observeRound } from "./observe-round.ts";
+import { makeRealTime, type Stage, type Step } from "./stage.ts";
 import { untilStarted, watchConnections } from "./start.ts";
 import { startWorkers, type Workers } from "./workers.ts";
 
 export interface RoundOptions
-  extends Pick<Observed, "plan" | "round" | "servers" | "startedAtMonotonicNs" | "study" | "profile" | "nameOfScript"> {
+  extends Pick<
+    Observed,
+    "plan" | "round" | "servers" | "startedAtMonotonicNs" | "study" | "profile" | "nameOfScript" | "database"
+  > {
   topology: TopologyName;
   /** A free port for each worker, if the program serves HTTP. */
   freePorts: readonly number[];
@@ -52,14 +60,16 @@ export interface RoundPhase {
 
 interface PlayedRound {
   again: Step | undefined;
-  facts: CalmFacts;
+  facts: BaselineFacts;
 }
 
 /** How long a worker has to end its jobs after SIGTERM at the end of a round, ms. */
 const END_GRACE_MS = 10_000;
+/** And when the run tries new workers. */
+const RESTART_GRACE_MS = 2_000;
 const CHECK_LIMIT_MS = 300_000;
 /** A request of the run waits this long for its answer, or three times as long as the slowest job, ms. */
-const REQUEST_TIMEOUT_MS = { calm: 60_000, least: 5_000 };
+const REQUEST_TIMEOUT_MS = { baseline: 60_000, least: 5_000 };
 
 /**
  * Starts new workers on an empty Redis, and plays a step. Then runs the user's check, and ends the workers. The journal has what happened.
@@ -69,17 +79,18 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
   const { plan, round, profile, folder, servers, supervisor, cwd, startedAtMonotonicNs } = options;
   await servers.empty();
   const file = journalPath(folder, round, 0, "app");
-  const { journal, kept } = keepingWork(openJournal({ file, startedAtMonotonicNs, round, arm: ARM, worker: 0 }));
+  const journal = openJournal({ file, startedAtMonotonicNs, round, arm: ARM, worker: 0 });
   const over = new AbortController();
   const signal = AbortSignal.any([options.signal, over.signal]);
   // Every fault and every command that adds a job listens, and Node warns of a leak from the eleventh listener on.
   setMaxListeners(0, signal);
-  const live = liveState({ now: journal.now, jobLocks: profile && new Set(profile.jobLocks.map(({ name }) => name)) });
+  const activity = new Activity(journal.now, profile && new Set(profile.jobLocks.map(({ name }) => name)));
+  const recorder = new Recorder({ plan, round, activity, now: journal.now, store: journal.record });
   mkdirSync(join(folder, "output"), { recursive: true });
   const logOf = (who: string) => join("output", `${step.name.replace(/\W+/g, "-").replace(/-$/, "")}-${who}.log`);
   const nameOf = (worker: number) => `${roleOf(plan, worker).name ?? "worker"}-${worker}`;
   const producerOutput = "command" in plan.work ? outputFile(join(folder, logOf("start"))) : undefined;
-  const machine = watchMachine(journal);
+  const machine = watchMachine(journal, recorder);
   let [workers, observation, balancer, load]: [Workers?, Observation?, Balancer?, Load?] = [];
 
   let stopWatchingSentinels: (() => void) | undefined;
@@ -105,7 +116,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     workers: () => workers?.all ?? [],
     async workInHand(worker) {
       await observation?.caughtUp();
-      return live.workInHand(worker);
+      return activity.workInHand(worker);
     },
   });
   try {
@@ -115,79 +126,98 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       balancer = await startBalancer({
         workers: plan.workers,
         connect,
-        onAnswer: (one) => observation?.noteAnswer(one),
+        onAnswer: (answer) => recorder.noteAnswer(answer),
       });
     stopWatchingSentinels = await servers.topology.sentinelGroup?.onFailover(({ former }) =>
       recordFailover(journal, former),
     );
-    const incarnationOf = (worker: number) => workers?.incarnationOf(worker) ?? 1;
-    const seen = await observeRound({ ...options, shell, journal, live, moments, incarnationOf });
+    const seen = await observeRound({ ...options, shell, journal, recorder, activity, moments });
     observation = seen;
-    workers = startWorkers({
-      ...{ supervisor, journal, cwd, workers: plan.workers, programOf },
+    const running = startWorkers({
+      supervisor,
+      recorder,
+      cwd,
+      workers: plan.workers,
+      programOf,
       logOf: (worker) => join(folder, logOf(nameOf(worker))),
       hasWorked: () =>
-        round > 1 || (servers.connected.size > 0 && live.workedNs() > 0) || /^CROSSSLOT/.test(seen.lastError() ?? ""),
+        round > 1 ||
+        (servers.connected.size > 0 && activity.workedNs() > 0) ||
+        /^CROSSSLOT/.test(seen.lastError() ?? ""),
       onLine(worker, line) {
         options.onLine?.(worker, line);
         seen.readLine(worker, line);
       },
     });
-    const isClient = () => servesHttp(plan) && !(profile ? profile.producerUsesRedis : seen.producedNs() > 0);
+    workers = running;
     const slowestMs = Math.max(3 * (profile?.paceMs ?? 0), 2 * (plan.answerWithinMs ?? 0), REQUEST_TIMEOUT_MS.least);
-    const adding = createLoad({
-      ...{ nextId: options.nextId, isCalm: () => !profile, hasEffects: plan.effects !== undefined },
-      ...{ journal, signal, isClient },
-      bullmq: { cwd, connect: (ioredis) => connectToServers(ioredis, servers) },
+    load = createLoad({
+      nextId: options.nextId,
+      seed: plan.seed,
+      isFaultFree: () => !profile,
+      canRepeat: profile?.canRepeat ?? false,
+      hasEffects: plan.effects !== undefined,
+      recorder,
+      signal,
+      isClient: () => servesHttp(plan) && !(profile ? profile.producerUsesRedis : seen.producedNs() > 0),
+      bullmq: { cwd, jobOptions: chooseJobOptions(plan), connect: (ioredis) => connectToServers(ioredis, servers) },
       work: "data" in plan.work ? { ...plan.work, data: programOf(0).fill(plan.work.data) } : plan.work,
       runProducer: (command, signal) => runCommand(command, shell, { signal, onLine: producerOutput?.write }),
-      http: balancer && { balancer, timeoutMs: profile ? slowestMs : REQUEST_TIMEOUT_MS.calm },
-      failedRequests: seen.failedRequests,
+      http: balancer && { balancer, timeoutMs: profile ? slowestMs : REQUEST_TIMEOUT_MS.baseline },
       producedNs: seen.producedNs,
     });
-    load = adding;
-    const canAdd = () =>
-      plan.work.from === "command"
-        ? adding.calls === 0 || (adding.pending() === 0 && profile?.canRepeat === true)
-        : plan.work.from !== "program";
+    const expected = makeExpectations(plan, profile, servers);
     const stage: Stage = {
-      ...{ plan, profile, servers, journal, live, workers, moments, startedAtMonotonicNs, signal, isClient, load },
-      ...{ topology: options.topology, observation, loadStartNs: 0, startupMs: 0, stalledMs: machine.stalledMs },
+      plan,
+      expected,
+      clock: { ...makeRealTime(signal), stalledMs: machine.stalledMs, slowdown: measureSlowdown },
+      recorder,
+      activity,
+      load,
+      stored: servers.stored,
+      ledger: () => readLedger(plan, recorder.events, { names: profile?.names }).units,
+      catchUp: async () => void (await Promise.all([seen.effects.caughtUp(), seen.noteBlocked()])),
+      isRunning: ({ worker, incarnation }) => incarnation === recorder.incarnationOf(worker),
+      restartWorkers: (meanwhile) => running.restart(RESTART_GRACE_MS, meanwhile),
+      show(doing) {
+        const activeFaults = () => stage.faults.flatMap((active) => active());
+        options.onPhase({ step, activity: doing, effects: () => activity.done.size, activeFaults });
+      },
+      profile,
+      topology: options.topology,
+      servers,
+      workers,
+      observation,
+      moments,
+      journal,
+      startedAtMonotonicNs,
+      loadStartNs: 0,
       faults: [],
-      canAdd,
-      canProbe: () => canAdd() || plan.work.from === "program",
-      ledger: () => readLedger(plan, kept, profile?.batch),
-      measureWorkers: () => measureWorkers(stage),
-      mark: (outcome, detail) => journal.record({ op: "round", phase: "info", outcome, detail }),
-      show: (activity) =>
-        options.onPhase({
-          ...{ step, activity, effects: () => live.done.size },
-          activeFaults: () => stage.faults.flatMap((active) => active()),
-        }),
+      signal,
     };
 
     stage.show("starting the workers");
     const broken = Promise.race([workers.broken, servers.broken, seen.broken, load.broken, watchConnections(stage)]);
     broken.catch(() => {});
     let played: Awaited<ReturnType<Step["play"]>> = { isWell: false };
-    let started: Pick<CalmFacts, "eager" | "listeners"> = { eager: [], listeners: [] };
-    let calmUndone: string[] = [];
+    let started: Pick<BaselineFacts, "eager" | "listeners"> = { eager: [], listeners: [] };
+    let baselineUndone: string[] = [];
     const play = async () => {
       const startedMs = performance.now();
       started = await untilStarted(stage, ports);
-      stage.startupMs = performance.now() - startedMs;
+      expected.startupMs = performance.now() - startedMs;
       seen.startAdding();
       stage.loadStartNs = journal.now();
       const commands = [...(producerOutput ? ["start"] : []), ...(plan.check ? ["check"] : [])];
-      stage.mark("load-start", { output: [...ports.map((_, index) => nameOf(index + 1)), ...commands].map(logOf) });
-      stage.mark("step", { name: step.name });
+      recorder.mark("load-start", { output: [...ports.map((_, index) => nameOf(index + 1)), ...commands].map(logOf) });
+      recorder.mark("step", { name: step.name });
       stage.show("working");
       played = await step.play(stage);
-      stage.mark("healed");
+      recorder.mark("healed", {});
       await seen.effects.caughtUp();
-      stage.mark("drained", { givenUp: await servers.stored.givenUp().catch(() => []) });
+      recorder.mark("drained", { givenUp: await servers.stored.givenUp().catch(() => []) });
       if (plan.check !== undefined) await check(plan.check, stage, { ...options, shell, log: logOf("check") });
-      if (!profile && plan.work.from === "command") calmUndone = seen.undone();
+      if (!profile && plan.work.from === "command") baselineUndone = seen.undone();
       await step.afterwards?.(stage);
     };
     // If the run is interrupted, what it has recorded until now counts.
@@ -199,21 +229,19 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     over.abort();
     const graceMs = options.signal.aborted || !played.isWell ? 1_000 : END_GRACE_MS;
     for (const worker of await workers.end(graceMs)) {
-      if (graceMs === END_GRACE_MS)
-        journal.record({ op: "worker", phase: "info", outcome: "killed", worker, detail: { ignoredSigterm: true } });
+      if (graceMs === END_GRACE_MS) recorder.noteWorker(worker, "killed", { ignoredSigterm: true });
     }
     await seen.caughtUp();
     const producerUsesRedis = seen.producedNs() > 0;
-    const wrong = readLedger(plan, beforeSecondBatch(kept), profile?.batch).filter(
-      (unit) => isUndone(unit) || isRepeated(unit),
-    );
-    const undone = (wrong.some(({ name }) => name === undefined) ? seen.undone() : calmUndone).slice(0, 1_000);
-    stage.mark("copies-ended", { undone });
+    const { units } = readLedger(plan, beforeSecondBatch(recorder.events), { names: profile?.names });
+    const wrong = units.filter((unit) => isUndone(unit) || isRepeated(unit));
+    const undone = (wrong.some(({ name }) => name === undefined) ? seen.undone() : baselineUndone).slice(0, 1_000);
+    recorder.mark("copies-ended", { undone });
     seen.recordJobs([...wrong.flatMap(({ name }) => name ?? []).slice(0, DIAGNOSED), ...undone.slice(0, DIAGNOSED)]);
     const facts = {
       ...started,
       idleKinds: seen.idleKinds,
-      habits: seen.habits.measurePeriods(),
+      periodicCommands: seen.periodicCommands.measurePeriods(),
       producerUsesRedis,
       isProducerProxied: servers.connected.has(0),
     };
@@ -228,17 +256,6 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     endForeign(supervisor);
     journal.close();
   }
-}
-
-/** A journal that also keeps in memory what the ledger is made of. */
-function keepingWork(stored: Journal): { journal: Journal; kept: HistoryEvent[] } {
-  const kept: HistoryEvent[] = [];
-  const record: Journal["record"] = (entry) => {
-    const event = { worker: 0, ...entry, atNs: entry.atNs ?? stored.now() };
-    if (/^(arrive|effect|deliver|round)$/.test(entry.op)) kept.push(event as HistoryEvent);
-    stored.record(event);
-  };
-  return { journal: { ...stored, record }, kept };
 }
 
 /** Sentinels also promote a replica when a busy machine lets the primary wait. Such a failover loses writes, too. */
@@ -257,7 +274,7 @@ async function check(
 ) {
   stage.show("checking");
   const file = join(at.temporaryFolder, "effects.ndjson");
-  writeFileSync(file, stage.observation.effectLines().join(""));
+  writeFileSync(file, stage.recorder.formatEffects());
   const output = outputFile(join(at.folder, at.log));
   const shell = { ...at.shell, env: { ...at.shell.env, EFFECTS_FILE: file } };
   const signal = AbortSignal.any([stage.signal, AbortSignal.timeout(CHECK_LIMIT_MS)]);
@@ -265,5 +282,5 @@ async function check(
   await output.close();
   if (!stage.profile && /code 12[67]$/.test(failure ?? ""))
     throw new UsageError(`--check ${command} cannot be run.${quotedLines(lastLines)}`, { code: "BAD_VALUE" });
-  stage.mark("check", { failure, wasEnded, lines: lastLines });
+  stage.recorder.mark("check", { failure, wasEnded, lines: lastLines });
 }

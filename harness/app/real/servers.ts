@@ -217,7 +217,9 @@ function urlOf({ host, port, username, password, db }: NodeAddress): string {
 }
 
 async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> {
-  const running = nodes.filter(({ server }) => server?.alive).map(({ admin }) => admin);
+  // The only server will answer when it goes on. One of several may have been replaced meanwhile.
+  const answers = ({ server }: RedisNodeHandle) => server?.alive && !(server.isPaused && nodes.length > 1);
+  const running = nodes.filter(answers).map(({ admin }) => admin);
   const roles = nodes.length === 1 ? ["master"] : await Promise.all(running.map(roleOf));
   return running.filter((_, index) => roles[index] === "master");
 }

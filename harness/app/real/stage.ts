@@ -1,4 +1,3 @@
-import { availableParallelism, loadavg } from "node:os";
 import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
@@ -9,51 +8,32 @@ import { definitionOf, faultRegistry } from "../../faults/registry.ts";
 import type { Journal } from "../../history/journal.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { Profile } from "../infer/profile.ts";
-import type { Unit } from "../judge/record.ts";
-import type { AppPlan } from "../plan.ts";
 import type { Load } from "../program/load.ts";
-import type { LiveState } from "./live-state.ts";
-import type { Usage } from "./machine.ts";
+import type { Recorder } from "../record/recorder.ts";
+import { type Testbed, waitUntil } from "../trial/testbed.ts";
 import type { Moments } from "./moments.ts";
 import type { Observation } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
 import type { Workers } from "./workers.ts";
 
-/** A running round: everything that its step acts on. */
-export interface Stage {
-  plan: AppPlan;
-  topology: TopologyName;
-  /** Undefined: this is the calm round. */
-  profile: Profile | undefined;
-  servers: AppServers;
-  journal: Journal;
-  live: LiveState;
-  workers: Workers;
+/** The testbed of a real run, with what the injection of its faults needs beside it. */
+export interface Stage extends Testbed {
+  recorder: Recorder;
   load: Load;
+  /** Undefined: this is the baseline. */
+  profile: Profile | undefined;
+  topology: TopologyName;
+  servers: AppServers;
+  workers: Workers;
   observation: Observation;
   moments: Moments;
+  /** Faults write their own events to it. */
+  journal: Journal;
   startedAtMonotonicNs: string;
   /** When the work of the round began, ns. The planned times of faults count from here. */
   loadStartNs: number;
-  /** How long the workers of this round took to start, in ms. */
-  startupMs: number;
-  /** For how long the machine has given this process no time in this round, in ms. */
-  stalledMs(): number;
   /** For each fault or set of faults that has begun: the names of those that are in force. */
   faults: (() => string[])[];
-  /** The work of this round until now. */
-  ledger(): Unit[];
-  measureWorkers(): Promise<Usage[]>;
-  /** Whether more work can be given to these workers. */
-  canAdd(): boolean;
-  /** The same, or the program finds fresh work by itself. */
-  canProbe(): boolean;
-  /** True: the producer sends requests to the workers, and does not write to Redis. */
-  isClient(): boolean;
-  /** Records a fact about the round. */
-  mark(outcome: string, detail?: Record<string, unknown>): void;
-  /** Shows what the run waits for. */
-  show(activity: string): void;
   /** Is aborted when the run is interrupted, and at the end of the round. */
   signal: AbortSignal;
 }
@@ -76,21 +56,25 @@ export interface Step {
 
 const LOOK_EVERY_MS = 100;
 
-/** The factor for time limits on a busy machine, from 1 to 2. */
-export const slowdown = (): number => Math.min(2, Math.max(1, (loadavg()[0] ?? 0) / availableParallelism()));
+/** Real time. Its waits reject when the signal aborts. */
+export const makeRealTime = (signal: AbortSignal, everyMs = LOOK_EVERY_MS) => ({
+  nowMs: () => performance.now(),
+  lookAfterMs: () => everyMs,
+  async sleep(ms: number) {
+    await sleepUnlessAborted(ms, signal);
+    signal.throwIfAborted();
+  },
+});
 
 /** Waits until the condition holds. Resolves with false if the time is over first. Rejects when the signal aborts. */
 export async function until(
   signal: AbortSignal,
   holds: () => unknown,
   limitMs: number,
-  everyMs = LOOK_EVERY_MS,
+  everyMs?: number,
 ): Promise<boolean> {
-  for (const endMs = performance.now() + limitMs; ; await sleepUnlessAborted(everyMs, signal)) {
-    signal.throwIfAborted();
-    if (await holds()) return true;
-    if (performance.now() >= endMs) return false;
-  }
+  signal.throwIfAborted();
+  return await waitUntil(makeRealTime(signal, everyMs), holds, limitMs);
 }
 
 /** Which faults a run with these workers and servers allows. */
@@ -146,7 +130,7 @@ export interface Injected {
 export function inject(stage: Stage, fault: PlannedFault, trial: number, early?: AbortSignal): Injected {
   const { journal, loadStartNs, signal } = stage;
   const id = `f${stage.faults.length + 1}`;
-  stage.mark("strike", { trial, fault: id });
+  stage.recorder.mark("strike", { trial, fault: id });
   const trigger = { kind: "at", atMs: Math.floor((journal.now() - loadStartNs) / 1e6) } as const;
   const driver = driverOf(stage, {
     faults: [{ ...fault, id, trigger }],

@@ -1,29 +1,30 @@
 import { UsageError } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { duration } from "../../core/words.ts";
-import type { CalmFacts } from "../infer/profile.ts";
+import type { BaselineFacts } from "../infer/profile.ts";
+import { measureSlowdown } from "../infer/timeouts.ts";
 import { listRoles, servesHttp } from "../plan.ts";
 import { connectTo } from "../program/http.ts";
 import { quotedLines } from "../program/shell.ts";
-import { type Stage, slowdown, until } from "./stage.ts";
+import { type Stage, until } from "./stage.ts";
 
 /** How long a worker may take to connect to Redis, or to listen, on an idle machine, ms. */
 const START_LIMIT_MS = 30_000;
-/** Some programs connect only when they have a job. So after this time, the calm round adds jobs anyway, ms. */
+/** Some programs connect only when they have a job. So after this time, the baseline adds jobs anyway, ms. */
 const SOON_MS = 5_000;
 /** A worker that has sent no new kind of command for this long has started, ms. */
 const STARTED_MS = 300;
 /** The proxy may report a connection this long after the program has reported its first job, ms. */
 const PROXY_DELAY_MS = 200;
 
-const limitMs = ({ plan }: Stage): number => plan.startWithinMs ?? START_LIMIT_MS * slowdown();
+const limitMs = ({ plan }: Stage): number => plan.startWithinMs ?? START_LIMIT_MS * measureSlowdown();
 const nameOf = ({ plan }: Stage): string => (plan.roles ? "The program" : plan.command.join(" "));
 
-/** Waits until the workers are ready for jobs. In the calm round, this finds out which of them listen, and which connect unasked. */
+/** Waits until the workers are ready for jobs. In the baseline, this finds out which of them listen, and which connect unasked. */
 export async function untilStarted(
   stage: Stage,
   ports: readonly number[],
-): Promise<Pick<CalmFacts, "eager" | "listeners">> {
+): Promise<Pick<BaselineFacts, "eager" | "listeners">> {
   const { plan, profile, servers, observation, workers, signal } = stage;
   const roles = listRoles(plan).map((role) => role.workers);
   let listeners: number[] = [];
@@ -36,7 +37,7 @@ export async function untilStarted(
     if (profile) return profile.listeners.every(listens);
     return listeners.length > 0 && roles.every((role) => role.every(listens) || !role.some(listens));
   };
-  const soonMs = plan.startWithinMs ?? SOON_MS * slowdown();
+  const soonMs = plan.startWithinMs ?? SOON_MS * measureSlowdown();
   const waitMs = plan.http || profile ? limitMs(stage) : soonMs;
   if (servesHttp(plan) && !(await until(signal, areListening, waitMs)) && plan.http) {
     throw new UsageError(
@@ -51,7 +52,7 @@ export async function untilStarted(
   await until(signal, areConnected, profile ? limitMs(stage) : plan.http && !plan.roles ? SOON_MS : soonMs);
   for (let kinds = -1, tries = 0; kinds < observation.idleKinds.size && tries < 10; tries++) {
     kinds = observation.idleKinds.size;
-    await sleepUnlessAborted(STARTED_MS * slowdown(), signal);
+    await sleepUnlessAborted(STARTED_MS * measureSlowdown(), signal);
   }
   if (servesHttp(plan)) await areListening();
   return { listeners, eager: [...servers.connected] };
@@ -64,10 +65,11 @@ const WHERE_REDIS_IS =
 export async function watchConnections(stage: Stage): Promise<never> {
   const { servers, signal, workers, observation } = stage;
   // A program that serves HTTP may connect only at its first request.
-  const waitMs = limitMs(stage) + (stage.plan.http ? SOON_MS * slowdown() + START_LIMIT_MS : 0);
+  const waitMs = limitMs(stage) + (stage.plan.http ? SOON_MS * measureSlowdown() + START_LIMIT_MS : 0);
   const isConnected = () => servers.connected.size > 0;
   const isInTime = await until(signal, () => isConnected() || observation.hadEffects(), waitMs);
-  if (await until(signal, isConnected, isInTime ? PROXY_DELAY_MS * slowdown() : 0)) return await new Promise(() => {});
+  if (await until(signal, isConnected, isInTime ? PROXY_DELAY_MS * measureSlowdown() : 0))
+    return await new Promise(() => {});
   const lines = quotedLines(workers.lastLines());
   if (isInTime) {
     throw new UsageError(

@@ -2,13 +2,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
-import type { Journal } from "../../history/journal.ts";
 import { type Program, type ProgramExit, type ProgramOptions, startProgram } from "../program/program.ts";
-import { keepLine, outputFile, quotable, quotedLines } from "../program/shell.ts";
+import { keepLine, outputFile, quotedLines } from "../program/shell.ts";
+import type { Recorder } from "../record/recorder.ts";
 
 interface WorkersOptions {
   supervisor: Supervisor;
-  journal: Journal;
+  recorder: Recorder;
   cwd: string;
   workers: number;
   programOf(worker: number): Pick<ProgramOptions, "command" | "env">;
@@ -23,7 +23,6 @@ interface WorkersOptions {
 export interface Workers {
   /** The workers, as faults see them. */
   readonly all: readonly FaultWorker[];
-  incarnationOf(worker: number): number;
   pidOf(worker: number): number | undefined;
   /** True from the moment at which the run tells a worker to end, until its next process starts. */
   isEnding(worker: number): boolean;
@@ -44,6 +43,9 @@ const RESTART_AFTER_MS = 300;
 const SOON_MS = 3_000;
 const LONGEST_RESTART_MS = 5_000;
 
+/** The event for SIGTERM, or that for SIGKILL. */
+type Signal = "stopping" | "killed";
+
 interface Process {
   worker: number;
   incarnation: number;
@@ -54,7 +56,7 @@ interface Process {
 }
 
 export function startWorkers(options: WorkersOptions): Workers {
-  const { supervisor, journal, cwd, workers: count, programOf, logOf, onLine, hasWorked } = options;
+  const { supervisor, recorder, cwd, workers: count, programOf, logOf, onLine, hasWorked } = options;
   const processes = new Map<number, Process>();
   const linesOf = new Map<number, string[]>();
   let lastWriter = 1;
@@ -66,9 +68,6 @@ export function startWorkers(options: WorkersOptions): Workers {
     breakWith = reject;
   });
   broken.catch(() => {});
-
-  const record = ({ worker, incarnation }: Process, outcome: string, detail: Record<string, unknown>) =>
-    journal.record({ op: "worker", phase: "info", outcome, worker, incarnation, detail });
 
   function start(worker: number, incarnation: number): void {
     const lines: string[] = [];
@@ -86,15 +85,14 @@ export function startWorkers(options: WorkersOptions): Workers {
     });
     const started: Process = { worker, incarnation, program, startedMs: performance.now(), isMeantToEnd: false };
     processes.set(worker, started);
-    record(started, "started", { pid: program.pid ?? null });
+    recorder.noteStart(worker, incarnation, program.pid);
     void program.exited.then((exit) => ended(started, exit, lines));
   }
 
   function ended(one: Process, exit: ProgramExit, lines: readonly string[]): void {
     const { code, signal } = exit;
     const isPlanned = one.isMeantToEnd || isOver;
-    const lastError = isPlanned ? undefined : lastErrorIn(lines);
-    record(one, isPlanned ? "exited" : "crashed", { code, signal, planned: isPlanned, lastError });
+    recorder.noteEnd(one.worker, one.incarnation, { code, signal, wasAsked: isPlanned, lastLines: lines });
     if (isPlanned) return;
     const livedMs = performance.now() - one.startedMs;
     if (exit.error || !hasWorked()) {
@@ -119,17 +117,17 @@ export function startWorkers(options: WorkersOptions): Workers {
   };
 
   /** Ends a process on purpose. */
-  async function endOne(one: Process, outcome: string, end: (program: Program) => unknown): Promise<void> {
+  async function endOne(one: Process, signal: Signal, end: (program: Program) => unknown): Promise<void> {
     one.isMeantToEnd = true;
-    record(one, outcome, {});
+    recorder.noteWorker(one.worker, signal, {}, one.incarnation);
     await end(one.program);
     await one.program.exited;
   }
 
-  async function replace(worker: number, outcome: string, end: (program: Program) => unknown): Promise<bigint> {
+  async function replace(worker: number, signal: Signal, end: (program: Program) => unknown): Promise<bigint> {
     const one = processOf(worker);
     const atNs = nowNs();
-    await endOne(one, outcome, end);
+    await endOne(one, signal, end);
     startAfter(one);
     return atNs;
   }
@@ -148,7 +146,6 @@ export function startWorkers(options: WorkersOptions): Workers {
       setCpuLoad: refuseInside,
       block: refuseInside,
     })),
-    incarnationOf: (worker) => processes.get(worker)?.incarnation ?? 1,
     pidOf: (worker) => processOf(worker).program.pid,
     isEnding: (worker) => processOf(worker).isMeantToEnd,
     lastLines: () => linesOf.get(lastWriter) ?? [],
@@ -201,10 +198,4 @@ function refusal(
     `${name} ${how} after ${(livedMs / 1000).toFixed(1)} s, before it had done any work. ${advice}${quotedLines(lines)}`,
     { code: "PROGRAM_ENDED" },
   );
-}
-
-/** The last line that names an error, or none. */
-function lastErrorIn(lines: readonly string[]): string | undefined {
-  const line = lines.findLast((each) => /(Error|Exception)\b|fatal|panic/.test(each));
-  return line === undefined ? undefined : quotable(line.trim());
 }

@@ -1,107 +1,17 @@
-import type { ArmRound, Evidence } from "../../contracts/check.ts";
+// Puts the events of a round into words, and picks those that tell the story of one job.
+import type { Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
-import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
-import { indexRound } from "../../history/round-index.ts";
-import {
-  commandsByJob,
-  jobCommandOf,
-  lockName,
-  partsOf,
-  processOf,
-  type SeenHold,
-  type SeenLock,
-  seenHolds,
-  seenLocks,
-} from "../infer/locks.ts";
-import { type AppPlan, roleOf } from "../plan.ts";
+import type { FaultWindow } from "../../history/fault-windows.ts";
+import { partsOf, type SeenHold } from "../infer/locks.ts";
+import { type CommandEvent, type EffectEvent, processOf, type WorkerEvent } from "./events.ts";
+import type { AppFault, ReadRound } from "./read-round.ts";
 import { wordsOf } from "./redis-commands.ts";
-
-/** A fault as it happened. */
-export interface AppFault extends FaultWindow {
-  /** The process that it hit, such as `2.1`. Undefined: it is no fault of a worker. */
-  process: string | undefined;
-  role: string | undefined;
-}
-
-/** A round of the history, indexed for the record and its explanations. If the program has roles, the events of workers name them. */
-export interface ReadRound extends ArmRound {
-  faults: readonly AppFault[];
-  /** The holds of the locks of jobs. */
-  holds: readonly SeenHold[];
-  commands: ReadonlyMap<string, readonly HistoryEvent[]>;
-  /** The marks of the run with this outcome. */
-  marks(outcome: string): HistoryEvent[];
-  /** What happened to workers, with this outcome. */
-  ofWorkers(outcome: string): HistoryEvent[];
-  /** The end of a process: the signal if the run ended it. */
-  endOf(process: string): HistoryEvent | undefined;
-  /** For how long the machine gave the run no time between two moments, ns. */
-  stalledNs(fromNs: number, toNs: number): number;
-  named(worker: number): Actor;
-  /** True: the workers report their effects themselves, so a report can be lost with its worker. */
-  seesLines: boolean;
-}
 
 interface Actor {
   worker: number;
   role?: string | undefined;
 }
-
-/** The locks of the rounds with faults, or of the calm round if there is no other. The calm round says which belong to jobs. */
-export function readLocks(armRounds: readonly ArmRound[]): SeenLock[] {
-  const calm = seenLocks(armRounds[0]?.events ?? []);
-  if (armRounds.length < 2) return calm;
-  return seenLocks(armRounds.slice(1).flatMap(({ events }) => events)).map((lock) => ({
-    ...lock,
-    ofJobs: calm.find(({ name }) => name === lock.name)?.ofJobs ?? lock.ofJobs,
-  }));
-}
-
-export function readRounds(plan: AppPlan, armRounds: readonly ArmRound[]): ReadRound[] {
-  const locks = [...readLocks(armRounds.slice(0, 1)), ...readLocks(armRounds)];
-  const jobLocks = new Set(locks.filter(({ ofJobs }) => ofJobs).map(({ name }) => name));
-  return armRounds.map((armRound) => readRound(plan, armRound, jobLocks));
-}
-
-function readRound(plan: AppPlan, stored: ArmRound, jobLocks: ReadonlySet<string>): ReadRound {
-  const named = (worker: number) => ({ worker, role: roleOf(plan, worker).name });
-  const events = plan.roles ? stored.events.map((event) => ({ ...event, ...named(event.worker) })) : stored.events;
-  const armRound = { ...stored, events };
-  const [marks, ofWorkers, stalls] = ["round", "worker", "sample"].map((kind) =>
-    events.filter(({ op }) => op === kind),
-  ) as [HistoryEvent[], HistoryEvent[], HistoryEvent[]];
-  const processAt = (worker: number, atNs: number) =>
-    processOf(
-      ofWorkers.findLast((one) => one.outcome === "started" && one.worker === worker && one.atNs <= atNs) ?? { worker },
-    );
-  return {
-    ...armRound,
-    faults: faultWindows(indexRound(armRound)).map((window) => ({
-      ...window,
-      role: named(window.workers[0] ?? 0).role,
-      process: window.effects.worker === undefined ? undefined : processAt(window.workers[0] ?? 0, window.startNs),
-    })),
-    holds: seenHolds(events).filter(({ key }) => jobLocks.has(lockName(key))),
-    commands: commandsByJob(events),
-    named,
-    seesLines: plan.effects?.in === "output" || plan.effects?.in === "file",
-    marks: (outcome) => marks.filter((one) => one.outcome === outcome),
-    ofWorkers: (outcome) => ofWorkers.filter((one) => one.outcome === outcome),
-    endOf: (process) =>
-      ofWorkers.find((one) => processOf(one) === process && /^(killed|stopping|crashed)$/.test(`${one.outcome}`)),
-    stalledNs: (fromNs, toNs) =>
-      stalls.reduce((sum, { atNs, detail }) => {
-        const startNs = atNs - Number(detail?.loopDelayMaxMs) * 1e6;
-        return sum + Math.max(0, Math.min(atNs, toNs) - Math.max(startNs, fromNs));
-      }, 0),
-  };
-}
-
-export const isWork = ({ op, phase, outcome }: HistoryEvent): boolean =>
-  op === "effect" || (op === "deliver" && phase === "ok") || (op === "worker" && outcome === "works");
-
-export const listOf = (list: unknown): string[] => (Array.isArray(list) ? list.map(String) : []);
 
 /** `job 7`, `jobs 7, 8 and 2 more`, or `3 jobs` if the names are not known. */
 export function whichJobs(count: number, names: readonly string[]): string {
@@ -139,11 +49,10 @@ export const whatHappenedIn = (faults: readonly AppFault[]): string =>
     : `the test injected ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
 
 /** The end of a process as a part of a sentence. */
-export function howEnded(end: HistoryEvent): string {
-  const [worker, { outcome, detail = {} }] = [who(end), end];
-  if (outcome === "killed") return `the test killed ${worker}`;
-  if (outcome === "stopping") return `the test told ${worker} to end`;
-  return `${worker} ended by itself (${detail.signal ?? `exit code ${detail.code}`})`;
+export function howEnded(end: WorkerEvent<"killed" | "stopping" | "crashed">, name = who(end)): string {
+  if (end.outcome === "killed") return `the test killed ${name}`;
+  if (end.outcome === "stopping") return `the test told ${name} to end`;
+  return `${name} ended by itself (${end.detail.signal ?? `exit code ${end.detail.code}`})`;
 }
 
 /** The output of a worker and its commands are read separately, so that their times differ by up to this much, ns. */
@@ -153,12 +62,12 @@ const READ_LATE_NS = 500e6;
  * The holds of a job's locks, by whichever worker. A lock belongs to the job if its key has the job's name, or an id that came with the job. Any other
  * lock belongs to it only if it is the only one that a worker had during the effect.
  */
-export function holdsOfJob({ holds, commands }: ReadRound, job: string, effects: readonly HistoryEvent[]): SeenHold[] {
+export function holdsOfJob({ holds, commands }: ReadRound, job: string, effects: readonly EffectEvent[]): SeenHold[] {
   const ofJob = commands.get(job) ?? [];
-  const isNear = (hold: SeenHold, event: HistoryEvent) =>
+  const isNear = (hold: SeenHold, event: CommandEvent) =>
     processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < READ_LATE_NS;
   const byId = ofJob.flatMap((command) => {
-    const { ids = [] } = jobCommandOf(command);
+    const { ids = [] } = command.detail;
     const near = holds.filter((hold) => isNear(hold, command) && partsOf(hold.key).some((part) => ids.includes(part)));
     // The id comes first in a reply. Later numbers are counts and options.
     const rank = ({ key }: SeenHold) => ids.findLastIndex((id) => partsOf(key).includes(id));

@@ -1,10 +1,11 @@
+// Finds the single events that violate a property, such as a crash. Real and virtual runs share these rules.
 import type { Evidence } from "../../contracts/check.ts";
-import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
-import { intersects, isInterruption, reachesWorker } from "../../history/fault-windows.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
 import type { AppPlan } from "../plan.ts";
-import { eventsOfHold, howEnded, listOf, type ReadRound, who } from "./evidence.ts";
+import { type AnswerEvent, type AppEvent, listAnswers, listMarks, listWorkerEvents, sentNs } from "./events.ts";
+import { eventsOfHold, howEnded } from "./evidence.ts";
+import type { WatchedRound } from "./read-round.ts";
 
 /** An incident with its words and events, which the judge does not read. */
 export interface SeenIncident extends Incident {
@@ -17,97 +18,139 @@ export interface SeenIncident extends Incident {
   lines: readonly string[];
 }
 
+type Found = Pick<SeenIncident, "text" | "isUnavoidable"> &
+  Partial<Pick<SeenIncident, "evidence" | "lines">> & { event: AppEvent };
+
 interface Watch {
+  /** The name of the property. */
   name: string;
   check: string;
   class: string;
-  find(round: ReadRound): HistoryEvent[];
-  say(event: HistoryEvent, round: ReadRound): string;
-  show?(event: HistoryEvent, round: ReadRound): Evidence[];
-  isUnavoidable?(event: HistoryEvent, round: ReadRound): boolean;
+  found: Found[];
   tested?: Record<string, number>;
   doubt?: string | undefined;
 }
 
-export const sentNs = ({ atNs, detail }: HistoryEvent): number => atNs - Number(detail?.tookMs) * 1e6;
+type Rounds = readonly WatchedRound[];
 
-/** The properties that single events violate. */
 export function readIncidents(
   plan: AppPlan,
-  rounds: readonly ReadRound[],
-  trialAt: (event: HistoryEvent) => number,
+  rounds: Rounds,
+  trialAt: (event: AppEvent) => number,
 ): Pick<AppRecord<SeenIncident>, "watched" | "incidents"> {
-  const { check, never = [], answerWithinMs: limitMs, work } = plan;
-  const checks = rounds.flatMap((round) => round.marks("check"));
-  const answers = (round: ReadRound) => round.events.filter(({ op }) => op === "deliver");
-  const [requests, locks] = [rounds.flatMap(answers).length, rounds.flatMap(({ holds }) => holds).length];
-  const holdEndedBy = (event: HistoryEvent, { holds }: ReadRound) => holds.find(({ release }) => release === event)!;
-  const all: (Watch | false)[] = [
-    // Only a cluster refuses such commands, so the property is listed only if one did.
-    rounds.some((round) => round.ofWorkers("cross-slot").length > 0) && {
-      ...{ name: "same slot", check: "cluster", class: "cross slot" },
-      find: (round) => round.ofWorkers("cross-slot"),
-      say: (event) => `Redis Cluster refused ${event.detail?.command} of ${who(event)}: ${event.detail?.text}`,
-    },
-    check !== undefined && {
-      ...{ name: "check", check: "check", class: "check failed", tested: { checks: checks.length } },
-      find: (round) => round.marks("check").filter(({ detail }) => detail?.failure !== undefined && !detail.wasEnded),
-      say: ({ detail }) => `the command ${check} ${detail?.failure}`,
-      show: () => [],
-      doubt: checks.length === 0 || checks.some(({ detail }) => detail?.wasEnded) ? `${check} did not end.` : undefined,
-    },
-    never.length > 0 && {
-      ...{ name: "never", check: "never", class: "forbidden line" },
-      find: (round) => round.ofWorkers("never"),
-      say: (event) => `${who(event)} printed "${event.detail?.text}", which matches ${event.detail?.pattern}`,
-    },
-    limitMs !== undefined && {
-      ...{ name: `answer within ${duration(limitMs * 1e6)}`, check: "answers", class: "late answer" },
-      find: (round) =>
-        answers(round).filter((one) => one.atNs - sentNs(one) - round.stalledNs(sentNs(one), one.atNs) > limitMs * 1e6),
-      say: ({ detail = {} }) =>
-        `${detail.request} ${detail.status === 0 ? "had no answer" : "was answered"} after ${duration(Number(detail.tookMs) * 1e6)}`,
-      isUnavoidable: (answer, { faults }) =>
-        faults.some(
-          (fault) =>
-            fault.process !== undefined &&
-            isInterruption(fault) &&
-            fault.effects.worker !== "told to end" &&
-            reachesWorker(fault, answer.worker) &&
-            intersects(fault, sentNs(answer), answer.atNs + 1e9),
-        ),
-      tested: { requests },
-      doubt: requests === 0 ? "No request came to APP_URL." : undefined,
-    },
-    locks > 0 && {
-      ...{ name: "ownership", check: "locks", class: "lock deleted", tested: { locks } },
-      find: ({ holds }) => holds.flatMap(({ isStolen, release }) => (isStolen && release) || []),
-      say: (event, round) => `${who(event)} deleted the lock ${event.key} of ${who(holdEndedBy(event, round).grant)}`,
-      show: (event, round) => eventsOfHold(holdEndedBy(event, round)),
-    },
-    {
-      ...{ name: "no crash", check: "crashes", class: "worker crashed" },
-      // A worker may end with code 0, for example after a number of jobs.
-      find: (round) => round.ofWorkers("crashed").filter(({ detail }) => detail?.code !== 0),
-      say: (event) => `${howEnded(event)}${event.detail?.lastError ? `: "${event.detail.lastError}"` : ""}`,
-    },
-    "command" in work && {
-      ...{ name: "producer", check: "producer", class: "producer failed" },
-      find: (round) => round.marks("producer"),
-      say: ({ detail }) => `the command ${detail?.command} ${detail?.failure}`,
-    },
-  ];
-  const watches = all.filter((watch) => watch !== false);
+  const watches = [
+    watchSlots(rounds),
+    watchCheck(plan, rounds),
+    watchLines(plan, rounds),
+    watchAnswers(plan, rounds),
+    watchOwnership(rounds),
+    watchCrashes(rounds),
+  ].filter((watch) => watch !== undefined);
   const incidents = watches.flatMap((watch) =>
-    rounds.flatMap((round) =>
-      watch.find(round).map((event) => ({
-        ...{ property: watch.name, check: watch.check, class: watch.class, trial: trialAt(event), atNs: event.atNs },
-        isUnavoidable: watch.isUnavoidable?.(event, round) ?? false,
-        text: watch.say(event, round),
-        evidence: watch.show?.(event, round) ?? [event],
-        lines: listOf(event.detail?.lines),
-      })),
-    ),
+    watch.found.map(({ event, evidence = [event], lines = [], ...found }) => ({
+      ...found,
+      property: watch.name,
+      check: watch.check,
+      class: watch.class,
+      trial: trialAt(event),
+      atNs: event.atNs,
+      evidence,
+      lines,
+    })),
   );
   return { watched: watches.map(({ name, tested = {}, doubt }) => ({ name, tested, doubt })), incidents };
+}
+
+/** Only a cluster refuses such commands, so the property is listed only if one did. */
+function watchSlots(rounds: Rounds): Watch | undefined {
+  const found = rounds.flatMap(({ events, nameWorker }) =>
+    listWorkerEvents(events, "cross-slot").map((event) => {
+      const { command, text } = event.detail;
+      return { event, text: `Redis Cluster refused ${command} of ${nameWorker(event.worker)}: ${text}` };
+    }),
+  );
+  return found.length === 0 ? undefined : { name: "same slot", check: "cluster", class: "cross slot", found };
+}
+
+function watchCheck({ check }: AppPlan, rounds: Rounds): Watch | undefined {
+  if (check === undefined) return undefined;
+  const checks = rounds.flatMap(({ events }) => listMarks(events, "check"));
+  const found = checks.flatMap((event) => {
+    const { failure, wasEnded, lines } = event.detail;
+    return failure === undefined || wasEnded
+      ? []
+      : { event, text: `the command ${check} ${failure}`, evidence: [], lines };
+  });
+  const hasEnded = checks.length > 0 && !checks.some(({ detail }) => detail.wasEnded);
+  const doubt = hasEnded ? undefined : `${check} did not end.`;
+  return { name: "check", check: "check", class: "check failed", found, tested: { checks: checks.length }, doubt };
+}
+
+function watchLines({ never = [] }: AppPlan, rounds: Rounds): Watch | undefined {
+  if (never.length === 0) return undefined;
+  const found = rounds.flatMap(({ events, nameWorker }) =>
+    listWorkerEvents(events, "never").map((event) => {
+      const { text, pattern } = event.detail;
+      return { event, text: `${nameWorker(event.worker)} printed "${text}", which matches ${pattern}` };
+    }),
+  );
+  return { name: "never", check: "never", class: "forbidden line", found };
+}
+
+function watchAnswers({ answerWithinMs }: AppPlan, rounds: Rounds): Watch | undefined {
+  if (answerWithinMs === undefined) return undefined;
+  const limitNs = answerWithinMs * 1e6;
+  const requests = rounds.flatMap(({ events }) => listAnswers(events)).length;
+  const found = rounds.flatMap(({ events, wasInterrupted }) => {
+    const isSlow = ({ detail }: AnswerEvent) => detail.tookMs > answerWithinMs;
+    const isLate = (answer: AnswerEvent) => answer.atNs - sentNs(answer) - stalledNs(events, answer) > limitNs;
+    return listAnswers(events)
+      .filter((answer) => isSlow(answer) && isLate(answer))
+      .map((event) => {
+        const { request, status, tookMs } = event.detail;
+        const text = `${request} ${status === 0 ? "had no answer" : "was answered"} after ${duration(tookMs * 1e6)}`;
+        return { event, text, isUnavoidable: wasInterrupted(event.worker, sentNs(event), event.atNs) };
+      });
+  });
+  const doubt = requests === 0 ? "No request came to APP_URL." : undefined;
+  const name = `answer within ${duration(limitNs)}`;
+  return { name, check: "answers", class: "late answer", found, tested: { requests }, doubt };
+}
+
+/** For how long the machine gave the run no time while a request was open. */
+function stalledNs(events: readonly AppEvent[], answer: AnswerEvent): number {
+  let totalNs = 0;
+  for (const event of events) {
+    if (event.op !== "sample") continue;
+    const startNs = event.atNs - event.detail.loopDelayMaxMs * 1e6;
+    totalNs += Math.max(0, Math.min(event.atNs, answer.atNs) - Math.max(startNs, sentNs(answer)));
+  }
+  return totalNs;
+}
+
+function watchOwnership(rounds: Rounds): Watch | undefined {
+  const locks = rounds.flatMap(({ holds }) => holds).length;
+  if (locks === 0) return undefined;
+  const found = rounds.flatMap(({ holds, nameWorker }) =>
+    holds.flatMap((hold) => {
+      const { isStolen, release: event, key, worker } = hold;
+      if (!isStolen || !event) return [];
+      const text = `${nameWorker(event.worker)} deleted the lock ${key} of ${nameWorker(worker)}`;
+      return { event, text, evidence: eventsOfHold(hold) };
+    }),
+  );
+  return { name: "ownership", check: "locks", class: "lock deleted", found, tested: { locks } };
+}
+
+function watchCrashes(rounds: Rounds): Watch {
+  const found = rounds.flatMap(({ events, nameWorker }) =>
+    listWorkerEvents(events, "crashed")
+      // A worker may end with code 0, for example after a number of jobs.
+      .filter(({ detail }) => detail.code !== 0)
+      .map((event) => {
+        const { lastError } = event.detail;
+        return { event, text: `${howEnded(event, nameWorker(event.worker))}${lastError ? `: "${lastError}"` : ""}` };
+      }),
+  );
+  return { name: "no crash", check: "crashes", class: "worker crashed", found };
 }

@@ -1,94 +1,134 @@
-import type { HistoryEvent } from "../../contracts/history.ts";
+// The ledger has one unit for each job or request, with the effects that it had.
 import { groupBy } from "../../core/collections.ts";
+import type { Guess } from "../infer/guess.ts";
+import { chooseMatching, type JobNames, learnJobNames, type Matching } from "../infer/job-names.ts";
+import { isUndone } from "../judge/guarantee.ts";
 import type { Unit } from "../judge/record.ts";
 import type { AppPlan } from "../plan.ts";
-import { wordsOf } from "./redis-commands.ts";
+import { type AppEvent, listAnswers, listEffects, listMarks, listWorkerEvents, sentNs } from "./events.ts";
 
-/** The names of the jobs that the command of `--start` added without faults. Undefined: the run does not know what it adds. */
-export type Batch = ReadonlySet<string> | undefined;
-
-/** The calm round ends by running the command again, to see whether it can make fresh work. This is no part of its trial. */
-export function beforeSecondBatch(events: readonly HistoryEvent[]): readonly HistoryEvent[] {
-  const againNs = events.find(({ outcome }) => outcome === "again")?.atNs ?? Number.POSITIVE_INFINITY;
-  return events.filter(({ atNs, outcome }) => atNs < againNs || outcome === "copies-ended");
+export interface LedgerOptions {
+  /** Absent: the events are those of the baseline. */
+  names?: JobNames | undefined;
+  /** The id of the trial. */
+  trial?: number;
+  /** Work that the same processes have done before these events. If it has another effect now, it is in this ledger, too. */
+  earlier?: readonly Unit[];
 }
 
-export function readBatch(calm: readonly HistoryEvent[]): Batch {
-  const isCounted = calm.some(({ outcome, detail }) => outcome === "load-end" && detail?.isBatch !== false);
-  return isCounted ? new Set(calm.flatMap(({ op, job }) => (op === "effect" && job) || [])) : undefined;
-}
+type Offer = Pick<Unit, "name" | "offeredNs"> & { accepted: boolean };
 
 /**
  * The ledger of one round. An effect belongs to the unit whose name it has. If the program names its effects in another way, they are
  * counted: each new name fills the latest unit that has none.
  */
-export function readLedger(plan: AppPlan, events: readonly HistoryEvent[], batch: Batch, trial = 0): Unit[] {
-  const effects = events.filter(({ op }) => op === "effect");
-  const hasSameNames = effects.length > 0 && effects.every(({ job = "" }) => batch?.has(job));
-  const offered = readOffers(
-    events,
-    [...(batch ?? [])].map((name) => (hasSameNames ? name : undefined)),
-  ).map((offer): Unit => ({ ...offer, trial, owesEffect: offer.accepted && plan.effects !== undefined, effects: [] }));
-  const byName = groupBy(offered, ({ name = "" }) => name);
-  // A request to `/letters/7` is the effect of the job 7.
-  const namesIn = (job: string) =>
-    byName.has(job) ? [job] : [...new Set(wordsOf(job))].filter((word) => word !== "" && byName.has(word));
-  const isByName = effects.every(({ job = "" }) => namesIn(job).length === 1);
-  if (!isByName) for (const unit of offered) unit.name = undefined;
+export function readLedger(
+  plan: AppPlan,
+  events: readonly AppEvent[],
+  { names, trial = 0, earlier = [] }: LedgerOptions = {},
+): { units: Unit[]; guess: Guess | undefined } {
+  const before = new Map(earlier.filter(({ effects }) => effects.length > 0).map((unit) => [`${unit.name}`, unit]));
+  // The batch of the baseline is the measure of all later ones, so it has no units of its own.
+  const { batch, ...learned } = names ?? { ...learnJobNames(plan, events), batch: undefined };
+  const matching = chooseMatching(plan, { batch, ...learned }, events, new Set(before.keys()));
+  const offered = readOffers(events, [...(batch ?? [])]).map(
+    ({ name, ...offer }): Unit => ({
+      ...offer,
+      name: matching.isByName ? name : undefined,
+      trial,
+      owesEffect: offer.accepted && plan.effects !== undefined,
+      effects: [],
+    }),
+  );
+  const takeOpenUnit = matching.isByName ? matchByName(offered, matching) : matchByCount(offered, matching);
 
-  const known = new Map<string, Unit>();
   const unasked: Unit[] = [];
-  const [open, pool] = [[] as Unit[], offered.toReversed()];
-  for (const { atNs, job = "", worker, incarnation = 1, outcome, detail } of effects) {
-    while ((pool.at(-1)?.offeredNs ?? atNs) < atNs) open.push(pool.pop()!);
-    let unit = known.get(job);
-    if (isByName) {
-      // A batch with the same names may be offered again.
-      unit = byName.get(namesIn(job)[0]!)?.findLast((one) => one.offeredNs < atNs && one.effects.length === 0) ?? unit;
-    } else if (!unit) {
-      const accepted = open.findLastIndex((one) => one.accepted);
-      [unit] = open.splice(accepted < 0 ? open.length - 1 : accepted, 1);
-    }
-    if (!unit) {
-      unit = { name: job, trial, offeredNs: atNs, accepted: undefined, owesEffect: false, effects: [] };
-      unasked.push(Object.assign(unit, { isSurplus: offered.length > 0 }));
-    }
-    known.set(job, Object.assign(unit, { name: job }));
-    unit.effects.push({ atNs, worker, incarnation, text: `${detail?.text}`, harmless: outcome === "fenced" });
+  const known = new Map<string, Unit>();
+  function addUnasked(name: string, atNs: number): Unit {
+    const old = before.get(name);
+    const isSurplus = offered.length > 0;
+    const unit: Unit = old
+      ? { ...old, trial, effects: [...old.effects] }
+      : { name, trial, offeredNs: atNs, accepted: undefined, owesEffect: false, isSurplus, effects: [] };
+    unasked.push(unit);
+    return unit;
   }
-  return [...offered, ...unasked, ...(plan.work.from === "command" && !batch ? readAnswers(events, trial) : [])];
+  for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
+    // A batch with the same names may be offered again, so a known name may still fill a unit of its own.
+    const mayFill = matching.isByName || !(known.has(job) || before.has(job));
+    const unit = (mayFill ? takeOpenUnit(job, atNs) : undefined) ?? known.get(job) ?? addUnasked(job, atNs);
+    known.set(job, Object.assign(unit, { name: job }));
+    unit.effects.push({ atNs, worker, incarnation, text: detail.text, harmless: outcome === "fenced" });
+  }
+
+  // A request that the receiver has ignored names a job that has no effect.
+  for (const { atNs, detail } of listWorkerEvents(events, "shared-key")) {
+    if (known.has(detail.job)) continue;
+    const [name] = matching.isByName ? matching.findJobs(detail.job) : [];
+    const isMeant = (unit: Unit) => isUndone(unit) && unit.name === name && unit.offeredNs < atNs;
+    const unit = offered.length > 0 ? offered.findLast(isMeant) : addUnasked(detail.job, atNs);
+    if (unit) known.set(detail.job, Object.assign(unit, { name: detail.job, owesEffect: true }));
+  }
+  const ofClient = plan.work.from === "command" && !batch ? readClient(events, trial) : [];
+  return { units: [...offered, ...unasked, ...ofClient], guess: matching.guess };
 }
 
-function readOffers(events: readonly HistoryEvent[], batch: readonly (string | undefined)[]) {
-  const offers: { name: string | undefined; offeredNs: number; accepted: boolean }[] = [];
-  const byId = new Map<string, (typeof offers)[number]>();
-  let lastBatch: typeof offers | undefined;
-  const offerBatch = (offeredNs: number) => {
-    const units = batch.map((name) => ({ name, offeredNs, accepted: false }));
-    for (const unit of units) offers.push(unit);
-    return units;
+/** Gives the unit that an effect with this name fills. Undefined: there is none without an effect. */
+type TakeOpenUnit = (effect: string, atNs: number) => Unit | undefined;
+
+function matchByName(offered: readonly Unit[], { findJobs }: Matching): TakeOpenUnit {
+  const byName = groupBy(offered, ({ name = "" }) => name);
+  return (effect, atNs) => {
+    const [job = ""] = findJobs(effect);
+    return byName.get(job)?.findLast(({ offeredNs, effects }) => offeredNs < atNs && effects.length === 0);
   };
-  for (const { op, phase, job, outcome, atNs, detail } of events) {
-    if (op === "arrive" && job !== undefined) {
-      if (!byId.has(job)) offers.push(byId.set(job, { name: job, offeredNs: atNs, accepted: false }).get(job)!);
-      byId.get(job)!.accepted ||= phase === "ok";
-    } else if (op === "arrive") lastBatch = offerBatch(atNs);
-    // Histories of version 0.1 have only the end of a batch.
-    else if (outcome === "load-end")
-      for (const unit of lastBatch ?? offerBatch(events[0]!.atNs)) unit.accepted = detail?.isBatch !== false;
+}
+
+/** Effects come in the order of time. Accepted work is filled first. */
+function matchByCount(offered: readonly Unit[], { isStray }: Matching): TakeOpenUnit {
+  const open: Unit[] = [];
+  let next = 0;
+  return (effect, atNs) => {
+    if (isStray(effect)) return undefined;
+    while ((offered[next]?.offeredNs ?? atNs) < atNs) open.push(offered[next++]!);
+    const accepted = open.findLastIndex((unit) => unit.accepted);
+    return open.splice(accepted < 0 ? open.length - 1 : accepted, 1)[0];
+  };
+}
+
+function readOffers(events: readonly AppEvent[], batch: readonly string[]): Offer[] {
+  const offers: Offer[] = [];
+  const byJob = new Map<string, Offer>();
+  let lastBatch: Offer[] = [];
+  for (const event of events) {
+    const { job, atNs: offeredNs } = event;
+    if (event.op === "round" && event.outcome === "load-end") {
+      for (const offer of lastBatch) offer.accepted = event.detail.isBatch;
+    } else if (event.op === "arrive" && job === undefined) {
+      lastBatch = batch.map((name) => ({ name, offeredNs, accepted: false }));
+      for (const offer of lastBatch) offers.push(offer);
+    } else if (event.op === "arrive" && job !== undefined) {
+      const offer = byJob.get(job) ?? { name: job, offeredNs, accepted: false };
+      if (!byJob.has(job)) offers.push(offer);
+      byJob.set(job, offer);
+      if (event.phase === "ok" || event.phase === "fail") offer.accepted = event.phase === "ok";
+    }
   }
   return offers;
 }
 
-/** The requests of the user's own load. It may ask for what is not there, so only a status of 500 or more is a refusal. */
-const readAnswers = (events: readonly HistoryEvent[], trial: number): Unit[] =>
-  events
-    .filter(({ op }) => op === "deliver")
-    .map(({ atNs, detail: { request, status, tookMs } = {} }) => ({
-      name: `${request}`,
-      trial,
-      offeredNs: atNs - Number(tookMs) * 1e6,
-      accepted: Number(status) > 0 && Number(status) < 500,
-      owesEffect: false,
-      effects: [],
-    }));
+/**
+ * The work of the user's own load. It may ask for what is not there, so of its requests only a status of 500 or more is a refusal. If the command
+ * ends with an error, that is one more.
+ */
+function readClient(events: readonly AppEvent[], trial: number): Unit[] {
+  const makeUnit = (name: string, offeredNs: number, accepted: boolean): Unit => {
+    return { name, trial, offeredNs, accepted, owesEffect: false, effects: [] };
+  };
+  const requests = listAnswers(events).map((answer) => {
+    const { request, status } = answer.detail;
+    return makeUnit(request, sentNs(answer), status > 0 && status < 500);
+  });
+  const failures = listMarks(events, "load-end").filter(({ detail }) => detail.hasFailed);
+  return [...requests, ...failures.map(({ atNs }) => makeUnit("--start", atNs, false))];
+}

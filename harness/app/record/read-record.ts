@@ -1,15 +1,19 @@
-import type { ArmRound } from "../../contracts/check.ts";
-import type { HistoryEvent } from "../../contracts/history.ts";
 import { intersects, reachesWorker } from "../../history/fault-windows.ts";
 import { capital } from "../../results/causes.ts";
-import { processOf } from "../infer/locks.ts";
+import type { Guess } from "../infer/guess.ts";
+import { type JobNames, learnJobNames } from "../infer/job-names.ts";
+import { describeLockGuess, keyPattern, seenHolds } from "../infer/locks.ts";
+import { describePeriodicGuess, isDeniedPeriodic } from "../infer/periodic-locks.ts";
+import { findStalls } from "../infer/stalls.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
-import type { AppRecord, Attempt, Healing, Trial, TrialKind, Unit } from "../judge/record.ts";
+import type { AppRecord, Attempt, Healing, Trial, Unit } from "../judge/record.ts";
 import { type AppPlan, GIVEN_STEP } from "../plan.ts";
 import { diagnose } from "../result/diagnosis.ts";
-import { type AppFault, isWork, listOf, type ReadRound, readRounds, whichJobs } from "./evidence.ts";
+import { type AppEvent, isWork, listMarks, processOf } from "./events.ts";
+import { whichJobs } from "./evidence.ts";
 import { readIncidents, type SeenIncident } from "./incidents.ts";
-import { type Batch, beforeSecondBatch, readBatch, readLedger } from "./ledger.ts";
+import { readLedger } from "./ledger.ts";
+import { type AppFault, indexRounds, type ParsedRound, type ReadRound, readLocks } from "./read-round.ts";
 
 /** A trial with the events of its round, and the faults that it injected. */
 export interface ReadTrial extends Trial {
@@ -20,31 +24,35 @@ export interface ReadTrial extends Trial {
 export interface ReadRecord extends AppRecord<SeenIncident> {
   trials: readonly ReadTrial[];
   rounds: readonly ReadRound[];
+  /** The guesses that went into it, as far as they may matter. */
+  guesses: readonly Guess[];
+}
+
+interface ReadPart {
+  trials: ReadTrial[];
+  units: Unit[];
+  guesses: (Guess | undefined)[];
 }
 
 /** So many wrong jobs of a round are diagnosed. The run records the commands of no more. */
 export const DIAGNOSED = 50;
 
 /** Reads the ledger, the trials and the incidents from a history. */
-export function readRecord(plan: AppPlan, armRounds: readonly ArmRound[]): ReadRecord {
-  const rounds = readRounds(
-    plan,
-    // A round that was interrupted while its workers started is no trial.
-    armRounds.filter(hasBegun).map((round) => ({ ...round, events: beforeSecondBatch(round.events) })),
-  );
-  const batch = readBatch(rounds[0]?.events ?? []);
+export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): ReadRecord {
+  const rounds = indexRounds(plan, parsed);
+  const names = learnJobNames(plan, parsed[0]?.events ?? []);
   const trials: ReadTrial[] = [];
-  const ledger = rounds.flatMap((round, index) => {
-    const read = index === 0 ? readCalm(plan, round) : readTrials(plan, round, batch, trials.length);
-    trials.push(...read.trials);
-    return read.units;
+  const parts = rounds.map((round, index) => {
+    const part = index === 0 ? readBaseline(plan, round) : readTrials(plan, round, names, trials.length);
+    trials.push(...part.trials);
+    return part;
   });
   // A round whose faults missed their jobs is played again. Then the last try says whether they struck.
   for (const trial of trials) {
     const again = trials.findLast((one) => one.aimed && one.fault === trial.fault && one.role === trial.role);
     if (trial.aimed) trial.missed = again?.missed;
   }
-  const trialAt = ({ round, atNs, worker }: HistoryEvent) => {
+  const trialAt = ({ round, atNs, worker }: AppEvent) => {
     const own = trials.filter((trial) => trial.round === round);
     const isCause = (fault: AppFault) => fault.startNs <= atNs && worker > 0 && reachesWorker(fault, worker);
     const last = own[0]?.events.faults.findLast(isCause);
@@ -53,61 +61,70 @@ export function readRecord(plan: AppPlan, armRounds: readonly ArmRound[]): ReadR
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
-    ...{ ledger, trials, rounds },
+    ledger: parts.flatMap(({ units }) => units),
+    trials,
+    rounds,
+    guesses: [
+      ...parts.flatMap(({ guesses }) => guesses.flatMap((guess) => guess ?? [])),
+      ...listLockGuesses(plan, rounds),
+    ],
     ...readIncidents(plan, rounds, trialAt),
   };
 }
 
-const hasBegun = ({ events }: ArmRound): boolean =>
-  events.some(({ op, outcome }) => op === "effect" || /^(load-start|step)$/.test(`${outcome}`));
+/** Whether a lock is that of a job matters only if a worker has deleted that of another. */
+function listLockGuesses(plan: AppPlan, rounds: readonly ReadRound[]): Guess[] {
+  const stolen = rounds.flatMap(({ events }) => seenHolds(events)).filter(({ isStolen }) => isStolen);
+  const patterns = new Set(stolen.map(({ key }) => keyPattern(key)));
+  const locks = patterns.size === 0 ? [] : [...readLocks(plan, rounds.slice(0, 1)), ...readLocks(plan, rounds)];
+  return locks.filter(({ name }) => patterns.has(name)).map(describeLockGuess);
+}
 
 const isLead = ({ sharesWith }: Trial): boolean => sharesWith === undefined;
 
-function describeRound(round: ReadRound) {
-  const leaseNs = Math.min(...new Set(round.holds.map(({ grant }) => Number(grant.detail?.leaseMs) * 1e6 || Infinity)));
-  const stalls = [...round.events.filter(({ op }) => op === "sample"), ...round.marks("waited")].flatMap((one) => {
-    const forNs = Number(one.detail?.loopDelayMaxMs ?? one.detail?.waitedMs) * 1e6;
-    return forNs > leaseNs / 3 ? [{ startNs: one.atNs - forNs, endNs: one.atNs + leaseNs }] : [];
-  });
-  const isComplete = round.marks("drained").length + round.marks("gave-up").length > 0;
-  return { round: round.round, events: round, stalls, isComplete };
+const isGivenRound = ({ marks }: ReadRound): boolean => marks("step").every(({ detail }) => detail.name === GIVEN_STEP);
+
+/** What all trials of a round have in common. */
+function describeRound(plan: AppPlan, round: ReadRound) {
+  const { stalls, guess } = findStalls(round.events, round.holds, plan.assume);
+  const common = { round: round.round, events: round, stalls, isComplete: round.marks("drained").length > 0 };
+  return { common, stallGuess: guess };
 }
 
 /** The jobs that were seen in Redis, and had no effect. */
-const undoneIn = (round: ReadRound): string[] => listOf(round.marks("copies-ended")[0]?.detail?.undone);
+const undoneIn = (round: ReadRound): readonly string[] => round.marks("copies-ended")[0]?.detail.undone ?? [];
 
-function readCalm(plan: AppPlan, round: ReadRound): { trials: ReadTrial[]; units: Unit[] } {
-  const units = readLedger(plan, round.events, undefined);
+function readBaseline(plan: AppPlan, round: ReadRound): ReadPart {
+  const { units, guess } = readLedger(plan, round.events);
+  const { common, stallGuess } = describeRound(plan, round);
   // The effects of this batch are the measure of all later ones, so the ledger cannot show a loss in it.
-  const undone = plan.work.from === "command" ? undoneIn(round) : [];
+  const undone = plan.work.from === "command" && !units.some(isUndone) ? undoneIn(round) : [];
   const missed =
     undone.length > 0
       ? `No effect was seen of ${whichJobs(undone.length, undone)}, even without faults. If each job has an effect, the program loses these: look in its output for errors. If some jobs have none, do not add them in the test.`
       : undefined;
-  return { trials: [{ ...describeRound(round), id: 0, fault: null, faults: [], missed }], units };
+  return { trials: [{ ...common, id: 0, fault: null, faults: [], missed }], units, guesses: [guess, stallGuess] };
 }
 
-function readTrials(plan: AppPlan, round: ReadRound, batch: Batch, firstId: number) {
-  const planned = (round.marks("trials")[0]?.detail?.trials ?? nameTrials(round)) as TrialKind[];
-  const isGiven = round.marks("step").every(({ detail }) => detail?.name === GIVEN_STEP);
+function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: number): ReadPart {
+  const planned = round.marks("trials")[0]?.detail.trials ?? [];
+  const isGiven = isGivenRound(round);
+  const { common, stallGuess } = describeRound(plan, round);
   const lead = Math.max(
     0,
     planned.findIndex(({ graceful }) => !graceful),
   );
-  const units = readLedger(plan, round.events, batch, firstId + lead);
+  const { units, guess } = readLedger(plan, round.events, { names, trial: firstId + lead });
   const undone = units.filter((unit) => isUndone(unit) && unit.name === undefined);
   if (undoneIn(round).length <= undone.length)
     for (const [index, name] of undoneIn(round).entries()) undone[index]!.name = name;
 
   const trials = planned.map((kind, index): ReadTrial => {
-    const marked = (outcome: string) => round.marks(outcome).filter(({ detail }) => detail?.trial === index);
-    const faults = round.faults.filter(({ id, name }) =>
-      round.marks("strike").length > 0
-        ? marked("strike").some(({ detail }) => detail?.fault === id)
-        : name === kind.fault,
-    );
+    const strikes = round.marks("strike");
+    const isOwnStrike = (id: string) => strikes.some(({ detail }) => detail.trial === index && detail.fault === id);
+    const faults = round.faults.filter(({ id, name }) => (strikes.length > 0 ? isOwnStrike(id) : name === kind.fault));
     const why =
-      marked("missed")[0]?.detail?.why ??
+      round.marks("missed").find(({ detail }) => detail.trial === index)?.detail.why ??
       (faults.length === 0
         ? "did not happen"
         : isGiven && !faults.some((fault) => hitsWork(plan, fault, round, units))
@@ -117,7 +134,7 @@ function readTrials(plan: AppPlan, round: ReadRound, batch: Batch, firstId: numb
     const isOwn = (fault: AppFault) => index === lead || faults.includes(fault);
     return {
       ...kind,
-      ...describeRound(round),
+      ...common,
       id: firstId + index,
       faults,
       // Sentinels also promote a replica by themselves.
@@ -126,18 +143,19 @@ function readTrials(plan: AppPlan, round: ReadRound, batch: Batch, firstId: numb
         round.faults.some(({ injected }) => injected?.outcome === "observed" && !isGivenLoss(round)),
       startNs: round.faults.find(isOwn)?.startNs,
       missed: why === undefined ? undefined : capital(`the fault ${name} ${why}.`),
-      ...(index === lead ? { healing: readHealing(round) } : { sharesWith: firstId + lead }),
+      ...(index === lead ? { healing: readHealing(plan, round.events) } : { sharesWith: firstId + lead }),
     };
   });
   const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || isUndone(unit)) : [];
   for (const [index, unit] of wrong.entries())
     unit.trial = findTrial(unit, trials, index < DIAGNOSED)?.id ?? unit.trial;
-  return { trials, units };
+  const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
+  return { trials, units, guesses: [guess, stallGuess, ...silentLocks.map(describePeriodicGuess)] };
 }
 
-const isGivenLoss = ({ faults, marks }: ReadRound): boolean =>
-  marks("step").every(({ detail }) => detail?.name === GIVEN_STEP) &&
-  faults.some(({ effects, injected }) => effects.takesKeys && injected?.outcome !== "observed");
+const isGivenLoss = (round: ReadRound): boolean =>
+  isGivenRound(round) &&
+  round.faults.some(({ effects, injected }) => effects.takesKeys && injected?.outcome !== "observed");
 
 /** Which of several overlapping trials did the harm. The diagnosis chooses only among those whose harm counts alike. */
 function findTrial(unit: Unit, trials: readonly ReadTrial[], mayDiagnose: boolean): ReadTrial | undefined {
@@ -157,7 +175,7 @@ const BUSY_NS = 1e9;
 function hitsWork(plan: AppPlan, fault: AppFault, { events, holds }: ReadRound, units: readonly Unit[]): boolean {
   const { process, startNs, endNs } = fault;
   if (units.some((unit) => isRepeated(unit) || isUndone(unit))) return true;
-  const isNear = ({ atNs }: HistoryEvent) => atNs > startNs - BUSY_NS && atNs < endNs + BUSY_NS;
+  const isNear = ({ atNs }: AppEvent) => atNs > startNs - BUSY_NS && atNs < endNs + BUSY_NS;
   if (process === undefined) {
     if (!fault.healed || plan.work.from === "program") return true;
     return (
@@ -165,49 +183,21 @@ function hitsWork(plan: AppPlan, fault: AppFault, { events, holds }: ReadRound, 
       units.some(({ offeredNs, effects }) => offeredNs < endNs && (effects[0]?.atNs ?? offeredNs) >= startNs)
     );
   }
-  const isOwn = (event: HistoryEvent) => processOf(event) === process || (event.worker === 0 && event.atNs < startNs);
+  const isOwn = (event: AppEvent) => processOf(event) === process || (event.worker === 0 && event.atNs < startNs);
   return (
     events.some((event) => (isWork(event) || event.op === "deliver") && isOwn(event) && isNear(event)) ||
     holds.some(({ grant, release }) => isOwn(grant) && intersects(fault, grant.atNs, release?.atNs ?? Infinity))
   );
 }
 
-function readHealing(round: ReadRound): Healing | undefined {
-  if (round.marks("trials").length === 0) return readOlderHealing(round);
-  const healing = round.marks("healing")[0]?.detail as Omit<Healing, "attempts"> | undefined;
-  return healing && { ...healing, attempts: round.marks("attempt").map(({ detail }) => detail as unknown as Attempt) };
-}
-
-/** Older histories have no trials. Each of their faults is one. */
-function nameTrials({ faults, marks }: ReadRound): TrialKind[] {
-  const isDefault = marks("step").some(({ detail }) => detail?.name !== GIVEN_STEP);
-  const losesWrites = isDefault && faults.some(({ effects }) => effects.takesKeys);
-  const names = faults.length > 0 ? new Set(faults.map(({ name }) => name)) : [GIVEN_STEP];
-  return [...names].map((fault) => ({ fault, graceful: fault === "worker-terminate", losesWrites }));
-}
-
-/** Older histories have no probes. They say whether work was stuck, and what helped. Otherwise the first work after the faults is a probe without units. */
-function readOlderHealing({ events, faults, marks }: ReadRound): Healing {
-  const healedNs = Math.max(0, ...faults.map(({ endNs }) => endNs));
-  const stuck = marks("stuck")[0]?.detail;
-  const resumedNs = events.find((event) => isWork(event) && event.atNs > healedNs)?.atNs;
-  const attempt = (after: Attempt["after"], isStuck: boolean): Attempt => {
-    const isSilent = isStuck && stuck?.isSilent === true;
-    const silent = (name: string) => (isStuck ? listOf(stuck?.[name]) : []);
-    const probe = {
-      ...{ offeredNs: healedNs, endNs: 0, resumedNs: isSilent ? undefined : (resumedNs ?? healedNs) },
-      ...{ excusedMs: 0, silentWorkers: silent("workers").map(Number), silentLocks: silent("keys") },
-    };
-    const waiting = silent("left").length === 0 && isStuck && stuck?.jobs ? ["the program"] : silent("left");
-    return { after, probe: stuck || resumedNs ? probe : undefined, waiting };
-  };
-  const retries = marks("retried").map(({ detail }) =>
-    attempt(detail?.by === "restarted" ? "new workers" : "an hour", !detail?.hasHelped),
-  );
-  return {
-    healedNs,
-    boundMs: Number(stuck?.boundMs ?? Number.MAX_SAFE_INTEGER),
-    attempts: [attempt("healing", stuck !== undefined), ...retries],
-    longTimeoutMs: stuck?.longTimeoutMs as number | undefined,
-  };
+/** The healing of a trial. Undefined: it never began. */
+export function readHealing({ assume }: AppPlan, events: readonly AppEvent[]): Healing | undefined {
+  const [healing] = listMarks(events, "healing");
+  const attempts = listMarks(events, "attempt").map(({ detail: { after, probe, waiting } }): Attempt => {
+    const silentLocks = probe?.silentLocks.filter((key) => !isDeniedPeriodic(key, assume)) ?? [];
+    return { after, probe: probe && { ...probe, silentLocks }, waiting };
+  });
+  if (!healing) return undefined;
+  const { healedNs, boundMs, longTimeoutMs } = healing.detail;
+  return { healedNs, boundMs, longTimeoutMs, attempts };
 }

@@ -1,6 +1,6 @@
 import { exists, hasFlag } from "@ioredis/commands";
 import { findKeys, isScript } from "../../redis/commands.ts";
-import { lockName } from "../infer/locks.ts";
+import { keyPattern } from "../infer/locks.ts";
 
 export interface Command {
   name: string;
@@ -61,7 +61,7 @@ export const onlyReads = ({ commands }: Pick<Request, "commands">): boolean =>
 
 /** The kind of a request: the names of its commands, and the patterns of their keys. EVAL and EVALSHA are the same. */
 export const kindOf = ({ commands }: Pick<Request, "commands">): string =>
-  commands.map(({ name, keys }) => [isScript(name) ? "EVAL" : name, ...keys.map(lockName)].join(" ")).join("; ");
+  commands.map(({ name, keys }) => [isScript(name) ? "EVAL" : name, ...keys.map(keyPattern)].join(" ")).join("; ");
 
 /** The words of a text: `{"invoice":7}` has `invoice` and `7`. */
 export const wordsOf = (text: string): string[] => text.split(/[^\p{L}\p{N}_-]+/u);

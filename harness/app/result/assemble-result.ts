@@ -9,10 +9,10 @@ import { verdictOf } from "../../verdict/verdict.ts";
 import { isRepeated, isUndone, realEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
 import { type AppPlan, GIVEN_STEP } from "../plan.ts";
-import { readLocks } from "../record/evidence.ts";
 import { type ReadRecord, type ReadTrial, readRecord } from "../record/read-record.ts";
-import { describeLimit, explain } from "./explain.ts";
-import { findFix } from "./finding-texts.ts";
+import { parseRounds, readLocks } from "../record/read-round.ts";
+import { findAssumptions } from "./assumptions.ts";
+import { describeLimit, explain, findFix } from "./explain.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
 import { findWarnings } from "./warnings.ts";
 
@@ -30,14 +30,20 @@ interface AppRun {
 /** Makes the result of `harness app` from the plan and the history. A pure function. */
 export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult {
   const { interrupted, ...envelope } = meta;
-  const record = readRecord(plan, armRounds);
+  const rounds = parseRounds(plan, armRounds);
+  const record = readRecord(plan, rounds);
+  const eventsOf = (trial: number) => record.trials[trial]!.events.events;
+  const assumptions = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
   const { harms, ...judgement } = judgeApp(record);
   const violations = harms.filter(({ excuse }) => !excuse);
   const findings = violations.map((harm) => {
     const { suspects, evidence, ...explained } = explain(harm, record);
     return {
       ...explained,
-      ...{ arm: "app", property: harm.property, trial: harm.trial.id, fault: harm.trial.fault },
+      arm: "app",
+      property: harm.property,
+      trial: harm.trial.id,
+      fault: harm.trial.fault,
       ...(suspects.length > 1 && { isOfOverlap: true }),
       replay: commandOfTrials(suspects, record, meta),
       evidence: evidence.map((event) => ({ ...event })),
@@ -55,7 +61,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     ({ property, kind, excuse, trial }) => `${property} ${kind} ${excuse === "tolerated" ? trial.id : excuse}`,
   );
   const trials = record.trials.map((trial) => makeTrialRow(trial, record, harms));
-  const locks = readLocks(record.rounds);
+  const locks = readLocks(plan, record.rounds);
   const jobs = countJobs(record);
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
@@ -71,22 +77,24 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     program: [...plan.command],
     workers: plan.workers,
     roles: plan.roles?.map(({ name, command, processes }) => ({ name, program: [...command], processes })),
-    ...{ properties, findings, jobs, trials },
+    properties,
+    findings,
+    jobs,
+    trials,
+    assumptions: assumptions.length > 0 ? assumptions : undefined,
     limits: [...excused.values()].map((same) => ({
       property: same[0]!.property,
       message: describeLimit(same, record),
     })),
     outcomes: record.trials.flatMap((trial) => makeOutcomes(trial, trials[trial.id]!)),
     takeOvers: record.rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
-    help: findFix(findings[0]?.class ?? "", armRounds) ?? null,
+    help: findFix(findings[0]?.class ?? "", record.rounds) ?? null,
     locks: locks.map(({ unguarded: _, ofLeader: __, ...lock }) => lock),
     ...makeSeries(record, violations[0]?.trial.round),
-    output: [
-      ...new Set(record.rounds.flatMap(({ marks }) => (marks("load-start")[0]?.detail?.output ?? []) as string[])),
-    ],
+    output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],
     warnings: [
       ...missed.map(({ name, target, error }) => sentence(`The fault ${name} on ${target} ${error}`)),
-      ...findWarnings(armRounds, record.trials, hasLostLock ? [] : locks),
+      ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
     ],
   };
 }
@@ -100,14 +108,14 @@ function commandOfTrials(
   { rounds }: ReadRecord,
   { replay, replayAll }: AppRun["meta"],
 ): string {
-  const isGiven = rounds.some(({ marks }) => marks("step")[0]?.detail?.name === GIVEN_STEP);
+  const isGiven = rounds.some(({ marks }) => marks("step")[0]?.detail.name === GIVEN_STEP);
   if (replayAll === undefined || isGiven) return replay;
   const faults = [...new Set(trials.flatMap(({ fault }) => fault ?? []))];
   const flag = faults.length > 0 ? `--only-faults ${shellQuote(faults.join(","))}` : "--faults none";
   return replayAll.replace("harness app", () => `harness app ${flag}`);
 }
 
-/** The jobs of the rounds with faults, or of the calm round if there is no other. */
+/** The jobs of the rounds with faults, or of the baseline if there is no other. */
 function countJobs({ ledger, trials, guarantee }: ReadRecord): AppResult["jobs"] {
   const units = ledger.filter(({ trial }) => guarantee && (trial > 0 || trials.length === 1));
   const done = units.filter(({ effects }) => effects.length > 0);
@@ -144,6 +152,7 @@ function describePass({ trials, guarantee }: ReadRecord, { harmless, expected }:
 }
 
 const STEPS = 60;
+const NO_LATENCIES = { acquireP50Ms: null, acquireP90Ms: null, acquireP99Ms: null, acquireMaxMs: null };
 
 /** The effects over time in one round. Default: the last. */
 function makeSeries({ rounds, ledger, trials }: ReadRecord, round = rounds.at(-1)?.round ?? 1) {
@@ -153,8 +162,12 @@ function makeSeries({ rounds, ledger, trials }: ReadRecord, round = rounds.at(-1
   const seriesStepMs = Math.max(100, Math.ceil((endNs - loadStartNs) / 1e6 / STEPS / 100) * 100);
   const stepOf = (atNs: number) => Math.max(0, Math.floor((Math.min(atNs, endNs) - loadStartNs) / 1e6 / seriesStepMs));
   const series = Array.from({ length: stepOf(endNs) + 1 }, (_, step) => ({
-    ...{ atMs: step * seriesStepMs, round, offered: 0, achieved: 0, duplicates: 0 },
-    ...{ acquireP50Ms: null, acquireP90Ms: null, acquireP99Ms: null, acquireMaxMs: null },
+    atMs: step * seriesStepMs,
+    round,
+    offered: 0,
+    achieved: 0,
+    duplicates: 0,
+    ...NO_LATENCIES,
   }));
   for (const unit of ledger.filter(({ trial }) => trials[trial]!.round === round))
     for (const [index, { atNs }] of realEffects(unit).entries())

@@ -1,12 +1,21 @@
 import type { Evidence } from "../../contracts/check.ts";
-import { commandText, type HistoryEvent } from "../../contracts/history.ts";
+import { commandText } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
 import { isInterruption, reachesWorker } from "../../history/fault-windows.ts";
 import { capital } from "../../results/causes.ts";
-import { jobCommandOf, processOf, type SeenHold } from "../infer/locks.ts";
+import type { SeenHold } from "../infer/locks.ts";
 import { realEffects } from "../judge/guarantee.ts";
 import type { Unit } from "../judge/record.ts";
-import { type AppFault, holdsOfJob, howEnded, type ReadRound, storyOf, whatHappened, who } from "../record/evidence.ts";
+import {
+  type AppEvent,
+  type CommandEvent,
+  type EffectEvent,
+  listEffects,
+  processOf,
+  type WorkerEvent,
+} from "../record/events.ts";
+import { holdsOfJob, howEnded, storyOf, whatHappened, who } from "../record/evidence.ts";
+import type { AppFault, ReadRound } from "../record/read-round.ts";
 
 /** What the events prove about one job. The message has only recorded facts, and the class names a cause only if they leave no other. */
 export interface Diagnosis {
@@ -19,8 +28,8 @@ export interface Diagnosis {
 
 type Cause = Omit<Diagnosis, "evidence">;
 
-const textOf = (event: HistoryEvent): string => {
-  const { command, args, keys } = jobCommandOf(event);
+const textOf = (event: CommandEvent): string => {
+  const { command, args, keys } = event.detail;
   return commandText({ command, args, physicalKey: keys[0] ?? "" });
 };
 
@@ -28,6 +37,8 @@ const textOf = (event: HistoryEvent): string => {
 export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
   const { name, offeredNs, effects: seen } = unit;
   if (name === undefined) return { class: "no effect", message: "", evidence: [] };
+  const ignored = whole.ofWorkers("shared-key").find(({ detail }) => detail.job === name);
+  if (ignored && seen.length === 0) return diagnoseSharedKey(whole, ignored);
   // Other batches may have a job of the same name. A repeat may then be that of an earlier one, which a fault has hit.
   const isReused = whole.events.some(
     ({ op, job, atNs }) => op === "effect" && job === name && !seen.some((one) => one.atNs === atNs),
@@ -38,19 +49,29 @@ export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
     Math.min(hitNs ?? offeredNs, offeredNs),
     offers.find((ns) => ns > (seen.at(-1)?.atNs ?? offeredNs)),
   ];
-  const isOfUnit = ({ atNs, worker }: HistoryEvent) =>
+  const isOfUnit = ({ atNs, worker }: AppEvent) =>
     !isReused || (atNs >= (worker === 0 ? offeredNs : fromNs) && atNs < (toNs ?? Infinity));
   const commands = new Map([[name, (whole.commands.get(name) ?? []).filter(isOfUnit)]]);
   const round = { ...whole, commands, holds: whole.holds.filter(({ grant }) => isOfUnit(grant)) };
   if (seen.length === 0) return diagnoseLoss(round, name);
   const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
-  const effects = whole.events.filter(({ op, job, atNs }) => op === "effect" && job === name && times.has(atNs));
+  const effects = listEffects(whole.events).filter(({ job, atNs }) => job === name && times.has(atNs));
   return diagnoseRepeat(round, effects);
 }
 
-function diagnoseRepeat(round: ReadRound, effects: readonly HistoryEvent[]): Diagnosis {
-  const [first, second] = effects as [HistoryEvent, HistoryEvent];
-  const job = `${first.job}`;
+/** @param name what the report calls the worker */
+export const describeSharedKey = ({ detail }: WorkerEvent<"shared-key">, name: string): string =>
+  `Different jobs share one Idempotency-Key: ${name} sent "${detail.key}" for ${detail.job}, after it had been used for ${detail.firstJob}. A receiver carries out only the first of these requests.`;
+
+function diagnoseSharedKey({ events }: ReadRound, ignored: WorkerEvent<"shared-key">): Diagnosis {
+  const first = listEffects(events).filter(({ detail }) => detail.key === ignored.detail.key);
+  const evidence = [...first.slice(0, 1), { ...ignored, note: "the same key, so the receiver ignores it" }];
+  return { class: "shared key", message: describeSharedKey(ignored, who(ignored)), evidence };
+}
+
+function diagnoseRepeat(round: ReadRound, effects: readonly EffectEvent[]): Diagnosis {
+  const [first, second] = effects as [EffectEvent, EffectEvent];
+  const job = first.job;
   const commands = round.commands.get(job) ?? [];
   const holds = holdsOfJob(round, job, effects);
   const lost = holds.find(
@@ -65,11 +86,11 @@ function diagnoseRepeat(round: ReadRound, effects: readonly HistoryEvent[]): Dia
       : `${first.worker > 0 ? "and" : "and then"} ${who(second)} did it again`;
   const twice = `${capital(who(first))} did job ${job}, ${again === "again" ? "and did it again" : again} ${duration(second.atNs - first.atNs)} later.`;
   const noted = effects.map((effect, index) => (index === 0 ? effect : { ...effect, note: "the same job again" }));
-  const isCalm = !round.faults.some(({ startNs }) => startNs < second.atNs);
+  const isFaultFree = !round.faults.some(({ startNs }) => startNs < second.atNs);
   return {
     ...taken,
-    class: causes[0]?.class ?? (isCalm ? "without any fault" : "unexplained"),
-    message: [twice, taken?.message, ...mistakes.map((cause) => cause?.message), isCalm && "There was no fault."]
+    class: causes[0]?.class ?? (isFaultFree ? "without any fault" : "unexplained"),
+    message: [twice, taken?.message, ...mistakes.map((cause) => cause?.message), isFaultFree && "There was no fault."]
       .filter(Boolean)
       .join(" "),
     evidence: storyOf(round, [...commands, ...noted], holds),
@@ -119,10 +140,10 @@ const classOf = ({ effects }: AppFault): string =>
 /** Without a lock: a fault that hit a process after it had got the job, and before it said anything more about it. */
 function takenFrom(
   round: ReadRound,
-  effects: readonly [HistoryEvent, HistoryEvent],
-  commands: readonly HistoryEvent[],
+  effects: readonly [EffectEvent, EffectEvent],
+  commands: readonly CommandEvent[],
 ): Cause | undefined {
-  const takes = commands.filter((one) => jobCommandOf(one).gets);
+  const takes = commands.filter((one) => one.detail.gets);
   for (const effect of effects) {
     const process = processOf(effect);
     const last = commands.findLast((one) => processOf(one) === process && one.atNs < effect.atNs);
@@ -144,14 +165,14 @@ function takenFrom(
 }
 
 /** Two commands of one kind that each add a job to a queue. A worker that pushes a job may also be giving it back, so only a script's name tells. */
-function addedTwice(commands: readonly HistoryEvent[], holds: readonly SeenHold[]): Cause | undefined {
+function addedTwice(commands: readonly CommandEvent[], holds: readonly SeenHold[]): Cause | undefined {
   const adds = commands.filter((one) => {
-    const { command, args, reply } = jobCommandOf(one);
+    const { command, args, reply } = one.detail;
     return (
       reply !== "error" && (/^add\w*Job$/.test(`${args[0]}`) || (one.worker === 0 && /^([LR]PUSH|XADD)$/.test(command)))
     );
   });
-  const placeOf = (event: HistoryEvent) => jobCommandOf(event).keys[0];
+  const placeOf = (event: CommandEvent) => event.detail.keys[0];
   const second = adds.find((one, index) => adds.slice(0, index).some((other) => placeOf(other) === placeOf(one)));
   const first = adds.find((one) => second && placeOf(one) === placeOf(second));
   if (!first || !second) return undefined;
@@ -169,23 +190,21 @@ function addedTwice(commands: readonly HistoryEvent[], holds: readonly SeenHold[
   return { class: "added twice", message: `${by} (${textOf(second)}).` };
 }
 
-function newKey(first: HistoryEvent, second: HistoryEvent): Cause | undefined {
-  const [one, other] = [first, second].map(({ detail }) => detail?.key);
+function newKey(first: EffectEvent, second: EffectEvent): Cause | undefined {
+  const [one, other] = [first, second].map(({ detail }) => detail.key);
   if (one === undefined || other === undefined) return undefined;
   return { class: "new key", message: `The two requests had different Idempotency-Keys: ${one} and ${other}.` };
 }
 
 /** Both processes found a key of the job missing, and neither wrote it before its effect. */
-function checkedThenActed(effects: readonly HistoryEvent[], commands: readonly HistoryEvent[]): Cause | undefined {
-  const misses = commands.filter(
-    (one) => jobCommandOf(one).does === "reads" && /^(nil|0)$/.test(`${jobCommandOf(one).reply}`),
-  );
+function checkedThenActed(effects: readonly EffectEvent[], commands: readonly CommandEvent[]): Cause | undefined {
+  const misses = commands.filter((one) => one.detail.does === "reads" && /^(nil|0)$/.test(`${one.detail.reply}`));
   const [one, other] = effects.map((effect) =>
     misses.filter((miss) => processOf(miss) === processOf(effect) && miss.atNs < effect.atNs),
   );
   const miss = one?.find((each) => other?.some((same) => same !== each && textOf(same) === textOf(each)));
   const writes = commands.filter(
-    (each) => miss && jobCommandOf(each).does === "moves" && jobCommandOf(each).keys[0] === jobCommandOf(miss).keys[0],
+    (each) => miss && each.detail.does === "moves" && each.detail.keys[0] === miss.detail.keys[0],
   );
   if (!miss || writes.length === 0) return undefined;
   return {
@@ -205,17 +224,17 @@ function diagnoseLoss(round: ReadRound, job: string): Diagnosis {
     const end = round.endOf(process);
     if (!end || end.atNs > healedNs) continue;
     const fault = round.faults.find((one) => one.process === process && one.effects.worker !== "stopped");
-    const heldSinceNs = round.marks("aimed").find(({ detail }) => detail?.fault === fault?.id)?.detail?.heldSinceNs;
-    const knewOfIt = ofWorkers.some((one) => processOf(one) === process && one.atNs < Number(heldSinceNs ?? end.atNs));
+    const heldSinceNs = round.marks("aimed").find(({ detail }) => detail.fault === fault?.id)?.detail.heldSinceNs;
+    const knewOfIt = ofWorkers.some((one) => processOf(one) === process && one.atNs < (heldSinceNs ?? end.atNs));
     const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
     const then = later ? `Later, ${who(later)} sent ${textOf(later)}, and had no effect.` : "No other worker got it.";
     const message = `${capital(who(command))} sent ${textOf(command)} for job ${job}. ${capital(howEnded(end))}. ${then}`;
-    const { gets, does } = jobCommandOf(command);
+    const { gets, does } = command.detail;
     // The worker never got the reply, so it cannot have chosen to skip the job afterwards.
-    const isForgotten = gets || (does === "removes" && command.atNs > Number(heldSinceNs));
+    const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));
     const unseen =
       round.seesLines && knewOfIt && (later !== undefined || !gets)
-        ? " If the line that shows the effect follows this command, the job may be done, and only its line is lost. --effect-http and --effect-command see effects where they arrive."
+        ? " If the line that shows the effect follows this command, the job may be done, and only its line is lost. --effect-http, --effect-sql and --effect-command see effects where they arrive."
         : "";
     return { class: !later && isForgotten ? "never done" : "no effect", message: message + unseen, evidence, fault };
   }

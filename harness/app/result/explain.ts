@@ -2,16 +2,17 @@ import type { Evidence } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
 import { capital } from "../../results/causes.ts";
-import { processOf } from "../infer/locks.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { Healing } from "../judge/record.ts";
 import { measureRecovery, unitsOfProbe } from "../judge/recovery.ts";
-import { eventsOfFault, eventsOfHold, isWork, listOf, whatHappenedIn, whichJobs, who } from "../record/evidence.ts";
+import { isWork, listAnswers, processOf } from "../record/events.ts";
+import { eventsOfFault, eventsOfHold, whatHappenedIn, whichJobs, who } from "../record/evidence.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { DIAGNOSED, type ReadRecord, type ReadTrial } from "../record/read-record.ts";
+import type { ReadRound } from "../record/read-round.ts";
 import { type Diagnosis, diagnose } from "./diagnosis.ts";
-import { findFix } from "./finding-texts.ts";
+import { appFindingTexts } from "./finding-texts.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
 
@@ -40,7 +41,7 @@ export function explain(harm: Harm, record: ReadRecord): Explanation {
     .map((unit) => diagnose(trial.events, unit))
     .sort((a, b) => Number(hasCause(b)) - Number(hasCause(a)) || length(a) - length(b)) as [Diagnosis];
   const names = units.flatMap(({ name }) => name ?? []);
-  const givenUp = listOf(trial.events.marks("drained")[0]?.detail?.givenUp);
+  const givenUp = trial.events.marks("drained")[0]?.detail.givenUp ?? [];
   const loss = [
     `${capital(whichJobs(units.length, names))} ${units.length === 1 ? "was" : "were"} accepted and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
     best.message,
@@ -84,9 +85,12 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
   const healing = trial.healing as Healing;
   const { probe, waiting } = healing.attempts[0]!;
   const bound = duration(healing.boundMs * 1e6);
-  const endNs = (round.marks("attempt")[0] ?? round.marks("stuck")[0])?.atNs ?? probe?.endNs ?? 0;
+  const endNs = round.marks("attempt")[0]?.atNs ?? probe?.endNs ?? 0;
   const faults = round.faults.flatMap(eventsOfFault).slice(-12);
-  const after = capital(whatHappenedIn(round.faults));
+  const stillHangs = round.faults.some(({ name, endNs }) => name === "redis-pause" && endNs > healing.healedNs + 1e9);
+  const after = stillHangs
+    ? "The test let the primary hang for good, and the sentinels promoted a replica"
+    : capital(whatHappenedIn(round.faults));
   if (kind === "slow") {
     const message = `${after}. Work resumed ${duration(measureRecovery(healing, ledger)! * 1e6)} after this, and not within ${bound}.`;
     const resumed = round.events.filter((event) => isWork(event) && event.atNs >= probe!.offeredNs).slice(0, 1);
@@ -97,7 +101,7 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
   const ofProbe = (wrong: number, what: string) =>
     wrong > 0 &&
     `${wrong} of ${count(unitsOfProbe(probe!, ledger).length, "new job")} ${wrong === 1 ? "was" : "were"} ${what}`;
-  const silent = (probe?.silentWorkers ?? []).map((worker) => who(round.named(worker)));
+  const silent = (probe?.silentWorkers ?? []).map(round.nameWorker);
   const facts = [
     probe && probe.resumedNs === undefined
       ? "no new work was done"
@@ -107,10 +111,10 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
     probe?.silentLocks.length && `nobody got the lock ${probe.silentLocks.slice(0, 3).join(", ")} again`,
     waiting.length > 0 && `work was stuck in ${waiting.slice(0, 3).join(", ")}`,
   ];
-  const failed = round.events.filter(({ op, phase }) => op === "deliver" && phase === "fail");
+  const failed = listAnswers(round.events).filter(({ phase }) => phase === "fail");
   // A consumer makes sure that its group exists, and expects this error.
-  const refusals = round.ofWorkers("refused").filter(({ detail }) => !/^BUSYGROUP/.test(`${detail?.text}`));
-  const said = [...refusals, ...round.ofWorkers("error"), ...failed].filter(
+  const refusals = round.ofWorkers("refused").filter(({ detail }) => !/^BUSYGROUP/.test(detail.text));
+  const said = [...refusals, ...round.ofWorkers("error"), ...failed, ...round.marks("producer")].filter(
     ({ atNs }) => atNs > healing.healedNs && atNs < endNs,
   );
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(
@@ -119,19 +123,15 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
   // Only an error that went on for long explains why work is stuck. It need not last to the end, because clients give up.
   const errors = said
     .filter(({ atNs }) => atNs > healing.healedNs + (healing.boundMs * 1e6) / 2)
-    .map(({ detail }) => detail?.text)
+    .map((event) => (event.op === "worker" ? event.detail.text : ""))
     .join("\n");
   const holds = round.holds.filter(
     (hold) =>
       !hold.release && !hold.next && hold.leaseEndNs > endNs && (round.endOf(processOf(hold))?.atNs ?? endNs) < endNs,
   );
   const endless = holds.find(({ leaseEndNs }) => leaseEndNs === Number.POSITIVE_INFINITY);
-  const ofProcess = /READONLY|read-only scripts/.test(errors)
-    ? "stays on the replica"
-    : /NOSCRIPT/.test(errors)
-      ? "script not loaded again"
-      : "stuck process";
-  const error = round.ofWorkers("refused").findLast((one) => said.includes(one))?.detail?.text;
+  const ofProcess = stillHangs ? "stays on the hung primary" : classifyErrors(errors);
+  const error = round.ofWorkers("refused").findLast((one) => said.includes(one))?.detail.text;
   const [name, why] =
     kind === "stuck process"
       ? [ofProcess, "New workers went on, so the processes were stuck."]
@@ -160,6 +160,12 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
   };
 }
 
+/** The class of stuck processes, by the errors that they went on getting. */
+function classifyErrors(errors: string): string {
+  if (/READONLY|read-only scripts/.test(errors)) return "stays on the replica";
+  return /NOSCRIPT/.test(errors) ? "script not loaded again" : "stuck process";
+}
+
 /** The sentence of a harm that is a limit. Harms with the same excuse are told together. */
 export function describeLimit(harms: readonly Harm[], record: ReadRecord): string {
   const [harm] = harms as [Harm];
@@ -173,7 +179,7 @@ export function describeLimit(harms: readonly Harm[], record: ReadRecord): strin
   if (excuse === "lost writes")
     return `${kind === "incident" ? "The check failed" : jobs} after Redis had lost writes in a failover.`;
   if (excuse === "long timeout")
-    return `A job waits for longer than ${duration(trial.healing!.boundMs * 1e6)}, in ${listOf(marks("hour-passed")[0]?.detail?.kept).join(", ")}. It was done when the run let an hour pass in Redis.`;
+    return `A job waits for longer than ${duration(trial.healing!.boundMs * 1e6)}, in ${marks("hour-passed")[0]?.detail.kept.join(", ")}. It was done when the run let an hour pass in Redis.`;
   const explained = explain(harm, record);
   const wentOn = typeof measureRecovery(trial.healing ?? NO_HEALING, record.ledger) === "number";
   const what =
@@ -182,6 +188,15 @@ export function describeLimit(harms: readonly Harm[], record: ReadRecord): strin
   return [`With ${trial.fault}:`, what, fix, `If your Redis can do this, test it with --only-faults ${trial.fault}.`]
     .filter(Boolean)
     .join(" ");
+}
+
+/** The fix for a class of findings. It names an option only of the client library that the program has told Redis it uses. */
+export function findFix(name: string, [baseline]: readonly ReadRound[]): string | undefined {
+  const fix = appFindingTexts[name]?.fix;
+  const usesIoredis = baseline?.ofWorkers("library").some(({ detail }) => detail.name?.startsWith("ioredis"));
+  return name === "stays on the replica" && usesIoredis
+    ? `${fix} In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. The 2 sends the refused command again.`
+    : fix;
 }
 
 const NO_HEALING: Healing = { healedNs: 0, boundMs: 0, attempts: [] };

@@ -1,10 +1,10 @@
-import type { ArmRound, FindingText } from "../../contracts/check.ts";
+import type { FindingText } from "../../contracts/check.ts";
 
 /** A class without a proven cause has no fix. */
 type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
 
 const idempotent =
-  "Make the job idempotent: send the same key with every try of a job, such as an Idempotency-Key or a unique row, so that the receiver recognises a repetition. To test this, use --effect-http or --effect-command. If repeats are fine: --guarantee at-least-once.";
+  "Make the job idempotent: send the same key with every try of a job, such as an Idempotency-Key or a unique row, so that the receiver recognises a repetition. To test this, use --effect-http, --effect-sql or --effect-command. If repeats are fine: --guarantee at-least-once.";
 
 const foreignLock = {
   why: "It had lost its lock, or never had it, and deleted the key without looking whose it was. Then a third worker can get the lock while the second still works.",
@@ -81,6 +81,11 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "The receiver recognises a repetition only by its key.",
     fix: "Make the key from what the effect is about, such as the number of the order. It must be the same with every try, also if the job was added to the queue a second time. So it must not be random, contain a time, or be the id that the queue gives the job.",
   },
+  "shared key": {
+    title: "Different jobs share one Idempotency-Key",
+    why: "A receiver carries out the first request with a key. It answers each later one with the stored result, or refuses it.",
+    fix: "Make the key from what the effect is about, such as the number of the order. Look for a field that is misspelt or missing.",
+  },
   "locked for ever": {
     title: "Jobs stay locked for ever",
     why: "The lock has no TTL. If its holder ends, nobody can release it.",
@@ -113,6 +118,11 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "The address stays the same in such a failover. Open connections stay on the demoted server, which refuses writes with READONLY.",
     fix: "Close the connection after READONLY, and connect again.",
   },
+  "stays on the hung primary": {
+    title: "Workers stayed connected to a hung primary after a failover",
+    why: "A server that hangs closes no connection. Many clients ask the sentinels for the primary only when they connect.",
+    fix: "Listen to the sentinels for a new primary (in ioredis: failoverDetector: true), or close a connection that does not answer.",
+  },
   "script not loaded again": {
     title: "Workers did not load their script again",
     why: "Redis forgets its scripts when it restarts, and answers EVALSHA with NOSCRIPT.",
@@ -144,6 +154,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     title: "A worker crashed",
     why: "Its process ended with an error, and the run started it again.",
   },
+  // Only stored results have this class.
   "producer failed": {
     title: "The producer failed",
     why: "The command of --start ended with an error. Its output says why.",
@@ -154,13 +165,3 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     fix: "Give these keys a common hash tag, such as {orders} in their names.",
   },
 };
-
-/** The fix for a class of findings. It names an option only of the client library that the program has told Redis it uses. */
-export function findFix(name: string, rounds: readonly ArmRound[]): string | undefined {
-  const fix = appFindingTexts[name]?.fix;
-  const usesIoredis = ({ outcome, detail }: ArmRound["events"][number]) =>
-    outcome === "library" && /^ioredis/.test(`${detail?.name}`);
-  return name === "stays on the replica" && rounds[0]?.events.some(usesIoredis)
-    ? `${fix} In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. The 2 sends the refused command again.`
-    : fix;
-}

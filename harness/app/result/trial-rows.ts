@@ -4,8 +4,7 @@ import type { FaultOutcome, TrialRow } from "../../results/app-schema.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
 import type { Harm } from "../judge/record.ts";
 import { measureRecovery } from "../judge/recovery.ts";
-import { isWork } from "../record/evidence.ts";
-import { sentNs } from "../record/incidents.ts";
+import { isWork, listAnswers, listWorkerEvents, sentNs } from "../record/events.ts";
 import type { ReadRecord, ReadTrial } from "../record/read-record.ts";
 
 /** The row of a trial in the reports. */
@@ -17,7 +16,13 @@ export function makeTrialRow(trial: ReadTrial, { ledger, trials }: ReadRecord, h
   const own = harms.filter((harm) => harm.trial.id === id);
   const isStuck = harms.some((harm) => harm.trial.id === lead.id && harm.kind === "stuck process");
   return {
-    ...{ id, round, fault, role, struck: missed === undefined, missed, sharesWith },
+    id,
+    round,
+    fault,
+    role,
+    struck: missed === undefined,
+    missed,
+    sharesWith,
     offered: ofRound.filter(({ accepted }) => accepted !== undefined).length || ofRound.length,
     refused: ofRound.filter(({ accepted }) => accepted === false).length,
     lost: trial.isComplete ? units.filter(isUndone).length : 0,
@@ -30,27 +35,30 @@ export function makeTrialRow(trial: ReadTrial, { ledger, trials }: ReadRecord, h
 
 /** What the program did from the start of each fault of a trial until its probe. */
 export function makeOutcomes({ faults, events: round }: ReadTrial, { recoveredAfterMs }: TrialRow): FaultOutcome[] {
-  const overNs = (round.marks("attempt")[0] ?? round.marks("stuck")[0])?.atNs ?? Number.POSITIVE_INFINITY;
+  const overNs = round.marks("attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return faults.map((fault) => {
     const { id, name, target, startNs, endNs } = fault;
     const during = round.events.filter(({ atNs }) => atNs >= startNs && atNs < overNs);
     const own = during.filter(({ worker }) => reachesWorker(fault, worker));
-    const answers = own.filter((event) => event.op === "deliver" && sentNs(event) >= startNs);
+    const answers = listAnswers(own).filter((answer) => sentNs(answer) >= startNs);
     // A request that fails at once says nothing about how long the service takes.
-    const tookMs = answers
-      .flatMap(({ phase, detail }) => (phase === "ok" ? Number(detail?.tookMs) : []))
-      .sort((a, b) => a - b);
+    const tookMs = answers.flatMap(({ phase, detail }) => (phase === "ok" ? detail.tookMs : [])).sort((a, b) => a - b);
     const quantile = (share: number) => tookMs[Math.ceil(share * tookMs.length) - 1] ?? 0;
-    const statuses = [...groupBy(answers, ({ detail }) => `${detail?.status}`)].map(([status, all]) => [
+    const statuses = [...groupBy(answers, ({ detail }) => String(detail.status))].map(([status, all]) => [
       status,
       all.length,
     ]);
     const hasPaused =
       endNs - startNs > 2e9 && !during.some((one) => isWork(one) && one.atNs > startNs + 1e9 && one.atNs < endNs);
-    const hasErrors = own.some(({ outcome, detail }) => outcome === "error" || Number(detail?.status) >= 500);
-    const hasCrashed = own.some(({ outcome, detail }) => outcome === "crashed" && detail?.code !== 0);
+    const hasErrors =
+      listWorkerEvents(own, "error").length > 0 || listAnswers(own).some(({ detail }) => detail.status >= 500);
+    const hasCrashed = listWorkerEvents(own, "crashed").some(({ detail }) => detail.code !== 0);
     return {
-      ...{ round: round.round, id, name, target, recoveredAfterMs },
+      round: round.round,
+      id,
+      name,
+      target,
+      recoveredAfterMs,
       did: hasCrashed
         ? "crashed"
         : hasErrors

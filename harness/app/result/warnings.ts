@@ -1,24 +1,22 @@
-import type { ArmRound } from "../../contracts/check.ts";
 import { duration } from "../../core/words.ts";
-import type { StoppedHabit } from "../infer/habits.ts";
 import type { SeenLock } from "../infer/locks.ts";
-import type { Usage } from "../real/machine.ts";
-import { who } from "../record/evidence.ts";
+import { listWorkerEvents } from "../record/events.ts";
 import type { ReadTrial } from "../record/read-record.ts";
+import type { ParsedRound } from "../record/read-round.ts";
 
 /** What did no harm in this run, and may in production. */
 export function findWarnings(
-  armRounds: readonly ArmRound[],
+  rounds: readonly ParsedRound[],
   trials: readonly ReadTrial[],
   locks: readonly SeenLock[],
 ): string[] {
-  const events = armRounds.flatMap((round) => round.events.filter(({ op }) => op === "round" || op === "worker"));
+  const events = rounds.flatMap((round) => round.events.filter(({ op }) => op === "worker"));
   const unguarded = locks.filter((lock) => lock.ofJobs && lock.unguarded).map(({ name }) => name);
   return [
-    ...findStoppedHabits(trials),
+    ...findStoppedCommands(trials),
     ...findLeaks(trials),
-    ...new Set(events.flatMap(({ outcome, detail }) => (outcome === "warning" ? `${detail?.text}` : []))),
-    events.some(({ detail }) => detail?.ignoredSigterm === true) &&
+    ...new Set(listWorkerEvents(events, "warning").map(({ detail }) => detail.text)),
+    listWorkerEvents(events, "killed").some(({ detail }) => detail.ignoredSigterm) &&
       "The program, or a process that it started, did not end within 10 s after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.",
     unguarded.length > 0 &&
       `The program deletes the lock ${unguarded.join(", ")} without looking whose it is. If the lock has run out, this deletes the lock of another worker. Compare the token and delete the key in one script.`,
@@ -26,13 +24,13 @@ export function findWarnings(
 }
 
 /** The first trial after which a process no longer sent what it had sent regularly. One that was served comes before one that failed anyway. */
-function findStoppedHabits(trials: readonly ReadTrial[]): string[] {
+function findStoppedCommands(trials: readonly ReadTrial[]): string[] {
   const marked = trials.filter(({ healing, events }) => healing && events.marks("stopped").length > 0);
   const trial = marked.find(({ healing }) => healing?.attempts.length === 1) ?? marked[0];
   if (!trial) return [];
-  const { habits, silentMs } = trial.events.marks("stopped")[0]!.detail as { habits: StoppedHabit[]; silentMs: number };
+  const { habits, silentMs } = trial.events.marks("stopped")[0]!.detail;
   const { kind } = habits[0]!;
-  const names = habits.filter((one) => one.kind === kind).map(({ worker }) => who(trial.events.named(worker)));
+  const names = habits.filter((one) => one.kind === kind).map(({ worker }) => trial.events.nameWorker(worker));
   return [
     `For ${duration(silentMs * 1e6)} after ${trial.fault}, ${names.sort().join(", ")} did not send ${kind}, which came regularly before. Look for a loop or a timer that ends at its first error.`,
   ];
@@ -47,7 +45,7 @@ const LEAKS = [
 /** The greatest growth of each kind that stayed after a probe. */
 function findLeaks(trials: readonly ReadTrial[]): string[] {
   const pairs = trials.flatMap((trial) => {
-    const { before = [], after = [] } = (trial.events.marks("usage")[0]?.detail ?? {}) as Record<string, Usage[]>;
+    const { before = [], after = [] } = trial.events.marks("usage")[0]?.detail ?? {};
     return before.flatMap((one, index) => {
       const later = after[index];
       return later?.incarnation === one.incarnation ? { trial, worker: index + 1, one, later } : [];
@@ -60,7 +58,7 @@ function findLeaks(trials: readonly ReadTrial[]): string[] {
       .slice(0, 1)
       .map(
         ({ trial, worker, one, later }) =>
-          `A leak: with ${trial.fault}, ${who(trial.events.named(worker))} went from ${one[of]} to ${later[of]} ${unit}, and kept them after the probe. ${advice}`,
+          `A leak: with ${trial.fault}, ${trial.events.nameWorker(worker)} went from ${one[of]} to ${later[of]} ${unit}, and kept them after the probe. ${advice}`,
       ),
   );
 }

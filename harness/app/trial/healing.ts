@@ -1,135 +1,226 @@
-import { sleepUnlessAborted } from "../../core/waiting.ts";
-import { lockName } from "../infer/locks.ts";
+// The last two parts of a trial: the program gets its time to finish older work, and then a probe.
+import { keyPattern } from "../infer/locks.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import type { Attempt, Healing, Probe } from "../judge/record.ts";
+import type { Attempt, Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
-import { slowdown, type TrialStage, until } from "../real/stage.ts";
-import { probeUntilServed, recoveryBoundMs } from "./probe.ts";
-import { awaitWork, isQuiet, SETTLE_MS, UNSEEN_MS, unseenMs } from "./progress.ts";
+import type { HeldLock } from "./activity.ts";
+import { canProbe, probeSilentWorkers, probeUntilServed } from "./probe.ts";
+import { awaitWork, isQuiet, SETTLE_MS, UNSEEN_MS, unseenMs, type WaitEnd } from "./progress.ts";
+import { findBound } from "./recovery-bound.ts";
+import { isEndless, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
-/** How long restarted workers may take to look for abandoned jobs, in ms. Celery first looks after 10 s. */
+/** How long restarted workers may take to look for abandoned jobs. Celery first looks after 10 s. */
 const RESTARTED_MS = 15_000;
-const RESTART_GRACE_MS = 2_000;
-const MAX_STOPPED = 20;
-/** The locks of jobs that nobody has touched since then. */
-function leftBehind({ live, workers, profile }: TrialStage, sinceNs: number) {
-  const hasLeader = profile.jobLocks.some(({ ofLeader }) => ofLeader);
-  return live
-    .holds()
-    .filter(
-      (hold) => hold.renewedNs <= sinceNs && !(hasLeader && hold.incarnation === workers.incarnationOf(hold.worker)),
-    );
-}
+const HOUR_MS = 3_600_000;
 
-/** Gives the timers of the program a few of their periods, and notes those that stay silent. */
-async function noteStoppedHabits(stage: TrialStage, healedNs: number): Promise<void> {
-  const { profile, observation, journal, signal } = stage;
-  const findStopped = async () => {
-    await observation.noteBlocked();
-    return observation.habits.findStopped(profile.habits, healedNs);
-  };
-  const periodMs = Math.max(0, ...(await findStopped()).map(({ kind }) => profile.habits.get(kind) ?? 0));
-  await until(signal, async () => (await findStopped()).length === 0, (UNSEEN_MS + 2 * periodMs) * slowdown(), 250);
-  const habits = (await findStopped()).slice(0, MAX_STOPPED);
-  if (habits.length > 0) stage.mark("stopped", { habits, silentMs: (journal.now() - healedNs) / 1e6 });
-}
-
-interface HealingOptions {
-  /** How long the first work took before the fault, in ms. */
+export interface HealingOptions {
+  /** How long the first work took before the fault. */
   usualMs: number;
   /** True: the harm is only a limit, so the run does not wait for the program's timeouts to tell a lost job from a late one. */
-  isTolerated: boolean;
+  isTolerated?: boolean | undefined;
+  /** Runs after the first attempt, while the old processes are still there. */
+  afterFirstAttempt?: ((healedNs: number, isWell: boolean) => Promise<void>) | undefined;
+}
+
+/** How long an attempt waits while nothing moves: for the first work, and for any later work. */
+interface Limits {
+  firstMs: number;
+  laterMs: number;
+}
+
+interface Outcome {
+  /** True: the probe was served, or there was none. */
+  works: boolean;
+  /** True: besides, every worker is back, and no work is stuck. */
+  isWell: boolean;
+  /** The keys that still have entries, also of jobs that are done. */
+  left: string[];
 }
 
 /**
- * The last two parts of a trial: the program gets its time to finish older work, and then a probe. If it fails, new workers show whether
- * the processes are stuck, or the data in Redis. Resolves with true if the old processes did well.
+ * Finds out whether the program recovers. Each step is an attempt in the record. Resolves with true if the old processes did well.
+ *
+ * 1. The old processes finish older work, and serve a probe.
+ * 2. If they do not, new workers try. That tells stuck processes from stuck data.
+ * 3. If jobs still wait for a time in Redis, an hour passes there. That tells stuck data from a long timeout.
  */
-export async function heal(stage: TrialStage, { usualMs, isTolerated }: HealingOptions): Promise<boolean> {
-  const { plan, profile, servers, workers, live, load, journal, mark, show } = stage;
-  const healedNs = journal.now();
-  const isEndless = plan.work.from === "program";
-  // The user's bound is a promise. The default one allows for workers that start again, and for a busy machine.
-  const extraMs = plan.recoverWithinMs === undefined ? stage.startupMs + (slowdown() - 1) * RESTARTED_MS : 0;
-  const timeoutsMs = isTolerated ? 0 : profile.timeoutsMs;
-  const bound = (timeoutsMs: number) => recoveryBoundMs(plan, { ...profile, timeoutsMs }) + extraMs;
-  const mustWait = profile.jobLocks.length === 0 || leftBehind(stage, healedNs).length > 0;
-  const boundMs = bound(mustWait ? timeoutsMs : 0);
-  mark("healing", { healedNs, boundMs, longTimeoutMs: profile.longTimeoutMs } satisfies Omit<Healing, "attempts">);
+export async function heal(bed: Testbed, options: HealingOptions): Promise<boolean> {
+  const { expected, recorder } = bed;
+  const { isTolerated = false } = options;
+  const healedNs = recorder.now();
+  const mayJobsWait = expected.locks === "none" || listLeftBehind(bed, healedNs).length > 0;
+  const bound = findBound(bed, mayJobsWait && !isTolerated);
+  recorder.mark("healing", { healedNs, ...bound, longTimeoutMs: expected.longTimeoutMs });
 
-  async function attempt(after: Attempt["after"], offeredNs: number, firstMs: number, laterMs: number) {
-    const sinceNs = journal.now();
-    const stuckMs = () => (live.workedNs() > sinceNs ? laterMs : firstMs);
-    const goneMs = unseenMs(stage) + timeoutsMs + stage.startupMs;
-    const older = await awaitWork(stage, { offeredNs, stuckMs, goneMs, isOver: () => true });
-    // What began before the healing proves nothing.
-    if (isEndless) await sleepUnlessAborted((2 * profile.paceMs + SETTLE_MS) * slowdown(), stage.signal);
-    const [probedNs, resumedNs] = [journal.now(), live.firstWorkNs(sinceNs)];
-    // The wait for older work is not held against the program, unless it did nothing while jobs or requests waited.
-    const busyMs = (probedNs - (resumedNs ?? (older.length > 0 || stage.isClient() ? probedNs : sinceNs))) / 1e6;
-    let probe: Probe | undefined;
-    if (stage.canProbe() && !(profile.reusesNames && older.length > 0))
-      probe = await probeUntilServed(stage, sinceNs, firstMs, busyMs + usualMs);
-    // Without fresh work, the rest of the batch is the probe.
-    else if (resumedNs)
-      probe = {
-        offeredNs: sinceNs,
-        endNs: probedNs,
-        resumedNs,
-        excusedMs: usualMs,
-        silentWorkers: [],
-        silentLocks: [],
-      };
-    const works = !probe || isServed(probe, stage.ledger());
+  bed.show("waiting for recovery");
+  const limits = { firstMs: bound.boundMs, laterMs: findBound(bed, !isTolerated).boundMs };
+  const first = await attempt(bed, "healing", limits, options);
+  await options.afterFirstAttempt?.(healedNs, first.isWell);
 
-    // Where the run cannot see the queue, the job of a lock that nobody has released may come again when the lease is over.
-    const seesQueue = servers.node.owned && profile.asks.size > 0 && !isEndless;
-    const mayReturn = ({ untilNs }: { untilNs: number }) =>
-      untilNs + UNSEEN_MS * 1e6 > journal.now() && untilNs < sinceNs + laterMs * 1e6;
-    const isOver = () =>
-      !works ||
-      journal.now() - probedNs > laterMs * 1e6 ||
-      ((seesQueue || !leftBehind(stage, sinceNs).some(mayReturn)) && (isEndless || isQuiet(stage, 0, profile.paceMs)));
-    const patienceMs = older.length === 0 && works ? laterMs : 0;
-    const left = await awaitWork(stage, {
-      offeredNs: probedNs,
-      stuckMs: () => patienceMs,
-      goneMs: unseenMs(stage),
-      isOver,
-    });
-    // A job that is done, and not acknowledged, is no stuck work.
-    const ledger = stage.ledger();
-    const isAllDone = ledger.some(({ owesEffect }) => owesEffect) && !ledger.some(isUndone) && load.pending() === 0;
-    const waiting = isAllDone ? [] : left;
-    mark("attempt", { after, probe, waiting } satisfies Attempt);
-    return { isWell: works && !probe?.silentWorkers.length && waiting.length === 0, works, left };
-  }
-
-  async function retry(after: Attempt["after"], previous: { works: boolean }, meanwhile?: () => Promise<void>) {
-    await workers.restart(RESTART_GRACE_MS, meanwhile);
-    const soonMs = (RESTARTED_MS + 2 * profile.paceMs) * slowdown() + stage.startupMs;
+  let last = first;
+  if (!first.isWell) {
+    bed.show("stuck: trying new workers");
+    await bed.restartWorkers();
     // The stuck processes may have left locks.
-    const laterMs = soonMs + (previous.works || leftBehind(stage, journal.now()).length === 0 ? 0 : timeoutsMs);
-    return await attempt(after, journal.now(), laterMs, laterMs);
+    const hasLeftLocks = !first.works && listLeftBehind(bed, recorder.now()).length > 0;
+    last = await attempt(bed, "new workers", limitNewWorkers(bed, hasLeftLocks && !isTolerated), options);
   }
-
-  show("waiting for recovery");
-  const first = await attempt("healing", 0, boundMs, bound(timeoutsMs));
-  // After a failed probe, this is of use only to show which role has stopped.
-  if (!isTolerated && (first.isWell || plan.roles)) await noteStoppedHabits(stage, healedNs);
-  if (!first.isWell) show("stuck: trying new workers");
-  const last = first.isWell ? first : await retry("new workers", first);
-  if (last.works && last.left.length === 0) return first.isWell;
-
-  // Some queues wait for an hour until they give the job of a dead worker to another.
-  const nowNs = journal.now();
-  const locks = live.holds().filter(({ untilNs }) => untilNs > nowNs && untilNs < nowNs + 3_600e9);
-  const abandoned = locks.filter(({ worker, incarnation }) => incarnation < workers.incarnationOf(worker));
-  const sets = await servers.stored.keptUntilLater(last.left).catch(() => []);
-  const kept = [...sets, ...new Set(abandoned.map(({ key }) => lockName(key)))];
-  if (kept.length === 0 || !servers.node.owned || isTolerated) return first.isWell;
-  show("letting an hour pass in Redis");
-  mark("hour-passed", { kept });
-  await retry("an hour", { works: true }, () => servers.stored.letAnHourPass(sets));
+  const isDone = last.works && last.left.length === 0;
+  if (isDone || isTolerated || !(await letAnHourPass(bed, last.left))) return first.isWell;
+  await attempt(bed, "an hour", limitNewWorkers(bed, false), options);
   return false;
+}
+
+/** The locks of jobs that nobody has touched since then. */
+function listLeftBehind(bed: Testbed, sinceNs: number): HeldLock[] {
+  const isOfLeader = (lock: HeldLock) => bed.expected.locks === "leader" && bed.isRunning(lock);
+  return bed.activity.heldLocks().filter((lock) => lock.renewedNs <= sinceNs && !isOfLeader(lock));
+}
+
+function limitNewWorkers({ expected, clock }: Testbed, waitsForTimeouts: boolean): Limits {
+  const soonMs = (RESTARTED_MS + 2 * expected.paceMs) * clock.slowdown() + expected.startupMs;
+  const limitMs = soonMs + (waitsForTimeouts ? expected.timeoutsMs : 0);
+  return { firstMs: limitMs, laterMs: limitMs };
+}
+
+/** Some queues wait for an hour until they give the job of a dead worker to another. Resolves with false if nothing in Redis waits for a time. */
+async function letAnHourPass(bed: Testbed, left: readonly string[]): Promise<boolean> {
+  const { expected, recorder, activity, stored } = bed;
+  if (expected.queue === "hidden") return false;
+  const nowNs = recorder.now();
+  const endsWithinHour = ({ untilNs }: HeldLock) => untilNs > nowNs && untilNs < nowNs + msToNs(HOUR_MS);
+  const abandoned = activity.heldLocks().filter((lock) => endsWithinHour(lock) && !bed.isRunning(lock));
+  const sets = await stored.keptUntilLater(left).catch(() => []);
+  const kept = [...sets, ...new Set(abandoned.map(({ key }) => keyPattern(key)))];
+  if (kept.length === 0) return false;
+  bed.show("letting an hour pass in Redis");
+  recorder.mark("hour-passed", { kept });
+  await bed.restartWorkers(() => stored.letAnHourPass(sets));
+  return true;
+}
+
+/** One look at whether the program works: older work, a probe, and the work that is left after it. */
+async function attempt(
+  bed: Testbed,
+  after: Attempt["after"],
+  limits: Limits,
+  options: HealingOptions,
+): Promise<Outcome> {
+  const { expected, recorder, activity } = bed;
+  const sinceNs = recorder.now();
+  // The old processes have had their time for the jobs that the ledger still misses.
+  const older = await awaitOlderWork(bed, after === "healing" ? 0 : sinceNs, limits, options);
+  const probeNs = recorder.now();
+  const firstJobNs = activity.firstWorkNs(sinceNs);
+  const hadWorkWaiting = older.waiting.length > 0;
+
+  let probe: Probe | undefined;
+  if (canProbe(bed) && !(expected.reusesNames && hadWorkWaiting)) {
+    const backlogMs = backlogTimeMs({
+      sinceNs,
+      firstJobNs,
+      probeNs,
+      hadWorkWaiting: hadWorkWaiting || bed.load.isClient(),
+    });
+    const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), unseenTimeoutMs(bed));
+    const excusedMs = Math.min(backlogMs + timeoutMs, nsToMs(probeNs - sinceNs)) + options.usualMs;
+    probe = await probeUntilServed(bed, { sinceNs, boundMs: limits.firstMs, excusedMs });
+  } else if (firstJobNs !== undefined) {
+    // Without fresh work, the rest of the batch is the probe.
+    const silent = { silentWorkers: [], silentLocks: [] };
+    probe = { offeredNs: sinceNs, endNs: probeNs, resumedNs: firstJobNs, excusedMs: options.usualMs, ...silent };
+  }
+  let works = !probe || isServed(probe, bed.ledger());
+
+  const left = await awaitLastWork(bed, { sinceNs, probeNs }, works && !hadWorkWaiting ? limits.laterMs : 0, works);
+  const waiting = isAllDone(bed) ? [] : left;
+  if (after === "healing" && works && waiting.length === 0) {
+    const alone = await probeSilentWorkers(bed, sinceNs, limits.firstMs + 2 * expected.timeoutsMs);
+    works = !alone || isServed(alone, bed.ledger());
+    if (!works) probe = alone;
+  }
+  recorder.mark("attempt", { after, probe, waiting, standstillMs: older.standstillMs });
+  return { works, isWell: works && !probe?.silentWorkers.length && waiting.length === 0, left };
+}
+
+/** How long a job may wait for a timeout that the run does not see. The user's bound leaves no time for that. */
+const unseenTimeoutMs = ({ plan, expected }: Testbed): number =>
+  plan.recoverWithinMs === undefined ? (expected.unseen?.timeoutMs ?? 0) : 0;
+
+/** How long a job of which there is no trace may take. If the guarantee allows its loss, no unseen timeout is awaited. */
+function limitGoneMs(bed: Testbed, knownMs: number): number {
+  const { plan, expected } = bed;
+  if (!expected.unseen || plan.guarantee === "at-most-once") return knownMs;
+  return Math.max(knownMs, plan.recoverWithinMs ?? expected.unseen.timeoutMs);
+}
+
+async function awaitOlderWork(
+  bed: Testbed,
+  offeredNs: number,
+  limits: Limits,
+  options: HealingOptions,
+): Promise<WaitEnd> {
+  const { expected, clock, recorder, activity } = bed;
+  const sinceNs = recorder.now();
+  const timeoutsMs = options.isTolerated ? 0 : expected.timeoutsMs;
+  const end = await awaitWork(bed, {
+    offeredNs,
+    stuckMs: () => Math.max(activity.workedNs() > sinceNs ? limits.laterMs : limits.firstMs, unseenTimeoutMs(bed)),
+    goneMs: limitGoneMs(bed, unseenMs(bed) + timeoutsMs + expected.startupMs),
+    isOver: () => true,
+  });
+  // What began before the healing proves nothing.
+  if (isEndless(bed)) await clock.sleep((2 * expected.paceMs + SETTLE_MS) * clock.slowdown());
+  return end;
+}
+
+interface Backlog {
+  sinceNs: number;
+  firstJobNs: number | undefined;
+  probeNs: number;
+  hadWorkWaiting: boolean;
+}
+
+/**
+ * Time spent on the backlog does not count as recovery time.
+ * Example: Redis is back at 0 s, and old jobs run from 2 s until the probe at 9 s. Returns 7,000.
+ */
+function backlogTimeMs({ sinceNs, firstJobNs, probeNs, hadWorkWaiting }: Backlog): number {
+  if (firstJobNs !== undefined) return nsToMs(probeNs - firstJobNs);
+  // No job was done. That is the program's fault only if it had work to do.
+  return hadWorkWaiting ? 0 : nsToMs(probeNs - sinceNs);
+}
+
+/**
+ * Waits for the jobs of the probes, and for repeats. Resolves with the keys that still have entries.
+ * @param patienceMs 0: work is stuck anyway, so there is only one look
+ */
+async function awaitLastWork(
+  bed: Testbed,
+  { sinceNs, probeNs }: { sinceNs: number; probeNs: number },
+  patienceMs: number,
+  works: boolean,
+): Promise<string[]> {
+  const { expected, recorder } = bed;
+  const seesQueue = expected.queue === "polled" && !isEndless(bed);
+  const endNs = probeNs + msToNs(patienceMs);
+  /** If the run cannot see the queue, the job of a lock that nobody has released may come again when the lease is over. */
+  function mayJobReturn(): boolean {
+    const leaseEndsNs = listLeftBehind(bed, sinceNs).map(({ untilNs }) => untilNs);
+    if (expected.unseen?.leaseMs) leaseEndsNs.push(sinceNs + msToNs(expected.unseen.leaseMs));
+    const isDue = (leaseEndNs: number) => leaseEndNs + msToNs(UNSEEN_MS) > recorder.now() && leaseEndNs < endNs;
+    return !seesQueue && leaseEndsNs.some(isDue);
+  }
+  function isOver(): boolean {
+    if (!works || recorder.now() > endNs) return true;
+    return !mayJobReturn() && (isEndless(bed) || isQuiet(bed, 0, expected.paceMs));
+  }
+  const goneMs = limitGoneMs(bed, unseenMs(bed));
+  return (await awaitWork(bed, { offeredNs: probeNs, stuckMs: () => patienceMs, goneMs, isOver })).waiting;
+}
+
+/** A job that is done, and not acknowledged, is no stuck work. */
+function isAllDone({ ledger, load }: Testbed): boolean {
+  const units = ledger();
+  return units.some(({ owesEffect }) => owesEffect) && !units.some(isUndone) && load.pending() === 0;
 }

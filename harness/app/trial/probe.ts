@@ -1,110 +1,97 @@
-import { sleepUnlessAborted } from "../../core/waiting.ts";
-import type { Profile } from "../infer/profile.ts";
+// A probe is fresh work after a fault. It is served if all of it is accepted and done.
 import type { Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
-import type { AppPlan } from "../plan.ts";
-import { type TrialStage, until } from "../real/stage.ts";
-import { awaitWork, isAtWork, unseenMs } from "./progress.ts";
+import { listRoles, servesHttp } from "../plan.ts";
+import { awaitWork, unseenMs } from "./progress.ts";
+import { isEndless, nsToMs, type Testbed, waitUntil } from "./testbed.ts";
 
-/** Clients wait up to about this long between two tries to connect, and after an error, in ms. */
-const RECONNECT_MS = 30_000;
-/** So many keys reach each of three shards, with a chance of 99 %. */
-const KEYS_FOR_ALL_SHARDS = 14;
-/** A wide probe has a request for each connection of a usual pool, as far as they can be sent, and done, in these times. */
-const WIDE_PROBE = { requestsPerWorker: 10, sendMs: 2_000, workMs: 10_000 };
+export const canProbe = (bed: Testbed): boolean => isEndless(bed) || bed.load.canAdd();
 
-/** How long work may take to resume after a fault has healed, in ms. */
-export const recoveryBoundMs = (
-  { recoverWithinMs }: AppPlan,
-  { timeoutsMs, paceMs }: Pick<Profile, "timeoutsMs" | "paceMs">,
-): number => recoverWithinMs ?? Math.ceil((RECONNECT_MS + timeoutsMs + 2 * paceMs) / 1000) * 1000;
-
-/** How many jobs reach every worker and every shard, and how many also reach every connection of a worker. */
-function sizeProbes({ plan: { work, workers }, profile, servers }: TrialStage): { usual: number; wide: number } {
-  const isSpread = servers.topology.cluster && work.from === "requests";
-  const usual = workers * (isSpread ? KEYS_FOR_ALL_SHARDS : profile.jobMs > 1_000 ? 1 : 2);
-  if (work.from !== "requests") return { usual, wide: usual };
-  const each = Math.min(WIDE_PROBE.requestsPerWorker, WIDE_PROBE.workMs / profile.jobMs);
-  const wide = Math.min(each * workers, (WIDE_PROBE.sendMs / 1000) * work.perSecond);
-  return { usual, wide: Math.max(usual, Math.floor(wide)) };
+interface ProbeTime {
+  /** The time counts from here, and workers must have been active since. */
+  sinceNs: number;
+  boundMs: number;
+  /** How much of the time since then does not count. */
+  excusedMs: number;
 }
 
 /** Offers fresh work, and waits for it. */
 async function offerProbe(
-  stage: TrialStage,
+  bed: Testbed,
   jobs: number,
   sinceNs: number,
   leftMs: number,
 ): Promise<Omit<Probe, "excusedMs">> {
-  const { plan, profile, live, load, journal, observation, signal } = stage;
-  const offeredNs = journal.now();
-  const [isEndless, hasWorked] = [plan.work.from === "program", () => live.workedNs() > offeredNs];
-  const stuckMs = () => Math.max(leftMs, unseenMs(stage));
+  const { plan, expected, clock, recorder, activity, load } = bed;
+  const offeredNs = recorder.now();
   // A retry would go to another worker, and hide the one that has failed.
   await load.add(jobs, { tries: 1 });
-  await awaitWork(stage, { offeredNs, stuckMs, goneMs: unseenMs(stage) });
-  if (isEndless || !plan.effects || stage.isClient()) await until(signal, hasWorked, plan.http ? 0 : unseenMs(stage));
-  await observation.noteBlocked();
+  await awaitWork(bed, { offeredNs, stuckMs: () => Math.max(leftMs, unseenMs(bed)), goneMs: unseenMs(bed) });
+  const isUnseenInLedger = isEndless(bed) || !plan.effects || load.isClient();
+  if (isUnseenInLedger) await waitUntil(clock, () => activity.workedNs() > offeredNs, plan.http ? 0 : unseenMs(bed));
+  await bed.catchUp();
+  const isSilentLock = (key: string) => activity.grantedNs(key) > 0 && activity.grantedNs(key) <= sinceNs;
   return {
     offeredNs,
-    endNs: journal.now(),
-    resumedNs: live.firstWorkNs(offeredNs),
-    silentWorkers: profile.regulars.filter((worker) => live.activeNs(worker) <= sinceNs),
-    silentLocks: isEndless
-      ? profile.recurring.filter((key) => live.grantedNs(key) > 0 && live.grantedNs(key) <= sinceNs)
-      : [],
+    endNs: recorder.now(),
+    resumedNs: activity.firstWorkNs(offeredNs),
+    silentWorkers: expected.regularWorkers.filter((worker) => activity.activeNs(worker) <= sinceNs),
+    silentLocks: isEndless(bed) ? expected.periodicLocks.filter(isSilentLock) : [],
   };
 }
 
 /**
- * Offers probes until one is served, or the time is over. Resolves with the last. Small probes tell when work resumes. Then wide ones confirm it,
- * because a worker may finish what it had asked for and never ask again, and a small probe misses a dead connection in a pool.
+ * Offers probes until one is served, or the time is over. Resolves with the last.
+ *
+ * 1. Small probes tell when work resumes. They are repeated until each regular worker has had a part.
+ * 2. A wider one confirms it. A worker may finish what it had asked for and never ask again, and a small probe misses a dead connection in a pool.
  */
-export async function probeUntilServed(
-  stage: TrialStage,
-  sinceNs: number,
-  boundMs: number,
-  excusedMs: number,
-  { usual, wide } = sizeProbes(stage),
-): Promise<Probe> {
-  const { plan, profile, journal, signal } = stage;
-  const stalledBeforeMs = stage.stalledMs();
-  const excused = () => excusedMs + stage.stalledMs() - stalledBeforeMs;
-  let limitMs = boundMs;
-  const leftMs = () => limitMs + excused() - (journal.now() - sinceNs) / 1e6;
-  let openedNs = plan.work.from === "program" ? journal.now() : sinceNs;
-  let isConfirming = wide === usual && profile.regulars.length === 0;
-  let served: Probe | undefined;
+export async function probeUntilServed(bed: Testbed, time: ProbeTime): Promise<Probe> {
+  const { expected, clock, recorder } = bed;
+  const { first, confirming } = expected.probeJobs;
+  const stalledBeforeMs = clock.stalledMs();
+  const excusedMs = () => time.excusedMs + clock.stalledMs() - stalledBeforeMs;
+  const elapsedMs = () => nsToMs(recorder.now() - time.sinceNs);
+  let { boundMs } = time;
+  const leftMs = () => boundMs + excusedMs() - elapsedMs();
+  let activeSinceNs = isEndless(bed) ? recorder.now() : time.sinceNs;
+  let isConfirming = false;
+  let firstServed: Probe | undefined;
   for (;;) {
-    const probe = {
-      ...(await offerProbe(stage, isConfirming ? wide : usual, openedNs, leftMs())),
-      excusedMs: excused(),
-    };
-    const isGood = isServed(probe, stage.ledger());
-    // The probe is repeated until each worker has had a part. The time of recovery is that of the first one that was served.
-    served = isGood ? (served ?? probe) : undefined;
-    const excusedMs = served ? served.excusedMs + (probe.resumedNs! - served.resumedNs!) / 1e6 : probe.excusedMs;
+    const offered = await offerProbe(bed, isConfirming ? confirming : first, activeSinceNs, leftMs());
+    const probe = { ...offered, excusedMs: excusedMs() };
+    const isGood = isServed(probe, bed.ledger());
+    firstServed = isGood ? (firstServed ?? probe) : undefined;
+    // The time of recovery is that of the first probe in a row of served ones.
+    if (firstServed) probe.excusedMs = firstServed.excusedMs + nsToMs(probe.resumedNs! - firstServed.resumedNs!);
     const reachesAll = isGood && probe.silentWorkers.length === 0;
-    if (!stage.canProbe() || (reachesAll ? isConfirming : leftMs() <= 0)) return { ...probe, excusedMs };
+    const isOver = reachesAll ? isConfirming || confirming === 0 : leftMs() <= 0;
+    if (isOver || !canProbe(bed)) return probe;
     if (reachesAll) {
-      [isConfirming, openedNs] = [true, journal.now()];
+      isConfirming = true;
+      activeSinceNs = recorder.now();
       // It may take a few probes until each worker has had a part again, also if the bound is nearly over.
-      limitMs += Math.max(0, 2 * unseenMs(stage) - leftMs());
+      boundMs += Math.max(0, 2 * unseenMs(bed) - leftMs());
     }
-    await sleepUnlessAborted(Math.min(Math.max(300, (journal.now() - sinceNs) / 1e7), leftMs()), signal);
+    const pauseMs = Math.max(3 * clock.lookAfterMs(elapsedMs() - excusedMs()), elapsedMs() / 10);
+    await clock.sleep(Math.max(0, Math.min(pauseMs, leftMs())));
   }
 }
 
-/** The first part of a trial: work flows, and is done. Resolves with how long the first work took, in ms, or with undefined if it fails. */
-export async function warmUp(stage: TrialStage): Promise<number | undefined> {
-  const { plan, profile, journal, startupMs } = stage;
-  // A batch that can be added only once is kept for the fault.
-  if (!profile.canRepeat) return profile.paceMs + 1_000;
-  const boundMs = recoveryBoundMs({ ...plan, recoverWithinMs: undefined }, profile) + startupMs;
-  const calm = { ...stage, profile: { ...profile, regulars: [] } };
-  const { usual } = sizeProbes(stage);
-  const probe = await probeUntilServed(calm, journal.now(), boundMs, 0, { usual, wide: usual });
-  if (!isServed(probe, stage.ledger())) return undefined;
-  await until(stage.signal, () => plan.work.from === "program" || !isAtWork(stage), unseenMs(stage));
-  return (probe.resumedNs! - probe.offeredNs) / 1e6;
+/**
+ * A fault may leave one worker stuck, and the others hide that. So those that have been silent since the healing must serve a probe alone.
+ * Resolves with undefined if no worker has fallen silent beside an active one of its role, or if the run has a better way to tell.
+ */
+export async function probeSilentWorkers(bed: Testbed, healedNs: number, boundMs: number): Promise<Probe | undefined> {
+  const { plan, activity, recorder } = bed;
+  // The balancer gives each worker that listens its share of a probe.
+  if (!bed.retireWorkers || servesHttp(plan)) return undefined;
+  const isActive = (worker: number) => activity.workedNs(worker) > healedNs;
+  const isSilent = (worker: number) => activity.workedNs(worker) > 0 && !isActive(worker);
+  const workers = listRoles(plan).flatMap((role) => (role.workers.some(isSilent) ? role.workers : []));
+  const active = workers.filter(isActive);
+  if (active.length === 0) return undefined;
+  recorder.mark("retired", { workers: active });
+  await bed.retireWorkers(active, workers.filter(isSilent));
+  return await probeUntilServed(bed, { sinceNs: recorder.now(), boundMs, excusedMs: 0 });
 }

@@ -1,70 +1,102 @@
+// Tells whether work moves, stands still or is done.
 import { isUndone } from "../judge/guarantee.ts";
-import { type Stage, slowdown, type TrialStage, until } from "../real/stage.ts";
+import { isEndless, msToNs, nsToMs, type Testbed, waitUntil } from "./testbed.ts";
 
-/** How long a missing job may take if Redis shows no trace of it, in ms, beside the program's timeouts. */
+/** How long a job may take while Redis shows no trace of it, beside the program's timeouts. */
 export const UNSEEN_MS = 5_000;
-/** How long to wait for the last effects when no work is left, in ms. */
+/** How long to wait for the last effects when no work is left. */
 export const SETTLE_MS = 500;
+/** Effects that bring the end no nearer, as of a job that runs again and again, prolong a wait by at most this. */
+const LONGEST_WITHOUT_PROGRESS_MS = 120_000;
 
-/** If a server does not answer, there is no known work. */
-export const openWork = ({ servers }: Stage, areJobsMissing: boolean): Promise<ReadonlyMap<string, number>> =>
-  servers.stored.open({ areJobsMissing }).catch(() => new Map());
+export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 
-export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((all, one) => all + one, 0);
+/** `UNSEEN_MS` for this program on this machine. */
+export const unseenMs = ({ expected, clock }: Testbed): number => (UNSEEN_MS + 2 * expected.paceMs) * clock.slowdown();
 
-/** Whether a running worker has the lock of a job. A leader has its lock all the time. */
-export function isAtWork({ live, workers, journal, profile }: Stage): boolean {
-  if (profile?.jobLocks.some(({ ofLeader }) => ofLeader)) return false;
-  const nowNs = journal.now();
-  return live.holds().some((hold) => hold.untilNs > nowNs && hold.incarnation === workers.incarnationOf(hold.worker));
+/** The number of jobs that Redis has, by key. If a server does not answer, there is no known work. */
+export const readOpenWork = ({ stored }: Testbed, areJobsMissing: boolean): Promise<ReadonlyMap<string, number>> =>
+  stored.open({ areJobsMissing }).catch(() => new Map());
+
+/** Whether a running worker has the lock of a job. A leader has its lock all the time, so it shows nothing. */
+export function isAtWork(bed: Testbed): boolean {
+  if (bed.expected.locks === "leader") return false;
+  const nowNs = bed.recorder.now();
+  return bed.activity.heldLocks().some((lock) => lock.untilNs > nowNs && bed.isRunning(lock));
 }
 
 /** Whether nothing has happened for so long that no job can be under way. Without locks, this takes longer. */
-export function isQuiet(stage: Stage, sinceNs: number, paceMs: number): boolean {
-  const { live, journal, profile } = stage;
-  const settleMs = SETTLE_MS + (profile?.jobLocks.length ? 0 : 2 * paceMs);
-  return journal.now() - Math.max(sinceNs, live.workedNs()) > settleMs * 1e6 && !isAtWork(stage);
+export function isQuiet(bed: Testbed, sinceNs: number, paceMs: number): boolean {
+  const settleMs = SETTLE_MS + (bed.expected.locks === "none" ? 2 * paceMs : 0);
+  const lastNs = Math.max(sinceNs, bed.activity.workedNs());
+  return bed.recorder.now() - lastNs > msToNs(settleMs) && !isAtWork(bed);
 }
 
 interface Wait {
-  /** Only work that was offered from then on is awaited, ns. */
+  /** Only work that was offered from then on is awaited. */
   offeredNs: number;
-  /** How long nothing may move, in ms: while there is work in Redis, and when there is none. */
+  /** How long work may stand still while Redis has it. */
   stuckMs(): number;
+  /** How long it may while there is no trace of it. */
   goneMs: number;
   /** Absent: it is enough that the ledger has no open work. Otherwise Redis must have none either, and this must hold. */
   isOver?(): boolean;
 }
 
-/** Waits while work moves. Resolves with the places where work still waits. If there are none, all work is done or lost. */
-export async function awaitWork(stage: TrialStage, wait: Wait): Promise<string[]> {
-  const { plan, servers, live, load, journal, observation, signal } = stage;
-  const stalledBeforeMs = stage.stalledMs();
-  let [movedNs, least, waiting] = [journal.now(), Number.POSITIVE_INFINITY, [] as string[]];
-  const countMissing = () => stage.ledger().filter((unit) => unit.offeredNs >= wait.offeredNs && isUndone(unit)).length;
-  const hasEnded = async () => {
-    const missing = countMissing();
-    const isOpen = missing + load.pending() > 0;
-    if (!isOpen && !wait.isOver) return true;
-    const stored = plan.work.from === "program" ? new Map<string, number>() : await openWork(stage, missing > 0);
-    const depth = sum(stored.values());
-    if (!isOpen && depth === 0) return wait.isOver?.() !== false;
-    // Workers that only put a job back again and again make no progress.
-    const open = missing + depth + load.pending();
-    if (open < least) movedNs = journal.now();
-    least = load.pending() > 0 ? open : Math.min(least, open);
-    const lastNs = Math.max(movedNs, plan.effects || stage.isClient() ? live.workedNs() : 0);
-    const idleMs = (journal.now() - lastNs) / 1e6 - (stage.stalledMs() - stalledBeforeMs);
-    const isLocked = live.holds().some(({ untilNs }) => untilNs > journal.now());
-    const isGone = servers.node.owned && depth + load.pending() === 0 && !isLocked;
-    if (idleMs < (isGone ? Math.min(wait.goneMs, wait.stuckMs()) : wait.stuckMs())) return false;
-    await observation.effects.caughtUp();
-    if (countMissing() < missing) return false;
-    waiting = [...stored.keys(), ...(load.pending() > 0 && stage.isClient() ? ["a request"] : [])];
-    return true;
-  };
-  await until(signal, hasEnded, Number.POSITIVE_INFINITY);
-  return waiting;
+export interface WaitEnd {
+  /** Where work still waits. If that is nowhere, all work is done or lost. */
+  waiting: string[];
+  /** The longest time for which work stood still, and then went on. */
+  standstillMs: number;
 }
 
-export const unseenMs = ({ profile }: TrialStage): number => (UNSEEN_MS + 2 * profile.paceMs) * slowdown();
+/** Waits for as long as work moves. */
+export async function awaitWork(bed: Testbed, wait: Wait): Promise<WaitEnd> {
+  const { plan, expected, clock, recorder, activity, load } = bed;
+  const stalledBeforeMs = clock.stalledMs();
+  const countMissing = () => bed.ledger().filter((unit) => unit.offeredNs >= wait.offeredNs && isUndone(unit)).length;
+  let progressNs = recorder.now();
+  let leastOpen = Number.POSITIVE_INFINITY;
+  let idleMs = 0;
+  const end: WaitEnd = { waiting: [], standstillMs: 0 };
+
+  function noteIdle(ms: number): void {
+    if (ms < idleMs) end.standstillMs = Math.max(end.standstillMs, idleMs);
+    idleMs = ms;
+  }
+
+  /** Workers that only put a job back again and again make no progress. So the amount of open work must reach a new low. */
+  function measureIdleMs(open: number): number {
+    if (open < leastOpen) progressNs = recorder.now();
+    leastOpen = load.pending() > 0 ? open : Math.min(leastOpen, open);
+    const workedNs = plan.effects || load.isClient() ? activity.workedNs() : 0;
+    const movedNs = Math.max(progressNs, Math.min(workedNs, progressNs + msToNs(LONGEST_WITHOUT_PROGRESS_MS)));
+    return nsToMs(recorder.now() - movedNs) - (clock.stalledMs() - stalledBeforeMs);
+  }
+
+  async function hasEnded(): Promise<boolean> {
+    const missing = countMissing();
+    const isLedgerOpen = missing + load.pending() > 0;
+    if (!isLedgerOpen && !wait.isOver?.()) {
+      noteIdle(0);
+      return wait.isOver === undefined;
+    }
+    const stored = isEndless(bed) ? new Map<string, number>() : await readOpenWork(bed, missing > 0);
+    const depth = sum(stored.values());
+    if (!isLedgerOpen && depth === 0) {
+      noteIdle(0);
+      return true;
+    }
+    noteIdle(measureIdleMs(missing + depth + load.pending()));
+    const isLocked = activity.heldLocks().some(({ untilNs }) => untilNs > recorder.now());
+    const isGone = expected.queue !== "hidden" && depth + load.pending() === 0 && !isLocked;
+    if (idleMs < (isGone ? Math.min(wait.goneMs, wait.stuckMs()) : wait.stuckMs())) return false;
+    await bed.catchUp();
+    if (countMissing() < missing) return false;
+    end.waiting = [...stored.keys(), ...(load.pending() > 0 && load.isClient() ? ["a request"] : [])];
+    return true;
+  }
+
+  await waitUntil(clock, hasEnded);
+  return end;
+}

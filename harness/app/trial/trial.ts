@@ -1,226 +1,42 @@
-import { setMaxListeners } from "node:events";
-import type { PlannedFault } from "../../contracts/fault.ts";
-import { UsageError } from "../../core/errors.ts";
-import { sleepUnlessAborted } from "../../core/waiting.ts";
-import type { TrialKind } from "../judge/record.ts";
-import { GIVEN_STEP, jobsOf } from "../plan.ts";
-import { quotedLines } from "../program/shell.ts";
-import { type Aim, aimFaults } from "../real/aim.ts";
-import { driverOf, inject, planned, type Step, type TrialStage, until } from "../real/stage.ts";
-import { heal } from "./healing.ts";
-import { warmUp } from "./probe.ts";
-import { isQuiet, openWork } from "./progress.ts";
+import { isServed } from "../judge/recovery.ts";
+import { type HealingOptions, heal } from "./healing.ts";
+import { probeUntilServed } from "./probe.ts";
+import { isAtWork, unseenMs } from "./progress.ts";
+import { recoveryBoundMs } from "./recovery-bound.ts";
+import { isEndless, nsToMs, type Testbed, waitUntil } from "./testbed.ts";
 
-/** A default fault, and how it is brought about. It has either aims, or a text in the fault language. */
-export interface PlannedTrial extends TrialKind {
-  fault: string;
-  /** About how long the fault and the wait for its jobs take, in ms. */
-  lastsMs: number;
-  aims?: readonly Aim[];
-  text?: string;
-  /** `idle`: no work comes while it lasts. `after`: work comes as soon as it has begun. `amid`: it begins while work flows. */
-  timing?: "idle" | "after" | "amid";
-  /** The workers run for at least this long after the fault, in ms, so that their timers meet what it has left. */
-  watchMs?: number;
-  /** Further environment of a worker. */
-  environmentOf?(worker: number): Record<string, string>;
-}
-
-/** About how long the other parts of a trial take, in ms. */
-const PARTS_MS = 3_000;
-/** After this time in one fault, work comes only twice a second, in ms. */
-const FULL_RATE_MS = 12_000;
-
-/** The four parts of a trial. `strike` is the second: it resolves when the faults have healed. */
-async function playTrials(
-  stage: TrialStage,
-  trials: readonly (TrialKind & Pick<PlannedTrial, "watchMs">)[],
-  strike: () => Promise<void>,
-  warms = true,
-) {
-  const kinds = trials.map(({ fault, role, aimed, graceful, tolerated, losesWrites }) => ({
-    ...{ fault, role, aimed, graceful, tolerated, losesWrites },
-  }));
-  stage.mark("trials", { trials: kinds });
-  const usualMs = warms ? await warmUp(stage) : stage.profile.paceMs + 1_000;
-  if (usualMs === undefined) {
-    for (const trial of trials.keys()) stage.mark("missed", { trial, why: "was left out, as work failed before it" });
-    return false;
-  }
-  const before = await stage.measureWorkers();
-  await strike();
-  const watchedNs = stage.journal.now() + Math.max(0, ...trials.map(({ watchMs = 0 }) => watchMs)) * 1e6;
-  const isWell = await heal(stage, { usualMs, isTolerated: trials.some(({ tolerated }) => tolerated) });
-  await refuseKnownJobs(stage);
-  if (isWell) await until(stage.signal, () => stage.journal.now() >= watchedNs, Number.POSITIVE_INFINITY);
-  stage.mark("usage", { before, after: await stage.measureWorkers() });
-  return isWell;
-}
-
-/** @throws UsageError if the workers take the jobs of a later round, and skip all of them */
-async function refuseKnownJobs(stage: TrialStage): Promise<void> {
-  const { profile, live, workers, servers } = stage;
-  if (!profile.skipsKnownJobs || live.done.size > 0 || !servers.node.owned) return;
-  if (!stage.ledger().some(({ accepted }) => accepted)) return;
-  if ((await openWork(stage, false)).size > 0 || (await servers.stored.givenUp()).length > 0) return;
-  throw new UsageError(
-    "The same jobs were added again for the next round, but none of them had an effect. The program probably remembers them, for example in a database. " +
-      "Let the command that adds the jobs empty this database first. Or give each job a new number: --start 'node enqueue.js {id}'." +
-      quotedLines(workers.lastLines()),
-    { code: "JOBS_KNOWN" },
-  );
-}
-
-/** Offers work until `end` resolves, no faster than the workers can do it. A command that adds all jobs runs again if `needsMore`. */
-async function offerUntil(stage: TrialStage, end: Promise<unknown>, needsMore = () => false): Promise<void> {
-  const { plan, profile, live, load, journal } = stage;
-  const { work, workers } = plan;
-  const over = new AbortController();
-  const signal = AbortSignal.any([stage.signal, over.signal]);
-  const ending = end.finally(() => over.abort());
-  ending.catch(() => {});
-  const startedNs = journal.now();
-  // Requests cost little, and their answers are the measurement.
-  const leastMs = work.from === "requests" ? 0 : Math.max(work.from === "bullmq" ? 100 : 250, profile.jobMs / workers);
-  const everyMs = "perSecond" in work ? Math.max(1000 / work.perSecond, leastMs, 1) : 300;
-  for (let offeredNs = 0; !signal.aborted; ) {
-    const isDry = async () =>
-      needsMore() &&
-      live.workedNs() > offeredNs &&
-      isQuiet(stage, offeredNs, 0) &&
-      !(profile.reusesNames && (await openWork(stage, false)).size > 0);
-    const isDue =
-      work.from === "command"
-        ? offeredNs === 0 || stage.isClient() || (await isDry())
-        : work.from === "requests" || load.pending() <= 2 * workers;
-    if (isDue && stage.canAdd() && !signal.aborted) {
-      offeredNs = journal.now();
-      await load.add(1);
-    }
-    await sleepUnlessAborted(journal.now() - startedNs > FULL_RATE_MS * 1e6 ? Math.max(everyMs, 500) : everyMs, signal);
-  }
-  await ending;
-}
-
-/** A worker that shuts down may still take a job. A batch is often done by then, so another one comes. */
-async function offerBatchWhile(stage: TrialStage, fault: Promise<void>): Promise<void> {
-  if (stage.plan.work.from !== "command" || stage.profile.reusesNames) return;
-  let isOver = false;
-  const note = () => {
-    isOver = true;
-  };
-  fault.then(note, note);
-  await until(stage.signal, () => isOver || stage.load.pending() === 0, Number.POSITIVE_INFINITY);
-  if (!isOver && stage.canAdd()) await stage.load.add(1);
-}
-
-/** A fault of Redis or of the connections, or one of a worker that needs no aim. */
-async function strikeUnaimed(stage: TrialStage, { text = "", timing }: PlannedTrial, trial: number): Promise<void> {
-  const { plan, live, load, journal, signal, profile } = stage;
-  const sinceNs = journal.now();
-  if (timing === "amid" || (timing === "after" && stage.isClient())) {
-    // A batch is in Redis first: the trial is about the workers, and not about the script that adds their jobs.
-    const isAdding = () => plan.work.from === "command" && !stage.isClient() && load.pending() > 0;
-    const flows = until(signal, () => live.workedNs() > sinceNs && !isAdding(), 20_000 + profile.paceMs, 10);
-    return await offerUntil(
-      stage,
-      flows.then(() => inject(stage, planned(stage, text), trial).over),
-    );
-  }
-  const { begun, over } = inject(stage, planned(stage, text), trial);
-  await begun;
-  await (timing === "idle" ? over : offerUntil(stage, over));
+export interface TrialOptions extends Omit<HealingOptions, "usualMs"> {
+  /** Injects the faults, with work for as long as they last. Resolves when they have healed. */
+  inject(): Promise<void>;
+  /** How long fresh work takes without a fault. Absent: the trial begins by measuring it. */
+  usualMs?: number | undefined;
 }
 
 /**
- * One round of default trials. Several share a round if each would wait for the same long timeouts. Then the aimed faults come first, and
- * the others begin when these have.
+ * Plays one trial. The recorder has what happened.
+ *
+ * 1. Work flows, and is done.
+ * 2. The faults come and go. Only this part differs between a real run and a run in virtual time.
+ * 3. The program gets its time to finish older work.
+ * 4. It must serve a probe.
  */
-export function trialStep(trials: readonly PlannedTrial[]): Step {
-  const [first] = trials as [PlannedTrial];
-  const aims = trials.flatMap(({ aims = [] }, trial) => aims.map((aim) => ({ ...aim, trial })));
-  return {
-    name: trials.length > 1 ? "crash" : `${first.fault}${first.role ? `-${first.role}` : ""}`,
-    lastsMs: Math.max(...trials.map(({ lastsMs }) => lastsMs)) + PARTS_MS,
-    environmentOf: first.environmentOf,
-    async play(round) {
-      const stage = round as TrialStage;
-      const again: PlannedTrial[] = [];
-      const unaimed = [...trials.entries()].filter(([, { text }]) => text !== undefined);
-      async function strikeAimed(): Promise<void> {
-        const { fired, over } = await aimFaults(stage, aims);
-        let isAiming = true;
-        const others = fired.then(async (left) => {
-          isAiming = false;
-          for (const [index, trial] of trials.entries()) {
-            const own = left.filter((aim) => aim.trial === index);
-            const writes = own.filter(({ at }) => typeof at === "object");
-            const [write] = writes.flatMap(({ at }) => (typeof at === "object" ? at.kind : []));
-            const isMissed = own.length === trial.aims?.length;
-            if (!isMissed && write === undefined) continue;
-            const what = write ? `never came between ${write} and the effect of its job` : "took no job from a worker";
-            stage.mark("missed", { trial: index, why: `${what}. Give the program more jobs` });
-            again.push({ ...trial, aims: isMissed ? own : writes });
-          }
-          if (first.graceful && left.length === 0) await offerBatchWhile(stage, over);
-          await Promise.all(unaimed.map(([index, { text = "" }]) => inject(stage, planned(stage, text), index).over));
-        });
-        await offerUntil(stage, Promise.all([over, others]), () => isAiming);
-      }
-      const isWell = await playTrials(
-        stage,
-        trials,
-        aims.length > 0 ? strikeAimed : () => strikeUnaimed(stage, first, 0),
-      );
-      return { isWell, again: again.length > 0 ? trialStep(again) : undefined };
-    },
-  };
+export async function playTrial(bed: Testbed, options: TrialOptions): Promise<"well" | "unwell" | "failed before"> {
+  const usualMs = options.usualMs ?? (await warmUp(bed));
+  if (usualMs === undefined) return "failed before";
+  await options.inject();
+  return (await heal(bed, { ...options, usualMs })) ? "well" : "unwell";
 }
 
-/** The faults that the user has chosen, with the jobs of `--jobs`. Their times count from the first job, so no work comes before. */
-export function givenStep(faults: readonly PlannedFault[], roundMs: number): Step {
-  const trials = [...new Set(faults.map(({ name }) => name))].map((fault) => ({
-    fault,
-    graceful: fault === "worker-terminate",
-  }));
-  async function strike(stage: TrialStage): Promise<void> {
-    const { plan, profile, load, live, workers, moments, journal, loadStartNs } = stage;
-    const workDone = new AbortController();
-    const signal = AbortSignal.any([stage.signal, workDone.signal]);
-    setMaxListeners(0, signal);
-    const driver = driverOf(stage, { faults, roundMs, signal });
-    try {
-      await driver.injectInitial();
-      moments.arm(
-        workers.all.map((_, index) => driver.triggersFor(index + 1)),
-        driver.triggered,
-      );
-      driver.start(loadStartNs);
-      await load.add(jobsOf(plan.work));
-      // When all jobs are done, a fault that waits for a job would wait for ever.
-      const timedMs = faults.map(({ trigger }) => (trigger.kind === "at" ? trigger.atMs : 0));
-      let busyNs = Math.max(journal.now(), loadStartNs + Math.max(...timedMs) * 1e6);
-      let isOver = false;
-      const over = driver.allOver().then(() => {
-        isOver = true;
-      });
-      const isIdle = () => {
-        if (driver.active().length > 0 || load.pending() > 0 || live.workedNs() === 0)
-          busyNs = Math.max(busyNs, journal.now());
-        return plan.work.from !== "program" && isQuiet(stage, busyNs + PARTS_MS * 1e6, profile.paceMs);
-      };
-      await until(stage.signal, () => isOver || isIdle(), Number.POSITIVE_INFINITY);
-      workDone.abort();
-      await over;
-    } finally {
-      await driver.healAll();
-    }
-  }
-  return {
-    name: GIVEN_STEP,
-    lastsMs: roundMs,
-    play: async (stage) => ({
-      isWell: await playTrials(stage as TrialStage, trials, () => strike(stage as TrialStage), false),
-    }),
-  };
+/** Resolves with how long the first work took, or with undefined if it fails. */
+async function warmUp(bed: Testbed): Promise<number | undefined> {
+  const { expected, clock, recorder } = bed;
+  const boundMs = recoveryBoundMs({}, expected) + expected.startupMs;
+  const oneProbe = { ...expected, regularWorkers: [], probeJobs: { ...expected.probeJobs, confirming: 0 } };
+  const probe = await probeUntilServed(
+    { ...bed, expected: oneProbe },
+    { sinceNs: recorder.now(), boundMs, excusedMs: 0 },
+  );
+  if (!isServed(probe, bed.ledger())) return undefined;
+  await waitUntil(clock, () => isEndless(bed) || !isAtWork(bed), unseenMs(bed));
+  return nsToMs(probe.resumedNs! - probe.offeredNs);
 }

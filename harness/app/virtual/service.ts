@@ -1,126 +1,117 @@
 import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { Redis } from "ioredis";
-import type { HistoryEvent } from "../../contracts/history.ts";
 import type { Sim } from "../../contracts/simulation.ts";
-import type { Journal } from "../../history/journal.ts";
+import { UsageError } from "../../core/errors.ts";
 import { onDisk } from "../../simulation/disk.ts";
+import { MAIN_DATABASE, SUPERUSER } from "../../simulation/postgres/address.ts";
 import { remembered } from "../../simulation/remembered.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { Loader } from "../../simulation/scene/loader.ts";
 import { listVariables, spawn } from "../../simulation/scene/sim.ts";
-import { type StoredWork, storedWork } from "../infer/stored-work.ts";
+import { TEST } from "../../simulation/scene/traffic.ts";
+import { chooseJobOptions } from "../infer/job-options.ts";
 import { type AppPlan, listRoles, servesHttp } from "../plan.ts";
 import { SENDS_ONCE } from "../program/bullmq-queue.ts";
+import type { Database } from "../program/effect-lists.ts";
 import { type EffectWatch, watchEffects } from "../program/effects.ts";
 import { makeEnvironment } from "../program/environment.ts";
 import { type Balancer, connectTo, startBalancer } from "../program/http.ts";
 import { createLoad, type Load } from "../program/load.ts";
 import { plainLine } from "../program/program.ts";
 import { type CommandEnd, type Environment, keepLine, quotable } from "../program/shell.ts";
+import { Recorder } from "../record/recorder.ts";
+import { Activity } from "../trial/activity.ts";
+import type { Clock } from "../trial/testbed.ts";
 import { type NodeCommand, readNodeCommand } from "./node-command.ts";
 
 /** As in the real run, and in Kubernetes. */
 const GRACE_MS = 30_000;
 const REQUEST_TIMEOUT_MS = 5_000;
 const CHECK_LIMIT_MS = 120_000;
-/** The run looks into Redis by this name, so that its commands stay out of the timeline. */
-const ADMIN_HOST = "holdfast-admin";
+/** The run reads the rows of `--effect-sql` by this name, so that its statements stay out of the timeline. */
+const DATABASE_HOST = "holdfast-database";
+/** Statements that follow each other within this time are read as one change. */
+const CHANGE_MS = 5;
 
 const commands = new Map<string, NodeCommand>();
 
 /** The user's program in a simulation, with all that gives it work and writes down what it does. */
 export class Service {
-  /** What the ledger and the incidents are read from. */
-  readonly events: HistoryEvent[] = [];
-  /** Worker 1 comes first. */
-  readonly workers: Actor[] = [];
-  readonly stored: StoredWork;
   readonly plan: AppPlan;
   readonly place: AppPlace;
   readonly sim: Sim;
+  readonly clock: Clock;
+  readonly activity: Activity;
+  readonly recorder: Recorder;
+  /** Worker 1 comes first. */
+  readonly workers: Actor[] = [];
   load!: Load;
-  isCalm = true;
+  effects!: EffectWatch;
+  isInBaseline = true;
   /** How long the program needs for a piece of work without faults. */
   paceMs = 0;
   private readonly producers: Actor[] = [];
-  private effects!: EffectWatch;
   private balancer: Balancer | undefined;
-  private admin: Redis | undefined;
-  private failedRequests = 0;
 
   constructor(sim: Sim, plan: AppPlan, place: AppPlace) {
     this.sim = sim;
     this.plan = plan;
     this.place = place;
-    const { switchboard, stage } = place.scene;
-    switchboard.services.set(ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
-    this.stored = storedWork(async () => {
-      this.admin ??= new Redis({ host: ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true }).on(
-        "error",
-        () => {},
-      );
-      return [this.admin];
-    });
+    this.clock = {
+      nowMs: () => sim.nowMs,
+      sleep: (ms) => sim.sleep(ms),
+      // Each look costs real time, so they become ever rarer.
+      lookAfterMs: (waitedMs) => Math.max(100, waitedMs / 4),
+      stalledMs: () => 0,
+      slowdown: () => 1,
+    };
+    const now = () => Math.round(sim.nowMs * 1e6);
+    this.activity = new Activity(now, new Set());
+    this.recorder = new Recorder({ plan, round: 1, activity: this.activity, now });
   }
 
-  readonly now = (): number => Math.round(this.sim.nowMs * 1e6);
+  get hasHadFaults(): boolean {
+    const { traffic, injections } = this.place.scene;
+    return traffic.struck.length + injections > 0;
+  }
 
-  readonly record: Journal["record"] = (entry) => {
-    this.events.push({ worker: 0, atNs: this.now(), ...entry } as HistoryEvent);
-  };
+  readonly nameWorker = (worker: number): string => this.workers[worker - 1]?.name ?? "a process";
 
   /** True: the producer sends requests to the workers, and does not write to Redis. */
   readonly isClient = (): boolean => servesHttp(this.plan) && !this.producers.some((one) => one.hasReachedRedis);
 
   async start(): Promise<void> {
-    const { plan, record, workers } = this;
+    const { plan, recorder } = this;
     const { scene, host, file } = this.place;
-    const done = new Set<string>();
     this.effects = await watchEffects(plan.effects, {
       workers: plan.workers,
-      onEffect({ identity: job, text, harmless }, worker) {
-        const outcome = !done.has(job) ? "first" : harmless ? "fenced" : "repeated";
-        done.add(job);
-        record({ op: "effect", phase: "ok", job, worker, outcome, detail: { text } });
-      },
+      database: plan.effects?.in === "sql" ? this.openDatabase() : undefined,
+      onEffect: (effect, worker) => recorder.noteEffect(effect, worker),
     });
     for (let worker = 1; worker <= plan.workers; worker++) {
       const url = this.effects.urlOf(worker);
       if (url) scene.switchboard.receiverPorts.add(Number(new URL(url).port));
     }
     if (plan.http) this.balancer = await this.startBalancer();
-    const never = (plan.never ?? []).map((pattern) => new RegExp(pattern));
-    for (const { name, command, workers: numbers } of listRoles(plan))
-      for (const worker of numbers) {
-        const onLine = (line: string) => {
-          this.effects.read(worker, line);
-          const pattern = never.find((one) => one.test(line))?.source;
-          if (pattern)
-            record({
-              op: "worker",
-              phase: "info",
-              outcome: "never",
-              worker,
-              detail: { pattern, text: quotable(line) },
-            });
-        };
-        workers.push(this.spawn(command, worker, { name, onLine }));
-      }
+    for (const { name, command, workers } of listRoles(plan))
+      for (const worker of workers) this.workers.push(this.startWorker(worker, command, name));
     let id = 0;
     const { balancer } = this;
     const leastTimeoutMs = Math.max(2 * (plan.answerWithinMs ?? 0), REQUEST_TIMEOUT_MS);
-    const timeoutMs = () => (this.isCalm ? CHECK_LIMIT_MS : Math.max(3 * this.paceMs, leastTimeoutMs));
+    const timeoutMs = () => (this.isInBaseline ? CHECK_LIMIT_MS : Math.max(3 * this.paceMs, leastTimeoutMs));
     this.load = createLoad({
       work: "data" in plan.work ? { ...plan.work, data: this.makeEnvironment(0).fill(plan.work.data) } : plan.work,
       nextId: () => ++id,
-      isCalm: () => this.isCalm,
+      seed: plan.seed,
+      isFaultFree: () => !this.hasHadFaults,
+      canRepeat: true,
       hasEffects: plan.effects !== undefined,
       runProducer: (command, signal) => this.run(command, "start", signal),
-      journal: { now: this.now, record },
+      recorder,
       bullmq: {
         cwd: dirname(file),
+        jobOptions: chooseJobOptions(plan),
         require: (
           (loader) => (path: string) =>
             loader.require(path, file)
@@ -133,12 +124,56 @@ export class Service {
           return timeoutMs();
         },
       },
-      failedRequests: () => this.failedRequests,
+      // Without effects and answers, a run in virtual time sees only that work is accepted.
+      onAccepted: () => plan.effects || this.isClient() || this.activity.noteWork(0),
       isClient: this.isClient,
       producedNs: () => 0,
       signal: new AbortController().signal,
     });
     this.load.broken.catch((error: unknown) => scene.threw(error));
+  }
+
+  private startWorker(worker: number, command: readonly string[], role: string | undefined): Actor {
+    const { recorder } = this;
+    let lastLines: string[] = [];
+    const actor = this.spawn(command, worker, {
+      name: role,
+      onLine: (line) => {
+        keepLine(lastLines, line);
+        this.effects.read(worker, line);
+        recorder.noteLine(worker, line);
+      },
+    });
+    actor.onStart = () => {
+      lastLines = [];
+      recorder.noteStart(worker, actor.starts);
+    };
+    actor.onEnd = ({ code, signal, error }) =>
+      recorder.noteEnd(worker, actor.starts, { code, signal, error, wasAsked: actor.wasSignalled, lastLines });
+    return actor;
+  }
+
+  /** Rows change only by statements, so they are read after each reply to a process. */
+  private openDatabase(): Database {
+    const { stage, switchboard } = this.place.scene;
+    const { postgres } = stage;
+    if (!postgres) throw new UsageError("effectSql needs a PostgreSQL. Give defineSimulation the option postgres.");
+    switchboard.services.set(DATABASE_HOST, (client) => postgres.accept(client, TEST, 0));
+    let hasChanged = false;
+    let wake: (() => void) | undefined;
+    switchboard.onPostgresReply = () => {
+      hasChanged = true;
+      if (wake) stage.inTest(0, wake);
+      wake = undefined;
+    };
+    return {
+      address: { host: DATABASE_HOST, user: SUPERUSER, database: MAIN_DATABASE, ssl: false },
+      awaitChange: async () => {
+        if (!hasChanged) await new Promise<void>((resolve) => (wake = resolve));
+        await this.sim.sleep(CHANGE_MS);
+        hasChanged = false;
+      },
+    };
   }
 
   private startBalancer(): Promise<Balancer> {
@@ -148,29 +183,18 @@ export class Service {
         const { name, ports, wasSignalled } = this.workers[worker - 1]!;
         return ports.size > 0 && !wasSignalled ? connectTo(this.findPort(worker), [name]) : undefined;
       },
-      onAnswer: ({ worker, ...detail }) => {
-        const isGood = detail.status > 0 && detail.status < 400;
-        if (!isGood) this.failedRequests += 1;
-        this.record({ op: "deliver", phase: isGood ? "ok" : "fail", worker, detail });
-      },
+      onAnswer: (answer) => this.recorder.noteAnswer(answer),
     });
   }
 
   /** Runs the user's check. The workers still run, so that it can ask them. */
-  async check(command: string): Promise<CommandEnd> {
-    const epochMs = Date.now() - this.sim.nowMs;
-    const lines = this.events
-      .filter(({ op }) => op === "effect")
-      .map(({ job, atNs, worker, detail }) => ({
-        job,
-        timeMs: Math.round(epochMs + atNs / 1e6),
-        worker,
-        text: detail?.text,
-      }));
+  async check(command: string): Promise<void> {
     // Like every file of a simulation, it stays in memory.
     const file = join(dirname(this.place.file), ".holdfast-effects.ndjson");
-    writeFileSync(file, lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
-    return await this.run(command, "check", AbortSignal.timeout(CHECK_LIMIT_MS), { EFFECTS_FILE: file });
+    writeFileSync(file, this.recorder.formatEffects());
+    const signal = AbortSignal.timeout(CHECK_LIMIT_MS);
+    const { failure, wasEnded, lastLines } = await this.run(command, "check", signal, { EFFECTS_FILE: file });
+    this.recorder.mark("check", { failure, wasEnded, lines: lastLines });
   }
 
   private run(command: string, name: "start" | "check", signal: AbortSignal, more?: Environment): Promise<CommandEnd> {
@@ -207,9 +231,9 @@ export class Service {
     );
     const actor = scene.switchboard.actors.at(-1)!;
     actor.onLine = (line) => {
-      const known = this.events.length;
+      const known = this.recorder.events.length;
       onLine(plainLine(line));
-      return this.events.length > known;
+      return this.recorder.events.length > known;
     };
     return actor;
   }

@@ -17,6 +17,7 @@ type Merged = Required<
 > & {
   properties: Property[];
   leftOut: string[];
+  assumptions?: SimulationResult["assumptions"];
 };
 
 /** What the shards of one search have shown together. Each must be given once. The one whose counterexample is shown comes first. */
@@ -31,9 +32,14 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
   const isShort = covered && covered.kindsCovered < covered.kinds;
   if (isShort && !isFailed && !properties.some(({ name }) => name === FIRST_PASS))
     leftOut.push(describeTooFew(schedules, covered));
+  const assumptions = dropRepeats(
+    parts.flatMap((part) => part.assumptions ?? []),
+    ({ name }) => name,
+  );
   return {
     properties,
     leftOut: [...new Set(leftOut)],
+    ...(assumptions.length > 0 && { assumptions }),
     limits: dropRepeats(
       parts.flatMap(({ limits = [] }) => limits),
       ({ message }) => message,

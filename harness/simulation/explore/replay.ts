@@ -81,7 +81,8 @@ export function judgeReplay(schedule: FaultSchedule, run: Observed, property: st
   return {
     properties: tally.properties(violation),
     leftOut: violation ? tally.nameUnfinished(violation) : ["all other schedules"],
-    limits: [],
+    limits: tally.limits,
+    ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
     warnings: tally.warnings(),
     schedules: 1,
     timeline,

@@ -10,7 +10,7 @@ import {
 import type { Shard } from "../../results/shards.ts";
 import type { Share } from "../../results/simulation-schema.ts";
 import { covers, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
-import type { Limit, Property } from "../../verdict/property.ts";
+import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { Observed, RecordedTimeline, RunOrder } from "../scene/observed.ts";
 import type { Violation } from "../scene/properties.ts";
@@ -73,6 +73,7 @@ export interface Explored {
   properties: Property[];
   leftOut: string[];
   limits: Limit[];
+  assumptions?: Assumption[] | undefined;
   warnings: string[];
   schedules: number;
   schedulesByFaults?: number[] | undefined;
@@ -168,7 +169,8 @@ class Search {
     const explored: Explored = {
       properties: tally.properties(confirmed?.violation),
       leftOut: confirmed ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
-      limits: this.limits,
+      limits: [...this.limits, ...tally.limits],
+      ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
       warnings: tally.warnings(),
       schedules: tally.schedules,
       schedulesByFaults: tally.schedulesByFaults,

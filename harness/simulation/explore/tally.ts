@@ -1,6 +1,6 @@
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import { nameFaults } from "../../verdict/finding-key.ts";
-import type { Property } from "../../verdict/property.ts";
+import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import { isNewViolation } from "../../verdict/verdict.ts";
 import type { Observed } from "../scene/observed.ts";
 import { ENDS, NO_CRASH, type Violation } from "../scene/properties.ts";
@@ -14,6 +14,9 @@ export class Tally {
   schedules = 0;
   /** At each index, the schedules in which so many faults struck. */
   readonly schedulesByFaults: number[] = [];
+  /** The first of each property, and of each name. */
+  readonly limits: Limit[] = [];
+  readonly assumptions: Assumption[] = [];
   private readonly held = new Map<string, number>();
   private readonly situations = new Map<string, number>();
   private readonly doubts = new Map<string, string>();
@@ -31,7 +34,12 @@ export class Tally {
     return [...this.together.values()];
   }
 
-  add({ checked, situations, violation, gap, crashes, struck, passedOver = [], isCutShort, remarks }: Observed): void {
+  add(run: Observed): void {
+    const { checked, situations, violation, gap, crashes, struck, passedOver = [], isCutShort, remarks } = run;
+    for (const limit of run.limits ?? [])
+      if (!this.limits.some(({ property }) => property === limit.property)) this.limits.push(limit);
+    for (const assumption of run.assumptions ?? [])
+      if (!this.assumptions.some(({ name }) => name === assumption.name)) this.assumptions.push(assumption);
     this.schedules += 1;
     while (this.schedulesByFaults.length <= struck.length) this.schedulesByFaults.push(0);
     this.schedulesByFaults[struck.length]! += 1;

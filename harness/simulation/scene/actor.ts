@@ -38,6 +38,8 @@ export class Actor implements InjectedWorker {
   hasReachedRedis = false;
   /** Returns true if a property depends on the line. */
   onLine: ((line: string) => boolean) | undefined;
+  /** Is called for each start but the first. */
+  onStart: (() => void) | undefined;
   onEnd: ((exit: ProcessExit) => void) | undefined;
   /** True: it has got a signal since its latest start. */
   wasSignalled = false;
@@ -109,6 +111,7 @@ export class Actor implements InjectedWorker {
         },
       },
     );
+    this.onStart?.();
     this.events.started(this);
   }
 

@@ -1,5 +1,5 @@
 import type { CommandFault } from "../../contracts/command-fault.ts";
-import type { Limit } from "../../verdict/property.ts";
+import type { Assumption, Limit } from "../../verdict/property.ts";
 import type { Stop } from "../origins.ts";
 import type { FaultSchedule, SeenCommand, Times } from "../search/strategy.ts";
 import type { TrialOffer } from "../search/trials.ts";
@@ -72,6 +72,9 @@ export interface Observed {
   situations: Record<string, boolean>;
   /** The errors that ended a process after a fault. */
   crashes: string[];
+  /** What the trial of `harness app` says beside its properties. */
+  limits?: Limit[] | undefined;
+  assumptions?: Assumption[] | undefined;
   /** The commands after the last fault. */
   commands: SeenCommand[];
   times?: Times | undefined;

@@ -29,6 +29,8 @@ export class Switchboard {
   postgresOutages = 0;
   /** Called for each new connection of a process. */
   onLink: (link: Link) => void = () => {};
+  /** Called whenever PostgreSQL sends something to a process. */
+  onPostgresReply: (() => void) | undefined;
   /** True: all addresses of Redis that are not declared lead to the first server. */
   joinsAddresses = false;
   /** Says how to give a host a stand-in. */
@@ -110,8 +112,21 @@ export class Switchboard {
     const isDown = actor !== undefined && this.postgresOutages > 0;
     const accept: Accept = isDown
       ? refuseLogin
-      : (wire) => postgres.accept(wire, actor?.name ?? TEST, actor?.number ?? 0);
+      : (wire) => postgres.accept(this.reportingReplies(wire), actor?.name ?? TEST, actor?.number ?? 0);
     return this.link(client, accept, { actor, host: "postgres", isToPostgres: true });
+  }
+
+  private reportingReplies(client: Wire): Wire {
+    const { onPostgresReply } = this;
+    if (!onPostgresReply) return client;
+    return {
+      receive(bytes) {
+        onPostgresReply();
+        client.receive(bytes);
+      },
+      finished: () => client.finished(),
+      lost: () => client.lost(),
+    };
   }
 
   private link(client: Wire, accept: Accept, to: LinkEnds): Link {

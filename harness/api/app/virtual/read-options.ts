@@ -13,9 +13,9 @@ import type { GivenToApp } from "../stored-options.ts";
 
 /** The options that say what the program is, what work it gets, and what must hold. */
 export const SERVICE_OPTIONS = [
-  ...(["workers", "role", "startWithin", "env", "effect", "effectFile", "effectHttp"] as const),
-  ...(["guarantee", "check", "never", "recoverWithin", "answerWithin"] as const),
-  ...(["start", "bullmq", "http", "request", "header", "data", "jobs", "rate", "scenario"] as const),
+  ...(["workers", "role", "startWithin", "env", "effect", "effectFile", "effectSql", "effectHttp"] as const),
+  ...(["guarantee", "check", "never", "recoverWithin", "answerWithin", "assume"] as const),
+  ...(["start", "bullmq", "jobOptions", "http", "request", "header", "data", "jobs", "rate", "scenario"] as const),
 ] as const;
 
 /** Each process and each job costs time in every schedule, and two of each show a race. */

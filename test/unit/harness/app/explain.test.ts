@@ -8,7 +8,7 @@ const calmStory = "1 0 adds 1;; 2 1 locks lock:1 1000;; 3 1 does 1;; 4 1 unlocks
 const ended = (story: string, end = "drained") =>
   `0 0 mark step {"name":"crash"};; ${story};; 90000 0 mark healed;; 90001 0 mark ${end}`;
 
-/** The result of a round with faults after a calm one. Without `story`, there is only the calm round. Without the mark `trials`, it is a history of a release. */
+/** The result of a round with faults after a calm one. Without `story`, there is only the baseline. Without the mark `trials`, it is a history of a release. */
 function judge(story: string | undefined, stated = {}, calm = calmStory) {
   const end = story?.includes("mark stuck") ? "gave-up" : "drained";
   const rounds = [roundOf(1, ended(calm)), ...(story === undefined ? [] : [roundOf(2, ended(story, end))])];
@@ -399,12 +399,11 @@ describe("what the user states", () => {
     ).toBe("unknown");
   });
 
-  test("a forbidden line, a crash and a failed producer are all listed", () => {
+  test("a forbidden line and a crash are both listed, and a producer that a fault has refused violates nothing", () => {
     const story = `20 2 is never {"pattern":"STALE","text":"STALE 4"};; 30 3 is crashed {"code":1};; 40 0 mark producer {"command":"./add","failure":"ended with code 2"}`;
     expect(violated(story, { never: ["STALE"], work: plan.work }).map(({ name }) => name)).toEqual([
       "never",
       "no crash",
-      "producer",
     ]);
     expect(violated('30 3 is crashed {"code":0}')).toEqual([]);
   });
@@ -427,4 +426,80 @@ describe("what the user states", () => {
     expect(violated(story("deletes"))).toMatchObject([{ name: "ownership", findings: ["locks: lock deleted"] }]);
     expect(violated(story("unlocks"))).toEqual([]);
   });
+});
+
+describe("a guess that changed a verdict", () => {
+  const assumed = (story: string, stated = {}, calm = calmStory) => {
+    const { verdict, assumptions = [] } = judge(story, stated, calm);
+    return [verdict, ...assumptions.map(({ override }) => override)];
+  };
+  const trial = '0 0 mark trials {"trials":[{"fault":"refuse"}]};; 10 0 fault refuse node:1 100';
+  const probed = (resumedMs: number, healing = {}, probe = {}) => {
+    const served = { offeredNs: 200e6, endNs: 80_000e6, resumedNs: resumedMs * 1e6, excusedMs: 0 };
+    const attempt = {
+      after: "healing",
+      probe: { ...served, silentWorkers: [], silentLocks: [], ...probe },
+      waiting: [],
+    };
+    return `${trial};; 110 0 mark healing ${JSON.stringify({ healedNs: 110e6, boundMs: 60_000, ...healing })}
+      300 0 adds 9;; ${resumedMs} 1 does 9;; 80000 0 mark attempt ${JSON.stringify(attempt)}`;
+  };
+
+  test("is not listed if there is none", () => {
+    expect(assumed(probed(400))).toEqual(["passed"]);
+    expect(assumed(paused)).toEqual(["failed"]);
+  });
+
+  test("an unknown name does not hide a lost job", () => {
+    const story = `${probed(400)};; 20 0 adds 7;; 150 2 does undefined`;
+    expect(judge(story).first?.message).toMatch(/^Job 7 was accepted and never done/);
+    expect(judge(story).assumptions).toEqual([
+      {
+        name: "job-names",
+        message: expect.stringMatching(
+          /"undefined" was taken for the effect of no job. Otherwise "exactly once" would hold/,
+        ),
+        override: "--assume no-job-names",
+      },
+    ]);
+    expect(assumed(story, { assume: { "job-names": false } })).toEqual(["passed"]);
+  });
+
+  test("a stall of the machine that makes a repeat unknown", () => {
+    const calm = `${calmStory};; 5 0 adds 7;; 100 1 locks lock:7 1000;; 150 1 does 7;; 1100 0 stalls 900;; ${takeOver}`;
+    const alone = (stated = {}) => judge(undefined, stated, calm);
+    expect([alone().verdict, alone().assumptions?.[0].override]).toEqual(["unknown", "--assume no-machine-stalls"]);
+    expect(alone({ assume: { "machine-stalls": false } }).verdict).toBe("failed");
+  });
+
+  test("a key that was not taken for the lock of a job, and that a worker has deleted for another", () => {
+    const calm =
+      "1 0 adds 1;; 2 1 locks lock:a 1000;; 3 1 does 1;; 1500 1 locks lock:a 1000;; 3000 1 locks lock:a 1000";
+    const story = `${probed(400)};; 20 1 locks lock:a 10;; 40 2 locks lock:a 1000;; 50 1 deletes lock:a`;
+    expect(assumed(story, {}, calm)).toEqual(["passed", "--assume job-lock=lock:a"]);
+    expect(judge(story, { assume: { "job-lock=lock:a": true } }, calm).states.ownership).toBe("violated");
+  });
+
+  test("a lock that was taken for that of periodic work", () => {
+    const story = probed(400, {}, { silentLocks: ["cron"] });
+    expect(assumed(story)).toEqual(["failed", "--assume no-periodic-lock=cron"]);
+    expect(assumed(story, { assume: { "periodic-lock=cron": false } })).toEqual(["passed"]);
+  });
+
+  test("time that a guess has added to the recovery bound, if the program needed it", () => {
+    const healing = { knownBoundMs: 30_000, allowances: [{ name: "heartbeat", evidence: "A heartbeat.", ms: 30_000 }] };
+    expect(assumed(probed(30_100, healing))).toEqual(["passed"]);
+    expect(assumed(probed(30_200, healing))).toEqual(["passed", "--recover-within"]);
+  });
+});
+
+test("a request with the Idempotency-Key of another job is no effect", () => {
+  const ignored = '{"job":"2","firstJob":"1","key":"undefined","text":"POST /2"}';
+  const { first } = judge(
+    undefined,
+    {},
+    `1 0 adds 1;; 1 0 adds 2;; 3 1 does 1 undefined;; 4 2 is shared-key ${ignored}`,
+  );
+  expect(first).toMatchObject({ class: "shared key", message: expect.stringContaining("Different jobs share one") });
+  expect(first?.evidence.map(({ worker }) => worker)).toEqual([1, 2]);
 });

@@ -6,6 +6,7 @@ import { connectTo, sendRequest, serve, startBalancer } from "../../../../harnes
 async function balancerOver(...statuses: (number | undefined)[]) {
   const received: string[] = [];
   const answers = [];
+  const bodies = [];
   const ports = [];
   for (const status of statuses) {
     const server = await serve(
@@ -23,26 +24,39 @@ async function balancerOver(...statuses: (number | undefined)[]) {
   const balancer = await startBalancer({
     workers: ports.length,
     connect: (worker) => connectTo(ports[worker - 1]),
-    onAnswer: ({ worker, status }) => answers.push([worker, status]),
+    onAnswer: ({ worker, status, body }) => answers.push([worker, status]) && bodies.push(body),
   });
   onTestFinished(balancer.close);
-  return { balancer, received, answers };
+  return { balancer, received, answers, bodies };
 }
 
 test("requests go to the workers in turn, past one that does not listen, with their bodies and answers", async () => {
-  const { balancer, received, answers } = await balancerOver(201, undefined, 404);
+  const { balancer, received, answers, bodies } = await balancerOver(201, undefined, 404);
   const post = async (body: string) => (await fetch(`${balancer.url}/orders`, { method: "POST", body })).text();
   expect([await post("a"), await post("b")]).toEqual(["from 201", "from 404"]);
   expect(received).toEqual(["POST /orders undefined a", "POST /orders undefined b"]);
   expect(answers.join(" ")).toBe("1,201 3,404");
+  expect(bodies).toEqual([undefined, "from 404"]);
 });
 
 test("the run's client tries again with the same key after an error and a timeout, but not after a refusal", async () => {
   const { balancer, received, answers } = await balancerOver(503, 0, 429);
-  const work = { from: "requests", method: "POST", path: "/orders/{id}", headers: {}, data: '{"id":{id}}' };
-  expect(await sendRequest(work, "7", { balancer, timeoutMs: 2_000, signal: new AbortController().signal })).toBe(429);
+  const work = {
+    from: "requests",
+    method: "POST",
+    path: "/orders/{id}",
+    headers: {},
+    data: '{"id":{id},"key":"{uuid}"}',
+  };
+  expect(
+    await sendRequest(
+      work,
+      { id: "7", uuid: "u-7" },
+      { balancer, timeoutMs: 2_000, signal: new AbortController().signal },
+    ),
+  ).toBe(429);
   expect(answers.join(" ")).toBe("1,503 2,0 3,429");
-  expect(new Set(received)).toEqual(new Set(['POST /orders/7 7 {"id":7}']));
+  expect(new Set(received)).toEqual(new Set(['POST /orders/7 u-7 {"id":7,"key":"u-7"}']));
 });
 
 test("without any worker, the answer is 502", async () => {

@@ -1,19 +1,27 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
+import { learnJobNames } from "../../../../harness/app/infer/job-names.ts";
+import { parseEvents } from "../../../../harness/app/record/events.ts";
 import { readLedger } from "../../../../harness/app/record/ledger.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
 
+const eventsOf = (story: string) => parseEvents(roundOf(2, story).events);
+
 /** Each row as its name, `?` if it was not accepted, `!` if it is a surplus, and the times of its effects. */
-const rows = (story: string, batch?: string, stated = {}) =>
-  readLedger(
-    { ...plan, ...stated },
-    roundOf(2, story).events,
-    batch === undefined ? batch : new Set(batch.split(" ")),
-  ).map(({ name = "-", accepted, isSurplus, effects }) =>
+const show = ({ units }) =>
+  units.map(({ name = "-", accepted, isSurplus, effects }) =>
     [`${name}${accepted === false ? "?" : ""}${isSurplus ? "!" : ""}`, ...effects.map(({ atNs }) => atNs / 1e6)].join(
       " ",
     ),
   );
+const rows = (story: string, batch?: string, stated = {}) =>
+  show(
+    readLedger({ ...plan, ...stated }, eventsOf(story), {
+      names: batch === undefined ? batch : { batch: new Set(batch.split(" ")), areOffered: true, form: undefined },
+    }),
+  );
+const readAfter = (baseline: string, story: string, stated = {}) =>
+  readLedger({ ...plan, ...stated }, eventsOf(story), { names: learnJobNames(plan, eventsOf(baseline)) });
 const batchAt = (ms: number, detail = "{}") => `${ms} 0 starts;; ${ms + 1} 0 mark load-end ${detail}`;
 
 test("a job that was added by its number is known in the path of its request", () => {
@@ -60,4 +68,66 @@ test("a program that finds its own work has only the effects", () => {
 
 test("the user's own requests are refused only by an error of the service", () => {
   expect(rows("5 1 answers 404 1;; 6 1 answers 503 1;; 7 1 answers 0 1")).toEqual(["GET /", "GET /?", "GET /?"]);
+});
+
+describe("the baseline decides between names and counting", () => {
+  const named = "1 0 adds 1;; 1 0 adds 2;; 2 1 does 1;; 2 1 does 2";
+  const counted = "1 0 adds 1;; 1 0 adds 2;; 2 1 does order-1;; 2 1 does order-2";
+  const offers = "1 0 adds 3;; 1 0 adds 4";
+
+  test.each(["undefined", "0", "999"])("the unknown name %s does not stand in for a lost job", (name) => {
+    const ledger = readAfter(named, `${offers};; 2 1 does 3;; 3 1 does ${name}`);
+    expect(show(ledger)).toEqual(["3 2", "4", `${name}! 3`]);
+    expect(ledger.guess).toMatchObject({ name: "job-names", isAssumed: true });
+  });
+
+  test("nor does a name without a number, where effects are counted", () => {
+    const story = `${offers};; 2 1 does order-3;; 3 1 does order-undefined`;
+    expect(show(readAfter(counted, story))).toEqual(["-", "order-3 2", "order-undefined! 3"]);
+  });
+
+  test("nor in a batch that repeats its names", () => {
+    expect(rows(`${batchAt(1)};; 3 1 does a;; 4 1 does b;; 5 1 does null`, "a b c")).toEqual([
+      "a 3",
+      "b 4",
+      "c",
+      "null! 5",
+    ]);
+  });
+
+  test("ids of the program that fitted by chance are counted, and that is a guess which the user can override", () => {
+    const story = `${offers};; 2 1 does 1;; 3 1 does 2`;
+    expect(show(readAfter(named, story))).toEqual(["2 3", "1 2"]);
+    expect(readAfter(named, story).guess).toMatchObject({ name: "job-names", isAssumed: false });
+    expect(show(readAfter(named, story, { assume: { "job-names": true } }))).toEqual(["3", "4", "1! 2", "2! 3"]);
+  });
+
+  test("an effect may have the word in which the run sent the number of its job", () => {
+    const work = { from: "bullmq", data: '{"id":"order-{id}"}' };
+    expect(rows(`${offers};; 2 1 does order-3`, undefined, { work })).toEqual(["order-3 2", "4"]);
+  });
+
+  test("an effect may have the UUID of its job", () => {
+    const events = eventsOf(`${offers};; 2 1 does /pay/a-4`).map((event) =>
+      event.op === "arrive" ? { ...event, detail: { uuid: `a-${event.job}` } } : event,
+    );
+    expect(show(readLedger(plan, events))).toEqual(["3", "/pay/a-4 2"]);
+  });
+});
+
+test("a job of the baseline that the same processes do again is a repeat", () => {
+  const baseline = eventsOf("1 0 adds 1;; 2 1 does 1");
+  const options = { names: learnJobNames(plan, baseline), earlier: readLedger(plan, baseline).units };
+  expect(show(readLedger(plan, eventsOf("5 0 adds 2;; 6 1 does 1"), options))).toEqual(["2", "1 2 6"]);
+});
+
+test("a load script that ends with an error is refused work", () => {
+  expect(rows(`5 1 answers 200 1;; ${batchAt(6, '{"isBatch":false,"hasFailed":true}')}`)).toEqual([
+    "GET /",
+    "--start?",
+  ]);
+});
+
+test("the names of the first batch are no guess", () => {
+  expect(readLedger(plan, eventsOf(`${batchAt(1)};; 3 1 does 1;; 4 1 does 2`)).guess).toBeUndefined();
 });

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { seenLocks } from "../../../../harness/app/infer/locks.ts";
+import { parseEvents } from "../../../../harness/app/record/events.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 
 const event = (atMs: number, worker: number, more: Partial<HistoryEvent>): HistoryEvent => ({
@@ -14,7 +15,8 @@ const event = (atMs: number, worker: number, more: Partial<HistoryEvent>): Histo
 const acquire = (atMs: number, worker: number, key: string) => event(atMs, worker, { op: "acquire", key });
 const release = (atMs: number, worker: number, key: string) => event(atMs, worker, { op: "release", key });
 const effect = (atMs: number, worker: number) => event(atMs, worker, { job: String(atMs) });
-const ofJobs = (events: readonly HistoryEvent[]) => seenLocks(events).map((lock) => [lock.name, lock.ofJobs]);
+const ofJobs = (events: readonly HistoryEvent[]) =>
+  seenLocks(parseEvents(events)).map((lock) => [lock.name, lock.ofJobs]);
 
 /** Ten jobs, each second one of which the second worker does. */
 const tenJobs = Array.from({ length: 10 }, (_, index) => ({ atMs: 1_000 * (index + 1), worker: 1 + (index % 2) }));

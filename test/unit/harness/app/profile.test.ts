@@ -4,13 +4,14 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createStudy } from "../../../../harness/app/infer/profile.ts";
 import { planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
-import { recoveryBoundMs } from "../../../../harness/app/trial/probe.ts";
+import { parseEvents } from "../../../../harness/app/record/events.ts";
+import { recoveryBoundMs } from "../../../../harness/app/trial/recovery-bound.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
 
 vi.mock("../../../../harness/redis/faketime.ts", () => ({ installedFaketime: () => undefined }));
 
-/** The profile of a calm round in which each of two workers does two jobs like this one. `J` is the job, `W` its worker, and times start at 0. */
+/** The profile of a baseline in which each of two workers does two jobs like this one. `J` is the job, `W` its worker, and times start at 0. */
 function profileOf(job: string) {
   const story = [1, 2, 3, 4].flatMap((n) =>
     job.split(";;").map((line) =>
@@ -23,14 +24,16 @@ function profileOf(job: string) {
   );
   const study = createStudy();
   const { events } = roundOf(1, story.join(";;"), { study });
-  return study.profileOf({ ...plan, workers: 2, work: { from: "program" } }, events, { idleKinds: new Set() });
+  return study.profileOf({ ...plan, workers: 2, work: { from: "program" } }, parseEvents(events), {
+    idleKinds: new Set(),
+  });
 }
 
 test("the bound of recovery follows from the lease and the search for stalled jobs", () => {
   const profile = profileOf(
     "0 locks bull:mail:stalled-check 20000;; 0 locks bull:mail:J:lock 30000;; 40 does J;; 50 unlocks bull:mail:J:lock",
   );
-  expect(profile).toMatchObject({ leaseMs: 30_000, timeoutsMs: 70_000, jobMs: 50, regulars: [1, 2] });
+  expect(profile).toMatchObject({ leaseMs: 30_000, timeoutsMs: 70_000, jobMs: 50, regularWorkers: [1, 2] });
   expect(recoveryBoundMs(plan, profile)).toBe(102_000);
   expect(recoveryBoundMs({ ...plan, recoverWithinMs: 5_000 }, profile)).toBe(5_000);
 });
@@ -43,7 +46,7 @@ test("the idle time of a claim is a timeout, and one that is too long is not wai
   expect(claiming(45_000)).toMatchObject({
     timeoutsMs: 45_000,
     longTimeoutMs: undefined,
-    takes: new Map([["XREADGROUP jobs", true]]),
+    dequeueCommands: new Map([["XREADGROUP jobs", true]]),
   });
   expect(claiming(600_000)).toMatchObject({ timeoutsMs: 0, longTimeoutMs: 600_000 });
 });

@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { keepLine, quotedLines } from "../../../../harness/app/program/shell.ts";
 import { startWorkers } from "../../../../harness/app/real/workers.ts";
+import { Recorder } from "../../../../harness/app/record/recorder.ts";
 import { keepSecret } from "../../../../harness/core/secrets.ts";
 import type { Supervisor } from "../../../../harness/core/supervisor/parent.ts";
-import type { Journal, JournalEntry } from "../../../../harness/history/journal.ts";
 
 test("of an error with a long stack trace, its message is quoted", () => {
   const lines: string[] = [];
@@ -19,10 +19,11 @@ test("of an error with a long stack trace, its message is quoted", () => {
 function startScript(script: string, count: number) {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-workers-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
-  const told: JournalEntry[] = [];
+  const recorder = new Recorder({ plan: {}, round: 1, now: () => 0 });
+  const told = recorder.events;
   const workers = startWorkers({
     supervisor: { runId: "workers-test", childEnv: {}, own() {}, disown() {} } as Partial<Supervisor> as Supervisor,
-    journal: { record: (entry) => told.push(entry) } as Partial<Journal> as Journal,
+    recorder,
     cwd: folder,
     workers: count,
     logOf: (worker) => join(folder, `${worker}`),

@@ -1,22 +1,22 @@
 import { type AppPlan, listRoles } from "../plan.ts";
 import { kindOf, type Request } from "../record/redis-commands.ts";
 
-/** A kind of command that a process sent before a fault, and not since. It is the detail of the mark `stopped`. */
-export interface StoppedHabit {
+/** A kind of command that a process sent before a fault, and not since. */
+export interface StoppedCommand {
   worker: number;
   kind: string;
 }
 
-/** When each process sent each kind of command. A probe does not reach a timer or a standby, but their commands show that they live. */
-export interface Habits {
+/** When each process sent each kind of command. A probe does not reach a timer or a standby, but their commands show that they activity. */
+export interface PeriodicCommands {
   note(request: Pick<Request, "worker" | "commands">): void;
   /** The kinds that one process sent again and again, each with the longest time between two of them, in ms. */
   measurePeriods(): Map<string, number>;
   /** The kinds that have stopped since this time: no process of a role sends them, or their process sends nothing at all. */
-  findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedHabit[];
+  findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedCommand[];
 }
 
-interface Sent extends StoppedHabit {
+interface Sent extends StoppedCommand {
   incarnation: number;
   times: number;
   firstNs: number;
@@ -29,7 +29,11 @@ const REGULAR = { times: 3, overNs: 1e9, gapNs: 5e9 };
 /** Keys with random names make a new kind each time. */
 const MAX_KINDS = 10_000;
 
-export function watchHabits(plan: AppPlan, now: () => number, incarnationOf: (worker: number) => number): Habits {
+export function watchPeriodicCommands(
+  plan: AppPlan,
+  now: () => number,
+  incarnationOf: (worker: number) => number,
+): PeriodicCommands {
   const sent = new Map<string, Sent>();
   function noteKind(worker: number, kind: string): void {
     const [incarnation, atNs] = [incarnationOf(worker), now()];

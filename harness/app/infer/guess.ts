@@ -1,0 +1,14 @@
+/** What the run has taken for true without proof. If the opposite would change a verdict, the report says so. */
+export interface Guess {
+  /** As `--assume` names it: `job-lock=lock:*`. */
+  name: string;
+  isAssumed: boolean;
+  /** What the run took for true and why, as a sentence. */
+  evidence: string;
+}
+
+/** The guesses that `--assume` overrides. Those that end in `=` take a key, or its pattern. */
+export const GUESS_NAMES = ["job-names", "job-lock=", "periodic-lock=", "machine-stalls"] as const;
+
+/** What the user has stated with `--assume`, by the name of the guess. */
+export type Stated = Readonly<Record<string, boolean>> | undefined;

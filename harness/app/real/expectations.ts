@@ -1,0 +1,43 @@
+import type { Profile } from "../infer/profile.ts";
+import type { AppPlan } from "../plan.ts";
+import type { Expectations } from "../trial/testbed.ts";
+import type { AppServers } from "./servers.ts";
+
+/** So many keys reach each of three shards, with a chance of 99 %. */
+const KEYS_FOR_ALL_SHARDS = 14;
+/** A wide probe has a request for each connection of a usual pool, as far as they can be sent, and done, in these times. */
+const WIDE_PROBE = { requestsPerWorker: 10, sendMs: 2_000, workMs: 10_000 };
+
+/** What a trial may expect of the program. Without a profile, in the baseline, nothing is known yet. */
+export function makeExpectations(plan: AppPlan, profile: Profile | undefined, servers: AppServers): Expectations {
+  const { jobLocks = [], paceMs = 0, timeoutsMs = 0, regularWorkers = [], periodicLocks = [] } = profile ?? {};
+  const heldLocks = jobLocks.some(({ ofLeader }) => ofLeader) ? "leader" : "of jobs";
+  const ownQueue = profile?.pollCommands.size ? "polled" : "stored";
+  return {
+    paceMs,
+    startupMs: 0,
+    timeoutsMs,
+    guessedTimeout: profile?.guessedTimeout,
+    longTimeoutMs: profile?.longTimeoutMs,
+    probeJobs: profile
+      ? sizeProbes(plan, profile, servers.topology.cluster !== undefined)
+      : { first: 0, confirming: 0 },
+    locks: jobLocks.length > 0 ? heldLocks : "none",
+    queue: servers.node.owned ? ownQueue : "hidden",
+    regularWorkers,
+    periodicLocks,
+    reusesNames: profile?.reusesNames ?? false,
+  };
+}
+
+/** The first probe reaches every worker and every shard. The one that confirms it also reaches every connection of a worker. */
+function sizeProbes({ work, workers }: AppPlan, profile: Profile, isCluster: boolean): Expectations["probeJobs"] {
+  const isSpread = isCluster && work.from === "requests";
+  const jobsPerWorker = profile.jobMs > 1_000 ? 1 : 2;
+  const first = workers * (isSpread ? KEYS_FOR_ALL_SHARDS : jobsPerWorker);
+  const requestsPerWorker = Math.min(WIDE_PROBE.requestsPerWorker, WIDE_PROBE.workMs / profile.jobMs);
+  const mostSent = work.from === "requests" ? (WIDE_PROBE.sendMs / 1000) * work.perSecond : 0;
+  const wide = Math.floor(Math.min(requestsPerWorker * workers, mostSent));
+  if (wide > first) return { first, confirming: wide };
+  return { first, confirming: profile.regularWorkers.length > 0 ? first : 0 };
+}

@@ -1,0 +1,124 @@
+import type { ArmRound } from "../../contracts/check.ts";
+import { type FaultWindow, faultWindows, intersects, reachesWorker } from "../../history/fault-windows.ts";
+import { indexRound } from "../../history/round-index.ts";
+import { beforeSecondBatch } from "../infer/job-names.ts";
+import { commandsByJob, keyPattern, type SeenHold, type SeenLock, seenHolds, seenLocks } from "../infer/locks.ts";
+import { type AppPlan, roleOf } from "../plan.ts";
+import {
+  type AppEvent,
+  type CommandEvent,
+  listMarks,
+  listWorkerEvents,
+  type Mark,
+  type MarkName,
+  processOf,
+  type WorkerEvent,
+  type WorkerEventName,
+} from "./events.ts";
+import { readEvents } from "./older-history.ts";
+
+/** A fault as it happened. */
+export interface AppFault extends FaultWindow {
+  /** The process that it hit, such as `2.1`. Undefined: it is no fault of a worker. */
+  process: string | undefined;
+  role: string | undefined;
+}
+
+/** A round, as far as incidents are read from it. A run in virtual time has this much, too. */
+export interface WatchedRound {
+  events: readonly AppEvent[];
+  /** The holds of the locks of jobs. */
+  holds: readonly SeenHold[];
+  /** What the reports call a worker. */
+  nameWorker(worker: number): string;
+  /** Whether the test paused or killed this worker between two moments. */
+  wasInterrupted(worker: number, fromNs: number, toNs: number): boolean;
+}
+
+/** A round of the history, indexed for the record and its explanations. If the program has roles, the events of workers name them. */
+export interface ReadRound extends WatchedRound {
+  /** From 1, which is the baseline. */
+  round: number;
+  faults: readonly AppFault[];
+  commands: ReadonlyMap<string, readonly CommandEvent[]>;
+  marks<Name extends MarkName>(name: Name): Mark<Name>[];
+  ofWorkers<Name extends WorkerEventName>(name: Name): WorkerEvent<Name>[];
+  /** The end of a process: the signal if the run ended it. */
+  endOf(process: string): WorkerEvent<"killed" | "stopping" | "crashed"> | undefined;
+  /** True: the workers report their effects themselves, so a report can be lost with its worker. */
+  seesLines: boolean;
+}
+
+/** A stored round whose events have their types. */
+export interface ParsedRound {
+  round: number;
+  events: readonly AppEvent[];
+  faults: readonly FaultWindow[];
+}
+
+/** A request may fail up to this long before the fault that cut it off is recorded. */
+const RECORDED_LATE_NS = 1e9;
+
+/** Parses a stored history, of whichever version. A round that was interrupted while its workers started is left out. */
+export function parseRounds(plan: AppPlan, armRounds: readonly ArmRound[]): ParsedRound[] {
+  const hasBegun = ({ events }: ArmRound) =>
+    events.some(({ op, outcome }) => op === "effect" || outcome === "load-start" || outcome === "step");
+  return armRounds.filter(hasBegun).map((stored) => {
+    const events = plan.roles
+      ? stored.events.map((event) => ({ ...event, role: roleOf(plan, event.worker).name }))
+      : stored.events;
+    const faults = faultWindows(indexRound({ ...stored, events }));
+    return { round: stored.round, events: readEvents(events, faults), faults };
+  });
+}
+
+/** The locks of the rounds with faults, or of the baseline if there is no other. The baseline says which belong to jobs. */
+export function readLocks(
+  { assume }: AppPlan,
+  [baseline, ...later]: readonly Pick<ParsedRound, "events">[],
+): SeenLock[] {
+  const known = seenLocks(baseline?.events ?? [], assume);
+  if (later.length === 0) return known;
+  const events = later.flatMap((round) => round.events);
+  return seenLocks(events, assume).map((lock) => ({
+    ...lock,
+    ofJobs: known.find(({ name }) => name === lock.name)?.ofJobs ?? lock.ofJobs,
+  }));
+}
+
+export function indexRounds(plan: AppPlan, parsed: readonly ParsedRound[]): ReadRound[] {
+  const rounds = parsed.map((round) => ({ ...round, events: beforeSecondBatch(round.events) }));
+  const locks = [...readLocks(plan, rounds.slice(0, 1)), ...readLocks(plan, rounds)];
+  const jobLocks = new Set(locks.filter(({ ofJobs }) => ofJobs).map(({ name }) => name));
+  return rounds.map((round) => indexOne(plan, round, jobLocks));
+}
+
+function indexOne(plan: AppPlan, { round, events, ...parsed }: ParsedRound, jobLocks: ReadonlySet<string>): ReadRound {
+  const marks = events.filter(({ op }) => op === "round");
+  const ofWorkers = events.filter((event) => event.op === "worker");
+  const starts = listWorkerEvents(ofWorkers, "started");
+  const ends = ofWorkers.filter(
+    (event) => event.outcome === "killed" || event.outcome === "stopping" || event.outcome === "crashed",
+  );
+  const faults = parsed.faults.map((fault): AppFault => {
+    const [worker = 0] = fault.workers;
+    const start = starts.findLast((event) => event.worker === worker && event.atNs <= fault.startNs);
+    const process = fault.effects.worker === undefined ? undefined : processOf(start ?? { worker });
+    return { ...fault, role: roleOf(plan, worker).name, process };
+  });
+  const interruptions = faults.filter(({ process, effects }) => process && effects.worker !== "told to end");
+  return {
+    round,
+    events,
+    faults,
+    holds: seenHolds(events).filter(({ key }) => jobLocks.has(keyPattern(key))),
+    commands: commandsByJob(events),
+    seesLines: plan.effects?.in === "output" || plan.effects?.in === "file",
+    marks: (name) => listMarks(marks, name),
+    ofWorkers: (name) => listWorkerEvents(ofWorkers, name),
+    endOf: (process) => ends.find((event) => processOf(event) === process),
+    nameWorker: (worker) => (worker === 0 ? "a worker" : `${roleOf(plan, worker).name ?? "worker"} ${worker}`),
+    wasInterrupted: (worker, fromNs, toNs) =>
+      interruptions.some((fault) => reachesWorker(fault, worker) && intersects(fault, fromNs, toNs + RECORDED_LATE_NS)),
+  };
+}

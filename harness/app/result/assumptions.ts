@@ -1,0 +1,71 @@
+// Finds the guesses that changed a verdict, by judging the same events under the opposite of each.
+import { shellQuote } from "../../core/config/option.ts";
+import { duration } from "../../core/words.ts";
+import type { Assumption } from "../../verdict/property.ts";
+import type { Guess } from "../infer/guess.ts";
+import { describeRetries } from "../infer/job-options.ts";
+import { judgeApp } from "../judge/judge.ts";
+import type { AppRecord, Incident } from "../judge/record.ts";
+import { measureRecovery } from "../judge/recovery.ts";
+import type { AppPlan } from "../plan.ts";
+import { type AppEvent, listMarks } from "../record/events.ts";
+
+/** A record with the guesses that went into it, and the events of each trial that has a healing. */
+export interface GuessedRecord<Seen extends Incident = Incident> extends AppRecord<Seen> {
+  guesses: readonly Guess[];
+  eventsOf(trial: number): readonly AppEvent[];
+}
+
+/** @param readAgain makes the record of the same events for another plan */
+export function findAssumptions(
+  plan: AppPlan,
+  record: GuessedRecord,
+  readAgain: (plan: AppPlan) => AppRecord,
+): Assumption[] {
+  const guesses = new Map(record.guesses.toReversed().map((guess) => [guess.name, guess]));
+  const decisive = [...guesses.values()].flatMap(({ name, isAssumed, evidence }) => {
+    if (plan.assume?.[name] !== undefined) return [];
+    const opposite = readAgain({ ...plan, assume: { ...plan.assume, [name]: !isAssumed } });
+    const changes = listChanges(record, opposite);
+    if (changes.length === 0) return [];
+    const override = `--assume ${shellQuote(`${isAssumed ? "no-" : ""}${name}`)}`;
+    return { name, message: `${evidence} Otherwise ${changes.join(", and ")}.`, override };
+  });
+  const retries = record.trials.some(({ startNs }) => startNs !== undefined) ? describeRetries(plan) : undefined;
+  return [...decisive, ...findUsedAllowances(record), ...(retries ? [retries] : [])];
+}
+
+const WOULD = { held: "would hold", violated: "would be violated", "not tested": "would be open" };
+
+/** How the properties would change. One that only comes or goes, and holds, changes no verdict. */
+function listChanges(record: AppRecord, opposite: AppRecord): string[] {
+  const readStates = (read: AppRecord) => new Map(judgeApp(read).properties.map(({ name, state }) => [name, state]));
+  const [now, otherwise] = [readStates(record), readStates(opposite)];
+  return [...new Set([...now.keys(), ...otherwise.keys()])].flatMap((name) => {
+    const state = otherwise.get(name);
+    if ((now.get(name) ?? "held") === (state ?? "held")) return [];
+    return `"${name}" ${state ? WOULD[state] : "would not be tested"}`;
+  });
+}
+
+/** The guesses without which a trial would have been over before the program recovered. */
+function findUsedAllowances({ trials, ledger, eventsOf }: GuessedRecord): Assumption[] {
+  const used = new Map<string, Assumption>();
+  for (const { id, healing, tolerated } of trials) {
+    const recoveryMs = healing && measureRecovery(healing, ledger);
+    if (!healing || tolerated || typeof recoveryMs !== "number" || recoveryMs > healing.boundMs) continue;
+    const { knownBoundMs = Infinity, allowances, backlogAllowance } = listMarks(eventsOf(id), "healing")[0]!.detail;
+    const neededMs = Math.max(recoveryMs, listMarks(eventsOf(id), "attempt")[0]?.detail.standstillMs ?? 0);
+    let allowedMs = knownBoundMs;
+    for (const { name, evidence, ms } of backlogAllowance && neededMs > healing.boundMs
+      ? [backlogAllowance]
+      : allowances) {
+      if (neededMs <= allowedMs) break;
+      allowedMs += ms;
+      const waited = `Work stood still for ${duration(neededMs * 1e6)} after a fault`;
+      const message = `${evidence} ${waited}, which would otherwise violate "recovery".`;
+      if (!used.has(name)) used.set(name, { name, message, override: "--recover-within" });
+    }
+  }
+  return [...used.values()];
+}

@@ -1,0 +1,91 @@
+// All that a trial needs of a run. A real run and a run in virtual time each implement it, and so does the fake of the tests.
+import type { StoredWork } from "../infer/stored-work.ts";
+import type { Unit } from "../judge/record.ts";
+import type { AppPlan } from "../plan.ts";
+import type { Load } from "../program/load.ts";
+import type { Allowance } from "../record/events.ts";
+import type { Recorder } from "../record/recorder.ts";
+import type { Activity } from "./activity.ts";
+
+export interface Clock {
+  nowMs(): number;
+  /** Rejects if the run is interrupted. */
+  sleep(ms: number): Promise<void>;
+  /** The time until the next look at a condition that has been false for `waitedMs`. */
+  lookAfterMs(waitedMs: number): number;
+  /** For how long the machine has given the run no time so far. */
+  stalledMs(): number;
+  /** The factor for time limits on a busy machine, from 1 to 2. */
+  slowdown(): number;
+}
+
+/** What the baseline has shown of the program, as far as it decides how long a trial waits, and for what. */
+export interface Expectations {
+  /** The longest job, or the longest time between two effects. */
+  paceMs: number;
+  /** How long workers take to start. */
+  startupMs: number;
+  /** How long the program may wait until it gives the job of a dead worker to another. */
+  timeoutsMs: number;
+  /** The part of `timeoutsMs` that rests on a guess. */
+  guessedTimeout?: Allowance | undefined;
+  /** A timeout of the program that is too long to wait for. */
+  longTimeoutMs?: number | undefined;
+  /** What the program may have although the run does not see it: the lease of a lock, and a timeout that brings a job back. */
+  unseen?: { leaseMs: number; timeoutMs: number } | undefined;
+  /** The jobs of a probe, and of the probe that confirms it. 0: none does. */
+  probeJobs: { first: number; confirming: number };
+  /** `leader`: one worker keeps a lock, and does all jobs. */
+  locks: "of jobs" | "leader" | "none";
+  /** `stored`: the run sees the jobs that wait in Redis. `polled`: it also knows that workers take them from there. */
+  queue: "polled" | "stored" | "hidden";
+  /** The workers that must each show that they are back. */
+  regularWorkers: readonly number[];
+  /** The locks of periodic work, which must each be acquired again. */
+  periodicLocks: readonly string[];
+  /** True: a batch has the same names each time, so the queue might take a new job for one that still waits. */
+  reusesNames: boolean;
+}
+
+export interface Testbed {
+  readonly plan: AppPlan;
+  readonly expected: Expectations;
+  readonly clock: Clock;
+  readonly recorder: Pick<Recorder, "now" | "mark">;
+  readonly activity: Activity;
+  readonly load: Pick<Load, "add" | "pending" | "canAdd" | "isClient">;
+  readonly stored: Pick<StoredWork, "open" | "keptUntilLater" | "letAnHourPass">;
+  /** The work of this trial until now. */
+  ledger(): Unit[];
+  /** Resolves when the effects and commands that have happened until now are known. */
+  catchUp(): Promise<void>;
+  /** Whether this process of a worker still runs. */
+  isRunning(process: { worker: number; incarnation: number }): boolean;
+  /** Ends all workers, and starts new ones. `meanwhile` runs in between. */
+  restartWorkers(meanwhile?: () => Promise<void>): Promise<void>;
+  /** Ends these workers for good. Only a run that cannot see whether a worker asks for work needs it. */
+  readonly retireWorkers?: ((workers: readonly number[], silent: readonly number[]) => Promise<void>) | undefined;
+  /** Tells the user what the run waits for. */
+  show(activity: string): void;
+}
+
+/** Waits until the condition holds. Resolves with false if the time is over first. */
+export async function waitUntil(
+  clock: Pick<Clock, "nowMs" | "sleep" | "lookAfterMs">,
+  holds: () => unknown,
+  limitMs = Number.POSITIVE_INFINITY,
+): Promise<boolean> {
+  const startMs = clock.nowMs();
+  while (!(await holds())) {
+    const waitedMs = clock.nowMs() - startMs;
+    if (waitedMs >= limitMs) return false;
+    await clock.sleep(Math.ceil(Math.min(clock.lookAfterMs(waitedMs), limitMs - waitedMs)));
+  }
+  return true;
+}
+
+export const nsToMs = (ns: number): number => ns / 1e6;
+export const msToNs = (ms: number): number => ms * 1e6;
+
+/** Whether the program finds fresh work by itself, and so never runs out of it. */
+export const isEndless = ({ plan }: Pick<Testbed, "plan">): boolean => plan.work.from === "program";

@@ -1,0 +1,108 @@
+import { Redis } from "ioredis";
+import { TEST } from "../../simulation/scene/traffic.ts";
+import type { JobNames } from "../infer/job-names.ts";
+import { type StoredWork, storedWork } from "../infer/stored-work.ts";
+import { guessLease } from "../infer/timeouts.ts";
+import type { Unit } from "../judge/record.ts";
+import { listRoles } from "../plan.ts";
+import { readLedger } from "../record/ledger.ts";
+import { type Expectations, type Testbed, waitUntil } from "../trial/testbed.ts";
+import type { Service } from "./service.ts";
+
+/** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
+export const PATIENCE_MS = 300_000;
+/** As in the real run. */
+const RESTART_GRACE_MS = 2_000;
+/** The run looks into Redis by this name, so that its commands stay out of the timeline. */
+const ADMIN_HOST = "holdfast-admin";
+
+/** What the first part of a schedule has shown. */
+export interface Baseline {
+  /** The number of its events. */
+  events: number;
+  units: readonly Unit[];
+  names: JobNames;
+}
+
+export function openStoredWork({ place }: Service): StoredWork {
+  const { switchboard, stage } = place.scene;
+  switchboard.services.set(ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
+  let admin: Redis | undefined;
+  return storedWork(async () => {
+    admin ??= new Redis({ host: ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true }).on("error", () => {});
+    return [admin];
+  });
+}
+
+/** The testbed of a schedule, after its baseline. */
+export function makeTestbed(service: Service, stored: StoredWork, baseline: Baseline): Testbed {
+  const { plan, clock, recorder, activity, load, workers } = service;
+  const { scene } = service.place;
+  const regularWorkers = listRoles(plan).flatMap((role) =>
+    plan.http && role.workers.every((worker) => activity.workedNs(worker) > 0) ? role.workers : [],
+  );
+
+  /** Ends these workers, and waits until they are gone. */
+  async function endWorkers(numbers: readonly number[], why: string, graceMs?: number): Promise<void> {
+    const ending = numbers.map((worker) => workers[worker - 1]!);
+    for (const actor of ending) {
+      actor.restartNow();
+      actor.restarts = false;
+      if (!actor.isExpected) continue;
+      scene.note(actor.name, "life", `is told to end, ${why}`);
+      actor.terminate(graceMs ?? actor.graceMs);
+    }
+    await waitUntil(clock, () => !ending.some(({ isExpected }) => isExpected));
+  }
+
+  const retireWorkers = (retired: readonly number[], silent: readonly number[]) =>
+    endWorkers(retired, `so that ${silent.map(service.nameWorker).join(" and ")} must do the work`);
+
+  return {
+    plan,
+    // The TTLs of the program come to light one by one.
+    get expected(): Expectations {
+      const lease = guessLease(scene.traffic.ttlsMs);
+      const leaseMs = lease?.ms ?? 0;
+      return {
+        paceMs: service.paceMs,
+        startupMs: 0,
+        timeoutsMs: leaseMs,
+        guessedTimeout: lease,
+        unseen: { leaseMs: service.hasHadFaults ? leaseMs : 0, timeoutMs: PATIENCE_MS },
+        // Each job costs time in every schedule.
+        probeJobs: { first: plan.workers, confirming: 0 },
+        locks: "none",
+        queue: "polled",
+        regularWorkers,
+        periodicLocks: [],
+        reusesNames: false,
+      };
+    },
+    clock,
+    recorder,
+    activity,
+    load,
+    stored,
+    ledger: () =>
+      readLedger(plan, recorder.events.slice(baseline.events), { names: baseline.names, earlier: baseline.units })
+        .units,
+    catchUp: () => service.effects.caughtUp(),
+    isRunning: ({ worker, incarnation }) => incarnation === recorder.incarnationOf(worker),
+    async restartWorkers(meanwhile) {
+      const all = workers.map((_, index) => index + 1);
+      await endWorkers(all, "so that a new process can try", RESTART_GRACE_MS);
+      if (meanwhile) scene.note(TEST, "life", "lets an hour pass in Redis");
+      await meanwhile?.();
+      for (const actor of workers) {
+        actor.restarts = true;
+        actor.start();
+      }
+    },
+    // Without a fault, a silent worker has only had no job.
+    get retireWorkers() {
+      return service.hasHadFaults ? retireWorkers : undefined;
+    },
+    show() {},
+  };
+}

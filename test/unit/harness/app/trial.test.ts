@@ -1,0 +1,187 @@
+import { expect, test } from "vitest";
+import { judgeApp } from "../../../../harness/app/judge/judge.ts";
+import { measureRecovery } from "../../../../harness/app/judge/recovery.ts";
+import { listMarks } from "../../../../harness/app/record/events.ts";
+import { readLedger } from "../../../../harness/app/record/ledger.ts";
+import { readHealing } from "../../../../harness/app/record/read-record.ts";
+import { Recorder } from "../../../../harness/app/record/recorder.ts";
+import { Activity } from "../../../../harness/app/trial/activity.ts";
+import { playTrial } from "../../../../harness/app/trial/trial.ts";
+import { plan as basePlan } from "../../../fixtures/results/app-result.ts";
+
+const NEVER = Number.POSITIVE_INFINITY;
+const JOB_MS = 10;
+
+/**
+ * Plays a trial on a fake clock. Two workers take jobs from one queue. The fault comes with two jobs, and `harm` does to the world what it leaves behind:
+ * `awayMs` for each worker, `dueMs` for a job of the queue, or `isDataStuck`.
+ */
+async function play(harm, { plan: stated = {}, expected = {}, canRetire = false } = {}) {
+  const plan = { ...basePlan, workers: 2, work: { from: "bullmq", jobs: 2 }, ...stated };
+  const world = { awayMs: [0, 0], queue: [], isDataStuck: false, nowMs: 1 };
+  const now = () => world.nowMs * 1e6;
+  const activity = new Activity(now, new Set());
+  const recorder = new Recorder({ plan, round: 2, activity, now });
+  let lastJob = 0;
+  function step() {
+    world.nowMs += JOB_MS;
+    world.awayMs = world.awayMs.map((ms) => ms - JOB_MS);
+    for (const job of world.queue) job.dueMs -= JOB_MS;
+    for (const worker of [1, 2].filter((one) => world.awayMs[one - 1] <= 0)) {
+      activity.noteReady(worker);
+      const index = world.isDataStuck ? -1 : world.queue.findIndex(({ dueMs }) => dueMs <= 0);
+      const job = world.queue[index];
+      if (job) recorder.noteEffect({ identity: job.name, text: "" }, worker);
+      if (job?.againAfterMs) job.dueMs = job.againAfterMs;
+      else if (job) world.queue.splice(index, 1);
+    }
+  }
+  const bed = {
+    plan,
+    recorder,
+    activity,
+    expected: {
+      paceMs: JOB_MS,
+      startupMs: 0,
+      timeoutsMs: 0,
+      probeJobs: { first: 2, confirming: 2 },
+      locks: "none",
+      queue: "polled",
+      regularWorkers: [1, 2],
+      periodicLocks: [],
+      reusesNames: false,
+      ...expected,
+    },
+    clock: {
+      nowMs: () => world.nowMs,
+      lookAfterMs: () => 100,
+      stalledMs: () => 0,
+      slowdown: () => 1,
+      async sleep(ms) {
+        for (let passedMs = 0; passedMs < ms; passedMs += JOB_MS) step();
+      },
+    },
+    load: {
+      async add(jobs) {
+        for (let added = 0; added < jobs; added++) {
+          const name = String(++lastJob);
+          recorder.noteOffer(name);
+          recorder.noteOfferEnd(name, true);
+          world.queue.push({ name, dueMs: 0 });
+        }
+      },
+      pending: () => 0,
+      canAdd: () => true,
+      isClient: () => false,
+    },
+    stored: {
+      open: async () => new Map(world.queue.length > 0 ? [["queue", world.queue.length]] : []),
+      keptUntilLater: async () => (world.queue.some(({ dueMs }) => dueMs > 0) ? ["queue"] : []),
+      async letAnHourPass() {
+        for (const job of world.queue) job.dueMs -= 3_600_000;
+      },
+    },
+    ledger: () => readLedger(plan, recorder.events, { trial: 1 }).units,
+    catchUp: async () => {},
+    isRunning: () => true,
+    async restartWorkers(meanwhile) {
+      await meanwhile?.();
+      world.awayMs = [0, 0];
+    },
+    retireWorkers: canRetire && (async (workers) => workers.map((worker) => (world.awayMs[worker - 1] = NEVER))),
+    show() {},
+  };
+  let startNs: number | undefined;
+  await playTrial(bed, {
+    async inject() {
+      step();
+      startNs = now();
+      await bed.load.add(2);
+      harm(world);
+    },
+  });
+  const healing = readHealing(plan, recorder.events);
+  const common = { isComplete: true, stalls: [] };
+  const { harms } = judgeApp({
+    guarantee: "exactly-once",
+    hasOwnBound: plan.recoverWithinMs !== undefined,
+    ledger: bed.ledger(),
+    trials: [
+      { ...common, id: 0, round: 1, fault: null },
+      { ...common, id: 1, round: 2, fault: "refuse", startNs, healing },
+    ],
+    watched: [],
+    incidents: [],
+  });
+  return {
+    harms: harms.map(({ kind, excuse }) => (excuse ? `${kind} (${excuse})` : kind)),
+    attempts: healing.attempts.map(({ after }) => after),
+    recoveryMs: measureRecovery(healing, bed.ledger()),
+    standstillMs: listMarks(recorder.events, "attempt")[0].detail.standstillMs,
+  };
+}
+
+const away =
+  (...awayMs: number[]) =>
+  (world) =>
+    Object.assign(world, { awayMs });
+const due = (dueMs: number) => (world) => Object.assign(world.queue[0], { dueMs });
+
+test("workers that are back within the bound recover, and the time is measured", async () => {
+  const { harms, attempts, recoveryMs } = await play(away(29_000, 29_000));
+  expect({ harms, attempts }).toEqual({ harms: [], attempts: ["healing"] });
+  expect(Math.round(recoveryMs / 100)).toBe(290);
+});
+
+test("the bound of the user holds to a fraction of a second", async () => {
+  const plan = { recoverWithinMs: 5_000 };
+  expect((await play(away(4_800, 4_800), { plan })).harms).toEqual([]);
+  expect((await play(away(5_500, 5_500), { plan })).harms).toEqual(["slow"]);
+});
+
+test("new workers tell stuck processes from stuck data", async () => {
+  expect(await play(away(NEVER, NEVER))).toMatchObject({
+    harms: ["stuck process"],
+    attempts: ["healing", "new workers"],
+  });
+  expect((await play((world) => (world.isDataStuck = true))).harms).toEqual(["stuck data", "lost"]);
+});
+
+test("one stuck worker is found although the other does all the work", async () => {
+  expect((await play(away(0, NEVER))).harms).toEqual(["stuck process"]);
+});
+
+test("a run that does not see polls lets the silent worker serve a probe alone", async () => {
+  const blind = { expected: { regularWorkers: [] }, canRetire: true };
+  expect((await play(away(0, NEVER), blind)).harms).toEqual(["stuck process"]);
+  expect((await play(away(0, 10_000), blind)).harms).toEqual([]);
+});
+
+test("a job that is gone is lost, and the program has recovered", async () => {
+  expect(await play((world) => world.queue.pop())).toMatchObject({ harms: ["lost"], attempts: ["healing"] });
+});
+
+test("a job may wait for the timeouts of the program", async () => {
+  const waited = await play(due(80_000), { expected: { timeoutsMs: 60_000 } });
+  expect(waited).toMatchObject({ harms: [], attempts: ["healing"] });
+  expect(Math.round(waited.standstillMs / 1_000)).toBe(80);
+});
+
+test("an unseen timeout is awaited and not held against the program, unless the user has set the bound", async () => {
+  const expected = { unseen: { leaseMs: 0, timeoutMs: 300_000 } };
+  const late = (world) => world.queue.map((job) => (job.dueMs = 200_000));
+  expect((await play(late, { expected })).harms).toEqual([]);
+  expect((await play(late, { expected, plan: { recoverWithinMs: 10_000 } })).harms).toEqual(["stuck data"]);
+});
+
+test("a job that comes back within an hour is a limit, and a later one is stuck", async () => {
+  expect(await play(due(1_800_000))).toMatchObject({
+    harms: ["stuck data (long timeout)"],
+    attempts: ["healing", "new workers", "an hour"],
+  });
+  expect((await play(due(7_200_000))).harms).toEqual(["stuck data", "lost"]);
+});
+
+test("a job that runs again and again does not keep the trial from ending", async () => {
+  expect((await play((world) => (world.queue[0].againAfterMs = 10_000))).harms).toEqual(["twice"]);
+});
