@@ -85,8 +85,8 @@ export interface Turn {
  * @throws Error when the run could not go on. What was recorded until then stays in the journals
  */
 export async function startServersAndRun(options: LockRunOptions): Promise<void> {
-  const opening = ["servers", ...(canOverlap(options) ? ["more-servers"] : [])].map((name) => {
-    const temporaryFolder = join(options.temporaryFolder, name);
+  const opening = Array.from({ length: countServerSets(options) }, (_, index) => {
+    const temporaryFolder = join(options.temporaryFolder, index === 0 ? "servers" : `servers-${index + 1}`);
     mkdirSync(temporaryFolder);
     return startRunServers({ ...options, temporaryFolder, keyPrefix: keyPrefixOf(options.runId) });
   });
@@ -95,7 +95,7 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
     for (const one of opening) void one.then((late) => late.close()).catch(() => {});
     throw error;
   });
-  const [servers, spareServers] = opened as [RunServers, RunServers?];
+  const [servers, ...spareServers] = opened as [RunServers, ...RunServers[]];
   try {
     await playTurns({ ...options, servers, spareServers, triesLocksFirst: true });
     if (options.fullLoad) await measureFullLoad({ ...options, servers, triesLocksFirst: false }, options.fullLoad);
@@ -132,16 +132,22 @@ async function measureFullLoad(
   }
 }
 
-/** Can a round begin while the queue of the round before drains? This takes a second set of servers. */
-function canOverlap({ plan, externalServers, toxiproxyUrl, hosts }: LockRunOptions): boolean {
-  return plan.load.kind === "open" && externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
+/**
+ * With a second set of servers, a round begins while the queue of the round before drains. Two baselines run side by side
+ * and drain at the same time, so the round after them needs a third set.
+ */
+function countServerSets({ plan, externalServers, toxiproxyUrl, hosts }: LockRunOptions): number {
+  const startsAllItself = externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
+  if (plan.load.kind !== "open" || !startsAllItself) return 1;
+  const baselines = plan.arms.filter(({ role }) => role === "control").length;
+  return baselines > 1 && plan.topology === "single" ? 3 : 2;
 }
 
 interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment"> {
   /** Servers and network that fit the plan. They are emptied before each round. The caller closes them. */
   servers: RunServers;
-  /** A second set of servers. Then the load of a round begins while the queue of the round before drains. */
-  spareServers?: RunServers | undefined;
+  /** Further sets of servers. Then the load of a round begins while the queue of the round before drains. */
+  spareServers?: readonly RunServers[] | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
   /** How long workers may take to end, beyond the TTL and the longest job, ms. */
@@ -190,14 +196,14 @@ interface EarlyEnd {
 }
 
 /** An error ends the run in the same way as the signal of the caller does. So does the loss of a process that the run needs. */
-function earlyEnd({ signal: ofCaller, supervisor, hosts, servers, spareServers }: PlayTurnsOptions): EarlyEnd {
+function earlyEnd({ signal: ofCaller, supervisor, hosts, servers, spareServers = [] }: PlayTurnsOptions): EarlyEnd {
   const breaking = new AbortController();
   const signal = AbortSignal.any([ofCaller, breaking.signal]);
-  // Every fault of two rounds listens to the signal, and Node warns of a leak from the eleventh listener on.
+  // Every fault of several rounds listens to the signal, and Node warns of a leak from the eleventh listener on.
   setMaxListeners(0, signal);
   const breakOff = (error: unknown) => breaking.abort(error);
   void supervisor.lost.then(breakOff);
-  for (const loss of [hosts?.lost, servers.broken, spareServers?.broken]) loss?.catch(breakOff);
+  for (const loss of [hosts?.lost, ...[servers, ...spareServers].map(({ broken }) => broken)]) loss?.catch(breakOff);
   return { signal, breakOff };
 }
 
@@ -221,9 +227,11 @@ class TurnPlayer {
 
   constructor(options: PlayTurnsOptions & EarlyEnd) {
     this.options = options;
-    this.serverSets = [options.servers, options.spareServers]
-      .filter((servers) => servers !== undefined)
-      .map((servers) => ({ servers, witness: readWitness(servers.witnessNode), idle: Promise.resolve() }));
+    this.serverSets = [options.servers, ...(options.spareServers ?? [])].map((servers) => ({
+      servers,
+      witness: readWitness(servers.witnessNode),
+      idle: Promise.resolve(),
+    }));
   }
 
   add(turns: readonly Turn[]): void {
