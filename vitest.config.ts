@@ -16,7 +16,21 @@ const isolated = [
 const maxWorkers = 3;
 
 /** The files that take longest. They begin first, so that none of them is still running alone when all others are done. */
-const longest = ["lock", "app"];
+const longest = [
+  "real-time/app",
+  "real-time/lock",
+  "compatibility/services",
+  "compatibility/simulations",
+  "deterministic/explore",
+  "deterministic/app-virtual",
+  "deterministic/simulations/explore",
+  "deterministic/package",
+  "deterministic/reports-in-browser",
+  "deterministic/regression-tests",
+  "deterministic/documentation",
+  "e2e/cli-converge",
+  "e2e/lock",
+];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
