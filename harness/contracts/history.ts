@@ -39,7 +39,7 @@ export type Operation =
    * with the time at which the process had ended. The fault itself has the time before the signal.
    */
   | "worker"
-  /** `load-start`, `load-end`, `healed`, `drained`, `gave-up`, `usage`. The planned times of faults and jobs are counted from `load-start`. */
+  /** `load-start`, `load-end`, `healed`, `drained`, `gave-up`, `usage`. The planned times of faults and jobs are counted from `load-start`. In a real run without faults, `load-end` has detail.busyShare of the machine's processors. */
   | "round"
   /** A measurement in a worker: memory, delay of the event loop, handles, or an unhandled error. detail is a SampleDetail. */
   | "sample"
@@ -95,6 +95,10 @@ export interface SampleDetail {
   loopDelayP99Ms?: number;
   /** The longest delay since the last measurement. */
   loopDelayMaxMs?: number;
+  /** Since the last measurement: the processor time of the process, and how long its event loop was at work and at rest. */
+  cpuMs?: number;
+  loopActiveMs?: number;
+  loopIdleMs?: number;
   /** How many handles and timers keep the process alive. */
   handles?: number;
   /** What still exists after the lock was closed, such as `Timeout` or `TCPSocketWrap`. */

@@ -52,6 +52,8 @@ export interface LockContext {
    * faster under that load, and slower under any other.
    */
   batchCommands?: boolean | undefined;
+  /** True with `--rate max --keys N`: `acquire` should wait for a held key, if the lock has a way to. After a refusal, the worker asks again. */
+  mayWait?: boolean | undefined;
   /** The options of your lock, from the command line or the configuration. */
   options: Readonly<Record<string, unknown>>;
 }
@@ -112,6 +114,8 @@ export interface ChangedDefault {
   used: string | number | boolean;
   /** Why, in a few words, without a full stop at the end. */
   why: string;
+  /** True: with `mayWait`, the adapter keeps the library's default. */
+  unlessWaiting?: boolean;
 }
 
 /** The error of one node of a lock that needs a majority. Reports show it beside "no quorum". */
@@ -183,7 +187,7 @@ export interface PhysicalKey {
 export interface Lock {
   readonly capabilities: LockCapabilities;
   /**
-   * Tries once to get the lock. Only retry if an option of your lock asks for it.
+   * Tries once to get the lock. Only retry if an option of your lock, or `mayWait` of its context, asks for it.
    * @param ttlMs the lease, in ms
    * @param options.signal is aborted when the worker ends. A lock that waits for its turn should then give up
    */

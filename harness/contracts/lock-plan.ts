@@ -25,6 +25,15 @@ export const changedDefaultSchema: z.ZodType<ChangedDefault> = z.object({
   libraryDefault: primitive.nullable(),
   used: primitive,
   why: z.string(),
+  unlessWaiting: z.boolean().exactOptional(),
+});
+
+export const hotKeysSchema = z.object({
+  count: z.int().positive(),
+  /** How long a worker holds a key. */
+  holdMs: z.number().positive(),
+  /** After an acquire without a grant, a worker asks again after a random 0.5 to 1.5 times this. */
+  retryAfterMs: z.number().positive(),
 });
 
 const plannedArm = z.object({
@@ -115,6 +124,8 @@ const planWithoutTrials = z.object({
       cycles: z.int().positive().exactOptional(),
       /** A worker holds each lock for a random time between 0 and this. Absent: it releases at once. */
       holdMs: z.number().nonnegative().exactOptional(),
+      /** The cycles compete for a few keys. Absent: each cycle has a key of its own. */
+      hotKeys: hotKeysSchema.exactOptional(),
     }),
   ]),
   /** Length of the load of one round, ms. */
@@ -165,11 +176,16 @@ const lockPlanSchema = planWithoutTrials.extend({
 });
 
 export type LockPlan = z.infer<typeof lockPlanSchema>;
+export type HotKeys = z.infer<typeof hotKeysSchema>;
 export type JobTime = z.infer<typeof jobTime>;
 export type PlannedArm = z.infer<typeof plannedArm>;
 export type PlannedArrival = z.infer<typeof plannedArrival>;
 export type PlannedRound = z.infer<typeof plannedRound>;
 export type PlannedTrial = z.infer<typeof plannedTrial>;
+
+/** The keys for which the workers of `--rate max` compete. Undefined: the plan has another load. */
+export const findHotKeys = ({ load }: Pick<LockPlan, "load">): HotKeys | undefined =>
+  load.kind === "max" ? load.hotKeys : undefined;
 
 /** The times of a plan that the run and the checks have a rule for. */
 const KNOWN_TIMES = new Set([

@@ -1,5 +1,5 @@
 import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts";
-import type { LockPlan, PlannedArm, PlannedTrial } from "../contracts/lock-plan.ts";
+import { findHotKeys, type LockPlan, type PlannedArm, type PlannedTrial } from "../contracts/lock-plan.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { duration } from "../core/words.ts";
 import { loadStartNs } from "../history/fault-windows.ts";
@@ -191,6 +191,7 @@ export function assembleLockResult(
       roundMs: plan.roundMs,
       rounds: plan.rounds.length,
       ttlMs: plan.ttlMs,
+      hotKeys: findHotKeys(plan),
     },
     checks: outcome.checks,
     findings: findings.map(stored),

@@ -40,6 +40,8 @@ const keys: ValueType<number | "per-job"> = {
   parse: (written) => (written.trim() === "per-job" ? "per-job" : whole().parse(written)),
 };
 
+export const HOT_KEY_DEFAULTS = { holdMs: 2, retryAfterMs: 10 } as const;
+
 /** The token with which a host joins a run. The run prints it, and `harness worker` needs it. */
 export const joinToken = option({
   group: hosts,
@@ -97,7 +99,20 @@ export const lockOptions = {
     group: load,
     type: keys,
     default: "per-job",
-    summary: "Number of keys that the jobs share. per-job: each job has another key",
+    summary:
+      "Number of keys that the jobs share. per-job: each job has another key. With --rate max, workers compete for them",
+  }),
+  hold: option({
+    group: load,
+    type: duration(),
+    whenAbsent: `${HOT_KEY_DEFAULTS.holdMs}ms`,
+    summary: "With --rate max --keys N: how long a worker holds a key",
+  }),
+  retryAfter: option({
+    group: load,
+    type: duration(),
+    whenAbsent: `${HOT_KEY_DEFAULTS.retryAfterMs}ms`,
+    summary: "With --rate max --keys N: the mean pause before a refused worker asks again",
   }),
   job: option({ group: load, type: text("NAME|FILE"), default: "webhook", summary: "What a job does" }),
   jobTime: option({
@@ -183,7 +198,7 @@ export const lockOptions = {
     group: queue,
     type: whole({ max: 10_000 }),
     default: "16",
-    summary: "How many jobs a worker does at the same time",
+    summary: "How many jobs a worker does at the same time. With --rate max --keys N, the default is 1",
   }),
   ack: option({
     group: queue,
@@ -304,6 +319,13 @@ export function countParts({ virtual, rate, duration }: LockValues, hasChosenRou
   return Math.max(1, Math.floor(Math.min(jobs / jobsPerPart, duration / shortestPartMs)));
 }
 
+/** Whether workers compete for a few keys, as fast as they can. */
+export const hasHotKeys = ({ rate, keys }: Pick<LockValues, "rate" | "keys">): boolean =>
+  rate === "max" && keys !== "per-job";
+
+/** With fewer holds than this, one hold changes the figures of a round by more than a tenth. */
+const HOLDS_A_ROUND = 10;
+
 /** Options without a meaning where servers, network and workers are simulated. */
 const onlyReal = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers"] as const;
 
@@ -381,9 +403,18 @@ const rules: readonly Rule[] = [
     rate === "max" && trace === "on"
       ? "--rate max measures cost, and a trace of every command would be part of it: leave out --trace on, or give a rate."
       : undefined,
-  ({ rate }, given) =>
-    rate === "max" && given("keys")
-      ? "--rate max acquires and releases a key of its own in each cycle: leave out --keys, or give a rate."
+  (values, given) => {
+    const key = hasHotKeys(values) ? undefined : (["hold", "retryAfter"] as const).find(given);
+    return key && `--${flagName(key)} is about workers that compete for keys: add --rate max --keys 1.`;
+  },
+  ({ hold, ttl }) =>
+    hold !== undefined && hold >= ttl
+      ? `--hold ${formatDurationMs(hold)} is no shorter than the TTL of ${formatDurationMs(ttl)}: lower --hold, or raise --ttl.`
+      : undefined,
+  ({ hold, duration, rounds }) =>
+    hold !== undefined && hold * HOLDS_A_ROUND > duration / rounds
+      ? `A round of ${formatDurationMs(Math.floor(duration / rounds))} is too short for --hold ${formatDurationMs(hold)}. ` +
+        `Give --duration ${formatDurationMs(hold * HOLDS_A_ROUND * rounds)} or more, which has room for ${HOLDS_A_ROUND} holds in each round.`
       : undefined,
   ({ lock, rate }) =>
     rate !== "max" && lock.some((name) => name === "none" || name === "none-literal")
@@ -409,6 +440,13 @@ const rules: readonly Rule[] = [
   },
   ({ lock }) => (lock.length === 0 ? "There is no lock to test: give --lock NAME or a file." : undefined),
 ];
+
+/** The defaults that depend on other options, as a user would write them. */
+export function chooseDefaults(values: LockValues): Partial<Record<keyof LockValues, string>> {
+  if (!hasHotKeys(values)) return {};
+  const { holdMs, retryAfterMs } = HOT_KEY_DEFAULTS;
+  return { concurrency: "1", hold: `${holdMs}ms`, retryAfter: `${retryAfterMs}ms` };
+}
 
 /** Refuses options that exclude each other, before anything is started. Throws `UsageError`. */
 export function refuseImpossible(values: LockValues, origins: Origins): void {

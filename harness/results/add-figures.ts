@@ -2,7 +2,15 @@ import { mergeLatencies } from "../statistics/histogram.ts";
 import { rateOverRounds } from "../statistics/intervals.ts";
 import { mean } from "../statistics/quantiles.ts";
 import { addCountsByName, sum, sumsOf } from "../statistics/sums.ts";
-import type { ArmFigures, Contention, JobCounts, Power, RedisUsage } from "./lock-schema.ts";
+import type {
+  ArmFigures,
+  Contention,
+  HotKeyFigures,
+  JobCounts,
+  MachineUsage,
+  Power,
+  RedisUsage,
+} from "./lock-schema.ts";
 
 /**
  * The figures of several rounds, of one run or of several. Distributions and counts are exact. How late jobs started is left out, because a round
@@ -16,6 +24,7 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
     ofAll(valuesOf("grant")),
     ofAll(valuesOf("redisUsage")),
   ];
+  const [hotKeys, machines] = [ofAll(valuesOf("hotKeys")), ofAll(valuesOf("machine"))];
   return {
     jobs: addJobs(valuesOf("jobs")),
     throughputPerMin: mean(valuesOf("throughputPerMin")) ?? 0,
@@ -30,6 +39,8 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
     ...sumsOf(rounds, "refusedDeliveries", "crashes"),
     cyclesPerSecond: mean(cycles),
     ...addContention(rounds.flatMap(({ contention }) => contention ?? [])),
+    hotKeys: hotKeys && addHotKeys(hotKeys),
+    machine: machines && addMachineUsages(machines),
   };
 }
 
@@ -44,11 +55,36 @@ function addUsages(rounds: readonly RedisUsage[]): RedisUsage {
   return { ...sumsOf(rounds, "commands"), cpuMs: cpuMs && sum(cpuMs, (ms) => ms) };
 }
 
-/** The lock's commands for each job that was done, or with `--rate max` for each acquire. Undefined: they were not counted. */
-export function commandsPerJob({ redisUsage, jobs, acquire }: ArmFigures): number | undefined {
-  const done = jobs.offered > 0 ? jobs.executed : acquire.count;
-  return redisUsage === undefined || done === 0 ? undefined : redisUsage.commands / done;
+/** Each round has new workers. So its fairness is of that round alone, and the mean of the rounds is taken. */
+function addHotKeys(rounds: readonly HotKeyFigures[]): HotKeyFigures {
+  return {
+    meanHoldMs: mean(rounds.flatMap(({ meanHoldMs }) => meanHoldMs ?? [])),
+    shareOfCeiling: mean(rounds.map(({ shareOfCeiling }) => shareOfCeiling)) ?? 0,
+    handOver: mergeLatencies(rounds.map(({ handOver }) => handOver)),
+    fairness: mean(rounds.flatMap(({ fairness }) => fairness ?? [])),
+    longestStarvationMs: Math.max(...rounds.map(({ longestStarvationMs }) => longestStarvationMs)),
+    ...sumsOf(rounds, "retries"),
+  };
 }
+
+function addMachineUsages(rounds: readonly MachineUsage[]): MachineUsage {
+  return {
+    busyShare: mean(rounds.flatMap(({ busyShare }) => busyShare ?? [])) ?? undefined,
+    workerBusyShare: mean(rounds.map(({ workerBusyShare }) => workerBusyShare)) ?? 0,
+    ...sumsOf(rounds, "workerCpuMs"),
+  };
+}
+
+/** A total for each job that was done. With `--rate max`: for each acquire, and if workers compete for keys, for each grant. */
+export function perJob(total: number | undefined, { jobs, acquire, grant, hotKeys }: ArmFigures): number | undefined {
+  const cycles = hotKeys ? (grant?.count ?? 0) : acquire.count;
+  const done = jobs.offered > 0 ? jobs.executed : cycles;
+  return total === undefined || done === 0 ? undefined : total / done;
+}
+
+/** The lock's commands, as `perJob` divides them. Undefined: they were not counted. */
+export const commandsPerJob = (figures: ArmFigures): number | undefined =>
+  perJob(figures.redisUsage?.commands, figures);
 
 /** Less than this may be chance: so many jobs, and this share of the jobs that arrived. */
 const GROWING = { jobs: 5, share: 0.05 } as const;

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { changedDefaultSchema } from "../contracts/lock-plan.ts";
+import { changedDefaultSchema, hotKeysSchema } from "../contracts/lock-plan.ts";
 import { propertySchema } from "../verdict/property.ts";
 import { envelopeShape, findingSchema } from "./common-schema.ts";
 
@@ -89,6 +89,32 @@ const redisUsageSchema = z.object({
   cpuMs: z.number().optional(),
 });
 
+/** What workers got that competed for a few keys. `grant` has their waits, and `cyclesPerSecond` their grants. */
+const hotKeyFiguresSchema = z.object({
+  /** The mean time from a grant to the call of release. Timers are late, so it is longer than planned. null: no hold ended in the load. */
+  meanHoldMs: z.number().nullable(),
+  /** The time for which keys were held, divided by the time for which they could have been. */
+  shareOfCeiling: z.number(),
+  /** From a call of release to the next grant of the key, if that went to a worker that was already waiting. */
+  handOver: latencySchema,
+  /** Jain's index of the grants of each worker: 1 if all got as many, and 1/n if one of n got all. null: there was no grant. */
+  fairness: z.number().nullable(),
+  /** The longest wait for a key during the load. A wait without a grant counts, too. */
+  longestStarvationMs: z.number(),
+  /** How often a worker asked again, because acquire had returned without a grant. */
+  retries: z.int(),
+});
+
+/** How busy the machine was in a real round without faults. Shares go from 0 to 1. */
+const machineUsageSchema = z.object({
+  /** Of all its processors during the load, with the work of other programs. Absent: the system does not say. */
+  busyShare: z.number().optional(),
+  /** Of the event loop of the busiest worker. */
+  workerBusyShare: z.number(),
+  /** The processor time of all workers. */
+  workerCpuMs: z.number(),
+});
+
 const armFiguresSchema = z.object({
   jobs: jobCountsSchema,
   /** The jobs that were completed during the load, divided by its length. Before 0.4, jobs that were completed after it counted, too. */
@@ -113,6 +139,9 @@ const armFiguresSchema = z.object({
   cyclesPerSecond: z.number().nullable(),
   /** Absent for a control, for `--rate max`, and in results of older versions. */
   contention: contentionSchema.optional(),
+  /** Only with `--rate max --keys N`. */
+  hotKeys: hotKeyFiguresSchema.optional(),
+  machine: machineUsageSchema.optional(),
 });
 
 /** One time step of a round. The steps go on after the load, until the queue is empty. */
@@ -283,6 +312,7 @@ export const lockResultSchema = z.object({
     roundMs: z.number(),
     rounds: z.int(),
     ttlMs: z.number().optional(),
+    hotKeys: hotKeysSchema.optional(),
   }),
   /** Names of the checks that ran over the history. */
   checks: z.array(z.string()).optional(),
@@ -311,6 +341,8 @@ export type Backlog = z.infer<typeof backlogSchema>;
 export type RedisUsage = z.infer<typeof redisUsageSchema>;
 export type JobCounts = z.infer<typeof jobCountsSchema>;
 export type Contention = z.infer<typeof contentionSchema>;
+export type HotKeyFigures = z.infer<typeof hotKeyFiguresSchema>;
+export type MachineUsage = z.infer<typeof machineUsageSchema>;
 export type ArmFigures = z.infer<typeof armFiguresSchema>;
 export type ArmResult = z.infer<typeof armSchema>;
 export type AcquirePoints = z.infer<typeof acquirePointsSchema>;

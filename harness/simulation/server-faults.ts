@@ -161,8 +161,9 @@ export function notSimulated({ rounds, topology, load }: LockPlan): string | und
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
   if (topology === "external" || topology === "cluster") return `The topology ${topology}`;
-  // Code takes no virtual time. So a loop of acquire and release has a meaning only if the plan says how often it runs.
-  return load.kind === "max" && load.cycles === undefined ? "The speed that --rate max measures" : undefined;
+  // Code takes no virtual time. So a loop of acquire and release has a meaning only if it waits for keys, or has a number of cycles.
+  const measuresCode = load.kind === "max" && load.cycles === undefined && load.hotKeys === undefined;
+  return measuresCode ? "Without --keys, the speed that --rate max measures" : undefined;
 }
 
 /** The note that every result of a simulation has. */

@@ -56,8 +56,6 @@ export function firstFigures(result: LockResult): Table | undefined {
     jobLatencyRow("Response", arms, ({ response }) => response),
     offered > 0 && row(`Jobs/min ${when}${ofOffered}`, (arm) => plain(formatNumber(arm.throughputPerMin))),
     fullLoad.length > 0 && row("Jobs/s at full load", atFullLoad),
-    arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null) &&
-      row("Acquire + release, cycles/s", (arm) => plain(formatNumber(arm.cyclesPerSecond))),
   ].filter((one) => one !== false);
   if (rows.length === 0) return undefined;
   const table = { head: ["", ...arms.map(nameColumn)], align: `l${"r".repeat(arms.length)}`, rows };

@@ -20,6 +20,7 @@ import {
   trialSentences,
 } from "../summary/lock.ts";
 import { explainFigures } from "../summary/lock-figures.ts";
+import { closedLoopSection, closedLoopTable, explainClosedLoop, isClosedLoop } from "./closed-loop.ts";
 import { comparisonTable, firstFigures, mainArms, roundsTable } from "./lock-tables.ts";
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
@@ -35,15 +36,16 @@ export function lockDocument(result: LockResult): ReportDocument {
   const faults = plan.profile === null ? "own faults" : `faults ${visible(plan.profile, 60)}`;
   return {
     kind: "lock report",
-    setting: `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)}${trials}, ${faults}, seed ${seed}, ${formatLength(durationMs)}.${partsText(parts)}`,
-    figures: firstFigures(result),
-    figureNotes: explainFigures(result),
+    setting: `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)}${trials}${describeHotKeys(result)}, ${faults}, seed ${seed}, ${formatLength(durationMs)}.${partsText(parts)}`,
+    figures: isClosedLoop(result) ? closedLoopTable(result) : firstFigures(result),
+    figureNotes: isClosedLoop(result) ? explainClosedLoop(result) : explainFigures(result),
     causes,
     warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. ${harm}`),
     evidence: worst.length > 0 ? worst : [bars],
     sections: [
       // The table of properties says in a line what these two sections say in full.
       { ...others, notInTerminal: true },
+      ...(isClosedLoop(result) ? [closedLoopSection(result)] : []),
       {
         id: "table",
         title: "Without and with the lock",
@@ -78,6 +80,9 @@ export function lockDocument(result: LockResult): ReportDocument {
     ],
   };
 }
+
+const describeHotKeys = ({ plan: { hotKeys } }: LockResult): string =>
+  hotKeys ? ` on ${plural(hotKeys.count, "key")}, held for ${formatDuration(hotKeys.holdMs)}` : "";
 
 function partsText(parts: LockResult["parts"]): string {
   if (!parts) return "";
@@ -137,12 +142,18 @@ function latencies(arms: readonly TimedArm<ArmResult>[]): Markup {
     id: string,
     title: string,
     of: readonly TimedArm<ArmResult>[],
-    pick: (arm: ArmResult) => Latency,
+    pick: (arm: ArmResult) => Latency | undefined,
   ) => {
-    const series = of.map(({ arm, label, series: colour }) => ({ label, series: colour, latency: pick(arm) }));
+    const series = of.flatMap(({ arm, label, series: colour }) => {
+      const latency = pick(arm);
+      return latency ? [{ label, series: colour, latency }] : [];
+    });
     return { title, content: percentileSpectrum({ id, title }, series) };
   };
+  const competing = locks.filter(({ arm }) => arm.hotKeys);
   const charts = [
+    spectrum("grant", "First call to grant", competing, ({ grant }) => grant),
+    spectrum("hand-over", "Hand-over", competing, ({ hotKeys }) => hotKeys?.handOver),
     spectrum("acquire", "Time to acquire", locks, ({ acquire }) => acquire),
     spectrum("acquire-outside", "Outside pauses and stops", locks, (arm) => arm.acquireOutsideFaults),
     spectrum("response", "From arrival to acknowledgement", arms, ({ response }) => response),

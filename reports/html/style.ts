@@ -141,6 +141,9 @@ details::details-content{content-visibility:visible;block-size:auto;opacity:1}
 }
 `;
 
+/** A choice can have so many options. */
+const choicePlaces = Array.from({ length: 12 }, (_, index) => index + 1);
+
 const statuses = ["passed", "failed", "unknown", "interrupted"];
 
 export const components = `
@@ -221,14 +224,14 @@ figure{margin:1.25rem 0 .5rem}
 figcaption{font-weight:600;font-size:.95rem}
 figcaption small{display:block;font-weight:400;color:var(--ink-3);font-size:.8125rem;max-width:48rem}
 .wide>svg,.narrow>svg{display:block;width:100%;height:auto;margin-top:.5rem}
-.bars>svg{display:block;width:100%}
+.bars>svg{display:block;width:100%;overflow:visible}
 .interval-line{stroke:var(--ink);stroke-width:2}
 .options{display:flex;flex-wrap:wrap;gap:.4rem;margin:.75rem 0}
 .options span{display:block;border:1px solid var(--rule);border-radius:6px;padding:.2rem .7rem;font-size:.8125rem;cursor:pointer;background:var(--surface)}
 .options input{position:absolute;opacity:0}
 .options input:checked+span{border-color:var(--accent);color:var(--accent);font-weight:650}
 .options input:focus-visible+span{outline:2px solid var(--accent);outline-offset:2px}
-@media screen{@supports selector(:has(a)){.chosen{display:none}${[1, 2, 3, 4, 5, 6].map((place) => `.choice:has(label:nth-child(${place}) input:checked)>.chosen:nth-child(${place + 1})`).join(",")}{display:block}}}
+@media screen{@supports selector(:has(a)){.chosen{display:none}${choicePlaces.map((place) => `.choice:has(label:nth-child(${place}) input:checked)>.chosen:nth-child(${place + 1})`).join(",")}{display:block}}}
 .timeline{position:relative;margin:.75rem 0 .25rem}
 .timeline>svg{display:block;width:100%;overflow:hidden;touch-action:pan-y}
 .zoom{position:absolute;right:0;top:100%;z-index:1;margin:0;display:flex;gap:.25rem}

@@ -30,7 +30,7 @@ export const firstArms = (result: LockResult): ArmResult[] =>
   result.arms.filter((arm) => !isLiteral(arm) || arm.jobs.duplicated > 0 || arm === mainControl(result));
 
 /** The name of an arm on the first screen. */
-export const nameColumn = (arm: ArmResult): string =>
+export const nameColumn = (arm: Pick<ArmResult, "name" | "role" | "lock">): string =>
   arm.role === "lock" ? armTitle(arm).name : isLiteral(arm) ? "no re-check" : "no lock";
 
 /** What a reader needs beside the first figures to understand them. */

@@ -29,6 +29,10 @@ export function headline(result: LockResult): string {
         ? "No verdict."
         : `Not tested: ${untested}.`;
   }
+  if (result.plan.hotKeys && locks.length > 0) {
+    const who = locks.length > 3 ? plural(locks.length, "lock") : names;
+    return `The cost of ${who} under contention was measured.`;
+  }
   if (control === undefined || result.power === null || control.jobs.offered === 0) {
     return `The cost of ${names || "the lock"} was measured.`;
   }

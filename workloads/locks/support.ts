@@ -161,8 +161,11 @@ export function readOptions<Shape extends z.ZodRawShape>(
   throw Object.assign(new Error(message), { code: "BAD_OPTIONS" });
 }
 
-/** How often the library retries an acquire: never, unless the option `retries` is set. */
-export function readRetries(lock: string, options: Readonly<Record<string, unknown>>): number {
-  const { retries = 0 } = readOptions(lock, { retries: z.coerce.number().int().nonnegative().optional() }, options);
-  return retries;
+/**
+ * How often the library retries an acquire. The option `retries` decides. Without it, the library retries only where the lock may wait.
+ * @param libraryDefault how often it retries if its user says nothing
+ */
+export function readRetries(lock: string, { options, mayWait }: LockContext, libraryDefault = 0): number {
+  const { retries } = readOptions(lock, { retries: z.coerce.number().int().nonnegative().optional() }, options);
+  return retries ?? (mayWait ? libraryDefault : 0);
 }

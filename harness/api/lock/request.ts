@@ -3,7 +3,7 @@ import { relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
 import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
-import { isGiven, type Resolved } from "../../core/config/option.ts";
+import { isGiven, type Resolved, withDefaults } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
@@ -15,7 +15,14 @@ import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
 import { callIn } from "../../lock/as-written/call.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
-import { countParts, type LockValues, lockOptions, refuseImpossible } from "../../lock/options.ts";
+import {
+  chooseDefaults,
+  countParts,
+  hasHotKeys,
+  type LockValues,
+  lockOptions,
+  refuseImpossible,
+} from "../../lock/options.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
@@ -45,7 +52,8 @@ export const lockTable = { ...lockOptions, ...knownOptions, ...commonOptions } a
 type LockOptions = Resolved<typeof lockTable>;
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
-export async function makeLockRequest(options: LockOptions, context: RequestContext): Promise<LockRequest> {
+export async function makeLockRequest(given: LockOptions, context: RequestContext): Promise<LockRequest> {
+  const options = withDefaults(lockTable, given, chooseDefaults(given.values));
   const { values, origins } = options;
   refuseImpossible(values, origins);
   const seed = values.seed ?? randomInt(2 ** 32);
@@ -105,7 +113,7 @@ async function planRun(
       ...found.ref,
       options: found.options,
       ttlMs: queueOfLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? values.visibility),
-      changedDefaults,
+      changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && hasHotKeys(values))),
     })),
     lockInQueue: locks.some(({ found }) => queueOfLock(found) !== undefined),
     checks: await findChecks(values.check, folderOf("check")),

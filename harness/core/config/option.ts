@@ -438,3 +438,19 @@ export function withoutOverridden<Table extends OptionTable>(
   }
   return { values: values as Resolved<Table>["values"], texts, origins };
 }
+
+/** Gives other defaults to some options. A value from any other source stays. */
+export function withDefaults<Table extends OptionTable>(
+  table: Table,
+  options: Resolved<Table>,
+  defaults: Partial<Record<keyof Table, string>>,
+): Resolved<Table> {
+  const values: Record<string, unknown> = { ...options.values };
+  const texts = { ...options.texts };
+  for (const [key, text] of Object.entries(defaults) as [string, string][]) {
+    if (options.origins[key]?.kind !== "default") continue;
+    values[key] = table[key]!.read([text]);
+    texts[key] = [text];
+  }
+  return { ...options, values: values as Resolved<Table>["values"], texts };
+}

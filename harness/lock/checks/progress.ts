@@ -168,15 +168,8 @@ function refusals(round: LockRound): Case[] {
   // If several workers ask at once, each may get some of the servers, and none a majority. Such keys may stay for a TTL.
   const allowedNs = round.allowedWaitNs + (isQuorum ? round.ttlMs * 1e6 : 0);
   return [...groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
-    const taken = takenTimesOf(round)(name);
-    const freeSinceNs = (attempt: Attempt) =>
-      taken.reduce(
-        (latest, time) =>
-          time.startNs < attempt.end.atNs && !(isQuorum && isOwn(time, attempt))
-            ? Math.max(latest, time.endNs)
-            : latest,
-        0,
-      );
+    const freeSince = findFreeSince(attempts, takenTimesOf(round)(name), isQuorum);
+    const freeSinceNs = (attempt: Attempt) => freeSince.get(attempt) ?? 0;
     const needless = attempts.filter(
       (attempt) => freeSinceNs(attempt) < attempt.invoke.atNs && !isExcused(round, attempt),
     );
@@ -197,6 +190,29 @@ function refusals(round: LockRound): Case[] {
       return alone ? [refusedWhileFree(alone)] : [];
     });
   });
+}
+
+/**
+ * For each attempt: the latest end of the taken times that began before its answer. Both lists are in the order of their starts, so
+ * one pass is enough for the thousands of refusals of a hot key.
+ */
+function findFreeSince(
+  attempts: readonly Attempt[],
+  taken: readonly TakenTime[],
+  isQuorum: boolean,
+): Map<Attempt, number> {
+  const freeSince = new Map<Attempt, number>();
+  let begun = 0;
+  let beforeCallNs = 0;
+  for (const attempt of attempts) {
+    for (; begun < taken.length && taken[begun]!.startNs < attempt.invoke.atNs; begun += 1)
+      beforeCallNs = Math.max(beforeCallNs, taken[begun]!.endNs);
+    let latestNs = beforeCallNs;
+    for (let at = begun; at < taken.length && taken[at]!.startNs < attempt.end.atNs; at += 1)
+      if (!(isQuorum && isOwn(taken[at]!, attempt))) latestNs = Math.max(latestNs, taken[at]!.endNs);
+    freeSince.set(attempt, latestNs);
+  }
+  return freeSince;
 }
 
 /** A key that the worker wrote during a call, without a grant, does not excuse this call. */

@@ -2,14 +2,15 @@ import { randomExponential, randomLogNormal } from "d3-random";
 import type { FaultDescription, PlannedFault } from "../../contracts/fault.ts";
 import type { ChangedDefault } from "../../contracts/lock-adapter.ts";
 import type { JobTime, LockPlan, PlannedArm, PlannedArrival, PlannedRound } from "../../contracts/lock-plan.ts";
-import { inFieldOrder } from "../../contracts/lock-plan.ts";
+import { findHotKeys, inFieldOrder } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
+import { count } from "../../core/words.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import { callIn } from "../as-written/call.ts";
-import type { LockValues } from "../options.ts";
+import { HOT_KEY_DEFAULTS, type LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 import { lockName } from "./lock-name.ts";
 
@@ -46,7 +47,7 @@ export const settingsOf = (values: LockExperiment["values"]) => ({
 /** Decides everything random in a lock experiment. The same experiment always gives the same plan. */
 export function makeLockPlan(experiment: LockExperiment): LockPlan {
   const { values, seed, ack, queue, job, faultContext } = experiment;
-  const { rate, arrivals, keys, concurrency } = values;
+  const { rate, arrivals, keys } = values;
   const { topology, roundMs } = faultContext;
   const costOnly = rate === "max";
   const arms = planArms(experiment, values.control && !costOnly);
@@ -74,9 +75,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     faultsReachQueue: (queueOn === "lock" && faults.length > 0) || undefined,
     job,
     checks: experiment.checks,
-    load: costOnly
-      ? { kind: "max", inFlight: concurrency }
-      : { kind: "open", perMinute: rate.perMinute, arrivals, keys },
+    load: costOnly ? planClosedLoop(values) : { kind: "open", perMinute: rate.perMinute, arrivals, keys },
     roundMs,
     arms,
     rounds,
@@ -85,6 +84,16 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     traceBy: topology === "external" && values.trace === "auto" && faults.length > 0 ? "proxy" : undefined,
     profile: experiment.faults.profile,
   });
+}
+
+function planClosedLoop({ concurrency, keys, hold, retryAfter }: LockExperiment["values"]): LockPlan["load"] {
+  if (keys === "per-job") return { kind: "max", inFlight: concurrency };
+  const hotKeys = {
+    count: keys,
+    holdMs: hold ?? HOT_KEY_DEFAULTS.holdMs,
+    retryAfterMs: retryAfter ?? HOT_KEY_DEFAULTS.retryAfterMs,
+  };
+  return { kind: "max", inFlight: concurrency, hotKeys };
 }
 
 /** A trace costs throughput. So a run that measures cost has none. */
@@ -228,6 +237,7 @@ function williamsSquare(arms: number): number[][] {
 /** Notes on a plan that its figures do not show. */
 export function planNotes(plan: LockPlan): string[] {
   const notes: string[] = [];
+  if (findHotKeys(plan)) return notes;
   if (plan.load.kind === "max") {
     notes.push(
       "Rate max acquires and releases unique keys: no queue, no job, no control and no faults; it measures cost only.",
@@ -251,6 +261,13 @@ export function faultsText(plan: LockPlan, descriptions: readonly FaultDescripti
   return texts.map((text, index) => `round ${index + 1}: ${text}`).join("\n");
 }
 
+function describeHotKeys(plan: LockPlan): string {
+  const hotKeys = findHotKeys(plan);
+  if (!hotKeys) return "";
+  const [hold, retry] = [hotKeys.holdMs, hotKeys.retryAfterMs].map((ms) => formatDurationMs(ms));
+  return `, on ${count(hotKeys.count, "key")}, held for ${hold}, asked for again about ${retry} after a refusal`;
+}
+
 /** The text of `--dry-run`. */
 export function describePlan(plan: LockPlan, descriptions: readonly FaultDescription[]): string {
   const { load, rounds, arms } = plan;
@@ -267,7 +284,7 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
     [
       "load",
       load.kind === "max"
-        ? `as fast as possible, ${load.inFlight} in flight for each worker`
+        ? `as fast as possible, ${load.inFlight} in flight for each worker${describeHotKeys(plan)}`
         : `${formatRate({ perMinute: load.perMinute })}, ${load.arrivals}, ${load.keys === "per-job" ? "a key for each job" : `${load.keys} keys`}: ${arrivals} jobs for each lock and baseline`,
     ],
     ["job", `${plan.job.name}, ${formatJobTime(plan.job.time)}`],

@@ -6,6 +6,7 @@ import { quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
 import { startFigures } from "../../statistics/starts.ts";
 import { sum } from "../../statistics/sums.ts";
 import { contentionFigures } from "./contention.ts";
+import { readMachineUsage } from "./machine-usage.ts";
 import { readRedisUsage, sendsTimeOfDay } from "./redis-usage.ts";
 import { plannedArrivalsNs, type RoundFacts } from "./round-facts.ts";
 
@@ -47,6 +48,8 @@ function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
     crashes: facts.crashes,
     cyclesPerSecond: plan.load.kind === "max" && loadMs > 0 ? facts.cycles / (loadMs / 1000) : null,
     contention: contention && contentionFigures(contention),
+    hotKeys: facts.hotKeys,
+    machine: readMachineUsage(facts.index),
   };
 }
 

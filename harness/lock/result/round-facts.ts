@@ -11,7 +11,7 @@ import {
   reachesWorker,
 } from "../../history/fault-windows.ts";
 import type { Execution, RecordedCall, RoundIndex } from "../../history/round-index.ts";
-import type { Backlog, JobCounts } from "../../results/lock-schema.ts";
+import type { Backlog, HotKeyFigures, JobCounts } from "../../results/lock-schema.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
 import type { Start } from "../../statistics/starts.ts";
 import { duplicatesOf } from "../checks/duplicates.ts";
@@ -22,6 +22,7 @@ import { type LockRound, lockRoundOf } from "../checks/round.ts";
 import { measureBacklog } from "./backlog.ts";
 import { contentionOf, type RoundContention } from "./contention.ts";
 import { countDuplicatesByCause } from "./duplicate-causes.ts";
+import { measureHotKeys, timeGrants } from "./hot-keys.ts";
 
 /** The facts of one round of one arm, from which the figures are made. Times are ns since the start of the run. */
 export interface RoundFacts {
@@ -58,6 +59,7 @@ export interface RoundFacts {
   repeatedNs: readonly number[];
   /** Undefined: the arm is a control, or the load is `--rate max`. */
   contention: RoundContention | undefined;
+  hotKeys: HotKeyFigures | undefined;
 }
 
 export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
@@ -75,6 +77,7 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
   const grants = firstGrants(acquires);
   const drops = dropTimes(executions);
   const begunNs = [...index.arrivals.keys()].flatMap((job) => grants.get(job)?.atNs ?? drops.get(job) ?? []);
+  const hotKeys = measureHotKeys(round, during);
   return {
     arm: armRound.arm,
     round: armRound.round,
@@ -90,7 +93,7 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
       .length,
     acquires,
     acquiresOutsideFaults: outsideStalls(index, acquires),
-    grantsNs: [...grants.values()].map(({ waitedNs }) => waitedNs),
+    grantsNs: hotKeys ? timeGrants(round) : [...grants.values()].map(({ waitedNs }) => waitedNs),
     responsesNs: responses(index, acks),
     servicesNs: executions.flatMap(serviceOf),
     starts: startsOf(index, executions, load.startNs),
@@ -102,6 +105,7 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
       return begun.slice(1);
     }),
     contention: isContended(armRound, plan) ? contentionOf(round) : undefined,
+    hotKeys,
   };
 }
 

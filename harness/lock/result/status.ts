@@ -1,4 +1,4 @@
-import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { findHotKeys, type LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, intersects, isInterruption } from "../../history/fault-windows.ts";
@@ -94,6 +94,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
 const DURATION_FACTOR = 1.5;
 
 function passedReason({ plan, arms, bounds }: Concluding): string {
+  if (findHotKeys(plan)) return "There were no faults. `harness matrix` shows which faults a lock survives.";
   if (costOnly(plan)) {
     const tookLonger = arms.some(({ role, jobs }) => role === "control" && jobs.duplicated > 0);
     const why = ` Some jobs took longer than the visibility timeout of ${duration(plan.visibilityMs * 1e6)}. The queue delivered them again, and without a lock they ran twice.`;

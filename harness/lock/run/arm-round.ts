@@ -35,6 +35,8 @@ interface ArmRoundOptions {
   trace: ArmRoundTrace | undefined;
   /** Present where the counters of the lock's servers tell what the lock costs them. */
   readCounters?: (() => Promise<ServerCounters>) | undefined;
+  /** Present where the run is to say whether the machine limited its figures. */
+  watchProcessors?: (() => () => number | undefined) | undefined;
   system: Omit<SystemUnderTest, "workers">;
   /** Rejects when a server does not answer in the way in which workers reach it. */
   answers(): Promise<void>;
@@ -112,6 +114,7 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
     await unlessAborted(signal, driver.injectInitial());
     if (readCounters) before = await unlessAborted(signal, readCounters());
     await unlessAborted(signal, workers.takeJobs(driver.triggersFor));
+    const readBusyShare = options.watchProcessors?.();
     const loadStartNs = journal.now();
     mark(journal, "load-start", loadStartNs);
     driver.start(loadStartNs);
@@ -119,7 +122,7 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
     onPhase({ phase: "load", jobsSent: () => production?.count() ?? 0, activeFaults: driver.active });
     await sleepUnlessAborted(plan.roundMs - (journal.now() - loadStartNs) / 1e6, signal);
     await production?.sent;
-    mark(journal, "load-end");
+    mark(journal, "load-end", journal.now(), readBusyShare && { busyShare: readBusyShare() });
     await driver.allOver();
     await driver.healAll();
     mark(journal, "healed");

@@ -18,6 +18,7 @@ import type { RemoteHosts } from "../remote/hosts.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
 import { jobsPerSecond } from "./full-load.ts";
+import { watchProcessors } from "./processors.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
 import { readWitness, type WitnessReader } from "./witness.ts";
@@ -365,6 +366,7 @@ async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRou
       }),
       trace: plan.trace ? armRoundTrace(servers, BigInt(startedAtMonotonicNs)) : undefined,
       readCounters: hasOnlyOwnCommands(plan) ? () => readServerCounters(servers.topology.nodes) : undefined,
+      watchProcessors: round.faults.length === 0 ? watchProcessors : undefined,
       system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network },
       answers: servers.answers,
     });

@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Job } from "../../contracts/job.ts";
 import type { CreateLock, Lock, LostListener } from "../../contracts/lock-adapter.ts";
-import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { findHotKeys } from "../../contracts/lock-plan.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
@@ -11,7 +11,7 @@ import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
-import { acquireAnswer, ContractBreach, lostNotice, promised, releaseAnswer } from "./contract-answers.ts";
+import { ContractBreach, lostNotice, promised } from "./contract-answers.ts";
 import { execute } from "./execution.ts";
 import { verifyLock } from "./verify-lock.ts";
 
@@ -26,6 +26,8 @@ export interface ConnectedWorker {
   lock: Lock;
   journal: Journal;
   assignment: WorkerAssignment;
+  /** Aborted when the worker ends. */
+  ending: AbortSignal;
   /** The lock broke its contract: the run ends with this reason. */
   breach(breach: ContractBreach): void;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
@@ -76,7 +78,8 @@ export async function connectWorker(
         clock,
         commandTimeoutMs,
         // Only in a benchmark: a batch carries the commands of many holds at once.
-        batchCommands: load.kind === "max" && load.holdMs === undefined,
+        batchCommands: load.kind === "max" && load.holdMs === undefined && load.hotKeys === undefined,
+        mayWait: findHotKeys(plan) !== undefined,
       }),
     ).catch((error: unknown) => {
       throw new Error(`createLock of ${path} threw: ${messageOf(error)}`, { cause: error });
@@ -127,6 +130,7 @@ export async function connectWorker(
     lock,
     journal,
     assignment,
+    ending: ending.signal,
     breach,
     async takeJobs(armed) {
       triggers.arm(armed);
@@ -158,61 +162,6 @@ export async function connectWorker(
       journal.close();
     },
   };
-}
-
-/** Numbers from 0 to 1 that are spread evenly, however many are taken: multiples of the golden ratio. */
-const spread = (index: number): number => (index * 0.6180339887498949) % 1;
-
-/**
- * The closed loop of `--rate max`: `inFlight` cycles of acquire and release at the same time, each on a key of its own, until the
- * worker closes or `cycles` are done.
- */
-export function runSaturation(
-  worker: ConnectedWorker,
-  { inFlight, cycles = Number.POSITIVE_INFINITY, holdMs }: Extract<LockPlan["load"], { kind: "max" }>,
-): void {
-  // The benchmark has no hold time. There, an acquire is recorded as a single entry with its duration.
-  const holds = holdMs !== undefined && holdMs > 0;
-  let ended = false;
-  let begun = 0;
-  const loops = Array.from({ length: inFlight }, (_, lane) =>
-    runLane(worker, lane).catch((error: unknown) => {
-      if (!(error instanceof ContractBreach)) throw error;
-      worker.breach(error);
-    }),
-  );
-  worker.beforeClose(async () => {
-    ended = true;
-    await Promise.all(loops);
-  });
-
-  async function runLane({ lock, journal, assignment }: ConnectedWorker, lane: number): Promise<void> {
-    const { signal } = new AbortController();
-    const { worker, incarnation, arm, plan } = assignment;
-    const { path } = arm.lock;
-    for (let cycle = 0; !ended && begun < cycles; cycle += 1) {
-      begun += 1;
-      // The JSON is written by hand, because there are tens of thousands of entries a second. The key also identifies
-      // the execution.
-      const key = `${worker}.${incarnation}-${lane}-${cycle}`;
-      const invokedAtNs = journal.now();
-      if (holds) journal.recordJson(`"op":"acquire","phase":"invoke","key":"${key}"`);
-      const grant = acquireAnswer(await lock.acquire(key, plan.ttlMs, { signal }), path);
-      const took = holds ? "" : `,"detail":{"tookNs":${journal.now() - invokedAtNs}}`;
-      if (grant.outcome !== "granted") {
-        const phase = grant.outcome === "indeterminate" ? "info" : "fail";
-        journal.recordJson(`"op":"acquire","phase":"${phase}","outcome":"${grant.outcome}","key":"${key}"${took}`);
-        continue;
-      }
-      const hold = `"key":"${key}","token":${JSON.stringify(grant.token)}`;
-      journal.recordJson(`"op":"acquire","phase":"ok","outcome":"granted",${hold}${took}`);
-      if (holds) await sleep((holdMs ?? 0) * spread(begun));
-      journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
-      const { outcome } = releaseAnswer(await lock.release(key, grant.token), path);
-      const phase = outcome === "released" ? "ok" : outcome === "unknown" ? "info" : "fail";
-      journal.recordJson(`"op":"release","phase":"${phase}","outcome":"${outcome}",${hold}`);
-    }
-  }
 }
 
 /** Resources that keep a process alive and may take time to end: timers and connections. */

@@ -1,5 +1,5 @@
 import { Socket, type SocketConnectOpts, type TcpSocketConnectOpts } from "node:net";
-import { monitorEventLoopDelay } from "node:perf_hooks";
+import { monitorEventLoopDelay, performance } from "node:perf_hooks";
 import { setImmediate } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import type { SampleDetail } from "../../contracts/history.ts";
@@ -22,14 +22,9 @@ import { asLock, createAsLock, endRedirection, redirectLock } from "../as-writte
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
+import { runSaturation } from "./closed-loop.ts";
 import { refuseSingleNodeClient } from "./cluster-client.ts";
-import {
-  type ConnectedWorker,
-  connectWorker,
-  runSaturation,
-  type Workloads,
-  watchOpenResources,
-} from "./connected-worker.ts";
+import { type ConnectedWorker, connectWorker, type Workloads, watchOpenResources } from "./connected-worker.ts";
 import { promised } from "./contract-answers.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
@@ -333,6 +328,7 @@ function startSampling(journal: Journal): () => void {
   const timer = setInterval(sample, SAMPLE_EVERY_MS);
   timer.unref();
   let sampledAtMs = performance.now();
+  let used = readUsedTimes();
   process.on("uncaughtExceptionMonitor", sampleBeforeDeath);
 
   /** The histogram has only the turns of the event loop that have ended. The present turn took the rest of the time. */
@@ -344,6 +340,8 @@ function startSampling(journal: Journal): () => void {
 
   function sample(presentTurnMs = 0): void {
     const { rss, heapUsed } = process.memoryUsage();
+    const before = used;
+    used = readUsedTimes();
     journal.record({
       op: "sample",
       phase: "info",
@@ -352,6 +350,9 @@ function startSampling(journal: Journal): () => void {
         heapUsedBytes: heapUsed,
         loopDelayP99Ms: delay.percentile(99) / 1e6,
         loopDelayMaxMs: Math.max(delay.max / 1e6, presentTurnMs),
+        cpuMs: used.cpuMs - before.cpuMs,
+        loopActiveMs: used.active - before.active,
+        loopIdleMs: used.idle - before.idle,
         handles: process.getActiveResourcesInfo().length,
       } satisfies SampleDetail,
     });
@@ -365,6 +366,12 @@ function startSampling(journal: Journal): () => void {
     delay.disable();
     sample();
   };
+}
+
+/** The processor time of this process, and the times of its event loop, in ms since its start. */
+function readUsedTimes(): { cpuMs: number; active: number; idle: number } {
+  const { user, system } = process.cpuUsage();
+  return { ...performance.eventLoopUtilization(), cpuMs: (user + system) / 1_000 };
 }
 
 type Connect = (this: Socket, ...args: unknown[]) => Socket;

@@ -52,19 +52,39 @@ export function benchmarkDots(benchmarks: readonly Benchmark[]): Markup {
     .toSorted((a, b) => (first?.better === "lower" ? a.p50 - b.p50 : b.p50 - a.p50))
     .slice(0, maxRows);
   if (first === undefined || alike.length < 2) return html``;
+  return dotsWithRanges({
+    title: `P50 in ${name(first.unit)}, ${first.better} is better`,
+    label: `P50 of ${name(first.group)}`,
+    note: "Dot: the middle of all rounds. Line: from the lowest round to the highest.",
+    format: (value) => formatFigure(value, first.unit),
+    formatTick: (value) => (value === 0 ? `0 ${name(first.unit, 20)}` : formatNumber(value, 3)),
+    rows: alike.map(({ name, p50, range }) => ({ name, value: p50, range: range ?? undefined })),
+  });
+}
+
+interface Dots {
+  title: string;
+  /** For screen readers. Default: the title. */
+  label?: string;
+  note: string;
+  format(value: number): string;
+  formatTick?(value: number): string;
+  rows: readonly { name: string; value: number; range: readonly [number, number] | undefined }[];
+}
+
+/** A row for each value, with a line for its range. */
+export function dotsWithRanges({ title, label = title, note, format, formatTick = format, rows }: Dots): Markup {
   // One disturbed round must not press all other dots together. So a line that reaches further than this is cut off
   // at the edge.
-  const widest = Math.max(...alike.map(({ p50, range }) => range?.[1] ?? p50));
-  const most = Math.min(widest, 1.6 * Math.max(...alike.map(({ p50 }) => p50)));
-  const bottom = alike.length * rowHeight;
-  const label = (value: number) => (value === 0 ? `0 ${name(first.unit, 20)}` : formatNumber(value, 3));
-  const { at, ticks } = axisUpTo(most, bottom, label);
-  const rows = alike.map((one, index) => {
+  const widest = Math.max(...rows.map(({ value, range }) => Math.max(value, range?.[1] ?? 0)));
+  const most = Math.min(widest, 1.6 * Math.max(...rows.map(({ value }) => value)));
+  const bottom = rows.length * rowHeight;
+  const { at, ticks } = axisUpTo(most > 0 ? most : 1, bottom, formatTick);
+  const drawn = rows.map(({ name, value, range: [low, high] = [value, value] }, index) => {
     const y = index * rowHeight;
-    const [low, high] = one.range ?? [one.p50, one.p50];
-    return html`<text class="label strong halo" x="0" y="${y + 14}">${clip(one.name, 40)}<tspan class="label" dx="8">${formatFigure(one.p50, one.unit)}</tspan></text><line class="interval-line" x1="${at(low)}" x2="${at(high)}" y1="${y + 27}" y2="${y + 27}"/><circle class="dot" cx="${at(one.p50)}" cy="${y + 27}" r="5"/>`;
+    return html`<text class="label strong halo" x="0" y="${y + 14}">${clip(name, 40)}<tspan class="label" dx="8">${format(value)}</tspan></text><line class="interval-line" x1="${at(low)}" x2="${at(high)}" y1="${y + 27}" y2="${y + 27}"/><circle class="dot" cx="${at(value)}" cy="${y + 27}" r="5"/>`;
   });
-  return html`<figure class="bars"><figcaption>P50 in ${name(first.unit)}, ${first.better} is better<small>Dot: the middle of all rounds. Line: from the lowest round to the highest.</small></figcaption><svg height="${bottom + 20}" role="img" aria-label="P50 of ${name(first.group)}">${ticks}<g class="s1">${rows}</g></svg></figure>`;
+  return html`<figure class="bars"><figcaption>${title}<small>${note}</small></figcaption><svg height="${bottom + 20}" role="img" aria-label="${label}">${ticks}<g class="s1">${drawn}</g></svg></figure>`;
 }
 
 /** Counts by name as bars. A zero is shown, too. */

@@ -113,7 +113,7 @@ interface Made {
 
 /** The libraries wrap every error of the server and of the connection and keep only its message. */
 function createLockObjects({ context, name, capabilities, makeLock, close }: Made): Lock {
-  const retries = readRetries(name, context.options);
+  const retries = readRetries(name, context);
   const { db } = onlyNode(context, name);
   const nameOf = (key: string) => `${context.keyPrefix}lock:${key}`;
   const holds = new Map<string, LockObject>();

@@ -52,7 +52,7 @@ const murlock: LockModule = {
   changedDefaults,
   packages: [npmPackages.murlock],
   async createLock(context) {
-    const maxAttempts = readRetries("murlock", context.options) + 1;
+    const maxAttempts = readRetries("murlock", context) + 1;
     const node = onlyNode(context, "murlock");
     const { service, storage } = makeService({
       maxAttempts,

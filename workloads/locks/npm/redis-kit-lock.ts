@@ -25,8 +25,16 @@ interface RedisKit {
   ) => { acquire(key: string, ttlMs: number): Promise<RedisKitHold | null> };
 }
 
+const DEFAULT_RETRIES = 3;
+
 const redisKitChanges: readonly ChangedDefault[] = [
-  { option: "maxRetryAttempts", libraryDefault: 3, used: 0, why: "an acquire is one attempt" },
+  {
+    option: "maxRetryAttempts",
+    libraryDefault: DEFAULT_RETRIES,
+    used: 0,
+    why: "an acquire is one attempt",
+    unlessWaiting: true,
+  },
 ];
 
 /** The library's threshold for automatic extension, ms: how long before the end of the lease it renews. */
@@ -82,7 +90,7 @@ async function createRedisKitLock(
   context: LockContext,
   { name, renewal }: { name: string; renewal: "auto" | "manual" },
 ): Promise<Lock> {
-  const maxRetryAttempts = readRetries(name, context.options);
+  const maxRetryAttempts = readRetries(name, context, DEFAULT_RETRIES);
   const { Redlock } = loadPackage<RedisKit>(npmPackages.redisKitLock);
   if (context.nodes.length === 0) throw new Error(`${name} needs at least one node, and was given none`);
   const clients = await Promise.all(context.nodes.map((node) => connectNodeRedis(node, context)));

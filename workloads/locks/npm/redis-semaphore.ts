@@ -29,7 +29,13 @@ interface SemaphoreOptions {
 }
 
 const semaphoreChanges: readonly ChangedDefault[] = [
-  { option: "acquireAttemptsLimit", libraryDefault: "Infinity", used: 1, why: "an acquire is one attempt" },
+  {
+    option: "acquireAttemptsLimit",
+    libraryDefault: "Infinity",
+    used: 1,
+    why: "an acquire is one attempt",
+    unlessWaiting: true,
+  },
   { option: "lockTimeout", libraryDefault: 10_000, used: "the TTL", why: "the lease is the run's" },
   {
     option: "onLockLost",
@@ -102,7 +108,7 @@ interface Made {
  * of 10 ms even after the last attempt. A release does not say whether it succeeded, so the answers of the nodes are used.
  */
 function createSemaphoreLock({ context, name, capabilities, makeMutex, refusal }: Made): Lock {
-  const attempts = readRetries(name, context.options) + 1;
+  const attempts = readRetries(name, context, Number.POSITIVE_INFINITY) + 1;
   const nodes = connectIoredisNodes(context, name);
   const holds = new Map<string, SemaphoreMutex>();
   let lostListener: LostListener = () => {};

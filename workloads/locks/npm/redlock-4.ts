@@ -3,7 +3,7 @@ import type { ChangedDefault, LockModule } from "../../../harness/contracts/lock
 import { loadPackage } from "../../load-package.ts";
 import { readRetries } from "../support.ts";
 import { connectIoredisNodes, notGranted } from "./libraries.ts";
-import { manualCapabilities, manualRedlock, type Redlock5Lock } from "./redlock-5.ts";
+import { manualCapabilities, manualRedlock, RETRY_COUNT, type Redlock5Lock } from "./redlock-5.ts";
 import { npmPackages } from "./registry.ts";
 
 type Redlock4 = new (
@@ -16,7 +16,7 @@ type Redlock4 = new (
 };
 
 const changedDefaults: readonly ChangedDefault[] = [
-  { option: "retryCount", libraryDefault: 10, used: 0, why: "an acquire is one attempt" },
+  { option: "retryCount", libraryDefault: RETRY_COUNT, used: 0, why: "an acquire is one attempt", unlessWaiting: true },
 ];
 
 /**
@@ -28,7 +28,7 @@ const redlock4: LockModule = {
   changedDefaults,
   packages: [npmPackages.redlock4],
   createLock(context) {
-    const retryCount = readRetries("redlock-4", context.options);
+    const retryCount = readRetries("redlock-4", context, RETRY_COUNT);
     const Redlock = loadPackage<Redlock4>(npmPackages.redlock4);
     const nodes = connectIoredisNodes(context, "redlock-4");
     const redlock = new Redlock(nodes.clients, { retryCount });

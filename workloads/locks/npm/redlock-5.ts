@@ -53,9 +53,13 @@ type Redlock5Class = new (clients: readonly Redis[], settings?: Redlock5Settings
 const EXTENSION_THRESHOLD_MS = 500;
 const ROOM_ABOVE_THRESHOLD_MS = 100;
 
+/** The default of redlock 4, redlock 5 and its fork. */
+export const RETRY_COUNT = 10;
+
 const oneAttempt: ChangedDefault = {
   option: "retryCount",
-  libraryDefault: 10,
+  libraryDefault: RETRY_COUNT,
+  unlessWaiting: true,
   used: 0,
   why: "an acquire is one attempt; releases and extensions keep the default",
 };
@@ -121,7 +125,7 @@ interface Made {
 }
 
 function createManual({ context, name, make }: Made): Lock {
-  const retryCount = readRetries(name, context.options);
+  const retryCount = readRetries(name, context, RETRY_COUNT);
   const nodes = connectIoredisNodes(context, name);
   return manualRedlock(nodes, make(nodes.clients), { retryCount }, refusal);
 }
@@ -177,7 +181,7 @@ export function manualRedlock(
 
 /** `using()`: the library renews by itself and aborts its signal when that fails. */
 function createUsing({ context, name, make }: Made): Lock {
-  const retryCount = readRetries(name, context.options);
+  const retryCount = readRetries(name, context, RETRY_COUNT);
   const nodes = connectIoredisNodes(context, name);
   const redlock = make(nodes.clients);
   return usingLock<Redlock5Lock, Redlock5>({

@@ -47,8 +47,16 @@ interface Universal {
   createRedlock(config: LockConfig & { adapters: readonly object[] }): UniversalLock;
 }
 
+const DEFAULT_RETRIES = 3;
+
 const universalChanges: readonly ChangedDefault[] = [
-  { option: "retryAttempts", libraryDefault: 3, used: 0, why: "an acquire is one attempt" },
+  {
+    option: "retryAttempts",
+    libraryDefault: DEFAULT_RETRIES,
+    used: 0,
+    why: "an acquire is one attempt",
+    unlessWaiting: true,
+  },
   { option: "ttl", libraryDefault: 30_000, used: "the TTL", why: "the lease is the run's" },
 ];
 
@@ -95,7 +103,7 @@ interface Opened {
 }
 
 function open(context: LockContext, name: string, { quorum, using }: Shape): Opened {
-  const retryAttempts = readRetries(name, context.options);
+  const retryAttempts = readRetries(name, context, DEFAULT_RETRIES);
   const { IoredisAdapter, createLock, createRedlock } = loadPackage<Universal>(npmPackages.redlockUniversal);
   const nodes = connectIoredisNodes({ ...context, nodes: quorum ? context.nodes : context.nodes.slice(0, 1) }, name);
   const log = createNodeLog();

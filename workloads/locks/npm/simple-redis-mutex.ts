@@ -12,6 +12,7 @@ interface Release {
 
 interface SimpleRedisMutex {
   tryLock(client: NodeRedisClient, name: string, options: { timeout: number }): Promise<[boolean, Release]>;
+  lock(client: NodeRedisClient, name: string, options: { timeout: number }): Promise<Release>;
 }
 
 const capabilities: LockCapabilities = {
@@ -36,7 +37,7 @@ const COUNTER = "@simple-redis-mutex:fencing-tokens";
 const SUBSCRIBER_GRACE_MS = 1_000;
 
 /**
- * simple-redis-mutex 3.0.0, `tryLock`. Its fencing tokens come from one counter for all locks, by an INCR after the SET.
+ * simple-redis-mutex 3.0.0, `tryLock`, or `lock` where it may wait. Its fencing tokens come from one counter for all locks, by an INCR after the SET.
  * `refreshTimeout` always renews for the TTL of the acquire. The release does not report its result. The library does
  * not return the token, so the token is taken from its SET.
  */
@@ -46,7 +47,7 @@ const simpleRedisMutex: LockModule = {
   packages: [npmPackages.simpleRedisMutex, npmPackages.nodeRedis5],
   async createLock(context) {
     readOptions("simple-redis-mutex", {}, context.options);
-    const { tryLock } = loadPackage<SimpleRedisMutex>(npmPackages.simpleRedisMutex);
+    const { tryLock, lock } = loadPackage<SimpleRedisMutex>(npmPackages.simpleRedisMutex);
     const node = onlyNode(context, "simple-redis-mutex");
     const client = await connectNodeRedis(node, context);
     const subscribers = watchDuplicates(client);
@@ -59,6 +60,13 @@ const simpleRedisMutex: LockModule = {
       async acquire(key, ttlMs) {
         const tape = log.tape();
         try {
+          if (context.mayWait) {
+            // The SET follows a message of the subscriber, so the tape does not have it. The fencing token is unique, too.
+            const release = await lock(client, nameOf(key), { timeout: ttlMs });
+            const token = String(release.fencingToken);
+            holds.set(token, release);
+            return { outcome: "granted", token, fencingToken: release.fencingToken };
+          }
           const [isHeld, release] = await tape.record(() => tryLock(client, nameOf(key), { timeout: ttlMs }));
           if (!isHeld) return { outcome: "refused" };
           const token = String(tape.calls.find(({ method }) => method === "set")?.args[1]);

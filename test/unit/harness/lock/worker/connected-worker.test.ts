@@ -6,11 +6,8 @@ import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { AcquireOutcome, Lock } from "../../../../../harness/contracts/lock-adapter.ts";
 import { openJournal } from "../../../../../harness/history/journal.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
-import {
-  type ConnectedWorker,
-  runSaturation,
-  watchLeftovers,
-} from "../../../../../harness/lock/worker/connected-worker.ts";
+import { runSaturation } from "../../../../../harness/lock/worker/closed-loop.ts";
+import { type ConnectedWorker, watchLeftovers } from "../../../../../harness/lock/worker/connected-worker.ts";
 
 let folder: string;
 beforeEach(() => {

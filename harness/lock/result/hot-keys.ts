@@ -1,0 +1,63 @@
+import { findHotKeys } from "../../contracts/lock-plan.ts";
+import { groupBy } from "../../core/collections.ts";
+import type { Span } from "../../history/fault-windows.ts";
+import type { Execution } from "../../history/round-index.ts";
+import type { HotKeyFigures } from "../../results/lock-schema.ts";
+import { jainIndex } from "../../statistics/fairness.ts";
+import { summariseLatencies } from "../../statistics/histogram.ts";
+import { mean, sorted } from "../../statistics/quantiles.ts";
+import { sum } from "../../statistics/sums.ts";
+import { type Hold, isGranted } from "../checks/holds.ts";
+import type { LockRound } from "../checks/round.ts";
+import { goneNs } from "../checks/taken-times.ts";
+
+/** The figures of a round in which workers competed for a few keys. Undefined: the round had another load. */
+export function measureHotKeys(round: LockRound, load: Span): HotKeyFigures | undefined {
+  const { plan, holds, index, capabilities } = round;
+  const hotKeys = findHotKeys(plan);
+  if (!hotKeys) return undefined;
+  const executions = [...index.executions.values()];
+  const granted = holds.filter(({ startNs }) => startNs <= load.endNs);
+  const ended = granted.filter(({ endNs }) => endNs <= load.endNs);
+  const mostHolds = Math.min(hotKeys.count * capabilities.holders, plan.workers * plan.concurrency);
+  const possibleNs = mostHolds * (load.endNs - load.startNs);
+  const byWorker = groupBy(granted, ({ execution }) => execution.worker);
+  const waitsNs = executions.map((execution) => lengthWithin(findWait(round, execution), load));
+  return {
+    meanHoldMs: mean(ended.map(({ startNs, endNs }) => (endNs - startNs) / 1e6)),
+    shareOfCeiling: possibleNs > 0 ? sum(holds, (hold) => lengthWithin(hold, load)) / possibleNs : 0,
+    handOver: summariseLatencies([...groupBy(granted, ({ key }) => key).values()].flatMap(timeHandOvers)),
+    fairness: jainIndex(Array.from({ length: plan.workers }, (_, at) => byWorker.get(at + 1)?.length ?? 0)),
+    longestStarvationMs: waitsNs.reduce((longest, ns) => Math.max(longest, ns), 0) / 1e6,
+    retries: sum(executions, ({ acquires }) => Math.max(0, acquires.length - 1)),
+  };
+}
+
+/** For each hold: the time from the first call of acquire, with all refusals, to the grant. */
+export const timeGrants = ({ holds }: LockRound): number[] =>
+  holds.map(({ execution, startNs }) => startNs - firstCallNs(execution));
+
+const firstCallNs = ({ acquires, last }: Execution): number => (acquires[0]?.invoke ?? last).atNs;
+
+/** A wait that no grant ends lasts as long as its worker. */
+function findWait(round: LockRound, execution: Execution): Span {
+  const endNs = execution.acquires.find(isGranted)?.end.atNs ?? goneNs(round, execution);
+  return { startNs: firstCallNs(execution), endNs };
+}
+
+const lengthWithin = (span: Span, bounds: Span): number =>
+  Math.max(0, Math.min(span.endNs, bounds.endNs) - Math.max(span.startNs, bounds.startNs));
+
+/**
+ * How long one key was free before each grant to a worker that was already waiting. The holds are in the order of their grants.
+ * Example: A calls release at 10 ms. B has waited since 4 ms, and is granted the key at 13 ms. That is 3 ms.
+ */
+function timeHandOvers(holds: readonly Hold[]): number[] {
+  const endsNs = sorted(holds.map(({ endNs }) => endNs));
+  let ended = 0;
+  return holds.flatMap(({ execution, startNs }) => {
+    while (ended < endsNs.length && endsNs[ended]! < startNs) ended += 1;
+    const freedNs = endsNs[ended - 1];
+    return freedNs !== undefined && firstCallNs(execution) < freedNs ? [startNs - freedNs] : [];
+  });
+}

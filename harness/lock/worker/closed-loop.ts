@@ -1,0 +1,130 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import type { AcquireOutcome, ReleaseOutcome } from "../../contracts/lock-adapter.ts";
+import type { HotKeys, LockPlan } from "../../contracts/lock-plan.ts";
+import { messageOf } from "../../core/errors.ts";
+import { randomStream } from "../../core/random-stream.ts";
+import { blankSecrets } from "../../core/secrets.ts";
+import { sleepUnlessAborted } from "../../core/waiting.ts";
+import type { OfDelivery } from "../../history/journal.ts";
+import { lockName } from "../plan/lock-name.ts";
+import type { ConnectedWorker } from "./connected-worker.ts";
+import { acquireAnswer, ContractBreach, promised, releaseAnswer } from "./contract-answers.ts";
+
+/** The phase that the history gives each answer of acquire and release. */
+const PHASES = {
+  granted: "ok",
+  released: "ok",
+  refused: "fail",
+  failed: "fail",
+  "not-owner": "fail",
+  indeterminate: "info",
+  unknown: "info",
+} as const;
+
+/** Numbers from 0 to 1 that are spread evenly, however many are taken: multiples of the golden ratio. */
+const spread = (index: number): number => (index * 0.6180339887498949) % 1;
+
+/**
+ * The closed loop of `--rate max`: `inFlight` cycles of acquire and release at the same time, until the worker closes or `cycles`
+ * are done. Each cycle has a key of its own, unless there are `hotKeys`.
+ */
+export function runSaturation(
+  worker: ConnectedWorker,
+  { inFlight, cycles = Number.POSITIVE_INFINITY, holdMs, hotKeys }: Extract<LockPlan["load"], { kind: "max" }>,
+): void {
+  // The benchmark has no hold time. There, an acquire is recorded as a single entry with its duration.
+  const holds = holdMs !== undefined && holdMs > 0;
+  let ended = false;
+  let begun = 0;
+  const loops = Array.from({ length: inFlight }, (_, lane) =>
+    (hotKeys ? competeForKeys(worker, lane, hotKeys) : runLane(worker, lane)).catch((error: unknown) => {
+      if (!(error instanceof ContractBreach)) throw error;
+      worker.breach(error);
+    }),
+  );
+  worker.beforeClose(async () => {
+    ended = true;
+    await Promise.all(loops);
+  });
+
+  async function runLane({ lock, journal, assignment }: ConnectedWorker, lane: number): Promise<void> {
+    const { signal } = new AbortController();
+    const { worker, incarnation, arm, plan } = assignment;
+    const { path } = arm.lock;
+    for (let cycle = 0; !ended && begun < cycles; cycle += 1) {
+      begun += 1;
+      // The JSON is written by hand, because there are tens of thousands of entries a second. The key also identifies
+      // the execution.
+      const key = `${worker}.${incarnation}-${lane}-${cycle}`;
+      const invokedAtNs = journal.now();
+      if (holds) journal.recordJson(`"op":"acquire","phase":"invoke","key":"${key}"`);
+      const grant = acquireAnswer(await lock.acquire(key, plan.ttlMs, { signal }), path);
+      const took = holds ? "" : `,"detail":{"tookNs":${journal.now() - invokedAtNs}}`;
+      if (grant.outcome !== "granted") {
+        const phase = PHASES[grant.outcome];
+        journal.recordJson(`"op":"acquire","phase":"${phase}","outcome":"${grant.outcome}","key":"${key}"${took}`);
+        continue;
+      }
+      const hold = `"key":"${key}","token":${JSON.stringify(grant.token)}`;
+      const fence = Number.isFinite(grant.fencingToken) ? `,"fencingToken":${grant.fencingToken}` : "";
+      journal.recordJson(`"op":"acquire","phase":"ok","outcome":"granted",${hold}${fence}${took}`);
+      if (holds) await sleep((holdMs ?? 0) * spread(begun));
+      journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
+      const { outcome } = releaseAnswer(await lock.release(key, grant.token), path);
+      journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${hold}`);
+    }
+  }
+}
+
+/** The key of a cycle, and the execution that has all its tries. */
+type Cycle = OfDelivery & { key: string };
+
+/** Picks a key, waits for it, holds it, releases it, and begins again at once. */
+async function competeForKeys(worker: ConnectedWorker, lane: number, hotKeys: HotKeys): Promise<void> {
+  const { assignment, ending } = worker;
+  const name = `${assignment.worker}.${assignment.incarnation}-${lane}`;
+  // With a stream for each purpose, all locks are asked for the same keys, however often they refuse.
+  const keys = randomStream(assignment.plan.seed, "hot keys", assignment.round, name);
+  const pauses = randomStream(assignment.plan.seed, "retries", assignment.round, name);
+  for (let number = 0; !ending.aborted; number += 1) {
+    const cycle = { key: lockName(`k${keys.whole(1, hotKeys.count)}`), execution: `${name}-${number}` };
+    let token = await tryAcquire(worker, cycle);
+    while (token === undefined) {
+      await sleepUnlessAborted(hotKeys.retryAfterMs * (0.5 + pauses.float()), ending);
+      if (ending.aborted) return;
+      token = await tryAcquire(worker, cycle);
+    }
+    await sleepUnlessAborted(hotKeys.holdMs, ending);
+    await release(worker, cycle, token);
+  }
+}
+
+/** Calls acquire once. Returns the token of the grant, if there is one. */
+async function tryAcquire(worker: ConnectedWorker, cycle: Cycle): Promise<string | undefined> {
+  const { lock, journal, assignment, ending: signal } = worker;
+  journal.record({ op: "acquire", phase: "invoke" }, cycle);
+  const answer = await promised(() => lock.acquire(cycle.key, assignment.plan.ttlMs, { signal })).catch(
+    (error: unknown): AcquireOutcome => ({ outcome: "failed", error }),
+  );
+  const { outcome } = acquireAnswer(answer, assignment.arm.lock.path);
+  const entry = { op: "acquire", phase: PHASES[outcome], outcome } as const;
+  if (answer.outcome === "granted") {
+    journal.record({ ...entry, token: answer.token, fencingToken: answer.fencingToken }, cycle);
+    return answer.token;
+  }
+  if (answer.outcome !== "refused") journal.record({ ...entry, error: messageOf(answer.error) }, cycle);
+  else journal.record({ ...entry, detail: answer.reason ? { reason: blankSecrets(answer.reason) } : undefined }, cycle);
+  return undefined;
+}
+
+async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cycle, token: string): Promise<void> {
+  journal.record({ op: "release", phase: "invoke", token }, cycle);
+  // If the process died with this entry unwritten, its hold would seem to go on.
+  journal.flush();
+  const answer = await promised(() => lock.release(cycle.key, token)).catch(
+    (error: unknown): ReleaseOutcome => ({ outcome: "unknown", error }),
+  );
+  const { outcome } = releaseAnswer(answer, assignment.arm.lock.path);
+  const error = "error" in answer ? messageOf(answer.error) : undefined;
+  journal.record({ op: "release", phase: PHASES[outcome], outcome, token, error }, cycle);
+}

@@ -1,0 +1,108 @@
+import { groupBy } from "../../harness/core/collections.ts";
+import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
+import type { Section, Table } from "../document.ts";
+import { enumerate, formatDuration, formatMs, formatNumber, plural } from "../format.ts";
+import { dotsWithRanges } from "../html/charts/bars.ts";
+import { choice } from "../html/components.ts";
+import { findBottleneck } from "../summary/bottleneck.ts";
+import {
+  chooseFigures,
+  formatValue,
+  type LoadFigure,
+  labelFigure,
+  showFigure,
+  spreadOverRounds,
+} from "../summary/load-figures.ts";
+import { nameColumn } from "../summary/lock-figures.ts";
+
+// The parts of a report that only `--rate max` has.
+
+export const isClosedLoop = ({ arms }: LockResult): boolean =>
+  arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
+
+/** A row for each figure, and a column for each lock. */
+export function closedLoopTable({ arms }: LockResult): Table {
+  return {
+    head: ["", ...arms.map(nameColumn)],
+    align: `l${"r".repeat(arms.length)}`,
+    rows: chooseFigures(arms).map((figure) => [labelFigure(figure), ...arms.map((arm) => showFigure(figure, arm))]),
+  };
+}
+
+/** What a reader needs beside these figures. */
+export function explainClosedLoop(result: LockResult): string[] {
+  const { arms, plan } = result;
+  if (!plan.hotKeys) return nameBottlenecks(result);
+  return [
+    describeCeiling(result),
+    ...describeRetries(arms, plan.hotKeys.retryAfterMs),
+    ...nameUnfair(arms),
+    ...nameBottlenecks(result),
+  ];
+}
+
+function describeCeiling({ arms, plan }: LockResult): string {
+  const heldMs = arms.flatMap(({ hotKeys }) => hotKeys?.meanHoldMs ?? []);
+  const range = [...new Set([Math.min(...heldMs), Math.max(...heldMs)].map(formatMs))].join(" to ");
+  const measured =
+    heldMs.length === 0 ? "" : ` With late timers, a hold of ${formatDuration(plan.hotKeys?.holdMs)} took ${range}.`;
+  return `The ceiling is the rate of grants if no time passed between two holds.${measured}`;
+}
+
+/** Says which locks the workers had to ask again, and by which rule. */
+export function describeRetries(
+  arms: readonly Pick<ArmResult, "name" | "role" | "lock" | "hotKeys">[],
+  afterMs: number,
+): string[] {
+  const retried = new Set(arms.filter(({ hotKeys }) => hotKeys?.retries).map(nameColumn));
+  if (retried.size === 0) return [];
+  const pause = `${formatDuration(0.5 * afterMs)} to ${formatDuration(1.5 * afterMs)}`;
+  return [
+    `If acquire returns without a grant, the worker retries after a random ${pause} (--retry-after). Waits inside a lock are no retries.`,
+  ];
+}
+
+/** Below this index, it is as if a fifth of the workers had got nothing. */
+const UNFAIR = 0.8;
+
+function nameUnfair(arms: readonly ArmResult[]): string[] {
+  return arms.flatMap((arm) => {
+    const { fairness = null, longestStarvationMs } = arm.hotKeys ?? {};
+    if (fairness === null || fairness >= UNFAIR) return [];
+    const share = `${formatNumber(100 * fairness)} %`;
+    return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for ${formatMs(longestStarvationMs)}.`;
+  });
+}
+
+function nameBottlenecks({ arms, plan }: LockResult): string[] {
+  const limited = arms.flatMap((arm) => {
+    const bottleneck = findBottleneck(arm, plan.hotKeys?.holdMs);
+    return bottleneck ? [{ ...bottleneck, name: nameColumn(arm) }] : [];
+  });
+  return [...groupBy(limited, ({ what }) => what)].map(([what, own]) => {
+    const names = own.length > 3 ? plural(own.length, "lock") : enumerate(own.map(({ name }) => name));
+    const example = own.length > 1 ? `with ${own[0]!.name}, ` : "";
+    return `The ${what} was the limit for ${names}: ${example}${own[0]!.why}.`;
+  });
+}
+
+/** Each figure as a chart of all locks. */
+export function closedLoopSection({ arms }: LockResult): Section {
+  const chart = (figure: LoadFigure) => ({
+    title: labelFigure(figure),
+    content: dotsWithRanges({
+      title: `${labelFigure(figure)}, ${figure.better} is better`,
+      note: "Dot: all rounds together. Line: from the lowest round to the highest.",
+      format: (value) => formatValue(figure, value),
+      rows: arms.flatMap((arm) => {
+        const value = figure.read(arm) ?? undefined;
+        return value === undefined ? [] : { name: nameColumn(arm), value, range: spreadOverRounds(figure, arm.rounds) };
+      }),
+    }),
+  });
+  return {
+    id: "locks",
+    title: "Lock by lock",
+    blocks: [{ picture: () => choice("figure-of", chooseFigures(arms).map(chart)) }],
+  };
+}

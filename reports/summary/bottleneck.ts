@@ -1,0 +1,41 @@
+import type { ArmFigures } from "../../harness/results/lock-schema.ts";
+import { formatMs, formatNumber } from "../format.ts";
+
+/** What limited a measurement, other than the lock. */
+export interface Bottleneck {
+  what: "machine" | "harness";
+  /** The evidence, as part of a sentence. */
+  why: string;
+}
+
+/** From this share on, work waits for a processor or an event loop most of the time. */
+const SATURATED = 0.9;
+/** If half of the jobs reach the queue later than this, the load is not the planned one. */
+const LATE_JOBS_MS = 20;
+/** A timer of Node is up to 1 ms late on any machine. */
+const LATE_TIMER_MS = 2;
+
+const percent = (share: number): string => `${formatNumber(100 * share)} %`;
+
+/**
+ * Undefined: nothing shows a limit besides the lock. In virtual time, nothing ever does.
+ * @param holdMs the planned time of a hold, if workers competed for keys
+ */
+export function findBottleneck(
+  { machine, hotKeys, rounds }: ArmFigures & { rounds: readonly ArmFigures[] },
+  holdMs?: number,
+): Bottleneck | undefined {
+  if (machine === undefined) return undefined;
+  const { busyShare = 0, workerBusyShare } = machine;
+  if (busyShare >= SATURATED) return { what: "machine", why: `its processors were ${percent(busyShare)} busy` };
+  const heldMs = hotKeys?.meanHoldMs ?? 0;
+  if (holdMs !== undefined && heldMs > 1.1 * holdMs + LATE_TIMER_MS)
+    return { what: "machine", why: `a hold of ${formatMs(holdMs)} took ${formatMs(heldMs)}` };
+  if (workerBusyShare >= SATURATED) {
+    const why = `the event loop of a worker, which also runs the lock's client, was ${percent(workerBusyShare)} busy`;
+    return { what: "harness", why };
+  }
+  const lateMs = Math.max(0, ...rounds.map(({ starts }) => starts.lateP50Ms ?? 0));
+  if (lateMs < LATE_JOBS_MS) return undefined;
+  return { what: "harness", why: `half of the jobs of a round reached the queue ${formatMs(lateMs)} late or more` };
+}

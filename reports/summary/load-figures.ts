@@ -1,0 +1,154 @@
+import { commandsPerJob, perJob } from "../../harness/results/add-figures.ts";
+import type { ArmFigures, Latency } from "../../harness/results/lock-schema.ts";
+import { formatMs, formatNumber, formatShare, nothing } from "../format.ts";
+
+/** One figure of a benchmark. Tables, plots and comparisons all read it from here. */
+export interface LoadFigure {
+  /** Its name for `--threshold`. */
+  metric: string;
+  /** The two lines of a heading. Together they are its label. */
+  name: readonly [string, string];
+  unit: "ms" | "share" | "index" | "count";
+  better: "lower" | "higher";
+  /** Undefined or null: it was not measured, or from too few values. */
+  read(figures: ArmFigures): number | null | undefined;
+}
+
+export const labelFigure = ({ name }: LoadFigure): string => name.join(" ").trim();
+
+export function formatValue({ unit }: Pick<LoadFigure, "unit">, value: number | null | undefined): string {
+  if (value === null || value === undefined) return nothing;
+  if (unit === "ms") return formatMs(value);
+  if (unit === "share") return formatShare(value);
+  if (unit === "index") return value.toFixed(3);
+  return formatNumber(value, value >= 100 ? 0 : value >= 10 ? 1 : 2);
+}
+
+export const showFigure = (figure: LoadFigure, figures: ArmFigures): string =>
+  formatValue(figure, figure.read(figures));
+
+/** With fewer than 100 values, the P99 would only be the maximum. */
+function percentiles(metric: string, name: string, pick: (figures: ArmFigures) => Latency | undefined) {
+  const of = (key: "p50" | "p99" | "max", label: string, leastCount: number): LoadFigure => ({
+    metric: `${metric}.${key}`,
+    name: [name, label],
+    unit: "ms",
+    better: "lower",
+    read: (figures) => ((pick(figures)?.count ?? 0) >= leastCount ? pick(figures)?.[`${key}Ms`] : undefined),
+  });
+  return { p50: of("p50", "P50", 1), p99: of("p99", "P99", 100), max: of("max", "max", 1) };
+}
+
+const grant = percentiles("grant", "To grant", ({ grant }) => grant);
+
+const commands = (each: string): LoadFigure => ({
+  metric: "commands",
+  name: ["Commands", `per ${each}`],
+  unit: "count",
+  better: "lower",
+  read: commandsPerJob,
+});
+
+const redisCpu = (each: string): LoadFigure => ({
+  metric: "redisCpu",
+  name: ["Redis CPU", `per ${each}`],
+  unit: "ms",
+  better: "lower",
+  read: (figures) => perJob(figures.redisUsage?.cpuMs, figures),
+});
+
+const cycles = (name: string): LoadFigure => ({
+  metric: "cycles",
+  name: ["", name],
+  unit: "count",
+  better: "higher",
+  read: ({ cyclesPerSecond }) => cyclesPerSecond,
+});
+
+/** Of workers that compete for a few keys. */
+export const hotKeyFigures = {
+  grants: cycles("Grants/s"),
+  share: {
+    metric: "share",
+    name: ["Share of", "ceiling"],
+    unit: "share",
+    better: "higher",
+    read: ({ hotKeys }) => hotKeys?.shareOfCeiling,
+  },
+  grantP50: grant.p50,
+  grantP99: grant.p99,
+  grantMax: grant.max,
+  handOver: percentiles("handOver", "Hand-over", ({ hotKeys }) => hotKeys?.handOver).p50,
+  fairness: {
+    metric: "fairness",
+    name: ["Fairness", "(Jain)"],
+    unit: "index",
+    better: "higher",
+    read: ({ hotKeys }) => hotKeys?.fairness,
+  },
+  starvation: {
+    metric: "starvation",
+    name: ["Longest", "starvation"],
+    unit: "ms",
+    better: "lower",
+    read: ({ hotKeys }) => hotKeys?.longestStarvationMs,
+  },
+  retries: {
+    metric: "retries",
+    name: ["Retries", "per grant"],
+    unit: "count",
+    better: "lower",
+    read: (figures) => perJob(figures.hotKeys?.retries, figures),
+  },
+  commands: commands("grant"),
+  redisCpu: redisCpu("grant"),
+} as const satisfies Record<string, LoadFigure>;
+
+const acquire = percentiles("acquire", "Acquire", ({ acquire }) => acquire);
+
+/** Of `--rate max` with a key for each cycle. */
+export const cycleFigures = {
+  cycles: cycles("Cycles/s"),
+  acquireP50: acquire.p50,
+  acquireP99: acquire.p99,
+  commands: commands("cycle"),
+  redisCpu: redisCpu("cycle"),
+  workerCpu: {
+    metric: "workerCpu",
+    name: ["Worker CPU", "per cycle"],
+    unit: "ms",
+    better: "lower",
+    read: (figures) => perJob(figures.machine?.workerCpuMs, figures),
+  },
+} as const satisfies Record<string, LoadFigure>;
+
+const response = percentiles("response", "Response", ({ response }) => response);
+
+/** Of jobs that arrive at a rate. */
+export const jobFigures = {
+  responseP50: response.p50,
+  responseP99: response.p99,
+  done: {
+    metric: "throughput",
+    name: ["Jobs/s", "done"],
+    unit: "count",
+    better: "higher",
+    read: ({ throughputPerMin }) => throughputPerMin / 60,
+  },
+  grantP50: grant.p50,
+  grantP99: grant.p99,
+  commands: commands("job"),
+} as const satisfies Record<string, LoadFigure>;
+
+/** The figures that fit the load of these arms, and that at least one of them has. */
+export function chooseFigures(arms: readonly ArmFigures[]): LoadFigure[] {
+  const isClosedLoop = arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
+  const all = arms.some(({ hotKeys }) => hotKeys) ? hotKeyFigures : isClosedLoop ? cycleFigures : jobFigures;
+  return Object.values<LoadFigure>(all).filter(({ read }) => arms.some((arm) => typeof read(arm) === "number"));
+}
+
+/** The lowest and the highest value of the rounds. Undefined: no round has the figure. */
+export function spreadOverRounds({ read }: LoadFigure, rounds: readonly ArmFigures[]): [number, number] | undefined {
+  const values = rounds.flatMap((round) => read(round) ?? []);
+  return values.length === 0 ? undefined : [Math.min(...values), Math.max(...values)];
+}
