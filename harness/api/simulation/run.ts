@@ -7,6 +7,7 @@ import { explainKnownOnly, selectAccepted } from "../../results/known.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
+import { askRealityBeforeAccusing } from "../../simulation/explore/ask-reality.ts";
 import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
 import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
 import { type Confirmed, type Explored, searchSimulation } from "../../simulation/explore/search.ts";
@@ -38,7 +39,7 @@ export function recordSimulationRun(
       if (observed.violation) return judgeReplay(schedule, observed, property);
     }
     const startedMs = performance.now();
-    const explored = await searchSimulation(simulation, {
+    const searched = searchSimulation(simulation, {
       ...search,
       ...owner,
       known: selectAccepted(request.accepted ?? [], simulation.app ? "app --virtual" : "explore", [
@@ -57,6 +58,8 @@ export function recordSimulationRun(
         });
       },
     });
+    const tell = (text: string) => io.progress.note(text);
+    const explored = await askRealityBeforeAccusing(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
     return explored.confirmed ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };
   });
 }

@@ -37,6 +37,7 @@ import { RealProcess } from "./child.ts";
 import { asSimulation, asStage, confineProcess, isStageWork, withOwnWork } from "./confine.ts";
 import { realHost, warmUp } from "./host.ts";
 import { type Greeting, LOOPBACK, redirectSockets } from "./redirect.ts";
+import { type TryOut, watchTryOut } from "./try-out.ts";
 
 export interface RealOrder {
   simulation: SimulationRef;
@@ -44,6 +45,8 @@ export interface RealOrder {
   /** The same schedule in virtual time, with its timeline. */
   virtual: VirtualRun;
   redis: RedisInstallation;
+  /** The run ends as soon as it has shown this or the opposite, and Node's own loader starts the programs. */
+  tryOut?: TryOut | undefined;
 }
 
 /** Further processes start when they are needed, and so a little late. */
@@ -52,14 +55,15 @@ const CHECK_EVERY_MS = 2;
 
 /** Runs a schedule on real processes and a real Redis. It changes this process for good, and leaves the cleaning up to the supervisor. */
 export async function runReal(
-  { simulation, schedule, virtual, redis }: RealOrder,
+  { simulation, schedule, virtual, redis, tryOut }: RealOrder,
   supervisor: Supervisor,
 ): Promise<Observed> {
   const gateway = net.createServer({ noDelay: true, allowHalfOpen: true }).listen(0, LOOPBACK);
   await once(gateway, "listening");
   const gatewayPort = (gateway.address() as net.AddressInfo).port;
   const { files = [], neededAddons = [] } = virtual;
-  const startProcess = () => new RealProcess(supervisor, { gatewayPort, files, neededAddons });
+  const preparation = { gatewayPort, files, neededAddons, usesNodeLoader: tryOut !== undefined };
+  const startProcess = () => new RealProcess(supervisor, preparation);
   const spares = Array.from({ length: Math.min(virtual.timeline!.starts, MOST_STARTED_EARLY) }, startProcess);
   const network = virtual.injects ? await startFaultProxy({ supervisor, seed: schedule.seed }) : undefined;
   const { redis: layout = ONE_SERVER, start } = virtual.options ?? {};
@@ -89,6 +93,7 @@ export async function runReal(
     follows: virtual.timeline!.order,
     references: virtual.references,
     joinsAddresses: true,
+    ignoresError: tryOut !== undefined,
   });
   stage.scene = scene;
   const setup = virtual.options?.postgres;
@@ -121,12 +126,14 @@ export async function runReal(
   }
   stage.startMs = performance.now();
   void asSimulation(() => perform(scene, simulation.file, definition));
-  while (!scene.isOver) {
+  const judge = tryOut && watchTryOut(scene, tryOut);
+  while (judge ? judge() === undefined : !scene.isOver) {
     await new Promise((resolve) => setTimeout(resolve, CHECK_EVERY_MS));
     asSimulation(() => scene.check());
   }
+  const works = judge?.();
   postgres?.end();
-  return scene.observed();
+  return { works, ...scene.observed() };
 }
 
 /** Reads the greeting of a connection to the gateway, and puts it through. */

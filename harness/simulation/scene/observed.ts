@@ -27,6 +27,8 @@ export interface RunOrder {
   stopsAt?: readonly Stop[] | undefined;
   /** True: an event of this run may never end, so its steps are counted. */
   isSuspect?: boolean | undefined;
+  /** True: an error of the simulation does not keep the run from saying what happened. */
+  ignoresError?: boolean | undefined;
   /** The run is given up when it has used this much processor time. */
   mostCpuMs?: number | undefined;
   /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */
@@ -83,6 +85,8 @@ export interface Observed {
   timeline?: RecordedTimeline | undefined;
   /** True: `skipsStarting` would have made another run of it. */
   hasWaitedForStart?: boolean | undefined;
+  /** The answer of a real run that tries a program out. */
+  works?: boolean | undefined;
   endMs: number;
 }
 

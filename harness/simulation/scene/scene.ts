@@ -205,7 +205,11 @@ export class Scene {
 
   /** True: the run has ended before the simulation did. */
   get hasFailed(): boolean {
-    return this.violation !== undefined || this.gap !== undefined || this.error !== undefined;
+    return this.violation !== undefined || this.hasNoResult;
+  }
+
+  get hasNoResult(): boolean {
+    return this.gap !== undefined || this.error !== undefined;
   }
 
   /** Checks the properties that hold at all times. */
@@ -241,7 +245,7 @@ export class Scene {
 
   /** @throws the error that kept the run from having a result */
   observed(): Observed {
-    if (this.error !== undefined) throw this.error;
+    if (this.error !== undefined && !this.order.ignoresError) throw this.error;
     const { traffic, timeline, windowMs } = this;
     const { keeps } = this.order;
     const starts = this.switchboard.actors.reduce((sum, actor) => sum + actor.starts, 0);

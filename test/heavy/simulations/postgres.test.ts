@@ -42,6 +42,16 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
     ]);
   });
 
+  test("is a dump with its database, its owner and a check that old rows break", async () => {
+    const dump = `--\n-- PostgreSQL database dump\n--\nCREATE DATABASE shop WITH TEMPLATE = template0;\nALTER DATABASE shop OWNER TO ann;\n\\connect shop
+      ${USERS};\nALTER TABLE users OWNER TO ann; insert into users (name) values ('a');
+      alter table users add check (length(name) > 1) not valid;`;
+    expect(await printedBy('{ postgres: "./dump.sql" }', SHOW_AND_CHANGE, { "dump.sql": dump })).toEqual([
+      [{ id: 1, name: "a", at: AT }],
+      [{ max: 2 }],
+    ]);
+  });
+
   test("is a command", async () => {
     const files = {
       "migrate.mjs": `import pg from "pg";
@@ -177,6 +187,16 @@ test("the clock is virtual and chance is seeded, also in the usual extensions", 
   expect(await printedBy('{ postgres: "./a.sql", start: "2026-03-29T00:00:00Z" }', body, files)).toEqual([
     ...["2026-03-29 01:30:00+00", "01:30:00", "2026-03-29", "2026-03-29", "2026-03-29 01:30:00", "2026-03-30"],
     ...["2 days", "current_date", "current_date", "t", "20"],
+  ]);
+});
+
+test("a session finds its own lock, and keeps its role and its settings through DISCARD ALL", async () => {
+  const body = `const client = new (await import("pg")).default.Client({ user: "ann", lock_timeout: 5000 });
+    await client.connect(); await client.query("discard all"); await client.query("select pg_advisory_lock(1)");
+    print((await client.query(\`select current_user, current_setting('lock_timeout'), count(*) from pg_locks
+      join pg_stat_activity using (pid) where locktype = 'advisory' and pid = pg_backend_pid()\`)).rows);`;
+  expect(await printedBy('{ postgres: () => query("create role ann login") }', body)).toEqual([
+    [{ current_user: "ann", current_setting: "5s", count: "1" }],
   ]);
 });
 

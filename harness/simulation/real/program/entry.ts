@@ -1,9 +1,10 @@
 // A process of a simulation in a real run. It is started early, and waits until the stage says which file it runs.
 import { writeSync } from "node:fs";
-import { syncBuiltinESMExports } from "node:module";
+import Module, { syncBuiltinESMExports } from "node:module";
 import type { Socket } from "node:net";
 import os from "node:os";
 import { createInterface } from "node:readline";
+import { pathToFileURL } from "node:url";
 import { messageOf, UnavailableError } from "../../../core/errors.ts";
 import { Random } from "../../../core/random-stream.ts";
 import { installWallClock } from "../../../faults/wall-clock.ts";
@@ -18,6 +19,7 @@ import { FILES, NOTICES, type Notice, type Order } from "./messages.ts";
 
 const tell = (notice: Notice) => void onDisk(() => writeSync(NOTICES, `${JSON.stringify(notice)}\n`));
 let name = "";
+let usesNodeLoader = false;
 
 const clock = installWallClock({ shiftsTimeOrigin: false });
 
@@ -40,7 +42,12 @@ async function launch({ file, args, env, seed, ...rest }: Launch): Promise<void>
     else tell({ type: "crashed", name: error?.name, message: messageOf(error), stack: error?.stack });
   });
   (process.stdin as Socket).unref();
-  await new Loader(realHost).start(file, rest.preloads);
+  const { preloads = [] } = rest;
+  // A flaw may be one of the simulation's loader. But only that one can load TypeScript.
+  if (usesNodeLoader && [file, ...preloads].every((path) => !/\.[cm]?tsx?$/.test(path))) {
+    for (const preload of preloads) await import(pathToFileURL(preload).href);
+    Module.runMain(file);
+  } else await new Loader(realHost).start(file, preloads);
 }
 
 createInterface({ input: process.stdin }).on("line", async (line) => {
@@ -48,6 +55,7 @@ createInterface({ input: process.stdin }).on("line", async (line) => {
   if (order.type === "clock") clock.change(order.change);
   else if (order.type === "launch") await launch(order.launch);
   else {
+    usesNodeLoader = order.usesNodeLoader;
     const listens = (port: number, actual?: number) => tell({ type: "listens", port, actual });
     const giveUp = ({ message }: Error) => tell({ type: "refused", message });
     confineProcess({ isHarness: () => name === "", giveUp }, order.neededAddons, filesOfStage(FILES));

@@ -9,6 +9,8 @@ export interface Preparation {
   /** What the virtual run has loaded. */
   files: readonly string[];
   neededAddons: readonly string[];
+  /** True: Node itself loads the program, unless that is TypeScript. */
+  usesNodeLoader: boolean;
 }
 
 /** On stdin. */

@@ -1,0 +1,91 @@
+// A program that fails without any fault may have met a flaw in the imitation of Node or of a server. One start for real tells which it is.
+import { relative } from "node:path";
+import { HarnessError } from "../../core/errors.ts";
+import { findInstalledRedis } from "../../redis/find.ts";
+import type { TryOut } from "../real/try-out.ts";
+import type { SimulationRef } from "../scene/definition.ts";
+import { ENDS, NO_CRASH } from "../scene/properties.ts";
+import type { ProcessOwner } from "../simulation-process.ts";
+import type { VirtualRun } from "../virtual/runner.ts";
+import { runOnRealStage } from "./real-process.ts";
+import type { Explored } from "./search.ts";
+import { startSimulationProcess } from "./virtual-process.ts";
+
+export interface Question extends ProcessOwner {
+  simulation: SimulationRef;
+  seed: number;
+  cwd: string;
+  tell(text: string): void;
+}
+
+/** A real run takes as long as the simulation says. */
+const LATEST_CRASH_MS = 60_000;
+const AT_FAULT =
+  "The simulation is probably at fault, because the program works when it is started for real. Please report this, and test the program without virtual time meanwhile.";
+
+/** The result of a search, unless it accuses a program whose first schedule fails only in virtual time. */
+export async function askRealityBeforeAccusing(search: Promise<Explored>, question: Question): Promise<Explored> {
+  let explored: Explored;
+  try {
+    explored = await search;
+  } catch (error) {
+    const isRefusal = error instanceof HarnessError && error.code === "NO_EFFECT";
+    if (isRefusal && (await worksForReal(question, () => ({ shows: "work" }))))
+      return blameSimulation(ENDS, error.message);
+    throw error;
+  }
+  const { violation, foundAfter, timeline } = explored.confirmed ?? {};
+  if (violation?.property !== NO_CRASH || foundAfter !== 1) return explored;
+  const { atMs: crashMs, message, place } = violation;
+  const describe = (virtual: VirtualRun): TryOut => ({
+    shows: "no crash",
+    crashMs,
+    commands: virtual.timeline!.order.length,
+  });
+  const works = crashMs > LATEST_CRASH_MS ? undefined : await worksForReal(question, describe);
+  if (works === undefined) return { ...explored, warnings: [...explored.warnings, NOT_TRIED] };
+  if (!works) return explored;
+  const where = place ? ` (${relative(question.cwd, place)})` : "";
+  return { timeline, ...blameSimulation(NO_CRASH, message + where) };
+}
+
+const NOT_TRIED =
+  "The crash was not tried on real processes, so it may be a flaw of the simulation. Try it with harness replay --real.";
+
+const blameSimulation = (name: string, what: string): Explored => ({
+  properties: [{ name, state: "not tested", message: `${AT_FAULT} In virtual time: ${what}` }],
+  leftOut: [],
+  limits: [],
+  warnings: [],
+  schedules: 1,
+});
+
+/** Runs the schedule without faults under the guards of `replay --real`. Undefined: it could not be run. */
+async function worksForReal(
+  question: Question,
+  describe: (virtual: VirtualRun) => TryOut,
+): Promise<boolean | undefined> {
+  const { simulation, seed, supervisor, signal } = question;
+  const schedule = { seed, faults: [] };
+  const process = startSimulationProcess(simulation, question);
+  try {
+    // Virtual time needs no Redis, so none is fetched for this question.
+    const redis = await findInstalledRedis({ supervisor });
+    if (!redis) return undefined;
+    question.tell(
+      "The program fails without any fault. Starting it once for real, to see whether the simulation is at fault.",
+    );
+    const virtual = await process.run({ schedule, isFresh: true, keeps: "timeline", ignoresError: true });
+    process.end();
+    const { works } = await runOnRealStage(
+      { simulation, schedule, virtual, redis, tryOut: describe(virtual) },
+      question,
+    );
+    return works;
+  } catch {
+    signal.throwIfAborted();
+    return undefined;
+  } finally {
+    process.end();
+  }
+}

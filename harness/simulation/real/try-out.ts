@@ -1,0 +1,36 @@
+import type { Scene } from "../scene/scene.ts";
+
+/** What a real run must show, so that a failure without faults counts as one of the simulation. */
+export type TryOut =
+  /** No process crashes. In virtual time, one did at this moment, after so many commands. */
+  | { shows: "no crash"; crashMs: number; commands: number }
+  /** The work without faults is done, so that the faults could begin. */
+  | { shows: "work" };
+
+const START_WITHIN_MS = 60_000;
+/** A crash may come this much later than in virtual time. */
+const LATE_CRASH_MS = 2_000;
+const WORK_WITHIN_MS = 10_000;
+
+/** Gives a function that says whether the program works. Undefined: that is still open. */
+export function watchTryOut(scene: Scene, tryOut: TryOut): () => boolean | undefined {
+  const { stage, switchboard, exits, traffic } = scene;
+  let startedMs: number | undefined;
+  const hasStarted = () =>
+    switchboard.actors.length > 0 &&
+    switchboard.actors.every(
+      ({ ports, hasReachedRedis, isExpected }) => ports.size > 0 || hasReachedRedis || !isExpected,
+    );
+  return () => {
+    const nowMs = stage.nowMs();
+    const programs = switchboard.actors.filter(({ isSpared }) => !isSpared).map(({ name }) => name);
+    if (scene.hasNoResult || exits.some(({ process, code }) => code && programs.includes(process))) return false;
+    if (tryOut.shows === "work" && (scene.windowMs > 0 || scene.isOver)) return scene.windowMs > 0;
+    const hasCaughtUp = tryOut.shows === "work" || traffic.order.length >= tryOut.commands || scene.isOver;
+    if (hasStarted() && hasCaughtUp) startedMs ??= nowMs;
+    const crashMs = tryOut.shows === "no crash" ? tryOut.crashMs : 0;
+    if (startedMs === undefined) return nowMs > START_WITHIN_MS + crashMs ? false : undefined;
+    if (tryOut.shows === "work") return nowMs > startedMs + WORK_WITHIN_MS ? false : undefined;
+    return nowMs > startedMs + crashMs + LATE_CRASH_MS ? true : undefined;
+  };
+}

@@ -1,0 +1,27 @@
+import { expect, test } from "vitest";
+import { IOREDIS, project, simulationOf } from "../../e2e/simulations/project.ts";
+import { explore } from "../../e2e/simulations/search.ts";
+
+const crashing = (code) =>
+  explore(
+    project({
+      "a.mjs": `${IOREDIS} await redis.get("a"); ${code}`,
+      "a.sim.mjs": simulationOf('sim.spawn("./a.mjs"); await sim.run("1s");'),
+    }),
+    "a.sim.mjs",
+  );
+
+test("a crash that only virtual time has is blamed on the simulation", async () => {
+  // Code takes no virtual time.
+  const code =
+    'const since = performance.now(); Buffer.alloc(1e7, 1); if (performance.now() === since) throw new Error("no time");';
+  const { status, properties } = await crashing(code);
+  expect([status, properties[0].message]).toEqual([
+    "unknown",
+    expect.stringMatching(/simulation is probably at fault.*crashed: no time \(a\.mjs:\d+\)/),
+  ]);
+});
+
+test("a crash that a real process has, too, is the program's", async () => {
+  expect(await crashing('throw new Error("always");')).toMatchObject({ status: "failed", warnings: [] });
+});
