@@ -1,31 +1,50 @@
-// Where a date is expected, the server reads 'today' from the real clock. Elsewhere it is a usual text. Only the server can tell which.
+// Where a date is expected, the server reads 'now' and 'today' from the real clock. Elsewhere they are usual texts. Only the server can tell which.
 import type { Backend } from "./backend.ts";
 import { encode, isReady, type Row, readType } from "./protocol.ts";
 import { STRING, withoutComments } from "./sql-text.ts";
 
+const NOW = /^now(\(\))?$/i;
 const DAY = /^(today|tomorrow|yesterday)$/i;
 const HAS_DAY = /'(today|tomorrow|yesterday)'/i;
 const TAKES_PARAMETERS = /^[\s(]*(select|insert|update|delete|merge|with|values)\b/i;
 const UNCAST_STRING = new RegExp(String.raw`(?:${STRING})(\s*::)?`, "g");
 /** date, timestamp and timestamptz. */
 const DATE_TYPES = new Set([1082, 1114, 1184]);
+/** text, char and varchar. */
+const TEXT_TYPES = new Set([25, 1042, 1043]);
 
-/**
- * Finds such a word that a statement uses as a date, or of which that cannot be told.
- * @param reach gives a connection to the statement's database
- */
-export async function findRealDay(
-  sql: string,
-  values: Row,
-  reach: () => Promise<Backend>,
-): Promise<string | undefined> {
+export interface TimeWords {
+  /** The indexes of the parameters that mean the start of the transaction. */
+  nowAt: number[];
+  /** A word that may be a date, and that cannot be replaced. */
+  refused?: string | undefined;
+}
+
+/** @param reach gives a connection to the statement's database */
+export async function findTimeWords(sql: string, values: Row, reach: () => Promise<Backend>): Promise<TimeWords> {
   const isDay = (value: string | null) => DAY.test(value ?? "");
-  if (!values.some(isDay) && !HAS_DAY.test(sql)) return undefined;
+  const isNow = (value: string | null) => NOW.test(value ?? "");
+  if (!values.some(isDay) && !values.some(isNow) && !HAS_DAY.test(sql)) return { nowAt: [] };
   const all = [...values];
   const text = withoutComments(sql).replace(UNCAST_STRING, (whole) =>
     isDay(whole.slice(1, -1)) ? `$${all.push(whole.slice(1, -1))}` : whole,
   );
-  if (!all.some(isDay) || !TAKES_PARAMETERS.test(text)) return undefined;
+  if (!TAKES_PARAMETERS.test(text)) return { nowAt: [], refused: values.find(isNow) ?? undefined };
+  if (!all.some(isDay) && !all.some(isNow)) return { nowAt: [] };
+  const types = await askParameterTypes(text, await reach());
+  const isOneOf = (wanted: ReadonlySet<number>, index: number) => wanted.has(types?.[index] ?? 0);
+  const isRefused = (value: string | null, index: number) =>
+    isNow(value)
+      ? !isOneOf(DATE_TYPES, index) && !isOneOf(TEXT_TYPES, index)
+      : isDay(value) && (!types || isOneOf(DATE_TYPES, index));
+  return {
+    nowAt: values.flatMap((value, index) => (isNow(value) && isOneOf(DATE_TYPES, index) ? index : [])),
+    refused: all.find(isRefused) ?? undefined,
+  };
+}
+
+/** The OIDs of the types of a statement's parameters. Undefined: the server cannot tell. */
+async function askParameterTypes(text: string, backend: Backend): Promise<number[] | undefined> {
   // A stopped backend may hold the lock of a table.
   const question = [
     encode("Q", "begin; set local lock_timeout = 1"),
@@ -34,8 +53,7 @@ export async function findRealDay(
   ];
   let left = 3;
   const bytes = Buffer.concat([...question, encode("S"), encode("Q", "rollback")]);
-  const reply = await (await reach()).ask(bytes, (message) => isReady(message) && --left === 0);
+  const reply = await backend.ask(bytes, (message) => isReady(message) && --left === 0);
   const types = reply.find((message) => readType(message) === "t");
-  const mayBeDate = (index: number) => !types || DATE_TYPES.has(types.readUInt32BE(7 + 4 * index));
-  return all.find((value, index) => isDay(value) && mayBeDate(index)) ?? undefined;
+  return types && Array.from({ length: types.readUInt16BE(5) }, (_, index) => types.readUInt32BE(7 + 4 * index));
 }

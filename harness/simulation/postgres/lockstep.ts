@@ -5,14 +5,14 @@ import { PATIENCE_MS } from "./backend.ts";
 import { type Batch, watchForEnd } from "./batches.ts";
 import { formatTime } from "./clock.ts";
 import type { Cluster } from "./cluster.ts";
-import { findRealDay } from "./day-words.ts";
+import { findTimeWords } from "./day-words.ts";
 import { ERRORS } from "./errors.ts";
 import { logIn } from "./handshake.ts";
 import { findBlockers, findHolders, isInCycle, isWaiting } from "./locks.ts";
 import { Logins, readDirectory } from "./logins.ts";
 import * as wire from "./protocol.ts";
 import { real } from "./real.ts";
-import { describeSpecialTime, isNow, rewriteForVirtualTime } from "./rewrite.ts";
+import { describeSpecialTime, rewriteForVirtualTime } from "./rewrite.ts";
 import { Session } from "./session.ts";
 import { NOTICES } from "./shadows.ts";
 import { parseTimeoutMs, type TimeoutName } from "./timeouts.ts";
@@ -149,11 +149,15 @@ export class Lockstep {
     if (OUTLIVES_A_SCHEDULE.test(sql)) refuse("ALTER SYSTEM, which would outlive the schedule. Use ALTER DATABASE");
     const values = bind ? wire.readBoundValues(bind) : [];
     const reach = () => this.cluster.reach(session.backend!.database);
-    const special = values.find(isNow) ?? (await findRealDay(sql, values, reach));
-    if (special) refuse(describeSpecialTime(`'${special}'`));
+    const { nowAt, refused } = await findTimeWords(sql, values, reach);
+    if (refused) refuse(describeSpecialTime(`'${refused}'`));
     if (NAMES_A_DATABASE.test(sql)) await this.cluster.closeIdle();
     const context = { now: () => this.formatTime(session.transactionNs), refuse };
-    const rewritten = messages.map((one) => wire.changeSql(one, (text) => rewriteForVirtualTime(text, context)));
+    const rewritten = messages.map((message) =>
+      message === bind
+        ? nowAt.reduce((changed, index) => wire.changeBoundValue(changed, index, context.now()), message)
+        : wire.changeSql(message, (text) => rewriteForVirtualTime(text, context)),
+    );
     this.setClock(session);
     session.backend!.send(Buffer.concat(rewritten), watchForEnd(batch, session.skips));
     await this.follow(session);

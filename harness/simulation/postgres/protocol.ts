@@ -59,9 +59,21 @@ export function readValues(message: Buffer, from = 5): Row {
   });
 }
 
-export function readBoundValues(bind: Buffer): Row {
+/** The offset of the count of a Bind's values. */
+function findBoundValues(bind: Buffer): number {
   const formats = bind.indexOf(0, bind.indexOf(0, 5) + 1) + 1;
-  return readValues(bind, formats + 2 + 2 * bind.readUInt16BE(formats));
+  return formats + 2 + 2 * bind.readUInt16BE(formats);
+}
+
+export const readBoundValues = (bind: Buffer): Row => readValues(bind, findBoundValues(bind));
+
+/** Gives one parameter of a Bind another text. */
+export function changeBoundValue(bind: Buffer, index: number, text: string): Buffer {
+  const skipValue = (at: number) => at + 4 + Math.max(0, bind.readInt32BE(at));
+  let from = findBoundValues(bind) + 2;
+  for (let skipped = 0; skipped < index; skipped++) from = skipValue(from);
+  const value = Buffer.from(text);
+  return encode("B", bind.subarray(5, from), int32(value.length), value, bind.subarray(skipValue(from)));
 }
 
 /** The OIDs of the types of the columns in a RowDescription. */

@@ -1,4 +1,5 @@
-import { applyEdits, type Edit, scanSql, type Token } from "./parser.ts";
+import type { ColumnDef } from "libpg-query";
+import { applyEdits, type Edit, parseSql, scanSql, type Token } from "./parser.ts";
 import { quoteString } from "./sql-text.ts";
 import { findTimeoutInBody, renameTimeouts } from "./timeout-statements.ts";
 
@@ -24,7 +25,9 @@ export function rewriteForVirtualTime(sql: string, context: RewriteContext, isBo
   for (const [index, token] of tokens.entries()) {
     const near: Near = (distance) => tokens[index + distance];
     const edit =
-      token.word === "" ? (editBody(near, context) ?? editSpecialTime(near, context, isBody)) : editKeyword(near);
+      token.word === ""
+        ? (editBody(near, context) ?? editSpecialTime(near, context, { sql, isBody }))
+        : editKeyword(near);
     if (edit) edits.push(edit);
   }
   return applyEdits(sql, edits);
@@ -58,7 +61,11 @@ function editBody(near: Near, context: RewriteContext): Edit | undefined {
 }
 
 /** Replaces or refuses a string such as `'now'`. */
-function editSpecialTime(near: Near, context: RewriteContext, isBody: boolean): Edit | undefined {
+function editSpecialTime(
+  near: Near,
+  context: RewriteContext,
+  { sql, isBody }: { sql: string; isBody: boolean },
+): Edit | undefined {
   const first = near(0)!;
   const word = /^'(now|today|tomorrow|yesterday)(\(\))?'$/i.exec(first.text)?.[1]?.toLowerCase();
   if (word === undefined) return undefined;
@@ -67,15 +74,26 @@ function editSpecialTime(near: Near, context: RewriteContext, isBody: boolean): 
   if (word === "now" && readWords(near, -1, 1, 2, 3, 4) === "( :: text ) ::" && isTimeAt(5))
     return { first, last: near(2), text: "now()" };
   const isCast = readWords(near, 1) === "::" && isTimeAt(2);
-  const isTime = isCast || (isTimeAt(-1) && readWords(near, -3, -2) !== "at time");
+  const isTyped = isTimeAt(-1) && readWords(near, -3, -2) !== "at time";
+  // The server reads such a default once, when it makes the column.
+  const isDefault = word === "now" && findTimeDefaults(parseSql(sql)).includes(first.start);
+  const isTime = isCast || isTyped || isDefault;
   if (word === "now" && isTime && !isBody) return { first, text: `'${context.now()}'` };
   if (word !== "now" && isCast) return { first, text: `("current_date"() + ${DAYS[word]})` };
   if (word === "now" || isTime) context.refuse(describeSpecialTime(first.text));
   return undefined;
 }
 
-/** Where a time is expected, the server reads this text as the real time. */
-export const isNow = (value: string | null | undefined): boolean => /^now(\(\))?$/i.test(value ?? "");
+/** The offsets of the defaults of the columns for times that a text defines, as in `created_at timestamp default 'now()'`. */
+function findTimeDefaults(node: unknown): number[] {
+  if (typeof node !== "object" || node === null) return [];
+  const { ColumnDef: column } = node as { ColumnDef?: ColumnDef };
+  if (!column) return Object.values(node).flatMap(findTimeDefaults);
+  const { String: type } = (column.typeName?.names?.at(-1) ?? {}) as { String?: { sval: string } };
+  if (!/^(timestamp(tz)?|date)$/.test(type?.sval ?? "")) return [];
+  const constraints = (column.constraints ?? []) as { Constraint: { raw_expr?: { A_Const?: { location: number } } } }[];
+  return constraints.flatMap(({ Constraint }) => Constraint.raw_expr?.A_Const?.location ?? []);
+}
 
 export const describeSpecialTime = (value: string): string =>
   `the value ${value}, which PostgreSQL reads from the real clock. Write now() or CURRENT_DATE`;

@@ -205,6 +205,11 @@ test("the name of a day is a usual text where no date is expected", async () => 
   expect(await printedBy("{ postgres: true }", body)).toEqual([[{ a: "TODAY", b: "tomorrow" }]]);
 });
 
+test("a parameter 'now' is virtual time where a time is expected, and a text elsewhere", async () => {
+  const body = `print(await query({ text: "select $1::text a, $2::int b, $3 = now() c", values: ["now", null, "NOW()"] }));`;
+  expect(await printedBy("{ postgres: true }", body)).toEqual([[{ a: "now", b: null, c: true }]]);
+});
+
 test("timeouts count wherever they are set, and for as long as PostgreSQL keeps them", async () => {
   const files = {
     "a.sql": "create table t (); create role slow login superuser; alter role slow set lock_timeout = '3s'",
@@ -242,7 +247,7 @@ test("what cannot be simulated is refused by name", async () => {
     ['await query("select pg_sleep(1)")', /pg_sleep\(\), which waits in real time/],
     ['await query("do $$ begin perform txid_current(); exception when others then null; end $$")', /txid_current\(\)/],
     [`await query("select now() > 'now'")`, /the value 'now'/],
-    ['await query({ text: "select $1::timestamptz", values: ["NOW()"] })', /the value 'NOW\(\)'/],
+    ['await query({ text: "select $1::time", values: ["NOW()"] })', /the value 'NOW\(\)'/],
     ['await query("do $$ begin set lock_timeout = 5; end $$")', /SET lock_timeout within a function/],
     [`await query("select now() > 'today'")`, /the value 'today'/],
     ['await query({ text: "select now() > $1", values: ["Yesterday"] })', /the value 'Yesterday'/],

@@ -24,6 +24,8 @@ test.each([
   ["select 'é'; SET LOCAL lock_timeout TO 5000", "select 'é'; SET LOCAL holdfast.lock_timeout = '5s'"],
   ["alter role a set lock_timeout = '1.5s'", "alter role a set holdfast.lock_timeout = '1500ms'"],
   ["show lock_timeout", "select current_setting('lock_timeout') as lock_timeout"],
+  ["create table é (at timestamp not null default 'now()')", "create table é (at timestamp not null default 'T')"],
+  ["alter table t add day date default 'now'", "alter table t add day date default 'T'"],
   ["select CURRENT_DATE, timestamp 'now'", `select "current_date"(), timestamp 'T'`],
 ])("%s becomes %s", (sql, rewritten) => {
   expect(rewrite(sql)).toBe(rewritten);
