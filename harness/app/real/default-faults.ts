@@ -23,7 +23,7 @@ interface Circumstances {
   environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** A managed Redis may be away for this long in a failover or while it is patched. */
+/** Google documents that a failover of Memorystore takes this long on average, if a repair is its cause. */
 const OUTAGE_MS = 30_000;
 /** Longer than the 10 s after which many clients give up, in ms. */
 const LATE_MS = 11_000;

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createStudy } from "../../../../harness/app/infer/profile.ts";
 import { planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
+import { makeExpectations } from "../../../../harness/app/real/expectations.ts";
 import { parseEvents } from "../../../../harness/app/record/events.ts";
 import { recoveryBoundMs } from "../../../../harness/app/trial/recovery-bound.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
@@ -95,6 +96,16 @@ test("a wrong clock that the program cannot be given is named as left out", () =
   const { faults, leftOut } = planFaults({ stated: { command: ["python", "worker.py"] } });
   expect(faults).not.toContain("worker-clock");
   expect(leftOut).toEqual(["worker-clock (install libfaketime, or start the program with node)"]);
+});
+
+test("the outage lasts as long as the repair of a managed Redis, so a client that gives up after 12 s fails", () => {
+  expect(planFaults({ only: ["refuse"] }).rounds[0][0].text).toBe("refuse(for=30s)");
+});
+
+test("the probe that confirms a recovery has a request for each connection of a usual pool", () => {
+  const requests = { ...plan, workers: 2, work: { from: "requests", perSecond: 20 } };
+  const { probeJobs } = makeExpectations(requests, profileOf("1 does J"), { topology: {}, node: {} });
+  expect(probeJobs).toEqual({ first: 4, confirming: 20 });
 });
 
 test("each topology has its failovers, and a tolerated fault counts once the user names it", () => {

@@ -14,7 +14,7 @@ const JOB_MS = 10;
 
 /**
  * Plays a trial on a fake clock. Two workers take jobs from one queue. The fault comes with two jobs, and `harm` does to the world what it leaves behind:
- * `awayMs` for each worker, `dueMs` for a job of the queue, or `isDataStuck`.
+ * `awayMs` for each worker, `dueMs` for a job of the queue, `isDataStuck`, a worker that `quits` after one more job, or a pool that `refusesEvery` nth job.
  */
 async function play(harm, { plan: stated = {}, expected = {}, canRetire = false } = {}) {
   const plan = { ...basePlan, workers: 2, work: { from: "bullmq", jobs: 2 }, ...stated };
@@ -32,6 +32,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
       const index = world.isDataStuck ? -1 : world.queue.findIndex(({ dueMs }) => dueMs <= 0);
       const job = world.queue[index];
       if (job) recorder.noteEffect({ identity: job.name, text: "" }, worker);
+      if (job && world.quits === worker) world.awayMs[worker - 1] = NEVER;
       if (job?.againAfterMs) job.dueMs = job.againAfterMs;
       else if (job) world.queue.splice(index, 1);
     }
@@ -66,8 +67,9 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
         for (let added = 0; added < jobs; added++) {
           const name = String(++lastJob);
           recorder.noteOffer(name);
-          recorder.noteOfferEnd(name, true);
-          world.queue.push({ name, dueMs: 0 });
+          const isAccepted = lastJob % world.refusesEvery !== 0;
+          recorder.noteOfferEnd(name, isAccepted);
+          if (isAccepted) world.queue.push({ name, dueMs: 0 });
         }
       },
       pending: () => 0,
@@ -86,7 +88,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
     isRunning: () => true,
     async restartWorkers(meanwhile) {
       await meanwhile?.();
-      world.awayMs = [0, 0];
+      Object.assign(world, { awayMs: [0, 0], quits: undefined, refusesEvery: undefined });
     },
     retireWorkers: canRetire && (async (workers) => workers.map((worker) => (world.awayMs[worker - 1] = NEVER))),
     show() {},
@@ -149,6 +151,17 @@ test("new workers tell stuck processes from stuck data", async () => {
 
 test("one stuck worker is found although the other does all the work", async () => {
   expect((await play(away(0, NEVER))).harms).toEqual(["stuck process"]);
+});
+
+test("a worker that does one last job after the fault has not recovered", async () => {
+  expect((await play((world) => (world.quits = 2))).harms).toEqual(["stuck process"]);
+});
+
+test("only the wide probe reaches the dead connection of a pool", async () => {
+  const playWith = (confirming: number) =>
+    play((world) => (world.refusesEvery = 10), { expected: { probeJobs: { first: 2, confirming } } });
+  expect((await playWith(2)).harms).toEqual([]);
+  expect((await playWith(20)).harms).toEqual(["stuck process"]);
 });
 
 test("a run that does not see polls lets the silent worker serve a probe alone", async () => {
