@@ -81,7 +81,7 @@ export const renewal: Checker = {
     holdsWithKeys(round) === 0 ? whyNoKeys(round) : "No job held the lock for longer than its lease.",
   cases: (round) =>
     round.holds.flatMap((hold) =>
-      [lostKey, ignoredLoss, shortened, extendedNothing, flood, lostAfterRelease].flatMap(
+      [lostKey, ignoredLoss, shortened, extendedNothing, takenAgain, flood, lostAfterRelease].flatMap(
         (find) => find(round, hold) ?? [],
       ),
     ),
@@ -302,6 +302,47 @@ function extendedNothing(round: LockRound, hold: Hold): Case | undefined {
     [invoke, "it extends the lock"],
     [end, "the renewal is said to have succeeded"],
   );
+}
+
+/**
+ * A lock that renews itself wrote its expired key anew, and let the job go on. No lock can prevent that a lease runs out during a pause.
+ * But if another worker has had the key meanwhile, a lock that can abort its job must do so.
+ */
+function takenAgain(round: LockRound, hold: Hold): Case | undefined {
+  const key = round.decidingKeyOf(hold);
+  if (round.renewal !== "auto" || key?.end?.how !== "expired" || key.endNs < hold.startNs) return undefined;
+  const { execution } = hold;
+  const since = round.entriesNamed(hold.key).filter(({ startNs }) => startNs > hold.startNs && startNs < hold.endNs);
+  const anew = since.find(
+    (entry) =>
+      entry.written.worker === execution.worker &&
+      !round.holderOf(entry) &&
+      entry.physicalKey === key.physicalKey &&
+      (entry.member ?? entry.value) === (key.member ?? key.value),
+  );
+  // With several servers, a renewal may write the key to some of them while a majority still has it.
+  if (!anew || anew.startNs < key.endNs) return undefined;
+  const wentOnNs = hold.endNs - anew.startNs;
+  const waitedNs = longestWaitMs(round, hold, anew.startNs, hold.endNs) * 1e6;
+  const isDelayed = round.faultsDuring({ startNs: anew.startNs + 1e6, endNs: hold.endNs }, execution.worker).length > 0;
+  if (wentOnNs <= NOTICES_WITHIN_NS + 2 * (waitedNs + round.errorNs) || (isDelayed && hold.endedBy === "lost"))
+    return undefined;
+  const rival = round
+    .holdsNamed(hold.key)
+    .find((other) => other !== hold && other.startNs > key.endNs && other.startNs < anew.startNs);
+  const meanwhile = rival ? `, and ${worker(rival.execution)} had held the lock since` : "";
+  const message = () =>
+    `The key of ${worker(execution)} for ${hold.key} had expired${meanwhile}. Its next renewal wrote the key anew, with ${commandOf(anew.written.event)}. The job went on for ${duration(wentOnNs)} without being told.`;
+  const isHarmless = !rival || isDelayed || !tellsHolder(round, hold) || round.capabilities.holders > 1;
+  const found = caseOf(
+    hold,
+    { tag: "renewal: taken again", atNs: anew.startNs, weight: rival ? 1 : 0, message, isHarmless },
+    [key.end.event, "its key has expired"],
+    [rival?.acquire.end, `${rival && worker(rival.execution)} is granted it`],
+    [anew.written.event, "the renewal writes the key anew"],
+    [hold.endEvent, "the job ends"],
+  );
+  return rival ? { ...found, executions: [execution, rival.execution] } : found;
 }
 
 /** How many commands the worker of a hold sent for it, on the server that got most of them. */

@@ -62,6 +62,7 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
     jobs: schedule.jobs.flatMap((job) => [job, jobAt(job.atMs + 10, 50, "k2"), jobAt(job.atMs + 20, 50, "k3")]),
   };
   yield* withMixedCommands(holder, schedule);
+  yield withLongWait(schedule);
   if (holders > 1) yield* withAllHolders(holders, schedule);
   if (renewal !== "auto") yield withOverdueJob(schedule, TTL_MS);
   // A lock may round the lease up to whole seconds, or choose it by itself. Then none of the above outlasts it.
@@ -72,6 +73,15 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
   // The counter of the fencing tokens must not expire while nobody uses the lock.
   const idleMs = Math.min(Math.max(IDLE_MS, holder.longestTtlMs + 5_000), LONGEST_IDLE_MS);
   yield { ...schedule, roundMs: idleMs + 1_000, jobs: [0, 200, idleMs].map((atMs) => jobAt(atMs, 50)) };
+}
+
+/**
+ * Four jobs ask for the key at once, and each ends within its lease. If the lock waits for its turn, the third one waits for longer than
+ * the TTL. Its lease must begin with the grant, and not with the call: the fourth is asking meanwhile.
+ */
+function withLongWait(schedule: Schedule): Schedule {
+  const jobs = [0, 10, 20, 30].map((atMs) => jobAt(atMs, 0.6 * TTL_MS));
+  return { ...schedule, workers: MAX_WORKERS, concurrency: 3, jobs };
 }
 
 /** A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job. */
@@ -192,6 +202,9 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   // Another job of the same worker ends right after a renewal. This must not stop the renewals.
   const beside = [jobAt(0, 2.1 * TTL_MS), jobAt(renewalMs - 50, 100, "k2")];
   yield { ...schedule, workers: 1, concurrency: 3, jobs: beside };
+  // The holder pauses for longer than its lease, and a rival comes and goes. The next renewal finds no key, and must tell the job.
+  const pause: Fault = { name: "worker-stop", worker, forMs: TTL_MS + 300, when: SOON };
+  yield { ...schedule, workers: 2, jobs: [jobAt(0, 2.1 * TTL_MS), jobAt(PAST_LEASE_MS, 100)], faults: [pause] };
   // No further renewal arrives. The holder must learn of its loss in time: also after a late reply, after a step of its clock, and beside other jobs.
   const cut = (afterMs: number) => cutOff(worker, { from: 1, to: nodes }, at(renewalMs + afterMs));
   const rivals = [4, 40, 50].map((afterMs) => jobAt(renewalMs + TTL_MS + afterMs, 300));

@@ -7,7 +7,7 @@ import { findMargins, longLease, type Margin } from "./margins.ts";
 import { withRenewal } from "./observe.ts";
 import type { Subject } from "./play.ts";
 import type { ScheduleRunner } from "./runner.ts";
-import type { KnownDefect, Schedule } from "./schedule.ts";
+import { type KnownDefect, type Schedule, stepsOf } from "./schedule.ts";
 import { type Searched, type SearchOptions, search, searchAgain } from "./search.ts";
 import { unfinishedTable, withDoubt } from "./table.ts";
 
@@ -107,8 +107,12 @@ async function searchAndMeasure(
     };
     const isTimeOver = () => (isCutShort = "timeMs" in budget && usedMs > MARGINS_SHARE * budget.timeMs);
     const { holders } = subject.lock.capabilities;
+    const broken = searched.defects.map(({ schedule }) => schedule);
+    const failsWithoutFault = searched.defects.some(
+      ({ inherent, schedule }) => !inherent && stepsOf(schedule).length === 0,
+    );
     const margins = [
-      ...(await findMargins({ renewal, holder, holders }, breaks, isTimeOver)),
+      ...(await findMargins({ renewal, holder, holders, broken, failsWithoutFault }, breaks, isTimeOver)),
       ...longLease(ownLeaseMs),
     ];
     return { ...explored, margins, warnings: isCutShort ? [...warnings, MARGINS_MISSING] : warnings };

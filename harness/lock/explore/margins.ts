@@ -37,6 +37,10 @@ export interface MeasuredLock {
   holder: Holder;
   /** How many may hold the lock at the same time. */
   holders?: number | undefined;
+  /** The schedules of the defects and limits that the search has found. No margin may allow what one of them shows to break the lock. */
+  broken?: readonly Schedule[] | undefined;
+  /** True: a defect needs no fault. */
+  failsWithoutFault?: boolean | undefined;
 }
 
 function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
@@ -129,11 +133,14 @@ export async function findMargins(
 ): Promise<Margin[]> {
   // These schedules never fill a semaphore, so they would not put it to the test.
   if ((lock.holders ?? 1) > 1) return [];
-  if (await breaks(askedFor(SHORT_JOB_MS, lock.renewal))) return [];
+  if (lock.failsWithoutFault || (await breaks(askedFor(SHORT_JOB_MS, lock.renewal)))) return [];
   const margins: Margin[] = [];
   for (const { fault, say, ...varied } of variedOf(lock)) {
     if (isTimeOver()) break;
-    const breaksMs = await smallestBreaking(varied, breaks);
+    const found = (lock.broken ?? []).flatMap((schedule) => variedFinding(schedule, fault) ?? []);
+    const sizesMs: number[] = [];
+    for (const one of [varied, ...found]) sizesMs.push((await smallestBreaking(one, breaks)) ?? Infinity);
+    const breaksMs = sizesMs.some(Number.isFinite) ? Math.min(...sizesMs) : null;
     const standsMs = breaksMs === null ? LONGEST_MS : Math.max(0, breaksMs - STEP_MS - ASK_EVERY_MS);
     const howMuch =
       breaksMs === null
@@ -144,6 +151,19 @@ export async function findMargins(
     margins.push({ fault, told: say(howMuch), standsMs, breaksMs });
   }
   return margins;
+}
+
+/** Varies the size of the only fault of a finding, if this is the fault of the margin. The search may have found a worse moment for it. */
+function variedFinding(schedule: Schedule, name: string): Pick<Varied, "schedules" | "lengthsMs"> | undefined {
+  const [fault, ...others] = schedule.faults;
+  if (!fault || others.length > 0) return undefined;
+  const varied = (sizeMs: number, resized: (ms: number) => Fault) => ({
+    schedules: (ms: number) => [{ ...schedule, faults: [resized(ms)] }],
+    lengthsMs: [sizeMs],
+  });
+  if (fault.name === "worker-clock" && name === `worker-clock ${fault.stepMs > 0 ? "forward" : "back"}`)
+    return varied(Math.abs(fault.stepMs), (ms) => ({ ...fault, stepMs: Math.sign(fault.stepMs) * ms }));
+  return fault.name === name && "forMs" in fault ? varied(fault.forMs, (forMs) => ({ ...fault, forMs })) : undefined;
 }
 
 async function smallestBreaking(

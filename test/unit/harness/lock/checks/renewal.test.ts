@@ -156,3 +156,27 @@ test("a lease that began with the call, and ran out because Redis paused, is not
   expect(judged([])).toEqual(["ran out"]);
   expect(judged([fault(from, "inject", pause), fault(from + 900, "heal", pause)])).toEqual([]);
 });
+
+test("a lock that renews itself writes its expired key anew, in a script", () => {
+  const rival = [
+    ...execution({
+      worker: 2,
+      acquire: [from + 1_200, from + 1_205, { token: "t2" }],
+      release: [from + 1_300, from + 1_305],
+    }),
+    command(from + 1_202, "SET k1 t2 NX PX 1000", { by: 2 }),
+    command(from + 1_302, "DEL k1", { by: 2 }),
+  ];
+  const taken = (events: HistoryEvent[]) =>
+    renewal
+      .check(runOf([...awake, ready(0, 1, { renewal: "auto", tellsLoss: true }), set(), ...events], { ttlMs: 1_000 }))
+      .filter((finding) => finding.class === "taken again");
+  const anew = renew(1_500, "SET k1 t1 PX 1000");
+  expect(taken([...hold(2_000), ...anew])).toMatchObject([{ kind: "warning" }]);
+  expect(taken([...hold(2_000), ...rival, ...anew])).toMatchObject([
+    { kind: "violation", message: expect.stringContaining("worker 2 had held the lock since") },
+  ]);
+  // The job is told at once, or the renewal extends nothing.
+  expect(taken([...hold(2_000, { lost: from + 1_505 }), ...rival, ...anew])).toEqual([]);
+  expect(taken([...hold(2_000), ...rival, ...renew(1_500, "GET k1")])).toEqual([]);
+});

@@ -123,3 +123,12 @@ test("a lease of the lock's own is told if it is twice the one that was asked fo
   expect(longLease(2_399)).toEqual([]);
   expect(longLease(2_400)).toMatchObject([{ fault: "worker-kill", standsMs: 2_400, breaksMs: null }]);
 });
+
+test("no margin allows a fault with which the search has broken the lock", async () => {
+  const pause = { name: "worker-stop", worker: 1, when: { atMs: 777 }, forMs: 1_300 };
+  const broken = [{ workers: 3, jobs: [], faults: [pause], seed: 0 }];
+  const atThatMoment = breaksIf(({ when, forMs }) => when?.atMs === 777 && forMs >= 600);
+  const [stop] = await findMargins({ ...renewing, broken }, atThatMoment);
+  expect(stop).toMatchObject({ told: "A worker may pause for up to 0.45 s.", breaksMs: 600 });
+  expect(await findMargins({ ...renewing, failsWithoutFault: true }, atThatMoment)).toEqual([]);
+});
