@@ -363,7 +363,8 @@ export function commandsOfHold(round: LockRound, hold: Hold): number {
 }
 
 function flood(round: LockRound, hold: Hold): Case | undefined {
-  const heldNs = hold.endNs - hold.startNs;
+  // A lease may be over before its grant.
+  const heldNs = Math.max(0, hold.endNs - hold.startNs);
   // Where a worker calls extend itself, the lock may send two commands for each call.
   const allowed =
     round.capabilities.nodes * (10 + (10 * heldNs) / (round.ttlMs * 1e6) + 2 * hold.execution.extends.length);
