@@ -33,5 +33,23 @@ export const areas: Area[] = [
   },
   { sources: ["harness/lock/explore"], tests: [`${unit}/lock/explore/*.test.ts`, `${unit}/lock/virtual/play.test.ts`] },
   { sources: ["harness/app/judge"], tests: [`${unit}/app/judge.test.ts`] },
+  {
+    sources: ["harness/app/program/effects.ts", "harness/app/program/effect-lists.ts"],
+    tests: [`${unit}/app/effects.test.ts`, `${unit}/app/effect-sources.test.ts`],
+  },
+  {
+    sources: ["ledger", "recorder", "read-record", "read-round", "incidents"].map(
+      (name) => `harness/app/record/${name}.ts`,
+    ),
+    tests: ["ledger", "recorder", "read-record", "explain"].map((name) => `${unit}/app/${name}.test.ts`),
+  },
+  {
+    sources: ["harness/results/known.ts", "harness/api/known"],
+    tests: [`${unit}/results/known.test.ts`, `${unit}/api/known-*.test.ts`],
+  },
+  {
+    sources: ["reports/compare"],
+    tests: ["judge", "verdict", "series", "*"].map((name) => `test/unit/reports/compare/${name}.test.ts`),
+  },
   { sources: ["harness/faults/driver.ts"], tests: [`${unit}/faults/driver*.test.ts`] },
 ];

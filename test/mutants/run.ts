@@ -62,7 +62,7 @@ async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: numb
     ignorePatterns: ["/docs", "/harness-results", "/test/compatibility"],
     disableTypeChecks: false,
     // Generous, because a run that is only slow would count as caught.
-    timeoutMS: 20_000,
+    timeoutMS: 60_000,
     reporters: process.stdout.isTTY ? ["progress"] : [],
     logLevel: "error" as never,
     tempDirName,

@@ -16,7 +16,8 @@ export default defineConfig({
   test: {
     include,
     isolate: false,
-    testTimeout: 10_000,
+    // Generous, because a test that is only slow on a busy machine would count as one that caught its mutant.
+    testTimeout: 60_000,
     sequence: { sequencer: AsListed },
   },
 });

@@ -129,3 +129,12 @@ test("--known names a file that must exist, and without it the one in the folder
   expect(await load(undefined)).toHaveLength(2);
   expect(await load("none")).toEqual([]);
 });
+
+test("entries stand apart, in the form of a block", () => {
+  const path = fileWith("schema: harness.known/1\nfindings: []\n");
+  addToKnownFile(path, "app", [found(["a", "b"]), found([], { property: "p" })], "why");
+  const entry = (property, faults) =>
+    `  - command: app\n    subject: node a.js\n    property: ${property}\n    faults:\n      - ${faults}\n` +
+    `    example: "It said: no"\n    reason: why\n`;
+  expect(readFileSync(path, "utf8")).toContain(`findings:\n${entry("never", "a + b")}\n${entry("p", "none")}`);
+});

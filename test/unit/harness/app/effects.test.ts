@@ -22,3 +22,13 @@ test("a pattern may name a field of a JSON line, or be anchored at the ends of i
   expect(jobIn(line, /^.+$/)).toBe(line);
   expect(jobIn(line, sent)).toBeUndefined();
 });
+
+test.each([
+  ['sent invoice a"b', sent, 'a"b'],
+  ['{"msg":"sent invoice 7\\q"}', sent, "7\\q"],
+  ['msg="sent 7"', /^sent (\S+)$/, "7"],
+  ['said "sent 7"', /^sent (\S+)$/, undefined],
+  ['{"msg":"sent 7 "}', /^sent \S+$/, "sent 7"],
+])("the line %s names, by %s, the job %s", (line, pattern, job) => {
+  expect(jobIn(line, pattern)).toBe(job);
+});

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { tagOf } from "../../../../harness/results/causes.ts";
 import {
   applyAccepted,
   explainKnownOnly,
@@ -11,6 +12,9 @@ import { readTested } from "../../../../harness/results/tested.ts";
 import { covers } from "../../../../harness/verdict/finding-key.ts";
 import { findReporter } from "../../../../reports/registry.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
+import { benchResult } from "../../../fixtures/results/bench-result.ts";
+import { exploreResult } from "../../../fixtures/results/explore-result.ts";
+import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
 const entry = {
   command: "app",
@@ -114,4 +118,42 @@ test("up to three known violations are named, and more are counted", () => {
     explainKnownOnly({ properties: [...names].map((name) => ({ name, state: "violated", message: "m" })) });
   expect(explain("abca")).toBe('No new finding. Still violated, as is known: "a", "b", "c".');
   expect(explain("abcd")).toBe("No new finding. Still violated, as is known: 4 properties.");
+});
+
+test("a search has judged its known findings itself, and each simulation of a suite gets its own entries", () => {
+  const search = simulationResult();
+  const accepted = [{ command: "explore", subject: search.simulation, property: search.properties![0]!.name }] as never;
+  const judged = applyAccepted(search, accepted);
+  expect(judged).toMatchObject({ status: "failed", known: [{ outcome: "occurred" }], properties: search.properties });
+  const suite = applyAccepted({ ...search, simulations: [search, { ...search, simulation: "other" }] }, accepted);
+  expect(suite.simulations.map(({ known }) => known?.length)).toEqual([1, undefined]);
+});
+
+test("of several locks, each has its own known findings", () => {
+  const violated = (arm) => ({ name: "ownership", arm, state: "violated", message: "m" });
+  const result = { ...exploreResult(), properties: [violated("a"), violated("b")] } as never;
+  const judged = applyAccepted(result, [{ command: "explore", subject: "a", property: "ownership" }]);
+  expect(judged.properties.map(({ isKnown }) => isKnown)).toEqual([true, undefined]);
+});
+
+test("a new defect of a lock comes before a known one, and before one that no lock can prevent", () => {
+  const search = exploreResult();
+  const [first, second] = search.findings.map(tagOf);
+  const properties = [{ name: "p", arm: "my-lock", state: "violated", message: "m", findings: [first, second] }];
+  const accepted = [first, "other"].map((kind) => ({ command: "explore", subject: "my-lock", property: "p", kind }));
+  const limit = { ...search.defects[2], findings: [1] };
+  const result = {
+    ...search,
+    properties,
+    defects: [limit, { ...search.defects[0], findings: [0, 1] }, search.defects[1]],
+  };
+  const files = applyAccepted(result as never, accepted as never).defects.map(({ file }) => file);
+  expect(files).toEqual(["defect-2.json", "defect-3.json", "defect-1.json"]);
+});
+
+test("a result without properties, or without findings that have keys, is read", () => {
+  expect(judge({}, { ...appResult(), properties: undefined }).known).toMatchObject([{ outcome: "occurred" }]);
+  const bench = benchResult();
+  expect(judge({}, bench)).toBe(bench);
+  expect([recallAccepted(bench), listNewFindings(bench)]).toEqual([[], []]);
 });

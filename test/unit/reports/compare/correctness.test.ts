@@ -1,7 +1,9 @@
 import { expect, test } from "vitest";
 import type { MatrixCell } from "../../../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../../../harness/results/result-schema.ts";
+import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
 import { changeRows } from "../../../../reports/summary/compare.ts";
+import { appResult } from "../../../fixtures/results/app-result.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { convergeResult, failedConvergeResult } from "../../../fixtures/results/converge-result.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
@@ -53,4 +55,140 @@ test.each<[string, string, RunResult]>([
   const head = { ...base, status: "unknown" as const };
   expect(compared(base, head, { paired: false })).toMatchObject({ verdict: "inconclusive", status });
   expect(compared(base, head, { paired: false, strict: true }).status).toBe("unknown");
+});
+
+/** Each row in one line. A "!" marks one that fails the comparison. */
+const rows = (base, head) =>
+  compareCorrectness(base, head).map(
+    (row) => `${row.change}${row.fails ? "!" : ""} ${row.group}: ${row.what}: ${row.base} → ${row.head}`,
+  );
+const finding = (more = {}) => ({ arm: "set-nx", check: "c", class: "k", count: 1, ...more });
+const withFindings = (...findings) => ({ ...lock, findings });
+const withJobs = (jobs, findings = [], name = "set-nx") => ({
+  ...withFindings(...findings),
+  arms: lock.arms.map((arm) => (arm.name === name ? { ...arm, jobs: { ...arm.jobs, ...jobs } } : arm)),
+});
+
+test.each([
+  [withFindings(finding()), ["appeared! set-nx: c: k: none → once"]],
+  [withFindings(finding({ count: 2 })), ["appeared! set-nx: c: k: none → 2 times"]],
+  [withFindings(finding({ inherent: true })), []],
+  [withJobs({ lost: 2 }), ["appeared! set-nx: Jobs were lost: none → 2"]],
+  [withJobs({ duplicated: 5, inherentDuplicates: 2 }), ["appeared! set-nx: Jobs ran twice or more: none → 3"]],
+  [withJobs({ duplicated: 2, inherentDuplicates: 2 }), []],
+])("what a lock newly does wrong: %#", (head, expected) => {
+  expect(rows(lock, head)).toEqual(expected);
+});
+
+test.each([
+  [{ lost: 1 }, "lost work", "Jobs were lost"],
+  [{ duplicated: 1 }, "duplicates", "Jobs ran twice or more"],
+])("%j is a row of its own only if no finding of this lock says it", (jobs, check, what) => {
+  const hasRow = (...findings) => rows(lock, withJobs(jobs, findings)).some((row) => row.includes(`: ${what}:`));
+  expect(hasRow(finding(), finding({ check }))).toBe(false);
+  expect(hasRow(finding(), finding({ check, arm: "none" }))).toBe(true);
+});
+
+test("a duplicate that no lock can prevent does not hide others, and duplicates of a baseline are expected", () => {
+  expect(rows(lock, withJobs({ duplicated: 1 }, [finding({ check: "duplicates", inherent: true })]))).toHaveLength(1);
+  const baselines = (duplicated) => ({ ...lock, arms: withJobs({ duplicated }, [], "none").arms.slice(0, -1) });
+  expect(rows(baselines(0), baselines(9))).toEqual([]);
+});
+
+test("a failure has vanished only if each of its faults struck again", () => {
+  const base = withFindings(finding());
+  expect(rows(base, base)).toEqual(["remained set-nx: c: k: once → once"]);
+  expect(rows(base, lock)).toEqual(["vanished set-nx: c: k: once → none"]);
+  const [{ name }] = lock.faults;
+  const missed = lock.faults.map((fault) => (fault.name === name ? { ...fault, injectedAtMs: null } : fault));
+  expect(rows(base, { ...lock, faults: missed })).toEqual(["unknown set-nx: c: k: once → not tested there"]);
+  expect(rows({ ...base, faults: missed }, { ...lock, faults: missed })[0]).toMatch(/^vanished/);
+});
+
+test("locks are told apart by name, unless each side has one", () => {
+  const run = (locks, arm) => ({ ...lockResult({ rounds: 1, locks }), findings: [finding({ arm })] });
+  const changes = (base, head) => rows(base, head).map((row) => row.split(":")[0]);
+  expect(changes(run(["a"], "a"), run(["b"], "b"))).toEqual(["remained b"]);
+  expect(changes(run(["a"], "a"), run(["b"], "none"))).toEqual(["vanished a", "appeared! none"]);
+  expect(changes(run(["a", "b"], "a"), run(["b"], "b"))).toEqual(["unknown a", "appeared! b"]);
+  expect(changes(run(["b"], "b"), run(["a", "b"], "a"))).toEqual(["vanished b", "appeared! a"]);
+});
+
+test("results of programs without trials are compared by check and class", () => {
+  const older = (...findings) => ({ ...appResult(), trials: undefined, findings });
+  const lost = finding({ arm: "app", count: 2, evidence: [] });
+  expect(rows(older(lost), { ...appResult(), findings: [{ ...lost, class: "other" }] })).toEqual([
+    "vanished app: c: k: 2 × → none",
+    "appeared! app: c: other: none → 2 ×",
+  ]);
+});
+
+test("a defect has vanished only if the search went as far, with as many faults", () => {
+  const base = { ...exploreResult(), config: { skipFaults: ["worker-kill"] } };
+  const change = (schedules, skipFaults, findings = []) =>
+    rows(base, { ...search(schedules), config: { skipFaults }, findings })[0]!.replace(/ .*: /, " ");
+  expect(change(73, undefined)).toBe("vanished found → none");
+  expect(change(73, ["worker-kill"], [base.findings[2], base.findings[1]])).toBe("vanished found → none");
+  for (const unsure of [change(72, []), change(73, ["worker-kill", "worker-stop"])])
+    expect(unsure).toBe("unknown found → not tested there");
+});
+
+test("a divergence has vanished only if the schedule that showed it ran again", () => {
+  const run = (...crdts) => ({ kind: "converge", status: "passed", crdts });
+  const crdt = (schedules, more = {}) => ({ name: "a", schedules, failed: {}, failures: [], ...more });
+  const failures = [
+    { oracle: "x", index: 9 },
+    { oracle: "y", index: 0 },
+  ];
+  const base = run(crdt(50, { failed: { x: 2, z: 3 }, failures }));
+  const changes = (...crdts) => rows(base, run(...crdts)).map((row) => row.replace(/ .*: (.*) →.*/, " $1"));
+  expect(changes(crdt(10))).toEqual(["vanished 2 schedules", "vanished found", "unknown 3 schedules"]);
+  expect(changes(crdt(9), crdt(99, { name: "b" }))).toEqual([
+    "unknown 2 schedules",
+    "vanished found",
+    "unknown 3 schedules",
+  ]);
+});
+
+const cells = (brokenOnPurpose, ...verdicts) => ({
+  kind: "matrix",
+  locks: [{ name: "a", brokenOnPurpose }],
+  cells: verdicts.flatMap((verdict, index) =>
+    verdict ? { lock: "a", scenario: `s${index}`, verdict, checks: [] } : [],
+  ),
+});
+
+test.each([
+  [false, "held", "held", undefined],
+  [false, "held", "hung", "appeared!"],
+  [false, undefined, "broke", "appeared!"],
+  [false, undefined, "unknown", undefined],
+  [false, "unknown", "unknown", undefined],
+  [false, "broke", "hung", "remained"],
+  [false, "broke", "held", "vanished"],
+  [false, "broke", "unknown", "unknown"],
+  [true, "broke", "broke", undefined],
+  [true, "held", "held", undefined],
+  [true, undefined, "held", undefined],
+  [true, undefined, "broke", undefined],
+  [true, "broke", "held", "appeared!"],
+  [true, "held", "broke", "vanished"],
+])("a cell of a lock that is broken on purpose (%s), from %s to %s: %s", (onPurpose, was, is, change) => {
+  const expected = change ? [`${change} a: s0: ${was ?? "not run"} → ${is}`] : [];
+  expect(rows(cells(onPurpose, was), cells(onPurpose, is))).toEqual(expected);
+});
+
+test("a cell names its checks", () => {
+  const head = cells(false, "broke");
+  head.cells[0].checks = ["x", "y"];
+  expect(rows(cells(false), head)[0]).toContain("a: s0 (x, y):");
+});
+
+test.each([
+  [5, "5 cells that broke in the base did not run in the head: a in s2, a in s3, a in s4, a in s5, a in s6."],
+  [7, expect.stringMatching(/a in s6, and 2 more\.$/)],
+])("%d broken cells that did not run again are a warning", (count, warning) => {
+  const base = { ...matrixResult(), ...cells(false, "broke", "held", ...Array(count).fill("broke")) };
+  const head = { ...matrixResult(), ...cells(false, "broke") };
+  expect(compared(base as never, head as never).warnings).toEqual([warning]);
 });

@@ -61,3 +61,38 @@ test("a finding that the base did not test for fails the comparison, unless it i
   const known = [{ subject: search.simulation, property: search.counterexample!.property, outcome: "occurred" }];
   expect(compared(base, { ...search, known }, { paired: false }).correctness).toMatchObject([{ ...row, fails: false }]);
 });
+
+const rows = (base, head) => compared(base, head, { paired: false }).correctness;
+
+test("a row names the finding once, with its state on each side", () => {
+  const row = { group: "app", what: '"exactly once" (duplicates) with worker-stop', fails: false };
+  const twice = { ...app, findings: [...app.findings, ...app.findings] };
+  const moved = (result) => ({ ...result, program: ["node", "head/worker.js"] });
+  expect(rows(twice, moved(app))).toEqual([{ ...row, change: "remained", base: "violated", head: "violated" }]);
+  expect(rows(app, passedApp())).toEqual([{ ...row, change: "vanished", base: "violated", head: "none" }]);
+  const known = [{ subject: "node worker.js", property: "exactly once", outcome: "occurred" }];
+  expect(rows(passedApp(), { ...app, known })).toEqual([
+    { ...row, change: "appeared", base: "none", head: "violated", fails: true },
+  ]);
+});
+
+test("a finding that needs a further fault is the same one, on either side", () => {
+  const anyFault = appWith({ fault: null });
+  for (const both of [rows(app, anyFault), rows(anyFault, app)]) expect(both).toMatchObject([{ change: "remained" }]);
+});
+
+test("simulations are told apart by name, unless each side has one", () => {
+  const named = (simulation, result) => ({ ...result, simulation });
+  const passed = passedSearch(["worker-kill"]);
+  const suite = (...simulations) => ({ ...search, simulations });
+  expect(rows(named("a", search), named("b", passed))).toMatchObject([{ group: "a", change: "vanished" }]);
+  expect(rows(named("a", passed), named("b", search))).toMatchObject([{ group: "b", base: "none" }]);
+  expect(rows(suite(named("a", search), named("b", passed)), suite(named("b", search)))).toMatchObject([
+    { group: "a", change: "unknown" },
+    { group: "b", change: "appeared", base: "none" },
+  ]);
+  expect(rows(suite(named("b", search)), suite(named("a", search), named("b", passed)))).toMatchObject([
+    { group: "b", change: "vanished" },
+    { group: "a", change: "appeared", base: "not tested there" },
+  ]);
+});

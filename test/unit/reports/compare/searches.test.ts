@@ -51,3 +51,23 @@ test("a search that ended before the other one found a defect may have it, too",
   short.tried.schedules = 50;
   expect(compare(short, exploreResult()).warnings[0]).toContain('The base may have "exclusion: expired hold", too');
 });
+
+test("a margin at which nothing broke is a lower bound, and a search without margins has none to compare", () => {
+  const open = search({ "worker-stop": 2_000 });
+  open.margins[0]!.breaksMs = null;
+  expect(compare(open, search(stop)).correctness).toMatchObject([{ base: "2 s or more", head: "0.9 s", fails: true }]);
+  expect(compare(search({}), search({ "worker-kill": 5_000 }))).toMatchObject({
+    correctness: [],
+    warnings: ["Not compared: the base has no margin for worker-kill."],
+  });
+});
+
+test.each([
+  [72, [], 2],
+  [73, [], 0],
+  [72, exploreResult().defects.slice(0, 1), 1],
+])("after %d schedules, a search may still have the defects that it lacks: %#", (schedules, defects, warnings) => {
+  const short = { ...exploreResult(), defects };
+  short.tried.schedules = schedules;
+  expect(compare(short, exploreResult()).warnings).toHaveLength(warnings);
+});

@@ -1,0 +1,207 @@
+import { describe, expect, test } from "vitest";
+import { GIVEN_STEP } from "../../../../harness/app/plan.ts";
+import { readRecord } from "../../../../harness/app/record/read-record.ts";
+import { parseRounds } from "../../../../harness/app/record/read-round.ts";
+import { plan } from "../../../fixtures/results/app-result.ts";
+import { roundOf } from "./story.ts";
+
+const byOne = { ...plan, work: { from: "bullmq", queue: "mail", data: "{}", jobs: 2, perSecond: 1 } };
+const calm = "1 0 adds 1;; 2 1 locks lock:1 1000;; 3 1 does 1;; 4 1 unlocks lock:1;; 5 0 mark drained";
+
+/** The record of a baseline and further rounds. */
+function read(stories, stated = {}, baseline = calm) {
+  const rounds = [baseline, ...stories].map((story, index) => roundOf(index + 1, story));
+  return readRecord({ ...byOne, ...stated }, parseRounds({ ...byOne, ...stated }, rounds));
+}
+const step = (name) => `0 0 mark step ${JSON.stringify({ name })}`;
+const trialsOf = (...trials) =>
+  `0 0 mark trials ${JSON.stringify({ trials: trials.map((trial) => ({ graceful: false, losesWrites: false, ...trial })) })}`;
+const planned = (...trials) => `${step("crash")};; ${trialsOf(...trials)}`;
+
+test("the guarantee and the bound are the user's, and without effects there is no guarantee", () => {
+  expect(read([])).toMatchObject({ guarantee: "exactly-once", hasOwnBound: false, guesses: [] });
+  expect(read([], { guarantee: "at-least-once", recoverWithinMs: 1 })).toMatchObject({
+    guarantee: "at-least-once",
+    hasOwnBound: true,
+  });
+  expect(read([], { effects: undefined }).guarantee).toBeUndefined();
+});
+
+test("a round that ended while its workers started is left out, and one without its last mark is not complete", () => {
+  const { trials } = read(["1 1 is started", planned({ fault: "reset" })]);
+  expect(trials).toMatchObject([
+    { id: 0, round: 1, fault: null, faults: [], isComplete: true, missed: undefined },
+    { id: 1, round: 3, fault: "reset", isComplete: false, missed: "The fault reset did not happen." },
+  ]);
+});
+
+test.each([
+  ["command", '{"undone":["b"]}', expect.stringMatching(/^No effect was seen of .*\bb\b/)],
+  ["command", '{"undone":[]}', undefined],
+  ["program", '{"undone":["b"]}', undefined],
+])("work from a %s whose baseline ends with %s has the doubt %j", (from, detail, missed) => {
+  const baseline = `1 0 starts;; 2 0 mark load-end;; 3 1 does a;; 4 0 mark copies-ended ${detail}`;
+  expect(read([], { work: { from, command: "x" } }, baseline).trials[0].missed).toEqual(missed);
+});
+
+describe("trials that share a round", () => {
+  const shared = (story) =>
+    read([
+      `${planned({ fault: "worker-terminate", graceful: true }, { fault: "reset" }, { fault: "worker-kill" })};;
+      100 0 fault worker-terminate worker:1;; 200 0 fault worker-kill worker:2;; 300 0 fault reset worker:3;; ${story}`,
+    ]);
+
+  test("have the work and the healing of the first that is not graceful", () => {
+    const { trials, ledger } = shared(
+      '1 0 adds 7;; 2 1 does 7;; 400 0 mark healing {"healedNs":4,"boundMs":5,"allowances":[]}',
+    );
+    expect(trials.slice(1).map(({ id, sharesWith, startNs, healing }) => [id, sharesWith, startNs, healing])).toEqual([
+      [1, 2, 100e6, undefined],
+      [2, undefined, 100e6, { healedNs: 4, boundMs: 5, attempts: [] }],
+      [3, 2, 200e6, undefined],
+    ]);
+    expect(ledger.map(({ trial }) => trial)).toEqual([0, 2]);
+  });
+
+  test.each([
+    ["150 1 does 7;; 160 3 does 7", 1],
+    ["50 1 does 7;; 60 3 does 7", 2],
+    ["100 2 locks lock:7 1000;; 150 2 does 7;; 200 2 is killed;; 1200 4 locks lock:7 1000;; 1250 4 does 7", 3],
+  ])("the repeat in %s belongs to trial %d", (story, trial) => {
+    expect(shared(`1 0 adds 7;; ${story}`).ledger.at(-1).trial).toBe(trial);
+  });
+
+  test.each([
+    ["100 1", 1],
+    ["99 1", 2],
+    ["400 2", 3],
+    ["400 0", 2],
+  ])("a crash at %s belongs to trial %d", (at, trial) => {
+    expect(shared(`${at} is crashed {"code":1}`).incidents).toMatchObject([{ trial }]);
+  });
+});
+
+test("a trial has the faults that struck for it", () => {
+  const strike = (ms, trial) =>
+    `${ms} 0 fault reset worker:1;; ${ms} 0 mark strike {"trial":${trial},"fault":"f${ms}"}`;
+  const missed = '30 0 mark missed {"trial":2,"why":"met no job"}';
+  const three = planned({ fault: "reset" }, { fault: "reset" }, { fault: "reset", role: "api" });
+  const { trials } = read([`${three};; ${strike(10, 1)};; ${strike(20, 0)};; ${missed}`]);
+  expect(trials.slice(1).map(({ faults, missed }) => [faults.map(({ id }) => id), missed])).toEqual([
+    [["f20"], undefined],
+    [["f10"], undefined],
+    [[], "The fault reset of the role api met no job."],
+  ]);
+});
+
+test("the last try of an aimed fault says whether it struck", () => {
+  const aimed = { fault: "reset", aimed: true };
+  const misses = [aimed, { ...aimed, role: "api" }, { ...aimed, fault: "refuse" }, { fault: "reset" }];
+  const rounds = [planned(...misses), `${planned(aimed)};; 1 0 fault reset worker:1`, planned({ fault: "reset" })];
+  expect(read(rounds).trials.map(({ missed }) => missed !== undefined)).toEqual([
+    ...[false, false, true, true, true],
+    ...[false, true],
+  ]);
+});
+
+test.each([
+  ['["a"]', ["x", "a"]],
+  ['["a","b"]', ["x", undefined]],
+])("lost work that was counted gets the names %s only if they can all be its own", (undone, names) => {
+  const story = `${planned({ fault: "reset" })};; 1 0 adds 7;; 2 1 does x;; 3 0 adds 8;; 9 0 mark copies-ended {"undone":${undone}}`;
+  const { ledger } = read([story], {}, "1 0 adds 1;; 2 1 does w");
+  expect(ledger.slice(1).map(({ name }) => name)).toEqual(names);
+});
+
+test.each([
+  ["redis-pause", "node:1", "1 0 adds 7;; 4001 1 does 7", true],
+  ["redis-pause", "node:1", "1 0 adds 7;; 4000 1 does 7", false],
+  ["redis-pause", "node:1", "6500 0 adds 7;; 6999 1 does 7", true],
+  ["redis-pause", "node:1", "6000 0 adds 7;; 7000 1 does 7", false],
+  ["redis-pause", "node:1", "5999 0 adds 7;; 9000 1 does 7", true],
+  ["redis-pause", "node:1", "1 0 adds 7;; 2 1 does 7;; 3 0 adds 8", true],
+  ["worker-stop", "worker:1", "1 0 adds 7;; 4500 1 does 7", true],
+  ["worker-stop", "worker:1", "1 0 adds 7;; 4500 2 does 7", false],
+  ["worker-stop", "worker:1", "1 0 adds 7;; 4500 0 does 7", true],
+  ["worker-stop", "worker:1", "1 0 adds 7;; 5000 0 does 7", false],
+  ["worker-stop", "worker:1", "4500 1 answers 500 1", true],
+  ["worker-stop", "worker:1", "1 1 locks lock:7 9000", true],
+  ["worker-stop", "worker:1", "1 2 locks lock:7 9000", false],
+  ["worker-stop", "worker:1", "1 1 locks lock:7 9000;; 2 1 unlocks lock:7", false],
+])("the user's %s of %s from 5 s to 6 s, with %s, has hit work: %s", (fault, target, story, hasHit) => {
+  const { trials } = read([
+    `${step(GIVEN_STEP)};; ${trialsOf({ fault })};; 5000 0 fault ${fault} ${target} 1000;; ${story}`,
+  ]);
+  expect(trials[1].missed).toEqual(hasHit ? undefined : expect.stringContaining("hit no work"));
+});
+
+test("a fault of an instant hits the work that follows, and any fault hits a program that finds its own work", () => {
+  const given = (fault, rest) => `${step(GIVEN_STEP)};; ${trialsOf({ fault })};; 5000 0 fault ${fault} ${rest}`;
+  expect(read([given("redis-pause", "node:1")]).trials[1].missed).toBeUndefined();
+  expect(read([given("redis-pause", "node:1 9")], { work: { from: "program" } }).trials[1].missed).toBeUndefined();
+});
+
+describe("incidents", () => {
+  const watch = (story, stated = {}) => {
+    const { watched, incidents } = read([`${planned({ fault: "reset" })};; ${story}`], stated);
+    return {
+      watched,
+      told: incidents.map((one) => `${one.property}|${one.check}|${one.class}|${one.text}`),
+      incidents,
+    };
+  };
+
+  test("a run watches only what it was asked for, or has seen", () => {
+    expect(watch("").watched).toEqual([
+      { name: "ownership", tested: { locks: 1 } },
+      { name: "no crash", tested: {} },
+    ]);
+    expect(read([], {}, "1 1 does a").watched).toHaveLength(1);
+    expect(watch("", { check: "c", never: ["x"], answerWithinMs: 100 }).watched.slice(0, 3)).toEqual([
+      { name: "check", tested: { checks: 0 }, doubt: "c did not end." },
+      { name: "never", tested: {} },
+      { name: "answer within 100 ms", tested: { requests: 0 }, doubt: "No request came to APP_URL." },
+    ]);
+  });
+
+  test.each([
+    [
+      '1 1 is cross-slot {"command":"MGET","text":"t"}',
+      "same slot|cluster|cross slot|Redis Cluster refused MGET of worker 1: t",
+    ],
+    ['1 0 mark check {"failure":"failed","lines":["l"]}', "check|check|check failed|the command c failed"],
+    ['1 0 is never {"text":"t","pattern":"x"}', 'never|never|forbidden line|a worker printed "t", which matches x'],
+    ["200 1 answers 200 101", "answer within 100 ms|answers|late answer|GET / was answered after 101 ms"],
+    ["200 1 answers 0 101", "answer within 100 ms|answers|late answer|GET / had no answer after 101 ms"],
+    ["200 1 answers 200 100", undefined],
+    ["150 0 stalls 20;; 200 1 answers 200 120", undefined],
+    ["90 0 stalls 80;; 290 0 stalls 99;; 200 1 answers 200 120", expect.stringContaining("late answer")],
+    ["10 0 stalls 5;; 150 0 stalls 20;; 200 1 answers 200 120", undefined],
+    ['1 1 is crashed {"code":0}', undefined],
+    ['1 1 is crashed {"code":3}', "no crash|crashes|worker crashed|worker 1 ended by itself (exit code 3)"],
+    ['1 1 is crashed {"code":3,"lastError":"e"}', expect.stringMatching(/3\): "e"$/)],
+    [
+      "1 2 locks lock:7 10;; 20 1 locks lock:7 1000;; 30 2 deletes lock:7",
+      "ownership|locks|lock deleted|worker 2 deleted the lock lock:7 of worker 1",
+    ],
+  ])("%s", (story, told) => {
+    expect(watch(story, { check: "c", never: ["x"], answerWithinMs: 100 }).told).toEqual(told ? [told] : []);
+  });
+
+  test("a check that the run has ended is a doubt, and no violation", () => {
+    const passed = '1 0 mark check {"lines":[]}';
+    const ended = watch(`${passed};; 2 0 mark check {"failure":"f","wasEnded":true,"lines":[]}`, { check: "c" });
+    expect([ended.told, ended.watched[0].doubt]).toEqual([[], "c did not end."]);
+    expect(watch(passed, { check: "c" }).watched[0]).toEqual({ name: "check", tested: { checks: 1 } });
+  });
+
+  test.each([
+    ["worker-stop worker:1 9", true],
+    ["worker-stop worker:2 9", false],
+    ["worker-terminate worker:1 9", false],
+    ["reset worker:1 9", false],
+  ])("a late answer of worker 1 just before %s is unavoidable: %s", (fault, isUnavoidable) => {
+    const { incidents } = watch(`200 1 answers 0 150;; 900 0 fault ${fault}`, { answerWithinMs: 100 });
+    expect(incidents).toMatchObject([{ isUnavoidable, atNs: 200e6, evidence: [{ op: "deliver" }], lines: [] }]);
+  });
+});

@@ -1,0 +1,75 @@
+import { expect, test } from "vitest";
+import { seriesOf } from "../../../../reports/compare/series.ts";
+import { appResult } from "../../../fixtures/results/app-result.ts";
+import { lockResult } from "../../../fixtures/results/lock-result.ts";
+
+/** Each series in one line. */
+const lines = (result) =>
+  seriesOf(result).map(
+    ({ group, metric, name, unit, better, gated, floor, rounds }) =>
+      `${group}|${metric}|${name}|${unit}|${better}|${gated}|${floor}|${[...rounds].join(" ")}`,
+  );
+
+const template = lockResult({ rounds: 1 }).arms.at(-1)!.rounds[0]!;
+const none = { count: 0, p50Ms: null, p90Ms: null, p99Ms: null, p999Ms: null, maxMs: null };
+const round = (number, more = {}) => ({
+  ...{ round: number, acquire: none, response: none, acquireOutsideFaults: none, cyclesPerSecond: null },
+  jobs: { ...template.jobs, offered: 0, executed: 0 },
+  ...more,
+});
+const lock = (rounds, role = "lock") => ({ kind: "lock", arms: [{ name: "a", role, jobs: rounds[0].jobs, rounds }] });
+
+test("a percentile is gated if a round has enough requests for it, and a round without a value is left out", () => {
+  const acquire = { count: 50, p50Ms: 1, p90Ms: 2, p99Ms: 3, p999Ms: 4, maxMs: 5 };
+  const median = { ...none, count: 50, p50Ms: 6 };
+  const result = lock([
+    round(1, { acquire, response: median, acquireOutsideFaults: median }),
+    round(2, { acquire: { ...none, count: 50, p50Ms: 0 } }),
+  ]);
+  expect(lines(result)).toEqual([
+    "a|acquire.p50|acquire P50|ms|lower|true|0.05|1,1",
+    "a|acquire.p90|acquire P90|ms|lower|true|0.05|1,2",
+    "a|acquire.p99|acquire P99|ms|lower|false|0.05|1,3",
+    "a|acquire.p999|acquire P99.9|ms|lower|false|0.05|1,4",
+    "a|acquire.max|acquire maximum|ms|lower|false|0.05|1,5",
+    "a|response.p50|response P50|ms|lower|true|0.05|1,6",
+    "a|acquireOutsideFaults.p50|acquire outside faults P50|ms|lower|false|0.05|1,6",
+  ]);
+  const needed = seriesOf(result as never).map(({ requests }) => requests?.needed);
+  expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, undefined]);
+});
+
+test("throughput is the share of done jobs, or without jobs the cycles; a baseline counts if there is no lock", () => {
+  const jobs = { ...template.jobs, offered: 4, executed: 3 };
+  expect(lines(lock([round(1, { jobs, cyclesPerSecond: 9 })], "control"))).toEqual([
+    "a|achieved|achieved / offered||higher|true|0|1,0.75",
+  ]);
+  expect(lines(lock([round(1, { cyclesPerSecond: 9 }), round(2)]))).toEqual([
+    "a|cycles|cycles|cycles/s|higher|true|0|1,9",
+  ]);
+});
+
+test("a data type is compared by its speed, unless it is broken on purpose or has none", () => {
+  const crdts = [
+    { name: "a", schedulesPerSecond: 5, speeds: [4, 0, 6] },
+    { name: "b", schedulesPerSecond: 5, speeds: [] },
+    { name: "c", schedulesPerSecond: 5 },
+    { name: "d", schedulesPerSecond: 0 },
+    { name: "e", schedulesPerSecond: 5, mutant: {} },
+  ];
+  const rest = "schedules|schedules|schedules/s|higher|true|0";
+  expect(lines({ kind: "converge", crdts })).toEqual([`a|${rest}|1,4 3,6`, `b|${rest}|1,5`, `c|${rest}|1,5`]);
+});
+
+test("a benchmark is compared by its rounds, or else by its median", () => {
+  const benchmark = { group: "g", name: "n", unit: "ms", better: "lower", p50: 3 };
+  const benchmarks = [[1, 2], []].map((rounds) => ({ ...benchmark, rounds }));
+  expect(lines({ kind: "bench", benchmarks })).toEqual([
+    "g|benchmark|n|ms|lower|true|0|1,1 2,2",
+    "g|benchmark|n|ms|lower|true|0|1,3",
+  ]);
+});
+
+test("a run of a program has no metrics", () => {
+  expect(seriesOf(appResult())).toEqual([]);
+});

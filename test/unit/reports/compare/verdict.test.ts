@@ -1,0 +1,111 @@
+import { expect, test } from "vitest";
+import { calibrationOf, conclude, confirmComparison, needsConfirmation } from "../../../../reports/compare/verdict.ts";
+
+const metric = (verdict, more = {}) => ({ name: "a: P50", metric: "p50", gated: true, verdict, note: null, ...more });
+const open = (note, name = "a: P50") => metric("inconclusive", { note, name });
+const row = (change, more = {}) => ({ change, group: "a", what: "w", base: "none", ...more });
+const comparison = (more) => ({
+  ...{ metrics: [], correctness: [], of: "lock", head: { status: "passed" } },
+  rounds: { base: 9, head: 9, needed: 9 },
+  ...more,
+});
+const paired = { paired: true };
+const noisy = "too noisy to tell";
+
+test.each([
+  [{ correctness: [row("appeared"), row("worsened")] }, "broke failed failed", "1 failure that the base did not have"],
+  [
+    { correctness: [row("appeared"), row("appeared", { base: "not tested there" })] },
+    "broke failed failed",
+    "2 failures that the base did not show, or did not test for",
+  ],
+  [{ correctness: [row("worsened"), row("improved")] }, "regressed failed failed", "1 margin became worse"],
+  [{ metrics: [metric("regressed"), metric("improved")] }, "regressed failed failed", "1 metric of 2 became worse"],
+  [{ head: { status: "interrupted" } }, "inconclusive unknown unknown", "was interrupted"],
+  [{ correctness: [row("unknown"), row("improved")] }, "inconclusive passed unknown", "fixed only if"],
+  [{ correctness: [row("improved")] }, "improved passed passed", "1 margin became better"],
+  [{ metrics: [metric("improved"), metric("unchanged")] }, "improved passed passed", /1 metric of 2 became better\.$/],
+  [{ metrics: [metric("improved"), open(noisy)] }, "improved passed unknown", "better. 1 other gave no clear result"],
+  [{ metrics: [metric("improved"), { gated: false, looksWorse: true }] }, "inconclusive passed unknown", /^$/],
+  [{ metrics: [metric("regressed", { gated: false })] }, "unchanged passed passed", /^There was nothing to judge/],
+  [{ head: { status: "unknown" } }, "unchanged passed passed", /performance\.$/],
+  [
+    { metrics: [metric("unchanged"), metric("unchanged", { name: "x: y → z:  P50" })] },
+    "unchanged passed passed",
+    /^Judged: P50\.$/,
+  ],
+  [
+    { metrics: [open(noisy), open("other", "a: P90"), open(noisy, "a: P99"), metric("unchanged", { name: "max" })] },
+    "inconclusive passed unknown",
+    /^Too noisy to tell: P50 and P99\. Other: P90\. More pairs or longer rounds give a clearer result\.$/,
+  ],
+  [{ metrics: [open("other")] }, "inconclusive passed unknown", /^Other: P50\.$/],
+  [
+    { metrics: [open("few")], rounds: { base: 9, head: 8, needed: 9 } },
+    "inconclusive passed unknown",
+    /^Not enough rounds: 8 pairs besides the warm-up, and it takes 9 to find a change in 1 metric\. Give --pairs 10\.$/,
+  ],
+])("%j gives the verdict, the status and the status with --strict: %s", (given, expected, reason) => {
+  const { verdict, status, statusReason } = conclude(comparison(given), paired);
+  const strictly = conclude(comparison(given), { ...paired, strict: true }).status;
+  expect(`${verdict} ${status} ${strictly}`).toBe(expected);
+  expect(statusReason).toMatch(reason);
+});
+
+test("stored runs get no advice about pairs", () => {
+  const explain = (more) => conclude(comparison({ metrics: [open(noisy)], ...more }), { paired: false }).statusReason;
+  expect(explain({})).toBe("Too noisy to tell: P50.");
+  expect(explain({ rounds: { base: 3, head: 5, needed: 4 } })).toMatch(/^Not enough rounds: 3 rounds, .* metric\.$/);
+});
+
+test("percentiles with too few requests are named by what they need", () => {
+  const few = (name, perRound, needed) => ({ name, gated: false, requests: { perRound, needed } });
+  const enough = metric("unchanged", { requests: { perRound: 12, needed: 10 } });
+  const metrics = [few("P99", 30, 500), few("P90", 20, 50), few("Q90", 25, 50), enough];
+  expect(conclude(comparison({ metrics }), paired).statusReason).toBe(
+    "Judged: P50. Not judged: P90 and Q90 (it takes 50 requests a round) and P99 (it takes 500 requests a round); " +
+      "these rounds had 20, and longer ones have more.",
+  );
+});
+
+test.each([
+  [{ metrics: [metric("regressed"), metric("unchanged", { metric: "commands" })] }, true],
+  [{ metrics: [metric("regressed"), metric("regressed", { metric: "commands" })] }, false],
+  [{ simulated: true }, false],
+  [{ verdict: "broke" }, false],
+])("a regression with %j needs a second batch: %s", (more, isNeeded) => {
+  expect(needsConfirmation(comparison({ verdict: "regressed", ...more }))).toBe(isNeeded);
+});
+
+test("a second batch confirms only the same metric of the same lock", () => {
+  const confirm = (...again) =>
+    confirmComparison(
+      comparison({
+        metrics: [metric("regressed"), metric("unchanged", { name: "b" })],
+        correctness: [row("remained")],
+      }),
+      comparison({ metrics: again, correctness: [row("remained"), row("remained", { what: "other" })] }),
+      paired,
+    );
+  const others = [metric("regressed", { name: "b" }), metric("regressed", { metric: "p90" })];
+  expect(confirm(...others, metric("regressed"))).toMatchObject({
+    confirmed: true,
+    status: "failed",
+    correctness: [{ what: "w" }, { what: "other" }],
+  });
+  expect(confirm(...others)).toMatchObject({
+    confirmed: false,
+    metrics: [{ verdict: "inconclusive", looksWorse: false }, { verdict: "unchanged" }],
+  });
+  expect(confirm(metric("inconclusive", { looksWorse: true })).metrics[0]).toMatchObject({ looksWorse: true });
+});
+
+test("a calibration doubles the noise of each gated metric that has an interval", () => {
+  const noise = (lo, hi, more = {}) => metric("unchanged", { lo, hi, ...more });
+  const without = [noise(null, 1), noise(1, null), noise(1, 1, { gated: false }), noise(1, 1, { isRange: true })];
+  const metrics = [noise(-0.101, 0.02), noise(-0.01, 0.02), ...without];
+  expect(calibrationOf({ metrics } as never)).toMatchObject([
+    { noise: 0.101, threshold: 0.21 },
+    { noise: 0.02, threshold: 0.05 },
+  ]);
+});
