@@ -1,10 +1,11 @@
 import type { Benchmark, BenchResult } from "../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../harness/results/converge-schema.ts";
-import type { ArmResult, Latency, LockResult } from "../harness/results/lock-schema.ts";
+import type { ArmResult, Latency, LockResult, SweepPoint } from "../harness/results/lock-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { ratioText } from "./documents/bench.ts";
 import { whoRan } from "./summary/converge.ts";
+import { nameValue } from "./summary/sweep.ts";
 
 export const benchmark: BuiltInReporter = {
   name: "benchmark",
@@ -31,14 +32,18 @@ function entriesOf(result: Result): BenchmarkEntry[] | undefined {
 }
 
 /** Latencies and lost throughput of the lock arms. A percentile is left out if it has too few samples. */
-export function lockEntries({ arms, environment, seed }: LockResult): BenchmarkEntry[] {
+export function lockEntries({ arms, sweep, environment, seed }: LockResult): BenchmarkEntry[] {
   const extra = `seed ${seed}, ${environment.cpu}, ${environment.cores} cores, Node ${environment.node}, Redis ${environment.redis?.version ?? "none"}`;
-  return arms
+  const measured = sweep?.points.map((point) => ({
+    ...point,
+    name: `${point.name} at ${nameValue(sweep.of, point.value)}`,
+  }));
+  return (measured ?? arms)
     .filter(({ role }) => role === "lock")
     .flatMap((arm) => [...armEntries(arm)].map((entry) => ({ ...entry, extra })));
 }
 
-function* armEntries(arm: ArmResult): Generator<BenchmarkEntry> {
+function* armEntries(arm: ArmResult | SweepPoint): Generator<BenchmarkEntry> {
   const kinds: [string, (figures: Pick<ArmResult, "acquire" | "acquireOutsideFaults" | "response">) => Latency][] = [
     ["acquire", ({ acquire }) => acquire],
     ["acquire outside faults", ({ acquireOutsideFaults }) => acquireOutsideFaults],

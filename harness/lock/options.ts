@@ -24,6 +24,7 @@ import { impossible } from "../core/errors.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
 import { parseJobTime, type WrittenJobTime } from "./plan/job-time.ts";
+import { MAX_WORKERS, sweep } from "./sweep/option.ts";
 
 const load = "Load";
 const lock = "Lock";
@@ -69,7 +70,12 @@ export const lockPresets = [
 
 /** Options of `harness lock`. A key is written like this in the configuration file, and in kebab case as a flag. */
 export const lockOptions = {
-  workers: option({ group: load, type: whole({ max: 64 }), default: "4", summary: "Number of worker processes" }),
+  workers: option({
+    group: load,
+    type: whole({ max: MAX_WORKERS }),
+    default: "4",
+    summary: "Number of worker processes",
+  }),
   rate: option({
     group: load,
     type: rate,
@@ -113,6 +119,12 @@ export const lockOptions = {
     type: duration(),
     whenAbsent: `${HOT_KEY_DEFAULTS.retryAfterMs}ms`,
     summary: "With --rate max --keys N: the mean pause before a refused worker asks again",
+  }),
+  sweep: option({
+    group: load,
+    type: sweep,
+    examples: ["rate", "workers=1,2,4,8", "keys=1,8,64"],
+    summary: "Measure without faults at each value of rate, workers or keys. rate alone rises until the backlog grows",
   }),
   job: option({ group: load, type: text("NAME|FILE"), default: "webhook", summary: "What a job does" }),
   jobTime: option({
@@ -313,9 +325,9 @@ const jobsPerPart = 3_000;
 const shortestPartMs = 15_000;
 
 /** Into how many parts a run is divided. If the user chose the number of rounds, there are no more than these. */
-export function countParts({ virtual, rate, duration }: LockValues, hasChosenRounds: boolean): number {
+export function countParts({ virtual, rate, duration, sweep }: LockValues, hasChosenRounds: boolean): number {
   const jobs = rate === "max" ? 0 : (rate.perMinute * duration) / 60_000;
-  if (!virtual || hasChosenRounds || jobs <= maxJobsInOnePart) return 1;
+  if (!virtual || sweep || hasChosenRounds || jobs <= maxJobsInOnePart) return 1;
   return Math.max(1, Math.floor(Math.min(jobs / jobsPerPart, duration / shortestPartMs)));
 }
 
@@ -331,6 +343,17 @@ const onlyReal = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers"] 
 
 /** Options that exclude each other. */
 const rules: readonly Rule[] = [
+  ({ sweep, faults, preset, trace }) => {
+    const hasFaults = faults.length > 0 && faults.join() !== "none";
+    const other = hasFaults ? "--faults" : preset ? "--preset" : trace === "on" ? "--trace on" : undefined;
+    return sweep && other && `--sweep measures cost, without faults and without a trace: leave out ${other}.`;
+  },
+  ({ sweep, remoteWorkers }) =>
+    sweep && remoteWorkers > 0 ? "--sweep starts new workers for each step: leave out --remote-workers." : undefined,
+  ({ sweep, rate, keys }) =>
+    sweep?.of === "rate" && (rate === "max" || keys !== "per-job")
+      ? "--sweep rate sends jobs at a rate, each with a key of its own: leave out --rate max and --keys. For shared keys, use --sweep keys=1,8,64."
+      : undefined,
   ({ rate, duration }) =>
     rate !== "max" && rate.perMinute * duration < 60_000
       ? `--rate ${formatRate(rate)} gives less than one job in ${formatDurationMs(duration)}: raise --rate or --duration.`
@@ -441,18 +464,42 @@ const rules: readonly Rule[] = [
   ({ lock }) => (lock.length === 0 ? "There is no lock to test: give --lock NAME or a file." : undefined),
 ];
 
-/** The defaults that depend on other options, as a user would write them. */
-export function chooseDefaults(values: LockValues): Partial<Record<keyof LockValues, string>> {
-  if (!hasHotKeys(values)) return {};
+type Defaults = Partial<Record<keyof LockValues, string>>;
+
+/** The defaults of a sweep, as a user would write them. Short jobs at equal intervals leave the lock as the only thing that varies. */
+export function chooseSweepDefaults({ sweep, virtual }: LockValues): Defaults {
+  if (!sweep) return {};
+  const always = { faults: "none", jobTime: "constant(1ms)", arrivals: "constant" };
+  if (sweep.of !== "rate") return { ...always, rate: "max", duration: "6s" };
+  // Real workers take about as long to start as a round lasts. So a sweep of the rate has fewer rounds.
+  return { ...always, rate: "250/s", duration: "3s", rounds: virtual ? "3" : "2" };
+}
+
+/** The defaults of workers that compete for keys, as a user would write them. */
+export function chooseHotKeyDefaults(values: LockValues): Defaults {
+  const keys = values.sweep?.of === "keys" ? 1 : values.keys;
+  if (!hasHotKeys({ ...values, keys })) return {};
   const { holdMs, retryAfterMs } = HOT_KEY_DEFAULTS;
   return { concurrency: "1", hold: `${holdMs}ms`, retryAfter: `${retryAfterMs}ms` };
+}
+
+/** The options at one value of their sweep. Without a sweep or a value, they stay as they are. */
+export function atSweptValue<Values extends LockValues>(values: Values, value: number | undefined): Values {
+  if (values.sweep === undefined || value === undefined) return values;
+  const { of } = values.sweep;
+  return { ...values, [of]: of === "rate" ? { perMinute: 60 * value } : value };
 }
 
 /** Refuses options that exclude each other, before anything is started. Throws `UsageError`. */
 export function refuseImpossible(values: LockValues, origins: Origins): void {
   const given = (key: keyof LockValues) => isGiven(origins[key]);
-  for (const rule of rules) {
-    const problem = rule(values, given);
-    if (problem !== undefined) throw impossible(problem);
+  const { of, values: swept } = values.sweep ?? {};
+  if (of && swept && origins[of]?.kind === "flag")
+    throw impossible(`--sweep ${of}=... gives the values of --${of}: leave out --${of}.`);
+  for (const value of swept ?? [undefined]) {
+    for (const rule of rules) {
+      const problem = rule(atSweptValue(values, value), given);
+      if (problem !== undefined) throw impossible(problem);
+    }
   }
 }

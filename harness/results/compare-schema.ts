@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { envelopeShape, environmentSchema, findingSchema, statusSchema, toolSchema } from "./common-schema.ts";
-import { latencySchema } from "./lock-schema.ts";
+import { latencySchema, sweepSchema } from "./lock-schema.ts";
 
 /** One of the two compared results. */
 const comparedSideSchema = z.object({
@@ -97,6 +97,8 @@ export const compareResultSchema = z.object({
   metrics: z.array(comparedMetricSchema),
   correctness: z.array(correctnessSchema),
   spectra: z.array(z.object({ name: z.string(), base: latencySchema, head: latencySchema })),
+  /** Both sweeps, for the plots. */
+  sweeps: z.object({ base: sweepSchema, head: sweepSchema }).optional(),
   /** The result of `--calibrate`: how much each metric varies although nothing changed, and which threshold fits this machine. */
   calibration: z
     .array(z.object({ name: z.string(), metric: z.string(), noise: z.number(), threshold: z.number() }))

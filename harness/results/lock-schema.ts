@@ -192,6 +192,33 @@ const armSchema = armFiguresSchema.extend({
   acquires: acquirePointsSchema.optional(),
 });
 
+export const SWEPT_OPTIONS = ["rate", "workers", "keys"] as const;
+
+/** The figures of one arm at one value of a sweep. A rate is in jobs a second. */
+const sweepPointSchema = armFiguresSchema.extend({
+  ...armSchema.pick({ name: true, lock: true, role: true, rounds: true }).shape,
+  value: z.number(),
+  roundMs: z.number(),
+});
+
+const kneeSchema = z.object({
+  arm: z.string(),
+  /** The highest rate below `failedPerSecond`. null: the backlog grew at each rate. */
+  heldPerSecond: z.number().nullable(),
+  /** The lowest rate at which the backlog grew. null: it never did. */
+  failedPerSecond: z.number().nullable(),
+});
+
+export const sweepSchema = z.object({
+  of: z.enum(SWEPT_OPTIONS),
+  /** In the order of their values. */
+  points: z.array(sweepPointSchema),
+  /** Only in a sweep of the rate. */
+  knees: z.array(kneeSchema).optional(),
+  /** The value that plan, history and `arms` of the result belong to. */
+  stored: z.number().optional(),
+});
+
 export const faultRecordSchema = z.object({
   id: z.string(),
   name: z.string(),
@@ -304,6 +331,8 @@ export const lockResultSchema = z.object({
    * faults come from the part `shown`.
    */
   parts: z.object({ planned: z.int(), done: z.int(), shown: z.int() }).optional(),
+  /** With `--sweep`. Findings and verdict are those of all its steps. */
+  sweep: sweepSchema.optional(),
   plan: z.object({
     file: z.string(),
     sha256: z.string(),
@@ -343,6 +372,10 @@ export type JobCounts = z.infer<typeof jobCountsSchema>;
 export type Contention = z.infer<typeof contentionSchema>;
 export type HotKeyFigures = z.infer<typeof hotKeyFiguresSchema>;
 export type MachineUsage = z.infer<typeof machineUsageSchema>;
+export type SweptOption = (typeof SWEPT_OPTIONS)[number];
+export type Sweep = z.infer<typeof sweepSchema>;
+export type SweepPoint = z.infer<typeof sweepPointSchema>;
+export type Knee = z.infer<typeof kneeSchema>;
 export type ArmFigures = z.infer<typeof armFiguresSchema>;
 export type ArmResult = z.infer<typeof armSchema>;
 export type AcquirePoints = z.infer<typeof acquirePointsSchema>;

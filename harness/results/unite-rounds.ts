@@ -6,8 +6,9 @@ import type { Benchmark, BenchResult } from "./bench-schema.ts";
 import { uniteFindings } from "./causes.ts";
 import type { Status } from "./common-schema.ts";
 import { type ConvergeCrdt, type ConvergeResult, firstOfEachCause } from "./converge-schema.ts";
-import type { ArmResult, Bounds, LockResult, Power } from "./lock-schema.ts";
+import type { ArmResult, Bounds, LockResult, Power, SweepPoint } from "./lock-schema.ts";
 import type { RunResult } from "./result-schema.ts";
+import { assembleSweep } from "./sweep.ts";
 
 /**
  * Makes one result from several runs of one configuration, with one round for each run. One side of `harness compare --run` is such a result.
@@ -127,10 +128,18 @@ function uniteLock(runs: readonly [LockResult, ...LockResult[]]): LockResult {
     arms: first.arms.map(({ name }) =>
       uniteArms(numbered.flatMap(({ arms }) => arms.filter((arm) => arm.name === name))),
     ),
+    sweep: first.sweep && assembleSweep(first.sweep.of, runs.flatMap(numberedPoints)),
     ...addCounts(runs),
     warnings: [...new Set(runs.flatMap(({ warnings }) => warnings))],
   };
 }
+
+/** The points of a sweep that ran with one round. That round gets the number of the run. */
+const numberedPoints = ({ sweep }: LockResult, index: number): SweepPoint[] =>
+  (sweep?.points ?? []).map((point) => ({
+    ...point,
+    rounds: point.rounds.map((round) => ({ ...round, round: index + 1 })),
+  }));
 
 /** What several lock runs of one configuration show together. */
 export function addCounts(runs: readonly LockResult[]): Pick<LockResult, "power" | "bounds" | "removed"> {

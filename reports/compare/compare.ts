@@ -59,6 +59,7 @@ export function compareResults(
     metrics: metrics.toSorted(byWeight),
     correctness,
     spectra: base.kind === "lock" && head.kind === "lock" ? spectraOf(base, head) : [],
+    sweeps: base.kind === "lock" && head.kind === "lock" ? sweepsOf(base, head) : undefined,
     warnings: [
       ...warnings,
       ...notRunWarning(brokenAndNotRun(base, head)),
@@ -101,7 +102,11 @@ function pairsOf(base: RunResult, head: RunResult): MetricPair[] {
   });
 }
 
+const sweepsOf = ({ sweep: base }: LockResult, { sweep: head }: LockResult): CompareResult["sweeps"] =>
+  base && head && base.of === head.of ? { base, head } : undefined;
+
 function spectraOf(base: LockResult, head: LockResult): CompareResult["spectra"] {
+  if (base.sweep || head.sweep) return [];
   const [before, after] = [comparedArms(base), comparedArms(head)];
   return before.flatMap((arm) => {
     const other = before.length === 1 && after.length === 1 ? after[0] : after.find(({ name }) => name === arm.name);
@@ -190,7 +195,8 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
     note(key, ours, theirs, isOfSchedules || !(mayDiffer.has(key) || isOldDefault || isChoiceOfFaults));
   }
   if (base.kind === "lock" && head.kind === "lock") {
-    note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
+    // A sweep chooses the length of each round.
+    if (!base.sweep) note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
     note("faults as planned", base.plan.faultsText, head.plan.faultsText, true);
     note("topology of the run", base.topology, head.topology, true);
   }

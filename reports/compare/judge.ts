@@ -294,6 +294,8 @@ const defaultThresholds: Thresholds = {
   achieved: 0.05,
   cycles: 0.05,
   commands: 0.1,
+  fairness: 0.05,
+  knee: 0.1,
   schedules: 0.05,
   benchmark: 0.05,
 };

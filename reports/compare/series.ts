@@ -1,9 +1,21 @@
-import { commandsPerJob } from "../../harness/results/add-figures.ts";
+import { groupBy } from "../../harness/core/collections.ts";
+import { commandsPerJob, hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import type { BenchResult } from "../../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
-import type { ArmFigures, ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
+import type {
+  ArmFigures,
+  ArmResult,
+  Knee,
+  Latency,
+  LockResult,
+  Sweep,
+  SweepPoint,
+} from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
+import { findKnee } from "../../harness/results/sweep.ts";
 import { medianOf, SAMPLES_FOR } from "../../harness/statistics/significance.ts";
+import { chooseFigures, labelFigure } from "../summary/load-figures.ts";
+import { nameValue } from "../summary/sweep.ts";
 
 /** A smaller change of a latency is ignored, ms. */
 export const latencyFloorMs = 0.05;
@@ -61,6 +73,8 @@ const percentiles = [
 ] as const;
 
 function lockSeries(result: LockResult): MetricSeries[] {
+  if (result.sweep) return sweepSeries(result.sweep);
+  if (result.plan.hotKeys) return comparedArms(result).flatMap((arm) => figureSeries(arm));
   return comparedArms(result).flatMap((arm) => [
     ...latencySeries(arm, "acquire", ({ acquire }) => acquire, true),
     ...latencySeries(arm, "response", ({ response }) => response, true),
@@ -68,6 +82,69 @@ function lockSeries(result: LockResult): MetricSeries[] {
     ...rateSeries(arm),
     ...commandSeries(arm),
   ]);
+}
+
+/** The knee of each lock, and its figures at each value. Above the knee, a latency only says how long the round was. */
+function sweepSeries({ of, points, knees = [] }: Sweep): MetricSeries[] {
+  const locks = points.filter(({ role }) => role === "lock");
+  return [
+    ...knees.flatMap((knee) =>
+      kneeSeries(
+        knee,
+        locks.filter(({ name }) => name === knee.arm),
+      ),
+    ),
+    ...locks
+      .filter((point) => !hasGrowingBacklog(point))
+      .flatMap((point) => figureSeries(point, ` at ${nameValue(of, point.value)}`)),
+  ];
+}
+
+/** Each round has a knee of its own, from the rates that it held. */
+function kneeSeries({ arm, heldPerSecond }: Knee, points: readonly SweepPoint[]): MetricSeries[] {
+  if (points.length === 0) return [];
+  const measured = points.flatMap(({ value, rounds }) =>
+    rounds.map(({ round, backlog }) => ({ round, value, backlog })),
+  );
+  const byRound = [...groupBy(measured, ({ round }) => round)];
+  return [
+    {
+      group: arm,
+      metric: "knee",
+      name: "highest rate held",
+      unit: "jobs/s",
+      better: "higher",
+      gated: true,
+      floor: 0,
+      overall: heldPerSecond ?? 0,
+      rounds: new Map(byRound.map(([round, own]) => [round, findKnee(own).heldPerSecond ?? 0])),
+    },
+  ];
+}
+
+/** The figures of a benchmark that can fail a comparison. The others follow from these, or hang on one event. */
+const GATED_FIGURES = new Set(["cycles", "fairness", "commands", "acquire.p50", "response.p50"]);
+
+function figureSeries(arm: ArmResult | SweepPoint, suffix = ""): MetricSeries[] {
+  return chooseFigures([arm]).map((figure) => {
+    const { metric, unit, better, read } = figure;
+    const values = arm.rounds.flatMap((round) => {
+      const value = read(round) ?? undefined;
+      return value === undefined ? [] : [[round.round, value] as const];
+    });
+    return {
+      group: arm.name,
+      metric,
+      name: `${labelFigure(figure)}${suffix}`,
+      unit: unit === "ms" ? "ms" : "",
+      better,
+      gated: GATED_FIGURES.has(metric),
+      // Under contention, the number of commands depends on how long workers wait.
+      isCount: metric === "commands" && !arm.hotKeys,
+      floor: unit === "ms" ? latencyFloorMs : 0,
+      rounds: new Map(values),
+    };
+  });
 }
 
 const latencyNames = { acquire: "acquire", response: "response", acquireOutsideFaults: "acquire outside faults" };

@@ -1,6 +1,6 @@
 import { scaleLinear } from "d3-scale";
 import type { ComparedMetric, ComparedSide, CompareResult } from "../../harness/results/compare-schema.ts";
-import type { Block, Cell, ReportDocument, Table } from "../document.ts";
+import type { Block, Cell, ReportDocument, Section, Table } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
 import { formatChange, formatInstant, formatNumber, formatShare, plural, visible } from "../format.ts";
 import { areaSwatch, drawing, figure, type Size } from "../html/charts/figure.ts";
@@ -19,6 +19,9 @@ import {
   spreadName,
   thresholdFlags,
 } from "../summary/compare.ts";
+import { nameColumn } from "../summary/lock-figures.ts";
+import { listArms } from "../summary/sweep.ts";
+import { plotSection } from "./sweep.ts";
 
 /** The report of `harness compare`: what changed, worst first; then both runs side by side. */
 export function compareDocument(result: CompareResult): ReportDocument {
@@ -42,6 +45,7 @@ export function compareDocument(result: CompareResult): ReportDocument {
         blocks: [{ causes: causesOf(findings) }, ...findingsOf(base), ...findingsOf(head)],
       },
       { id: "metrics", title: "Metrics", lead: "Rounds are compared, not single requests.", blocks: metrics(result) },
+      ...bothSweeps(result),
       {
         id: "spectra",
         title: "Latency by percentile",
@@ -59,6 +63,18 @@ export function compareDocument(result: CompareResult): ReportDocument {
       { id: "sides", title: "Both runs", blocks: sides(result) },
     ],
   };
+}
+
+/** The locks of both sweeps in one plot. */
+function bothSweeps(result: CompareResult): Section[] {
+  if (!result.sweeps) return [];
+  const names = sideNames(result);
+  const locks = [result.sweeps.base, result.sweeps.head].flatMap((sweep, side) =>
+    listArms(sweep)
+      .filter(([first]) => first?.role === "lock")
+      .map((points) => ({ points, label: `${names[side]}: ${nameColumn(points[0]!)}` })),
+  );
+  return [plotSection(result.sweeps.base.of, locks)];
 }
 
 const hasPairs = ({ paired, simulated }: CompareResult): boolean => paired || simulated === true;

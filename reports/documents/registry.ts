@@ -9,6 +9,7 @@ import { lockDocument } from "./lock.ts";
 import { matrixDocument } from "./matrix.ts";
 import { simulationDocument } from "./simulation.ts";
 import { suiteDocument } from "./simulation-suite.ts";
+import { sweepDocument } from "./sweep.ts";
 
 /** What the report on a result says. */
 export function documentOf(result: Result): ReportDocument {
@@ -24,7 +25,7 @@ export function documentOf(result: Result): ReportDocument {
     case "explore":
       return exploreDocument(result);
     case "lock":
-      return lockDocument(result);
+      return result.sweep ? sweepDocument(result, result.sweep) : lockDocument(result);
     case "simulation":
       return result.simulations ? suiteDocument(result, result.simulations) : simulationDocument(result);
     case "matrix":

@@ -1,5 +1,5 @@
 import { commandsPerJob, perJob } from "../../harness/results/add-figures.ts";
-import type { ArmFigures, Latency } from "../../harness/results/lock-schema.ts";
+import type { ArmFigures, ArmResult, Latency } from "../../harness/results/lock-schema.ts";
 import { formatMs, formatNumber, formatShare, nothing } from "../format.ts";
 
 /** One figure of a benchmark. Tables, plots and comparisons all read it from here. */
@@ -10,6 +10,8 @@ export interface LoadFigure {
   name: readonly [string, string];
   unit: "ms" | "share" | "index" | "count";
   better: "lower" | "higher";
+  /** True: it means nothing for the baseline. */
+  needsLock?: boolean;
   /** Undefined or null: it was not measured, or from too few values. */
   read(figures: ArmFigures): number | null | undefined;
 }
@@ -128,16 +130,17 @@ const response = percentiles("response", "Response", ({ response }) => response)
 export const jobFigures = {
   responseP50: response.p50,
   responseP99: response.p99,
-  done: {
-    metric: "throughput",
-    name: ["Jobs/s", "done"],
-    unit: "count",
-    better: "higher",
-    read: ({ throughputPerMin }) => throughputPerMin / 60,
+  // Jobs that still run at the end of a short round would make a count of done jobs look like a backlog.
+  backlog: {
+    metric: "backlog",
+    name: ["Backlog", "growth"],
+    unit: "share",
+    better: "lower",
+    read: ({ backlog }) => (backlog?.arrived ? Math.max(0, backlog.grewBy) / backlog.arrived : undefined),
   },
-  grantP50: grant.p50,
-  grantP99: grant.p99,
-  commands: commands("job"),
+  grantP50: { ...grant.p50, needsLock: true },
+  grantP99: { ...grant.p99, needsLock: true },
+  commands: { ...commands("job"), needsLock: true },
 } as const satisfies Record<string, LoadFigure>;
 
 /** The figures that fit the load of these arms, and that at least one of them has. */
@@ -146,6 +149,9 @@ export function chooseFigures(arms: readonly ArmFigures[]): LoadFigure[] {
   const all = arms.some(({ hotKeys }) => hotKeys) ? hotKeyFigures : isClosedLoop ? cycleFigures : jobFigures;
   return Object.values<LoadFigure>(all).filter(({ read }) => arms.some((arm) => typeof read(arm) === "number"));
 }
+
+export const fitsArm = ({ needsLock }: LoadFigure, { role }: Pick<ArmResult, "role">): boolean =>
+  role === "lock" || !needsLock;
 
 /** The lowest and the highest value of the rounds. Undefined: no round has the figure. */
 export function spreadOverRounds({ read }: LoadFigure, rounds: readonly ArmFigures[]): [number, number] | undefined {

@@ -12,6 +12,7 @@ import {
   visible,
 } from "../format.ts";
 import { namesIn } from "./properties.ts";
+import { sweepHeadline } from "./sweep.ts";
 
 /** The result in one line. */
 export function headline(result: LockResult): string {
@@ -29,6 +30,7 @@ export function headline(result: LockResult): string {
         ? "No verdict."
         : `Not tested: ${untested}.`;
   }
+  if (result.sweep) return sweepHeadline(result.sweep, (point) => armTitle(point).name);
   if (result.plan.hotKeys && locks.length > 0) {
     const who = locks.length > 3 ? plural(locks.length, "lock") : names;
     return `The cost of ${who} under contention was measured.`;

@@ -130,6 +130,18 @@ test("the first progress of a long run names its parts, and guesses no time", as
   expect((await run).stderr).toMatch(/^simulating part 1 of \d+ · [\d:]+$/m);
 });
 
+test("a sweep has a table for each lock, keeps one step, and cannot pass by that step alone", async () => {
+  const cwd = folderForTest();
+  const args = ["lock", "--virtual", "--sweep", "workers=1,2", "--keys", "1", "--duration", "400ms", "--rounds", "2"];
+  const { exitCode, stdout } = await startHarness(args, cwd);
+  expect(exitCode).toBe(0);
+  expect(stdout).toMatch(/^set-nx +Grants\/s.*\n─+\n1 worker .*\n2 workers /m);
+  expect(stdout).toContain("✓ mutual exclusion");
+  const checked = await startHarness(["check"], cwd);
+  expect(checked.exitCode).toBe(2);
+  expect(checked.stdout).toContain("Only one step of the sweep is stored");
+});
+
 test("what cannot be simulated is refused before anything starts", async () => {
   const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--rate", "max"], folderForTest());
   expect(exitCode).toBe(64);

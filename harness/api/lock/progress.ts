@@ -63,7 +63,9 @@ export function nameOfTurn(
 ): string {
   if (rounds.some((one) => one.round === round)) {
     const title = armTitle({ name: arm, role, lock: lock.name });
-    return `round ${round} of ${rounds.length}, ${role === "lock" ? title.name : title.role}`;
+    // A piece of a sweep has one round of several.
+    const of = rounds.length === 1 ? "" : ` of ${rounds.length}`;
+    return `round ${round}${of}, ${role === "lock" ? title.name : title.role}`;
   }
   const index = trials.findIndex(({ plan }) => plan.rounds[0]?.round === round);
   if (index < 0) return `replaying a defect of the search, ${arm}`;

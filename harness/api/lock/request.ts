@@ -16,7 +16,9 @@ import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts"
 import { callIn } from "../../lock/as-written/call.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import {
-  chooseDefaults,
+  atSweptValue,
+  chooseHotKeyDefaults,
+  chooseSweepDefaults,
   countParts,
   hasHotKeys,
   type LockValues,
@@ -26,6 +28,8 @@ import {
 import { findChecks } from "../../lock/own-checks.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
+import type { WrittenSweep } from "../../lock/sweep/option.ts";
+import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
@@ -53,11 +57,10 @@ type LockOptions = Resolved<typeof lockTable>;
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
 export async function makeLockRequest(given: LockOptions, context: RequestContext): Promise<LockRequest> {
-  const options = withDefaults(lockTable, given, chooseDefaults(given.values));
+  const options = completeOptions(given);
   const { values, origins } = options;
-  refuseImpossible(values, origins);
   const seed = values.seed ?? randomInt(2 ** 32);
-  const { plan, parts, searchedLocks } = await planRun(options, context, seed);
+  const { plan, parts, sweep, searchedLocks } = await planRun(options, context, seed);
   refuseEncrypted(plan, values.redis);
   if (values.virtual) refuseNotSimulated(plan);
   const request = await resolveRequest("lock", lockTable, options, context, { seed });
@@ -71,6 +74,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     config: { ...request.config, ...decidedValues(plan), faults: faultTexts(values) },
     virtual: values.virtual,
     parts,
+    sweep,
     searchedLocks,
     measuresFullLoad: hasTrials(options),
     externalServers: values.redis,
@@ -81,12 +85,20 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
   };
 }
 
+/** Adds the defaults that depend on other options. A sweep begins with its first value. @throws UsageError */
+function completeOptions(given: LockOptions): LockOptions {
+  const swept = withDefaults(lockTable, given, chooseSweepDefaults(given.values));
+  const options = withDefaults(lockTable, swept, chooseHotKeyDefaults(swept.values));
+  refuseImpossible(options.values, options.origins);
+  return { ...options, values: atSweptValue(options.values, options.values.sweep?.values?.[0]) };
+}
+
 /** Plans the comparison and the trials. */
 async function planRun(
   options: LockOptions,
   context: RequestContext,
   seed: number,
-): Promise<Pick<LockRequest, "plan" | "parts" | "searchedLocks">> {
+): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "searchedLocks">> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockTable) => baseFolder(origins[key], context);
   const count = countParts(values, isGiven(origins.rounds));
@@ -122,6 +134,10 @@ async function planRun(
     faultContext,
   };
   const plan = makeLockPlan(experiment);
+  if (values.sweep) {
+    const sweep = planSweep(values.sweep, options, experiment, plan);
+    return { plan: sweep.planOf(sweep.first), sweep, searchedLocks: [] };
+  }
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
   const tried = locks.map(matrixLockOf);
   const searchedLocks = isSpecial(options) ? [] : tried.filter((lock) => lock.queue === undefined);
@@ -129,6 +145,35 @@ async function planRun(
   const toPlan = { scenarios: trialScenarios, locks: tried, seed, rounds: values.rounds };
   const trials = planTrials(toPlan, await matrixWorkloads());
   return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks };
+}
+
+/** @param unswept the plan that the options give without the sweep */
+function planSweep(
+  { of, values: swept }: WrittenSweep,
+  { values, origins }: LockOptions,
+  experiment: LockExperiment,
+  { arms, load, roundMs }: LockPlan,
+): PlannedSweep {
+  const value = swept?.[0] ?? (load.kind === "open" ? load.perMinute / 60 : 0);
+  const askedMs = of === "rate" && values.virtual && !isGiven(origins.duration) ? undefined : roundMs;
+  return {
+    of,
+    values: swept,
+    roundMs: askedMs,
+    first: {
+      value,
+      // Without faults, the second baseline shows nothing.
+      arms: arms.map(({ name }) => name).filter((name) => name !== "none-literal"),
+      roundMs: of === "rate" ? shortestRoundMs(value, askedMs) : roundMs,
+    },
+    planOf: (step) =>
+      makeLockPlan({
+        ...experiment,
+        values: atSweptValue(values, step.value),
+        onlyArms: step.arms,
+        faultContext: { ...experiment.faultContext, roundMs: step.roundMs },
+      }),
+  };
 }
 
 const planPart = (experiment: LockExperiment, part: number): LockPlan =>
@@ -164,7 +209,11 @@ async function loadWorkloads(
 
 /** Whether the user asked for a special experiment. Then the run has neither trials nor a search. */
 const isSpecial = ({ values, origins }: LockOptions): boolean =>
-  isGiven(origins.faults) || values.preset !== undefined || values.rate === "max" || !values.control;
+  isGiven(origins.faults) ||
+  values.sweep !== undefined ||
+  values.preset !== undefined ||
+  values.rate === "max" ||
+  !values.control;
 
 /** The trials need servers that the run starts, the built-in fault proxy, and workers on this machine. */
 function hasTrials(options: LockOptions): boolean {

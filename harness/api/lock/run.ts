@@ -18,6 +18,7 @@ import { newToken } from "../../lock/remote/wire.ts";
 import { startServersAndRun, turnsOf } from "../../lock/run/run.ts";
 import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
+import type { PlannedSweep } from "../../lock/sweep/steps.ts";
 import type { PlannedParts } from "../../lock/virtual/long-run.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
@@ -43,6 +44,8 @@ export interface LockRequest extends ResolvedRequest {
   virtual: boolean;
   /** Only a long run in virtual time has parts. */
   parts?: PlannedParts | undefined;
+  /** With `--sweep`. The plan is then that of its first step. */
+  sweep?: PlannedSweep | undefined;
   /** These locks are also searched in virtual time, beside the rounds. */
   searchedLocks: readonly MatrixLock[];
   /** True: the run ends with a short measurement at full load. */
@@ -61,9 +64,51 @@ export interface LockRequest extends ResolvedRequest {
 
 /** Runs `harness lock` without its reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
-  const { virtual, amend = (result) => result } = request;
+  const { virtual, sweep, amend = (result) => result } = request;
+  if (sweep) return await recordRun({ kind: "lock", request, io }, (run) => recordInPieces(sweep, request, run, io));
   const record = virtual ? recordSimulation : recordOnServers;
   return await recordRun({ kind: "lock", request, io }, async (run) => amend(await record(request, run, io)));
+}
+
+/** Gives a sweep the means to run and judge each of its plans. */
+async function recordInPieces(
+  sweep: PlannedSweep,
+  request: LockRequest,
+  run: Run<"lock">,
+  io: CommandIo,
+): Promise<LockResult> {
+  const { recordSweep } = await import("./sweep.ts");
+  const { virtual } = request;
+  const redis = virtual ? undefined : await run.findRedis(request);
+  const describe = (piece: LockRequest, folder: RunFolder): LockRunMeta => ({
+    ...run.envelope(),
+    ...metaOf(piece, folder.writePlan(piece.plan)),
+    warnings: virtual ? [SIMULATED] : [],
+    simulated: virtual || undefined,
+  });
+  const first = describe(request, run.folder);
+  let triesLocksFirst = true;
+
+  async function recordPiece(plan: LockPlan, folder: RunFolder, pieceIo: CommandIo): Promise<LockResult> {
+    const piece = { ...request, plan };
+    const meta = describe(piece, folder);
+    if (!redis)
+      return await judge(plan, folder, { ...meta, unknown: await storeSimulatedHistory(piece, run, pieceIo, folder) });
+    const environment = await prepareServerEnvironment(plan, redis, { supervisor: await run.supervisor() });
+    const options = { run, folder, redis, environment, io: pieceIo, search: undefined, fullLoad: [], triesLocksFirst };
+    const { error } = await runAndStoreHistory(piece, options);
+    if (error !== undefined) throw error;
+    triesLocksFirst = false;
+    return await judge(plan, folder, meta);
+  }
+
+  return await recordSweep(sweep, {
+    run,
+    io,
+    virtual,
+    recordPiece,
+    unfinished: (interrupted) => unfinished(request, { ...first, ...run.envelope(), interrupted }),
+  });
 }
 
 async function recordOnServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
@@ -83,7 +128,15 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
 
   const search = await startSearch(request, run, io);
   const fullLoad: FullLoad = [];
-  const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search, fullLoad });
+  const { error, hadServers } = await runAndStoreHistory(request, {
+    run,
+    folder,
+    redis,
+    environment,
+    io,
+    search,
+    fullLoad,
+  });
   const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
   if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
     // Nothing was recorded, and the message says why. So the folder is not needed.
@@ -183,7 +236,12 @@ const JOBS_A_PROCESS = 5_000;
  * Runs the rounds on all cores. An interrupted round is not written, because an incomplete history would cause false findings.
  * Returns the gap of the Redis model that ended the run, if there is one.
  */
-async function storeSimulatedHistory({ plan, parts }: LockRequest, run: Run<"lock">, io: CommandIo): Promise<string[]> {
+async function storeSimulatedHistory(
+  { plan, parts }: LockRequest,
+  run: Run<"lock">,
+  io: CommandIo,
+  into = run.folder,
+): Promise<string[]> {
   const { onAllCores } = await import("../../lock/virtual/process.ts");
   const turns = turnsOf(plan);
   const startedMs = performance.now();
@@ -196,8 +254,8 @@ async function storeSimulatedHistory({ plan, parts }: LockRequest, run: Run<"loc
   const [owner, folder] = [{ supervisor: await run.supervisor(), signal: io.signal }, await run.temporaryFolder()];
   const fileOf = (index: number) => join(folder, `turn-${index}.ndjson`);
   const mostProcesses = parts ? 1 : Math.floor(sum(turns, ({ round }) => round.arrivals.length) / JOBS_A_PROCESS);
-  run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n`);
-  const history = join(run.folder.path, HISTORY_FILE);
+  into.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n`);
+  const history = join(into.path, HISTORY_FILE);
   try {
     await onAllCores(
       { count: turns.length, mostProcesses, owner },
@@ -212,7 +270,7 @@ async function storeSimulatedHistory({ plan, parts }: LockRequest, run: Run<"loc
   } catch (error) {
     if (isGap(error)) return [error.message];
     if (io.signal.aborted) return [];
-    run.folder.discard();
+    into.discard();
     throw error;
   }
   return [];
@@ -240,6 +298,10 @@ type FullLoad = NonNullable<LockResult["fullLoad"]>;
 
 interface ExperimentOptions {
   run: Run<"lock">;
+  /** Gets the journals and the history. */
+  folder: RunFolder;
+  /** False: an earlier piece of the run has shown that the locks can work. */
+  triesLocksFirst?: boolean;
   redis: RedisInstallation;
   environment: ServerEnvironment;
   io: CommandIo;
@@ -251,10 +313,10 @@ interface ExperimentOptions {
 /** Runs the plan, and merges the journals into the history. Returns the error that ended the run early. */
 async function runAndStoreHistory(
   request: LockRequest,
-  { run, redis, environment, io, search, fullLoad }: ExperimentOptions,
+  { run, folder, triesLocksFirst, redis, environment, io, search, fullLoad }: ExperimentOptions,
 ): Promise<{ error?: unknown; hadServers: boolean }> {
   const { plan, externalServers, toxiproxyUrl } = request;
-  const { folder, startedAt } = run;
+  const { startedAt } = run;
   const hosts = await remoteHosts(request, io);
   const startedAtMonotonicNs = String(process.hrtime.bigint());
   const shown = showLockProgress(plan, io.progress);
@@ -273,6 +335,8 @@ async function runAndStoreHistory(
       hosts,
       startedAtMonotonicNs,
       signal: io.signal,
+      triesLocksFirst,
+      runsAlone: request.sweep !== undefined,
       moreTrials: search?.trials,
       onProgress: shown.at,
       fullLoad: request.measuresFullLoad

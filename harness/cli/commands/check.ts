@@ -83,7 +83,7 @@ function runToCheck(named: string | undefined, { out: folder, io }: { out: strin
 
 function refuseRunInParts(folder: string): void {
   const stored = readResult(folder);
-  if (stored.kind !== "lock" || (stored.parts?.done ?? 1) === 1) return;
+  if (stored.kind !== "lock" || ((stored.parts?.done ?? 1) === 1 && !stored.sweep)) return;
   throw impossible(
     `${basename(folder)} has the history of one part only. A new result would lose the figures of the other parts. Leave out --write.`,
   );

@@ -13,6 +13,7 @@ export const command = defineCommand({
       command: "lock --ttl 500ms --job-time 'constant(3s)' --duration 15s",
       does: "jobs take longer than the lock lasts: see how it fails",
     },
+    { command: "lock --sweep rate", does: "finds the highest rate that is held, with and without the lock" },
     {
       command: "lock --faults 'redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)' --dry-run",
       does: "prints the plan for faults that you choose, and starts nothing",
@@ -23,6 +24,7 @@ export const command = defineCommand({
     if (options.values.dryRun) {
       io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
       if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
+      if (request.sweep) io.stderr("This is the first step of the sweep.\n");
       return 0;
     }
     const { recordLockRun } = await import("../../api/lock/run.ts");

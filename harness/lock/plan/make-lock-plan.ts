@@ -25,6 +25,8 @@ export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "queue" 
   lockInQueue?: boolean;
   /** The module that both controls use in place of a lock. */
   control: ModuleRef;
+  /** The names of the arms that run. Absent: all do. */
+  onlyArms?: readonly string[] | undefined;
   faults: FaultPlan;
   faultContext: PlanContext;
 }
@@ -50,7 +52,9 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
   const { rate, arrivals, keys } = values;
   const { topology, roundMs } = faultContext;
   const costOnly = rate === "max";
-  const arms = planArms(experiment, values.control && !costOnly);
+  const arms = planArms(experiment, values.control && !costOnly).filter(
+    ({ name }) => experiment.onlyArms?.includes(name) ?? true,
+  );
   const rounds = balancedOrders(arms.length, values.rounds).map((order, index): PlannedRound => {
     const round = index + 1;
     const load = { round, roundMs, arrivals, keys, time: job.time };

@@ -49,7 +49,8 @@ export async function recheck(
     parts && parts.done > 1
       ? [`Only part ${parts.shown} of ${parts.done} is stored, so the others were not judged again`]
       : [];
-  const doubts = [...ofParts, ...(stored.doubts ?? [])];
+  const ofSweep = stored.sweep ? ["Only one step of the sweep is stored, so the others were not judged again"] : [];
+  const doubts = [...ofParts, ...ofSweep, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? whatIsMissing(run) : undefined;
   // If events are missing, findings do not count, and it is not even known which properties the lock offers.
   const result = assembleLockResult(run, gap === undefined ? outcome : {}, {

@@ -64,6 +64,10 @@ interface LockRunOptions {
   startedAtMonotonicNs: string;
   /** Ends the run early: the load stops, the faults are healed, and what was recorded is kept. */
   signal: AbortSignal;
+  /** False: the locks are not tried before the first round. */
+  triesLocksFirst?: boolean | undefined;
+  /** True: no round begins while another drains, because an overloaded round would take processor time from it. */
+  runsAlone?: boolean | undefined;
   /** Further trials, which are not known when the run begins. Asked for when the others are over. */
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
@@ -98,7 +102,7 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
   });
   const [servers, ...spareServers] = opened as [RunServers, ...RunServers[]];
   try {
-    await playTurns({ ...options, servers, spareServers, triesLocksFirst: true });
+    await playTurns({ ...options, servers, spareServers, triesLocksFirst: options.triesLocksFirst ?? true });
     if (options.fullLoad) await measureFullLoad({ ...options, servers, triesLocksFirst: false }, options.fullLoad);
   } finally {
     await Promise.all(opened.map((one) => one.close()));
@@ -137,9 +141,9 @@ async function measureFullLoad(
  * With a second set of servers, a round begins while the queue of the round before drains. Two baselines run side by side
  * and drain at the same time, so the round after them needs a third set.
  */
-function countServerSets({ plan, externalServers, toxiproxyUrl, hosts }: LockRunOptions): number {
+function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone }: LockRunOptions): number {
   const startsAllItself = externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
-  if (plan.load.kind !== "open" || !startsAllItself) return 1;
+  if (plan.load.kind !== "open" || !startsAllItself || runsAlone) return 1;
   const baselines = plan.arms.filter(({ role }) => role === "control").length;
   return baselines > 1 && plan.topology === "single" ? 3 : 2;
 }

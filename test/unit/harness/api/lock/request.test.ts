@@ -31,3 +31,21 @@ test("the default faults need no permission on a server of somebody else", async
     "would hurt others",
   );
 });
+
+test("a sweep of keys lets one cycle of each worker compete, and has no trials", async () => {
+  const { sweep, searchedLocks, replay } = await request({ sweep: ["keys=8,1"] });
+  const plan = sweep!.planOf({ ...sweep!.first, value: 8 });
+  expect(sweep!.first.value).toBe(1);
+  expect(plan.load).toEqual({ kind: "max", inFlight: 1, hotKeys: { count: 8, holdMs: 2, retryAfterMs: 10 } });
+  expect([plan.trials, searchedLocks]).toEqual([undefined, []]);
+  expect(replay).toBe("npx harness lock --sweep keys=8,1 --seed 1");
+});
+
+test("a sweep of the rate has one baseline and no faults, and begins at the given rate", async () => {
+  const { plan } = await request({ sweep: ["rate"], rate: ["100/s"] });
+  expect(plan.arms.map(({ name }) => name)).toEqual(["none", "set-nx"]);
+  expect(plan.rounds.map(({ arrivals, faults }) => [arrivals.length, faults.length])).toEqual([
+    [150, 0],
+    [150, 0],
+  ]);
+});

@@ -1,0 +1,143 @@
+import { copyFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { nameValue } from "../../../reports/summary/sweep.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { writing } from "../../core/storage-error.ts";
+import { HISTORY_FILE } from "../../history/journal.ts";
+import { conclude } from "../../lock/result/status.ts";
+import { nextStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
+import { addFigures, hasGrowingBacklog } from "../../results/add-figures.ts";
+import { uniteFindings } from "../../results/causes.ts";
+import type { LockResult, SweepPoint } from "../../results/lock-schema.ts";
+import { openRunFolder, type RunFolder } from "../../results/store.ts";
+import { assembleSweep, unitePoints } from "../../results/sweep.ts";
+import { mergeProperties } from "../../verdict/verdict.ts";
+import type { CommandIo } from "../io.ts";
+import type { Run } from "../run.ts";
+
+// A sweep consists of usual runs, its pieces. Each is judged as soon as it ends, and only its figures are kept, so memory and disk do
+// not grow with the sweep. The folder gets plan and history of the first piece that failed, or else of the first piece.
+
+export interface SweepTools {
+  run: Run<"lock">;
+  io: CommandIo;
+  virtual: boolean;
+  /** Carries out a plan in this folder, and judges it. */
+  recordPiece(plan: LockPlan, folder: RunFolder, io: CommandIo): Promise<LockResult>;
+  /** The result before any piece is complete. */
+  unfinished(interrupted: string | undefined): LockResult;
+}
+
+/** Runs the steps of a sweep, one after the other. */
+export async function recordSweep(sweep: PlannedSweep, tools: SweepTools): Promise<LockResult> {
+  const { run } = tools;
+  const recorder = new SweepRecorder(sweep, tools);
+  run.begin((reason) => recorder.result(reason));
+  for (let step = nextStep(sweep, []); step && !tools.io.signal.aborted; step = nextStep(sweep, recorder.points)) {
+    await recorder.measure(step);
+    run.save();
+  }
+  return recorder.result(run.interruption());
+}
+
+class SweepRecorder {
+  points: SweepPoint[] = [];
+  private readonly sweep: PlannedSweep;
+  private readonly tools: SweepTools;
+  private readonly startedMs = performance.now();
+  private readonly judged: Pick<LockResult, "properties" | "findings" | "warnings" | "doubts">[] = [];
+  private stored: { result: LockResult; plan: LockPlan; value: number } | undefined;
+
+  constructor(sweep: PlannedSweep, tools: SweepTools) {
+    this.sweep = sweep;
+    this.tools = tools;
+  }
+
+  /** Adds the points of a step. If its rounds were too short for its jobs, a backlog only seems to grow, and it runs again. */
+  async measure(step: SweepStep): Promise<void> {
+    let points = await this.runStep(step);
+    const roundMs = roundMsForJobs(points.filter(hasGrowingBacklog));
+    if (this.sweep.of === "rate" && roundMs > step.roundMs) points = await this.runStep({ ...step, roundMs });
+    this.points = unitePoints([...this.points, ...points]);
+  }
+
+  result(interrupted: string | undefined): LockResult {
+    const { stored, judged } = this;
+    const sweep = { ...assembleSweep(this.sweep.of, this.points), stored: stored?.value };
+    if (!stored) return { ...this.tools.unfinished(interrupted), sweep };
+    const doubts = [...new Set(judged.flatMap((piece) => piece.doubts ?? []))];
+    const whole = {
+      ...stored.result,
+      ...this.tools.run.envelope(),
+      sweep,
+      findings: uniteFindings(judged.map(({ findings }) => findings)),
+      warnings: [...new Set(judged.flatMap(({ warnings }) => warnings))],
+      doubts: doubts.length > 0 ? doubts : undefined,
+    };
+    const properties = mergeProperties(judged.flatMap((piece) => piece.properties ?? []));
+    const isTested = (line: string) => properties.some(({ name }) => line.startsWith(`${name}: `));
+    return {
+      ...whole,
+      leftOut: whole.leftOut?.filter((line) => !isTested(line)),
+      ...conclude({
+        ...whole,
+        plan: stored.plan,
+        properties,
+        doubts: doubts.map((message) => ({ message })),
+        interrupted,
+      }),
+    };
+  }
+
+  /** Returns a point for each arm, or none if the step was interrupted. */
+  private async runStep(step: SweepStep): Promise<SweepPoint[]> {
+    const { value, roundMs } = step;
+    const plan = this.sweep.planOf(step);
+    // A real round at a high rate has ten thousands of jobs, so each is a piece of its own.
+    const pieces = this.tools.virtual ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
+    const points: SweepPoint[] = [];
+    for (const piece of pieces) {
+      const result = await this.runPiece(piece, step);
+      if (!result) return [];
+      for (const { name, lock, role, rounds } of result.arms)
+        points.push({ name, lock, role, value, roundMs, rounds, ...addFigures(rounds) });
+    }
+    return unitePoints(points);
+  }
+
+  private async runPiece(plan: LockPlan, step: SweepStep): Promise<LockResult | undefined> {
+    const { run, io, recordPiece } = this.tools;
+    const folder = openRunFolder(await run.temporaryFolder(), run.folder.id);
+    try {
+      const result = await recordPiece(plan, folder, this.withStepInProgress(step));
+      if (io.signal.aborted) return undefined;
+      const { properties, findings, warnings, doubts } = result;
+      this.judged.push({ properties, findings, warnings, doubts });
+      if (!this.stored || (result.status === "failed" && this.stored.result.status !== "failed")) {
+        this.stored = { result, plan, value: step.value };
+        run.storing(() => {
+          run.folder.writePlan(plan);
+          const history = join(run.folder.path, HISTORY_FILE);
+          writing(history, () => copyFileSync(join(folder.path, HISTORY_FILE), history));
+        });
+      }
+      return result;
+    } finally {
+      rmSync(folder.path, { recursive: true, force: true });
+    }
+  }
+
+  private withStepInProgress({ value }: SweepStep): CommandIo {
+    const { io } = this.tools;
+    const { of, values } = this.sweep;
+    const place = values ? ` (${values.indexOf(value) + 1} of ${values.length})` : "";
+    const update: CommandIo["progress"]["update"] = (state) =>
+      io.progress.update({
+        ...state,
+        phase: `${nameValue(of, value)}${place}, ${state.phase}`,
+        elapsedMs: performance.now() - this.startedMs,
+        totalMs: undefined,
+      });
+    return { ...io, progress: { ...io.progress, update } };
+  }
+}

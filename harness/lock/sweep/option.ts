@@ -1,0 +1,47 @@
+import { didYouMean } from "../../core/config/nearest.ts";
+import { type ValueType, whole } from "../../core/config/option.ts";
+import { parseRate, UnitError } from "../../core/config/units.ts";
+import { SWEPT_OPTIONS, type SweptOption } from "../../results/lock-schema.ts";
+
+/** The value of `--sweep`. */
+export interface WrittenSweep {
+  of: SweptOption;
+  /** In ascending order. Rates are in jobs a second. Undefined: the rate rises until the backlog grows. */
+  values: readonly number[] | undefined;
+}
+
+export const MAX_WORKERS = 64;
+
+const EXAMPLES: Readonly<Record<SweptOption, string>> = {
+  rate: "rate=100/s,200/s,400/s",
+  workers: "workers=1,2,4,8",
+  keys: "keys=1,8,64",
+};
+
+const parsers: Readonly<Record<SweptOption, (text: string) => number>> = {
+  workers: whole({ max: MAX_WORKERS }).parse,
+  keys: whole().parse,
+  rate(text) {
+    const rate = parseRate(text);
+    if (rate === "max")
+      throw new UnitError("max is no rate that a sweep can plot. Leave out the list to find the highest rate.");
+    return rate.perMinute / 60;
+  },
+};
+
+export const sweep: ValueType<WrittenSweep> = {
+  argument: "rate|NAME=LIST",
+  parse(written) {
+    const [, name = "", list] = /^\s*([^=]*?)\s*(?:=(.*))?$/s.exec(written) ?? [];
+    const of = SWEPT_OPTIONS.find((known) => known === name);
+    if (of === undefined) throw new UnitError(`"${name}" cannot be swept.${didYouMean(name, SWEPT_OPTIONS)}`);
+    if (list === undefined && of === "rate") return { of, values: undefined };
+    const texts = list?.split(",") ?? [];
+    if (texts.length < 2 || texts.some((text) => text.trim() === ""))
+      throw new UnitError(`it needs two or more values with one comma between them, such as ${EXAMPLES[of]}.`);
+    const values = texts.map((text) => parsers[of](text));
+    const twice = texts.find((_, index) => values.indexOf(values[index]!) !== index);
+    if (twice !== undefined) throw new UnitError(`${twice.trim()} is in the list twice. Leave one out.`);
+    return { of, values: values.sort((a, b) => a - b) };
+  },
+};

@@ -1,0 +1,125 @@
+import { scaleLinear, scaleLog } from "d3-scale";
+import { line } from "d3-shape";
+import { hasGrowingBacklog } from "../../../harness/results/add-figures.ts";
+import type { SweepPoint, SweptOption } from "../../../harness/results/lock-schema.ts";
+import { formatNumber } from "../../format.ts";
+import { fitsArm, formatValue, type LoadFigure, labelFigure, spreadOverRounds } from "../../summary/load-figures.ts";
+import { nameValue } from "../../summary/sweep.ts";
+import { html, type Markup, numeric } from "../markup.ts";
+import type { SeriesName } from "../style.ts";
+import {
+  drawing,
+  figure,
+  latencyScale,
+  lineSwatch,
+  type Plot,
+  type Size,
+  type ValueScale,
+  valueAxis,
+} from "./figure.ts";
+
+export interface SweepLine {
+  label: string;
+  series: SeriesName;
+  /** In the order of their values. */
+  points: readonly SweepPoint[];
+}
+
+interface Mark {
+  value: number;
+  figure: number;
+  range: readonly [number, number];
+  isOverloaded: boolean;
+}
+
+type Curve = Omit<SweepLine, "points"> & { marks: readonly Mark[] };
+
+const AXIS_NAMES: Readonly<Record<SweptOption, string>> = {
+  rate: "jobs offered a second",
+  workers: "workers",
+  keys: "keys",
+};
+
+/** One figure against the swept value, with a line for each arm. */
+export function sweepChart(id: string, of: SweptOption, shown: LoadFigure, lines: readonly SweepLine[]): Markup {
+  const curves = lines
+    .map(({ points, ...curve }) => ({ ...curve, marks: points.flatMap((point) => markPoint(point, shown)) }))
+    .filter(({ marks }) => marks.length > 0);
+  if (curves.length === 0) return html``;
+  const values = [...new Set(curves.flatMap(({ marks }) => marks.map(({ value }) => value)))].sort((a, b) => a - b);
+  const hasRings = curves.some(({ marks }) => marks.some(({ isOverloaded }) => isOverloaded));
+  const cell = ({ marks }: Curve, value: number) =>
+    formatValue(shown, marks.find((mark) => mark.value === value)?.figure);
+  return figure({
+    id,
+    title: labelFigure(shown),
+    note: `A vertical line goes from the lowest round to the highest.${hasRings ? " A ring: the backlog grew." : ""}`,
+    legend: curves.map(({ label, series }) => ({ label, swatch: lineSwatch(series) })),
+    draw: (size) => draw(size, { of, shown, curves, values }),
+    table: {
+      head: [AXIS_NAMES[of], ...curves.map(({ label }) => label)],
+      rows: values.map((value) => [nameValue(of, value), ...curves.map((curve) => cell(curve, value))]),
+    },
+  });
+}
+
+function markPoint(point: SweepPoint, shown: LoadFigure): Mark[] {
+  const figure = shown.read(point) ?? undefined;
+  if (figure === undefined || !fitsArm(shown, point)) return [];
+  const range = spreadOverRounds(shown, point.rounds) ?? [figure, figure];
+  return [{ value: point.value, figure, range, isOverloaded: hasGrowingBacklog(point) }];
+}
+
+interface Drawn {
+  of: SweptOption;
+  shown: LoadFigure;
+  curves: readonly Curve[];
+  values: readonly number[];
+}
+
+function draw(size: Size, { of, shown, curves, values }: Drawn): Markup {
+  const height = size.compact ? 246 : 316;
+  const plot: Plot = { left: 62, right: size.width - 8, top: 12, bottom: height - 46 };
+  const x = scaleLog()
+    .domain([values[0]!, values.at(-1)!])
+    .range([plot.left + 16, plot.right - 16]);
+  const heights = curves.flatMap(({ marks }) => marks.flatMap(({ figure, range }) => [figure, ...range]));
+  const y = shown.unit === "ms" ? latencyScale(heights, plot) : linearScale(shown, Math.max(...heights), plot);
+  const path = line<Mark>(
+    ({ value }) => x(value),
+    ({ figure }) => y.at(figure),
+  ).digits(1);
+  const ticks = withRoom(values, x).map(
+    (value) =>
+      html`<line class="grid" x1="${x(value)}" x2="${x(value)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(value)}" y="${plot.bottom + 18}" text-anchor="middle">${formatNumber(value, 2)}</text>`,
+  );
+  const drawMark = ({ value, figure, range: [low, high], isOverloaded }: Mark) =>
+    html`<line class="line" x1="${x(value)}" x2="${x(value)}" y1="${y.at(low)}" y2="${y.at(high)}"/><circle class="${isOverloaded ? "ring" : "dot"}" cx="${x(value)}" cy="${y.at(figure)}" r="4"/>`;
+  const lines = curves.map(
+    ({ series, marks }) =>
+      html`<g class="${series}"><path class="line ${series}" d="${numeric(path(marks))}"/>${marks.map(drawMark)}</g>`,
+  );
+  const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/><text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">${AXIS_NAMES[of]}</text>`;
+  const label = `${labelFigure(shown)} against ${AXIS_NAMES[of]}`;
+  return drawing(size, height, label, html`${valueAxis(y, plot)}${ticks}${axis}${lines}`, values.map(x));
+}
+
+/** From zero. Shares and indices go up to one. */
+function linearScale({ unit }: LoadFigure, highest: number, { top, bottom }: Plot): ValueScale {
+  const scale = scaleLinear()
+    .domain([0, Math.max(1, highest)])
+    .nice(4)
+    .range([bottom, top]);
+  const label = (value: number) => (unit === "share" ? `${formatNumber(100 * value)} %` : formatNumber(value, 2));
+  return { at: scale, ticks: scale.ticks(4).map((value) => ({ value, label: label(value) })) };
+}
+
+/** The width of the longest label of a tick. */
+const TICK_ROOM = 48;
+
+/** Leaves out the values whose labels would touch the one before. */
+function withRoom(values: readonly number[], at: (value: number) => number): number[] {
+  const kept: number[] = [];
+  for (const value of values) if (kept.length === 0 || at(value) - at(kept.at(-1)!) >= TICK_ROOM) kept.push(value);
+  return kept;
+}

@@ -1,0 +1,66 @@
+import type { Knee, LockResult, Sweep, SweepPoint, SweptOption } from "../../harness/results/lock-schema.ts";
+import { groupByArm } from "../../harness/results/sweep.ts";
+import { enumerate, formatNumber, plural } from "../format.ts";
+import { type Bottleneck, findBottleneck } from "./bottleneck.ts";
+
+/** `1,000/s`, `4 workers`, `1 key`. */
+export function nameValue(of: SweptOption, value: number): string {
+  if (of === "rate") return `${formatNumber(value, 2)}/s`;
+  return plural(value, of === "keys" ? "key" : "worker");
+}
+
+/** The highest rate that was held, in words. */
+export function nameKnee({ heldPerSecond, failedPerSecond }: Knee): string {
+  if (heldPerSecond === null) return `less than ${nameValue("rate", failedPerSecond ?? 0)}`;
+  return `${failedPerSecond === null ? "at least " : ""}${nameValue("rate", heldPerSecond)}`;
+}
+
+/** The points of each arm, the baseline first. */
+export const listArms = ({ points }: Sweep): SweepPoint[][] =>
+  [...groupByArm(points).values()].sort((a, b) => Number(a[0]!.role === "lock") - Number(b[0]!.role === "lock"));
+
+/** @param nameArm the name of an arm for a reader */
+export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => string): string {
+  const arms = listArms(sweep).map(([first]) => first!);
+  const locks = arms.filter(({ role }) => role === "lock");
+  if (sweep.knees === undefined) {
+    const values = sweep.points.map(({ value }) => value);
+    const range = `${formatNumber(Math.min(...values))} to ${nameValue(sweep.of, Math.max(...values))}`;
+    return `The cost of ${locks.length > 3 ? plural(locks.length, "lock") : enumerate(locks.map(nameArm))} was measured with ${range}.`;
+  }
+  const held = [...locks, ...arms.filter(({ role }) => role === "control")].flatMap((point) => {
+    const knee = sweep.knees?.find(({ arm }) => arm === point.name);
+    return knee ? `${nameKnee(knee)} ${point.role === "lock" ? `with ${nameArm(point)}` : "without a lock"}` : [];
+  });
+  return `Highest rate held: ${enumerate(held)}.`;
+}
+
+/** A knee this close to that of the baseline is the same, because the rates of a sweep are up to this factor apart. */
+const SAME_KNEE = 1.1;
+
+/** What kept an arm from holding the next rate, if it was not the lock. */
+export function findLimitOfKnee({ points, knees = [] }: Sweep, { arm, failedPerSecond }: Knee): Bottleneck | undefined {
+  const failed = points.find(({ name, value }) => name === arm && value === failedPerSecond);
+  if (failed === undefined) return undefined;
+  const measured = findBottleneck(failed);
+  if (measured) return measured;
+  if (failed.role === "control") return { what: "harness", why: "its queue and workers do no more" };
+  const control = points.find(({ role }) => role === "control");
+  const withoutLock = knees.find((knee) => knee.arm === control?.name)?.failedPerSecond ?? Number.POSITIVE_INFINITY;
+  if (withoutLock > SAME_KNEE * failed.value) return undefined;
+  return { what: "harness", why: `without a lock, the backlog grew at ${nameValue("rate", withoutLock)}` };
+}
+
+/** One line on what was run. */
+export function describeSweep({ config, plan }: LockResult, { of, points }: Sweep): string {
+  const rounds = plural(Math.max(0, ...points.map(({ rounds }) => rounds.length)), "round");
+  const steps = plural(new Set(points.map(({ value }) => value)).size, "step");
+  const workers = of === "workers" ? "workers" : `${config.workers} workers`;
+  const load =
+    config.rate === "max"
+      ? "as fast as possible"
+      : `jobs of ${config.jobTime}${of === "rate" ? "" : ` at ${config.rate}`}`;
+  const keys = plan.hotKeys && of !== "keys" ? ` on ${plural(plan.hotKeys.count, "key")}` : "";
+  const hold = plan.hotKeys ? `, held for ${config.hold}` : "";
+  return `A sweep of ${of} in ${steps} of ${rounds}: ${workers} with concurrency ${config.concurrency}, ${load}${keys}${hold}`;
+}
