@@ -1,17 +1,23 @@
 import { writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { commonOptions } from "../../api/config/common-options.ts";
+import type { CommandIo } from "../../api/io.ts";
 import { findRunFolder } from "../../api/stored-run.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { listOption, option, text } from "../../core/config/option.ts";
-import { messageOf, UsageError } from "../../core/errors.ts";
+import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { makeFolders } from "../../core/storage-error.ts";
-import { exportFormats } from "../../history/export/registry.ts";
+import type { WholeHistory } from "../../history/export/binary.ts";
+import { type ExportFormat, exportFormats } from "../../history/export/registry.ts";
 import { readStoredHistory } from "../../history/read.ts";
+import { histogramLog } from "../../results/histogram-log.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
+import { readResult } from "../../results/store.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 
 const group = "Export";
-const names = exportFormats.map(({ name }) => name);
+const formats = [...exportFormats, histogramLog];
+const names = formats.map(({ name }) => name);
 
 export const command = defineCommand({
   name: "export",
@@ -22,7 +28,7 @@ export const command = defineCommand({
       type: text(names.join("|")),
       default: ["csv"],
       examples: ["csv", "jepsen"],
-      summary: `Formats to write: ${exportFormats.map(({ name, summary }) => `${name} (${summary})`).join(", ")}`,
+      summary: `Formats to write: ${formats.map(({ name, summary }) => `${name} (${summary})`).join(", ")}`,
     }),
     to: option({
       group,
@@ -43,20 +49,19 @@ export const command = defineCommand({
   ],
   async run({ options: { values }, positionals: [named] }, io) {
     const wanted = values.format.map((name) => {
-      const format = exportFormats.find((one) => one.name === name);
+      const format = formats.find((one) => one.name === name);
       if (!format) throw new UsageError(`--format ${name}: there is no such format.${didYouMean(name, names)}`);
       return format;
     });
     const folder = findRunFolder(named, { cwd: io.cwd, out: values.out });
-    const { armRounds, header, torn } = await readStoredHistory(folder);
-    for (const { file, line } of torn)
-      io.stderr(`The last line of ${file} (line ${line}) is incomplete, and is left out.\n`);
-    const events = armRounds.flatMap((armRound) => armRound.events);
+    let history: WholeHistory | undefined;
     for (const format of wanted) {
+      if (isOfHistory(format)) history ??= await readWholeHistory(folder, io);
+      const content = isOfHistory(format) ? format.write(history!) : format.write(readLockResult(folder));
       const file = join(resolve(io.cwd, values.to ?? folder), format.file);
       try {
         makeFolders(dirname(file));
-        writeFileSync(file, format.write({ header, events }));
+        writeFileSync(file, content);
       } catch (error) {
         throw new UsageError(`${file} cannot be written: ${messageOf(error)}.`, { code: "UNWRITABLE", cause: error });
       }
@@ -65,3 +70,20 @@ export const command = defineCommand({
     return 0;
   },
 });
+
+const isOfHistory = (format: (typeof formats)[number]): format is ExportFormat => format !== histogramLog;
+
+async function readWholeHistory(folder: string, io: CommandIo): Promise<WholeHistory> {
+  const { armRounds, header, torn } = await readStoredHistory(folder);
+  for (const { file, line } of torn)
+    io.stderr(`The last line of ${file} (line ${line}) is incomplete, and is left out.\n`);
+  return { header, events: armRounds.flatMap((armRound) => armRound.events) };
+}
+
+function readLockResult(folder: string): LockResult {
+  const result = readResult(folder);
+  if (result.kind === "lock") return result;
+  throw impossible(
+    `--format hlog needs a run of harness lock, and ${folder} is of the kind ${result.kind}. Name another run.`,
+  );
+}

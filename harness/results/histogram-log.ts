@@ -1,0 +1,64 @@
+import { withUnitRatio } from "../statistics/histogram.ts";
+import type { ArmFigures, Latency, LockResult } from "./lock-schema.ts";
+
+/** HdrHistogram's log format, version 1.3. It is made from the result, which has the latencies of all steps of a sweep. */
+export const histogramLog = {
+  name: "hlog",
+  summary: "The latencies of a lock run as a log of HdrHistogram, for its plotters",
+  file: "latencies.hlog",
+  write: writeHistogramLog,
+} as const;
+
+/** One round of one arm. */
+interface Interval {
+  /** The beginning of its tags. */
+  name: string;
+  startMs: number;
+  lengthMs: number;
+  figures: ArmFigures;
+}
+
+/** A line for each round and latency. Values are in ns, and the maximum is in ms, as the format's tools expect by default. */
+function writeHistogramLog(result: LockResult): string {
+  const startedAt = new Date(result.startedAt);
+  const startSeconds = inSeconds(startedAt.getTime());
+  const head = [
+    "#[Histogram log format version 1.3]",
+    `#[StartTime: ${startSeconds} (seconds since epoch), ${startedAt.toISOString()}]`,
+    `#[BaseTime: ${startSeconds} (seconds since epoch)]`,
+    '"StartTimestamp","Interval_Length","Interval_Max","Interval_Compressed_Histogram"',
+  ];
+  const lines = listIntervals(result).flatMap(({ name, startMs, lengthMs, figures }) =>
+    Object.entries(listLatencies(figures)).flatMap(([kind, latency]) => {
+      if (!latency?.count || latency.hdr === "") return [];
+      // A comma ends a field, and readers refuse a tag with white space.
+      const tag = `${name}/${kind}`.replace(/[\s,]+/g, "_");
+      const fields = [inSeconds(startMs), inSeconds(lengthMs), (latency.maxMs ?? 0).toFixed(3)];
+      return `Tag=${tag},${fields.join(",")},${withUnitRatio(latency.hdr)}`;
+    }),
+  );
+  return `${[...head, ...lines].join("\n")}\n`;
+}
+
+const inSeconds = (ms: number): string => (ms / 1_000).toFixed(3);
+
+function listLatencies(figures: ArmFigures): Record<string, Latency | undefined> {
+  const { acquire, grant, response, service, hotKeys } = figures;
+  return { acquire, grant, response, service, "hand-over": hotKeys?.handOver };
+}
+
+/** In the order of time. The steps of a sweep have no common clock, so its rounds follow each other without a gap. */
+function listIntervals({ arms, plan, sweep }: LockResult): Interval[] {
+  const intervals: Interval[] = [];
+  for (const arm of sweep?.points ?? arms) {
+    const name = "value" in arm ? `${arm.name}/${sweep?.of}=${arm.value}` : arm.name;
+    const lengthMs = "roundMs" in arm ? arm.roundMs : plan.roundMs;
+    for (const figures of arm.rounds) {
+      const last = intervals.at(-1);
+      const nextMs = last ? last.startMs + last.lengthMs : 0;
+      const startMs = sweep || figures.loadStartNs === undefined ? nextMs : figures.loadStartNs / 1e6;
+      intervals.push({ name, startMs, lengthMs, figures });
+    }
+  }
+  return intervals.sort((a, b) => a.startMs - b.startMs);
+}
