@@ -54,6 +54,7 @@ export const DEFAULT_FAULTS = [
   "refuse",
   "reset-handshake",
   "redis-restart",
+  "postgres-restart",
   "drop-idle",
   "delay-request",
   "receiver-hang",

@@ -1,4 +1,5 @@
 import type { Supervisor } from "../core/supervisor/parent.ts";
+import type { TlsTermination } from "../core/tls/terminate.ts";
 import { type ListenAddress, type NodeOptions, ProxyCore, realTiming } from "../faults/proxy/proxy-core.ts";
 import { canComeFrom, sourceAddress } from "../faults/proxy/sources.ts";
 import { crossSlotWarning } from "../redis/cluster-slots.ts";
@@ -8,7 +9,6 @@ import type { Faults } from "./faults.ts";
 import { type Options, readDurationMs, requiredLogin } from "./options.ts";
 import { refusal } from "./refusal.ts";
 import type { Servers } from "./servers.ts";
-import type { TlsTermination } from "./tls.ts";
 import type { TestRedisAddress } from "./types.ts";
 
 /** What a client needs beside the address. */
@@ -154,7 +154,7 @@ export class Instance {
 
   async #startServers(supervisor: Supervisor): Promise<Servers> {
     const options = this.#options;
-    const tls = options.tls ? (await import("./tls.ts")).terminateTls() : undefined;
+    const tls = options.tls ? (await import("../core/tls/terminate.ts")).terminateTls() : undefined;
     this.#tls = tls;
     // Replicas and sentinels pass the proxy, too, and use no TLS.
     const unwrap: NodeOptions["unwrap"] =

@@ -1,11 +1,12 @@
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
+import { RECONNECT_MS } from "../../harness/app/trial/recovery-bound.ts";
 import { failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
 
 /**
- * Below the message of an assertion, Node may add a comparison, whose form depends on its version. The time of the last probe depends on the
- * pauses between probes, and not on the program.
+ * Below the message of an assertion, Node may add a comparison, whose form depends on its version. A program that never recovers has no time of
+ * its own: the message says when the run stopped asking, which is at its first look after the bound.
  */
 const ownPart = (message: string) => message.split("\n")[0].replace(/^[\d.]+ s (?=after the faults were healed)/, "");
 
@@ -33,6 +34,9 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
       expect(exitCode, stdout + stderr).toBe(1);
       const result = JSON.parse(stdout);
       expect(ownPart(result.counterexample.message)).toBe(message);
+      const waitedSeconds = /^([\d.]+) s after the faults were healed/.exec(result.counterexample.message)?.[1];
+      if (message.startsWith("after the faults were healed"))
+        expect(Number(waitedSeconds) * 1_000).toBeGreaterThan(RECONNECT_MS);
       expect(result).toMatchObject({
         mode: "replay",
         schedules: 1,

@@ -69,3 +69,30 @@ describe.skipIf(bin === undefined)("rows in PostgreSQL as effects", () => {
     expect(result?.findings.map(({ check }) => check).includes("duplicates")).toBe(status === "failed");
   });
 });
+
+describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { timeout: 600_000 }, () => {
+  const service = ["node", fixture("rows.mjs")];
+  const orders = [
+    ...["--postgres", fixture("virtual/schema.sql"), "--effect-sql", "SELECT url FROM orders"],
+    ...["--request", "POST /orders/{id}", "--workers", "1", "--jobs", "10"],
+  ];
+
+  test.concurrent("has TLS, runs statements at the same time, and a pool outlasts its restart", async ({ expect }) => {
+    const options = ["--env", "ONCE=1", "--check", `${service.join(" ")} overlap`, "--only-faults", "postgres-restart"];
+    const { result, states, why } = await runApp([...orders, ...options], service);
+    expect(states, why).toMatchObject({ "exactly once": "held", recovery: "held", check: "held" });
+    expect(result?.outcomes).toMatchObject([{ name: "postgres-restart", did: "returned errors" }]);
+  });
+
+  test.concurrent("is reached by the default faults of the network", async ({ expect }) => {
+    const options = ["--env", "ONE_CLIENT=1", "--only-faults", "drop-idle", "--recover-within", "5s"];
+    const { classes, why } = await runApp([...orders, ...options], service);
+    expect(classes, why).toEqual(["stuck process"]);
+  });
+
+  test.concurrent("loses the reply to a statement that a fault names", async ({ expect }) => {
+    const faults = ["--faults", "reset(on=command(INSERT), for=1ms, target=postgres)", "--duration", "5m"];
+    const { result, why } = await runApp([...orders, ...faults], service);
+    expect(result?.jobs.twice, why).toBeGreaterThan(0);
+  });
+});

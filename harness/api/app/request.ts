@@ -1,13 +1,12 @@
 import { randomInt } from "node:crypto";
 import { appOptions } from "../../app/options.ts";
 import type { AppPlan } from "../../app/plan.ts";
-import { faultContext } from "../../app/real/stage.ts";
+import { expandAppFaults, makeFaultContext } from "../../app/real/fault-language.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
 import { type Resolved, shellCommand } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
-import { randomStream } from "../../core/random-stream.ts";
 import { learnSecrets } from "../../core/secrets.ts";
-import { expandFaults } from "../../faults/plan-language/fault-plan.ts";
+import { resolvePostgresTarget } from "../../simulation/postgres/faults.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";
@@ -44,10 +43,16 @@ export async function makeAppRequest(
     );
   }
   const topology = values.redis === undefined ? values.topology : "external";
-  const planContext = faultContext(plan.workers, topology, values.duration);
+  const planContext = makeFaultContext({
+    workers: plan.workers,
+    topology,
+    hasPostgres: values.postgres !== undefined,
+    roundMs: values.duration,
+  });
+  const faultTexts = values.faults.map((text) => resolvePostgresTarget(text, planContext.postgresNode));
   const faults =
     values.faults.length > 0 &&
-    (await readFaults(values.faults, baseFolder(origins.faults, context), planContext, context.cwd));
+    (await readFaults(faultTexts, baseFolder(origins.faults, context), planContext, context.cwd));
   const request = await resolveRequest("app", appTable, options, context, { seed });
   const program = command.length > 0 ? ` -- ${shellCommand(command)}` : "";
   const { skipFaults: _, onlyFaults: __, bail: ___, ...ofAllFaults } = appTable;
@@ -59,7 +64,7 @@ export async function makeAppRequest(
     replayAll: faults ? undefined : replayCommand("app", ofAllFaults, options, { seed }) + program,
     given: faults
       ? {
-          faults: expandFaults(faults, planContext, (entry) => randomStream(seed, "faults", 1, entry)),
+          faults: expandAppFaults(faults, planContext, seed),
           lastsMs: values.duration,
         }
       : undefined,

@@ -70,6 +70,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         plan: surroundings.plan,
         environment: surroundings.environment,
         database: surroundings.database,
+        gateway: surroundings.gateway,
         signal: AbortSignal.any([io.signal, stopped]),
         afterBaseline: requireDatabaseUse,
         runId: folder.id,

@@ -15,8 +15,8 @@ import {
 import { openTripwire } from "../../core/own-servers/tripwire.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { keepSecret } from "../../core/secrets.ts";
-import { MAIN_DATABASE, POSTGRES_PORT, SUPERUSER } from "../../simulation/postgres/address.ts";
-import { openGateway } from "../../simulation/postgres/gateway.ts";
+import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../simulation/postgres/address.ts";
+import { type Gateway, openGateway } from "../../simulation/postgres/gateway.ts";
 import { postgresSetupSchema } from "../../simulation/postgres/setup.ts";
 import { startAndSetUp } from "../../simulation/postgres/start-plain.ts";
 import type { CommandIo } from "../io.ts";
@@ -37,6 +37,8 @@ export interface Surroundings {
   environment: Variables;
   /** The private PostgreSQL, for the queries of the run itself. */
   database: Database | undefined;
+  /** The way of the programs to it. */
+  gateway: Gateway | undefined;
   /** Aborts with a UsageError when the run must stop, because the programs use another server. */
   stopped: AbortSignal;
   /** Call it when the programs have done their first jobs. Stops the run if none of them has reached the private PostgreSQL. */
@@ -46,6 +48,8 @@ export interface Surroundings {
 
 /** Each worker has its own address of Redis, which fills these places. */
 const REDIS_PLACES = { url: "{url}", host: "{host}", port: "{port}", nodes: "{nodes}", sentinels: "{sentinels}" };
+/** And its own port of PostgreSQL. */
+const POSTGRES_PORT_PLACE = "{pgport}";
 const USUAL_REDIS_PORT = 6_379;
 
 /** @throws UsageError before any command of the user has run, if one of them would reach a server of the user */
@@ -63,11 +67,12 @@ export async function openSurroundings(wanted: Wanted, run: Run<"app">, io: Comm
   if (/^(cluster|redlock)$/.test(wanted.topology)) delete redirected.REDIS_URLS;
   return {
     plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env, ...tripwire.variables } },
-    environment: database?.environment ?? io.environment,
+    environment: database?.gateway.environment ?? io.environment,
     database: database && { address: { ...database.socket, user: SUPERUSER, database: MAIN_DATABASE, ssl: false } },
+    gateway: database?.gateway,
     stopped: stop.signal,
     requireDatabaseUse() {
-      if (database?.wasUsed() === false) stop.abort(new UsageError(NEVER_REACHED, { code: "OTHER_POSTGRES" }));
+      if (database?.gateway.wasUsed() === false) stop.abort(new UsageError(NEVER_REACHED, { code: "OTHER_POSTGRES" }));
     },
     async close() {
       tripwire.close();
@@ -102,9 +107,20 @@ function listProtectedAddresses(wanted: Wanted, { cwd, environment, progress }: 
 async function startDatabase(written: string, run: Run<"app">, { cwd, environment, signal }: CommandIo) {
   const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));
   const server = await startAndSetUp(setup, join(cwd, "package.json"), await run.supervisor(), signal);
-  const gateway = await openGateway(server.folder, { fail: (error) => run.breakOff(error) }, environment);
+  const gateway = await openGateway(
+    server.folder,
+    { isParallel: true, fail: (error) => run.breakOff(error) },
+    environment,
+  );
   keepSecret(gateway.password);
   // The run goes around the gateway, so that its own queries do not count as a use by the program.
   const socket = { host: server.folder, port: POSTGRES_PORT };
-  return { ...gateway, socket, close: () => gateway.close().finally(server.end) };
+  const placed = makeEnvironment(gateway.address.host, POSTGRES_PORT_PLACE, gateway.password);
+  return {
+    gateway,
+    socket,
+    address: { ...gateway.address, url: placed.DATABASE_URL!, port: POSTGRES_PORT_PLACE },
+    variables: { ...gateway.variables, ...placed },
+    close: () => gateway.close().finally(server.end),
+  };
 }

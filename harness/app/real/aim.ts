@@ -55,15 +55,21 @@ const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text
 const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 
 /** Holds back the bytes between a worker and Redis in one direction. */
-function gate({ servers: { proxy }, startedAtMonotonicNs }: Stage, worker: number, direction: "requests" | "replies") {
+function gate(
+  { servers: { proxy, topology }, startedAtMonotonicNs }: Stage,
+  worker: number,
+  direction: "requests" | "replies",
+) {
   const id = `gate-${worker}-${direction}`;
+  // The statements of a job must go on, or its effect would never come.
+  const targets = topology.nodes.map(({ name }) => `client:${worker}-${name}`);
   let isClosed = false;
   return {
     /** Lets pass what is held, and holds everything from now on. Resolves with this time, ns. */
     async close(): Promise<number> {
       isClosed = true;
       const parameters = { direction, mode: "hold", way: "both", toxicity: 1 };
-      const { atNs } = await proxy.setFault(id, { name: "partition", targets: [`client:${worker}`], parameters });
+      const { atNs } = await proxy.setFault(id, { name: "partition", targets, parameters });
       return Number(atNs - BigInt(startedAtMonotonicNs));
     },
     async open(): Promise<void> {
@@ -226,7 +232,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     });
     try {
       const limitNs =
-        (AIM_LIMIT_MS +
+        (AIM_LIMIT_MS * stage.clock.slowdown() +
           2 * stage.expected.startupMs +
           2 * profile.paceMs +
           (leaders.size > 0 ? profile.timeoutsMs : 0)) *

@@ -16,6 +16,7 @@ interface Circumstances {
   plan: AppPlan;
   profile: Profile;
   topology: TopologyName;
+  hasPostgres: boolean;
   skipped: readonly string[];
   /** Empty: all. */
   only: readonly string[];
@@ -27,6 +28,8 @@ interface Circumstances {
 const OUTAGE_MS = 30_000;
 /** Longer than the 10 s after which many clients give up, in ms. */
 const LATE_MS = 11_000;
+/** A restart is short. The trial `refuse` has the long outage of PostgreSQL. */
+const POSTGRES_RESTART_MS = 5_000;
 const CLOCK_OFFSET_MS = 2_000;
 /** Kubernetes gives a process this long to end, in ms. */
 const GRACE_MS = 30_000;
@@ -122,7 +125,7 @@ function faultsOfConnections({ plan, profile, topology }: Circumstances): Planne
   ].filter((trial) => trial !== false);
 }
 
-function faultsOfServers({ plan, profile, topology }: Circumstances): PlannedTrial[] {
+function faultsOfServers({ plan, profile, topology, hasPostgres }: Circumstances): PlannedTrial[] {
   const target = `target=${clientsOf(plan)}`;
   const awayMs = (profile.leaseMs ?? LATE_MS - 1_000) + 1_000;
   const away =
@@ -132,6 +135,7 @@ function faultsOfServers({ plan, profile, topology }: Circumstances): PlannedTri
   const isPausable = topology !== "external" && topology !== "cluster";
   const isManaged = !announcesAddresses(topology);
   return [
+    hasPostgres && trialOf("postgres-restart", `for=${time(POSTGRES_RESTART_MS)}`, POSTGRES_RESTART_MS, "amid"),
     isPausable ? away : { ...away, text: `partition(for=${time(awayMs)}, ${target})` },
     isManaged && trialOf("managed-failover(old=closed)", `old=closed, ${target}`, 0, "idle"),
     isManaged && { ...trialOf("managed-failover", target, GRACE_MS, "idle"), tolerated: true },

@@ -148,7 +148,7 @@ export async function runAppExperiment(
     tell(`Nothing went wrong without faults. ${faultsReason}`);
     const { rounds, leftOut } = given
       ? { rounds: [], leftOut: [] as string[] }
-      : planDefaultTrials({ ...options, profile });
+      : planDefaultTrials({ ...options, profile, hasPostgres: servers.postgres !== undefined });
     batchesMs = BATCHES_PER_TRIAL * profile.batchMs;
     steps = given ? [givenStep(given.faults, given.lastsMs)] : rounds.map(trialStep);
     const isLong = steps.length > 1 && msOf(steps) > LONG_RUN_MS;

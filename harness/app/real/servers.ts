@@ -15,7 +15,10 @@ import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
+import { namePostgresNode } from "../../simulation/postgres/faults.ts";
+import type { Gateway } from "../../simulation/postgres/gateway.ts";
 import { type StoredWork, storedWork } from "../infer/stored-work.ts";
+import { type ProxiedPostgres, proxyPostgres } from "./postgres.ts";
 
 export interface AppServerOptions {
   /** Undefined: the run uses the server of `externalServer`. */
@@ -26,6 +29,8 @@ export interface AppServerOptions {
   given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
   /** The name by which sentinels know the primary. */
   primaryName: string;
+  /** The way to the private PostgreSQL, if the run has one. */
+  gateway: Gateway | undefined;
   supervisor: Supervisor;
   temporaryFolder: string;
   runId: string;
@@ -33,7 +38,7 @@ export interface AppServerOptions {
   seed: number;
 }
 
-/** The Redis of a run, and a fault proxy that knows which worker each connection belongs to. */
+/** The servers of a run, and a fault proxy that knows which worker each connection belongs to. */
 export interface AppServers {
   topology: RunningTopology;
   /** The server that clients are given first. */
@@ -41,8 +46,9 @@ export interface AppServers {
   /** The servers whose commands are read. */
   watched: readonly RedisNodeHandle[];
   proxy: FaultProxy;
+  postgres: ProxiedPostgres | undefined;
   stored: StoredWork;
-  /** The variables that lead a worker to Redis. Worker 0, the producer and the check, goes around the proxy if the topology allows it. */
+  /** The variables that lead a worker to the servers. Worker 0, the producer and the check, goes around the proxy if the topology allows it. */
   variablesOf(worker: number): Record<string, string>;
   /** Also serves Redis at this port, for programs with a hard-coded port. */
   serveAt(port: number): Promise<void>;
@@ -55,7 +61,7 @@ export interface AppServers {
   readonly isUsualPortTaken: boolean;
   /** The worker whose connection has this client address at the server. 0: not known. */
   workerAt(address: string): number;
-  /** The workers that have connected since the last `empty`. 0: the producer, or a worker that this system cannot tell from it. */
+  /** The workers that have connected to Redis since the last `empty`. 0: the producer, or a worker that this system cannot tell from it. */
   connected: ReadonlySet<number>;
   /** Calls back for each command of a worker, when the server has replied. Returns a function that stops this. */
   onReply(onExchange: (worker: number, exchange: Exchange) => void): () => void;
@@ -92,10 +98,13 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       ),
     ),
   );
+  const postgres =
+    options.gateway && (await proxyPostgres(options.gateway, proxy, namePostgresNode(nodes.length), sources));
 
   const owners = new Map<string, number>();
   const connected = new Set<number>();
-  proxy.on("connected", (source, address) => {
+  proxy.on("connected", (source, address, to) => {
+    if (to === postgres?.node) return;
     const worker = sources.indexOf(source);
     owners.set(address, Math.max(0, worker));
     if (worker >= 0) connected.add(worker);
@@ -127,6 +136,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     node,
     watched,
     proxy,
+    postgres,
     connected,
     stored: storedWork(() => primariesOf(watched)),
     variablesOf(worker) {
@@ -150,6 +160,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
           REDIS_SENTINELS: sentinelGroup.sentinels.map((each) => `${each.host}:${each.port}`).join(","),
           REDIS_SENTINEL_NAME: sentinelGroup.primaryName,
         }),
+        ...(postgres && { PGPORT: postgres.ports[worker]! }),
         ...sourceEnvironment(runId, `client:${worker}`),
       };
     },

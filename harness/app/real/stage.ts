@@ -1,16 +1,15 @@
 import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
-import { randomStream } from "../../core/random-stream.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { driveFaults } from "../../faults/driver.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
-import { expandFaults, type PlanContext, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
-import { definitionOf, faultRegistry } from "../../faults/registry.ts";
+import { readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
+import { definitionOf } from "../../faults/registry.ts";
 import type { Journal } from "../../history/journal.ts";
-import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { Profile } from "../infer/profile.ts";
 import type { Load } from "../program/load.ts";
 import type { Recorder } from "../record/recorder.ts";
 import { type Testbed, waitUntil } from "../trial/testbed.ts";
+import { expandAppFaults, makeFaultContext } from "./fault-language.ts";
 import type { Moments } from "./moments.ts";
 import type { Observation } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
@@ -77,28 +76,26 @@ export async function until(
   return await waitUntil(makeRealTime(signal, everyMs), holds, limitMs);
 }
 
-/** Which faults a run with these workers and servers allows. */
-export function faultContext(workers: number, topology: TopologyName, roundMs: number): PlanContext {
-  const { nodes = 1, sentinels = 0 } = topologyNamed(topology) ?? {};
-  const rules = { rounds: 1, refusesHarmfulFaults: true, hasForeignWorkers: true };
-  return { faults: faultRegistry, counts: { nodes, workers, sentinels }, roundMs, topology, ...rules };
-}
-
 const DAY_MS = 86_400_000;
 
 /** One fault, written in the fault language. */
-export function planned({ plan, topology }: Stage, text: string): PlannedFault {
+export function planned({ plan, topology, servers }: Stage, text: string): PlannedFault {
   if (text.startsWith(RECEIVER_HANG)) {
     const trigger = { kind: "at", atMs: 0 } as const;
     return { id: "", name: RECEIVER_HANG, targets: ["receiver"], parameters: {}, trigger, forMs: RECEIVER_HANG_MS };
   }
   // The program got its wrong clock when it started, so this one fault inside a worker needs no worker of Holdfast.
   const context = {
-    ...faultContext(plan.workers, topology, DAY_MS),
+    ...makeFaultContext({
+      workers: plan.workers,
+      topology,
+      hasPostgres: servers.postgres !== undefined,
+      roundMs: DAY_MS,
+    }),
     hasForeignWorkers: !text.startsWith("worker-clock"),
   };
   const faults = readFaultPlan({ name: "the default faults", text }, context);
-  return expandFaults(faults, context, (entry) => randomStream(plan.seed, "faults", 1, entry))[0] as PlannedFault;
+  return expandAppFaults(faults, context, plan.seed)[0] as PlannedFault;
 }
 
 type DriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs" | "signal" | "fulfilled">;
@@ -106,13 +103,14 @@ type DriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs
 /** A driver for faults on this stage. */
 export function driverOf(stage: Stage, options: DriverOptions): ReturnType<typeof driveFaults> {
   const { servers, workers, journal, observation } = stage;
-  const { topology, proxy } = servers;
+  const { topology, proxy, postgres } = servers;
+  const ownFaults = [receiverHang(observation), postgres?.restart];
   const driver = driveFaults({
     ...options,
     journal,
     system: { nodes: topology.nodes, topology, network: proxy, workers: workers.all },
     startNs: BigInt(stage.startedAtMonotonicNs),
-    definitionOf: (name) => (name === RECEIVER_HANG ? receiverHang(observation) : definitionOf(name)),
+    definitionOf: (name) => ownFaults.find((fault) => fault?.name === name) ?? definitionOf(name),
   });
   stage.faults.push(driver.active);
   return driver;

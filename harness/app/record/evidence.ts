@@ -36,6 +36,7 @@ export function whatHappened({ name, effects, workers, role, startNs, endNs }: A
   if (name === "reset-handshake") return `the test reset each new connection in its handshake for ${lasted}`;
   if (effects.takesKeys === "amnesia") return "the test restarted Redis without its data";
   if (name === "redis-restart") return "the test restarted Redis";
+  if (name === "postgres-restart") return `the test restarted PostgreSQL, which took ${lasted}`;
   if (name === "sentinel-failover") return "the sentinels promoted a replica";
   if (name.endsWith("failover")) return "the test made Redis fail over";
   if (effects.server !== undefined) return `the test stopped Redis for ${lasted}`;

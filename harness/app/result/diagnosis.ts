@@ -134,8 +134,11 @@ function lostLock({ faults, endOf, ofWorkers }: ReadRound, lost: SeenHold): Caus
   return { class: classOf(fault), message: `${capital(whatHappened(fault))}. ${handOver}`, fault };
 }
 
-const classOf = ({ effects }: AppFault): string =>
-  effects.worker === "stopped" ? "worker stood still" : effects.server === undefined ? "connection lost" : "Redis away";
+function classOf({ name, effects }: AppFault): string {
+  if (effects.worker === "stopped") return "worker stood still";
+  if (name === "postgres-restart") return "PostgreSQL away";
+  return effects.server === undefined ? "connection lost" : "Redis away";
+}
 
 /** Without a lock: a fault that hit a process after it had got the job, and before it said anything more about it. */
 function takenFrom(

@@ -56,9 +56,14 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "In this time, no worker can renew a lock or acknowledge a job, and the leases end.",
     fix: `${idempotent} With a longer lease, this happens less often.`,
   },
+  "PostgreSQL away": {
+    title: "PostgreSQL restarted, and a job was done again",
+    why: "A job whose statement fails is tried again from its start. And without the reply to a COMMIT, a worker cannot know whether it took effect.",
+    fix: idempotent,
+  },
   "connection lost": {
-    title: "A reply of Redis came late or never, and a job was done again",
-    why: "Without the reply, a worker cannot know whether Redis executed the command. If it comes late, a lock that it grants may have ended.",
+    title: "A reply of a server came late or never, and a job was done again",
+    why: "Without the reply, a worker cannot know whether the server executed the command. If it comes late, a lock that it grants may have ended.",
     fix: idempotent,
   },
   "lock too short": {

@@ -91,12 +91,12 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   const wasStruck = scene.traffic.struck.length > 0;
   const doubt = properties.find((one) => one.state === "not tested")?.message;
   const violations = harms.filter(({ excuse }) => !excuse);
-  scene.assumptions.push(...findAssumptions(plan, record, readRecord));
+  scene.remarks.assumptions.push(...findAssumptions(plan, record, readRecord));
   for (const { property, trial } of harms.filter(({ excuse }) => excuse === "long timeout")) {
     const kept = listMarks(recorder.events, "hour-passed")[0]?.detail.kept.join(", ");
     const waitedNs = listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs;
     const message = `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was done when the run let an hour pass in Redis.`;
-    scene.limits.push({ property, message });
+    scene.remarks.limits.push({ property, message });
   }
   for (const harm of violations) {
     if (scene.isOver) break;

@@ -35,11 +35,15 @@ export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): 
 /**
  * The proxy as its parent process sees it. Every change is confirmed once it has taken effect. When the process of the
  * proxy has ended, every call is rejected, and `died` is emitted unless `close` was called. `connected` reports the
- * source of a new connection, and its address as the server sees it. `replied` reports requests and their replies, for
+ * source of a new connection, its address as the server sees it, and its node. `replied` reports requests and their replies, for
  * nodes that were added with `reportsCommands`.
  */
 export class FaultProxy
-  extends EventEmitter<{ died: [Error]; connected: [source: string, address: string]; replied: [Exchange] }>
+  extends EventEmitter<{
+    died: [Error];
+    connected: [source: string, address: string, node: string];
+    replied: [Exchange];
+  }>
   implements FaultNetwork
 {
   private readonly child: ChildProcess;
@@ -52,7 +56,7 @@ export class FaultProxy
     this.child = child;
     this.channel = new Channel(port, {
       watchedCommand: (watchId) => this.watches.get(watchId)?.(),
-      connected: (source, address) => void this.emit("connected", source, address),
+      connected: (source, address, node) => void this.emit("connected", source, address, node),
       replied: (exchange) => void this.emit("replied", exchange),
     });
     port.onClose((reason) => {

@@ -274,8 +274,6 @@ class Search {
           cpuMs += run.cpuMs;
           if (cpuMs >= MORE_CORES_FOR_TRIALS_AFTER_MS) addCores();
           options.onProgress?.({ phase: "searching", schedules: tally.schedules, cpuMs, budget });
-          for (const limit of run.remarks?.limits ?? [])
-            if (!this.limits.some(({ message }) => message === limit.message)) this.limits.push(limit);
           const offer = offerOf.get(schedule.trial!)!;
           if (depth === 0)
             next.push(...listSingleFaults(offer, run, names).map((fault) => ({ ...schedule, faults: [fault] })));

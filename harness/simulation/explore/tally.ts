@@ -14,7 +14,7 @@ export class Tally {
   schedules = 0;
   /** At each index, the schedules in which so many faults struck. */
   readonly schedulesByFaults: number[] = [];
-  /** The first of each property, and of each name. */
+  /** Each once. */
   readonly limits: Limit[] = [];
   readonly assumptions: Assumption[] = [];
   private readonly held = new Map<string, number>();
@@ -36,9 +36,9 @@ export class Tally {
 
   add(run: Observed): void {
     const { checked, situations, violation, gap, crashes, struck, passedOver = [], isCutShort, remarks } = run;
-    for (const limit of run.limits ?? [])
-      if (!this.limits.some(({ property }) => property === limit.property)) this.limits.push(limit);
-    for (const assumption of run.assumptions ?? [])
+    for (const limit of remarks?.limits ?? [])
+      if (!this.limits.some((known) => isSameLimit(known, limit))) this.limits.push(limit);
+    for (const assumption of remarks?.assumptions ?? [])
       if (!this.assumptions.some(({ name }) => name === assumption.name)) this.assumptions.push(assumption);
     this.schedules += 1;
     while (this.schedulesByFaults.length <= struck.length) this.schedulesByFaults.push(0);
@@ -109,6 +109,11 @@ export class Tally {
     ];
   }
 }
+
+/** The same limit has other times and job numbers in each schedule. */
+const withoutFigures = (message: string): string => message.replace(/\d[\d.,]*/g, "");
+const isSameLimit = (one: Limit, other: Limit): boolean =>
+  one.property === other.property && withoutFigures(one.message) === withoutFigures(other.message);
 
 function makeViolated(name: string, text: string): Extract<Property, { state: "violated" }> {
   const [message = "", ...evidence] = text.split("\n").filter((line) => line.trim() !== "");

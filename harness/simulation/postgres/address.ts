@@ -8,7 +8,7 @@ export const POSTGRES_PORT = 5432;
 
 export const socketIn = (folder: string): string => `${folder}/.s.PGSQL.${POSTGRES_PORT}`;
 
-export function makeEnvironment(host: string, port: number, password: string): Record<string, string> {
+export function makeEnvironment(host: string, port: number | string, password: string): Record<string, string> {
   return {
     DATABASE_URL: `postgres://${SUPERUSER}:${password}@${host}:${port}/${MAIN_DATABASE}`,
     PGHOST: host,

@@ -1,4 +1,13 @@
-import { asksForEncryption, Framer, isFatal, isReady, OPENING, readTexts, readType } from "./protocol.ts";
+import {
+  asksForEncryption,
+  asksForPassword,
+  Framer,
+  isFatal,
+  isReady,
+  OPENING,
+  readTexts,
+  readType,
+} from "./protocol.ts";
 
 /** What a client sends before it waits: all up to a Query, Sync, Flush, the end of a COPY, or Terminate. */
 export interface Batch {
@@ -50,6 +59,7 @@ const ENDS_AN_ANSWER = "123TnCIs";
  */
 export function watchForEnd({ messages, type }: Batch, skips: boolean): IsLast | undefined {
   if (type === "X") return undefined;
+  if (type === OPENING) return (message) => isReady(message) || asksForPassword(message);
   if (type !== "H") return (message) => isReady(message) || readType(message) === "G";
   // A Flush has no reply of its own. So the answers to the messages before it are counted.
   let left = skips ? 0 : messages.length - 1;

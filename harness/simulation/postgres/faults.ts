@@ -1,19 +1,26 @@
 import { endsOf, type PlannedFault } from "../../contracts/fault.ts";
 import type { FaultDefinition, ProcessFaultDefinition } from "../../faults/fault.ts";
+import type { FaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import type { Wire } from "../scene/stage.ts";
 import { ERRORS } from "./errors.ts";
 import { asksForEncryption, encodeError } from "./protocol.ts";
 
-/** Only `sim.inject` has it, since no other run has a PostgreSQL. @param takeDown returns the function that brings the server back */
-export const definePostgresRestart = (takeDown: () => () => void): ProcessFaultDefinition => ({
+/** It is in no registry, since only a run with a PostgreSQL has it. */
+export const POSTGRES_RESTART: Omit<ProcessFaultDefinition, "inject"> = {
   name: "postgres-restart",
   group: "postgres",
   summary: "PostgreSQL ends its connections and their transactions, and refuses new ones until it is back",
   parameters: {},
   targets: ["node"],
   lasts: true,
+  onlyByName: true,
   style: { colour: "redis", pattern: "cross" },
   effects: () => ({ server: "gone" }),
+};
+
+/** @param takeDown returns the function that brings the server back */
+export const definePostgresRestart = (takeDown: () => () => void): ProcessFaultDefinition => ({
+  ...POSTGRES_RESTART,
   async inject() {
     const bringBack = takeDown();
     return { heal: async () => bringBack() };
@@ -39,9 +46,37 @@ const isForRedis = ({ name, group }: Pick<FaultDefinition, "name" | "group">): b
   group === "redis" || SPEAK_RESP.has(name);
 
 /** Whether a fault means something at a target. @param node the name under which the fault language knows PostgreSQL */
-export function canTarget(fault: Pick<FaultDefinition, "name" | "group">, target: string, node: string): boolean {
+function canTarget(fault: Pick<FaultDefinition, "name" | "group">, target: string, node: string): boolean {
   const isPostgres = endsOf(target).some((end) => end?.name === node);
   return fault.group === "postgres" ? isPostgres : !(isPostgres && isForRedis(fault));
+}
+
+const POSTGRES_AS_TARGET = /(?<=\b(?:target|a|b)\s*=[^,()]*)\bpostgres\b/g;
+
+/** Replaces the target `postgres` in a text of the fault language by the name of its node. */
+export const resolvePostgresTarget = (text: string, node: string | undefined): string =>
+  node ? text.replace(POSTGRES_AS_TARGET, node) : text;
+
+/**
+ * Leaves each fault of a plan the targets at which it means something.
+ * @param node undefined: the run has no PostgreSQL
+ * @param refuse makes the error for a fault that has no target left
+ */
+export function keepFittingTargets(
+  plan: FaultPlan,
+  node: string | undefined,
+  refuse: (what: string) => Error,
+): FaultPlan {
+  const specs = plan.specs.map((spec) => {
+    if ("kind" in spec) return spec;
+    const { fault } = spec;
+    const terms = spec.terms
+      .map((term) => ({ ...term, names: term.names.filter((name) => canTarget(fault, name, node ?? "")) }))
+      .filter(({ names }) => names.length > 0);
+    if (terms.length > 0 || spec.terms.every(({ names }) => names.length === 0)) return { ...spec, terms };
+    throw refuse(node ? `${fault.name} is a fault of another server` : `${fault.name} needs the option postgres`);
+  });
+  return { ...plan, specs };
 }
 
 /** A client as a target stands for all its links. A fault that only Redis can have gets those to Redis. */

@@ -1,56 +1,102 @@
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import net from "node:net";
+import { join } from "node:path";
 import type { PrivateServer } from "../../core/own-servers/addresses.ts";
+import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
+import { pipe, wireOf } from "../real/socket-wire.ts";
+import type { Accept } from "../scene/stage.ts";
 import { makeEnvironment } from "./address.ts";
-import { PlainServer } from "./plain-server.ts";
+import { type PlainOptions, PlainServer } from "./plain-server.ts";
+import { asksForEncryption, SSL } from "./protocol.ts";
 
 const LOOPBACK = "127.0.0.1";
 
-/** A port with a random password, by which real processes reach the private server. */
+/** A port with a random password, by which real processes reach the private server, with TLS or without. */
 export interface Gateway {
   /** The environment of this process, with the address of the gateway in place of any other. */
   environment: NodeJS.ProcessEnv;
-  /** Those of its variables that lead to the gateway. */
+  /** Those of its variables that lead to the gateway, and that make clients trust its certificate. */
   variables: Record<string, string>;
   address: PrivateServer;
   password: string;
+  server: Pick<PlainServer, "accept" | "shutDown">;
+  /** Opens a further port, whose connections `accept` gets as plain text. It closes with the gateway. */
+  listen(accept: Accept): Promise<number>;
   wasUsed(): boolean;
   close(): Promise<void>;
 }
 
 export async function openGateway(
   folder: string,
-  options: { rewrite?(sql: string): string; fail(error: Error): void },
+  options: Omit<PlainOptions, "password">,
   inherited: NodeJS.ProcessEnv = process.env,
 ): Promise<Gateway> {
   const password = randomBytes(16).toString("hex");
   const server = await PlainServer.open(folder, { password, ...options });
+  const tls = terminateTls();
+  const listeners: net.Server[] = [];
   const sockets = new Set<net.Socket>();
-  const gateway = net.createServer({ noDelay: true }, (socket) => {
-    sockets.add(socket);
-    const wire = server.accept({
-      receive: (bytes) => void socket.write(bytes),
-      finished: () => void socket.end(),
-      lost: () => void socket.destroy(),
+  let wasUsed = false;
+
+  async function listen(accept: Accept): Promise<number> {
+    const listener = net.createServer({ noDelay: true }, (socket) => {
+      wasUsed = true;
+      sockets.add(socket);
+      socket.on("error", () => {}).on("close", () => sockets.delete(socket));
+      negotiate(socket, tls, accept);
     });
-    socket.on("data", wire.receive).on("close", wire.lost).on("error", wire.lost);
-  });
-  await once(gateway.listen(0, LOOPBACK), "listening");
-  // These would lead libpq elsewhere, or make it ask for TLS.
+    listeners.push(listener);
+    await once(listener.listen(0, LOOPBACK), "listening");
+    return (listener.address() as net.AddressInfo).port;
+  }
+
+  const port = await listen((client) => server.accept(client));
+  // These would lead libpq elsewhere, or to the certificates of another server.
   const others = Object.entries(inherited).filter(([name]) => !/^PG[A-Z]/.test(name));
-  const { port } = gateway.address() as net.AddressInfo;
-  const variables = makeEnvironment(LOOPBACK, port, password);
+  const address = makeEnvironment(LOOPBACK, port, password);
+  const variables = { ...address, ...storeCertificate(tls.ca, folder, inherited) };
   return {
     environment: { ...Object.fromEntries(others), ...variables },
     variables,
-    address: { url: variables.DATABASE_URL!, host: LOOPBACK, port: String(port), password },
+    address: { url: address.DATABASE_URL!, host: LOOPBACK, port: String(port), password },
     password,
-    wasUsed: () => sockets.size > 0,
+    server,
+    listen,
+    wasUsed: () => wasUsed,
     async close() {
-      gateway.close();
+      for (const listener of listeners) listener.close();
       for (const socket of sockets) socket.destroy();
       await server.close();
     },
   };
+}
+
+/** Answers a client's requests for encryption, and then passes its connection on. */
+function negotiate(socket: net.Socket, tls: TlsTermination, accept: Accept): void {
+  socket.once("data", (first: Buffer) => {
+    if (!asksForEncryption(first)) return serve(socket, accept).receive(first);
+    const isTls = first.readInt32BE(4) === SSL;
+    socket.write(isTls ? "S" : "N");
+    if (isTls) serve(tls.decrypt(socket), accept);
+    else negotiate(socket, tls, accept);
+  });
+}
+
+function serve(socket: net.Socket, accept: Accept): ReturnType<Accept> {
+  const wire = accept({ ...wireOf(socket), lost: () => void (socket.destroyed || socket.resetAndDestroy()) });
+  pipe(socket, wire);
+  return wire;
+}
+
+/** Returns the variables by which Node and libpq trust the certificate. Node reads only one file, so it has the user's certificates, too. */
+function storeCertificate(
+  certificate: string,
+  folder: string,
+  { NODE_EXTRA_CA_CERTS: usersFile }: NodeJS.ProcessEnv,
+): Record<string, string> {
+  const file = join(folder, "certificates.pem");
+  writeFileSync(file, certificate + (usersFile && existsSync(usersFile) ? readFileSync(usersFile, "utf8") : ""));
+  return { NODE_EXTRA_CA_CERTS: file, PGSSLROOTCERT: file };
 }

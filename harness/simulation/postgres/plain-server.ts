@@ -11,11 +11,12 @@ import { real } from "./real.ts";
 /** A statement that takes longer no longer holds back the others. */
 const LONGEST_TURN_MS = 500;
 const LOOK_EVERY_MS = 2;
-const CLEARTEXT_PASSWORD = 3;
 
 export interface PlainOptions {
-  /** With it, the clients are programs outside the simulation: they must log in, and get no TLS. */
+  /** With it, the clients are programs outside the simulation: they must log in, and the gateway has answered their requests for TLS. */
   password?: string;
+  /** True: statements are sent as they come, and so those of different connections run at the same time. */
+  isParallel?: boolean;
   rewrite?(sql: string): string;
   fail(error: Error): void;
 }
@@ -33,8 +34,8 @@ interface Connection {
 }
 
 /**
- * Leads connections to a server whose backends run freely, under any name of a user or a database. It keeps the order of the statements: each
- * is sent when the one before it has been answered, or waits for a lock.
+ * Leads connections to a server whose backends run freely, under any name of a user or a database. Unless it is parallel, it keeps the order of
+ * the statements: each is sent when the one before it has been answered, or waits for a lock.
  */
 export class PlainServer {
   private readonly connections = new Set<Connection>();
@@ -61,7 +62,10 @@ export class PlainServer {
     const end = () =>
       this.inTurn(async () => {
         if (connection.socket) connection.socket.end();
-        else client.finished();
+        else {
+          this.connections.delete(connection);
+          client.finished();
+        }
       });
     return {
       receive: (bytes) => {
@@ -83,7 +87,9 @@ export class PlainServer {
   async close(): Promise<void> {
     await this.lastTurn;
     const sockets = [...this.connections].flatMap(({ socket }) => socket ?? []);
-    await Promise.all(sockets.map((socket) => new Promise((resolve) => socket.once("close", resolve).end())));
+    // A statement of a parallel server may still run, and nobody waits for its reply.
+    if (this.options.isParallel) for (const socket of sockets) socket.destroy();
+    else await Promise.all(sockets.map((socket) => new Promise((resolve) => socket.once("close", resolve).end())));
     await this.observer.close();
   }
 
@@ -98,7 +104,8 @@ export class PlainServer {
     try {
       if (socket) {
         const messages = batch.messages.map((one) => wire.changeSql(one, rewrite));
-        await this.send(connection, { ...batch, messages });
+        if (this.options.isParallel) socket.write(Buffer.concat(messages));
+        else await this.sendAndWait(connection, { ...batch, messages });
       } else if (wire.asksForEncryption(message)) client.receive(Buffer.from(password === undefined ? "S" : "N"));
       else if (startup && batch.type === "p" && wire.readTexts(message)[0] === password)
         await this.connect(connection, startup);
@@ -109,7 +116,7 @@ export class PlainServer {
         await this.connect(connection, message);
       else {
         connection.startup = message;
-        client.receive(wire.encode("R", wire.int32(CLEARTEXT_PASSWORD)));
+        client.receive(wire.encode("R", wire.int32(wire.CLEARTEXT_PASSWORD)));
       }
     } catch (error) {
       client.lost();
@@ -142,7 +149,7 @@ export class PlainServer {
     connection.socket.write(first);
   }
 
-  private async send(connection: Connection, batch: Batch): Promise<void> {
+  private async sendAndWait(connection: Connection, batch: Batch): Promise<void> {
     const { socket, replies, pid } = connection;
     let wake = () => {};
     connection.open += 1;

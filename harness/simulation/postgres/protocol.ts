@@ -14,6 +14,10 @@ export const isPostgres = (bytes: Buffer): boolean =>
 export const int32 = (value: number): Buffer => Buffer.from([value >>> 24, value >>> 16, value >>> 8, value]);
 export const readType = (message: Buffer): string => String.fromCharCode(message[0]!);
 export const isReady = (message: Buffer): boolean => readType(message) === "Z";
+/** The code of a server's request for the password as it is. */
+export const CLEARTEXT_PASSWORD = 3;
+export const asksForPassword = (message: Buffer): boolean =>
+  readType(message) === "R" && message.readInt32BE(5) === CLEARTEXT_PASSWORD;
 /** The texts of a message from this offset on. Each ends with a zero. */
 export const readTexts = (message: Buffer, from = 5): string[] => message.toString("utf8", from).split("\0");
 

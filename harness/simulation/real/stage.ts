@@ -37,6 +37,7 @@ import { RealProcess } from "./child.ts";
 import { asSimulation, asStage, confineProcess, isStageWork, withOwnWork } from "./confine.ts";
 import { realHost, warmUp } from "./host.ts";
 import { type Greeting, LOOPBACK, redirectSockets } from "./redirect.ts";
+import { pipe, wireOf } from "./socket-wire.ts";
 import { type TryOut, watchTryOut } from "./try-out.ts";
 
 export interface RealOrder {
@@ -159,19 +160,6 @@ function takeCall(socket: net.Socket, { switchboard }: Scene): void {
     pipe(socket, server);
     if (end + 1 < bytes.length) server.receive(bytes.subarray(end + 1));
   });
-}
-
-const wireOf = (socket: net.Socket): Wire => ({
-  receive: (bytes) => void socket.write(bytes),
-  finished: () => void socket.end(),
-  // A reset would discard what the other end has not read yet.
-  lost: () => socket.destroySoon(),
-});
-
-function pipe(socket: net.Socket, to: Wire): void {
-  socket.on("data", (bytes) => to.receive(bytes));
-  socket.on("end", () => to.finished());
-  socket.on("error", () => to.lost());
 }
 
 class RealStage implements Stage {

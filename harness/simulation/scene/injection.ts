@@ -5,7 +5,13 @@ import { driveFaults } from "../../faults/driver.ts";
 import type { FaultDefinition, FaultWorker, SystemUnderTest } from "../../faults/fault.ts";
 import { expandFaults, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry, definitionOf as registered } from "../../faults/registry.ts";
-import { canTarget, definePostgresRestart, namePostgresNode, sparePostgres } from "../postgres/faults.ts";
+import {
+  definePostgresRestart,
+  keepFittingTargets,
+  namePostgresNode,
+  resolvePostgresTarget,
+  sparePostgres,
+} from "../postgres/faults.ts";
 import type { Scene } from "./scene.ts";
 import type { InjectedWorker } from "./stage.ts";
 
@@ -13,8 +19,6 @@ import type { InjectedWorker } from "./stage.ts";
 const LONGEST_MS = 6 * 86_400e3;
 /** The faults that act on a thread of one of our own workers. */
 const NEED_A_THREAD = new Set(["worker-block", "worker-slow"]);
-
-const POSTGRES_AS_TARGET = /(?<=\b(?:target|a|b)\s*=[^,()]*)\bpostgres\b/g;
 
 export interface InjectionTarget extends Omit<SystemUnderTest, "workers"> {
   definitionOf?: (name: string) => FaultDefinition;
@@ -39,7 +43,7 @@ export async function injectFaults(
     roundMs: LONGEST_MS,
     rounds: 1,
   } as const;
-  const written = postgresNode ? String(text).replace(POSTGRES_AS_TARGET, postgresNode) : String(text);
+  const written = resolvePostgresTarget(String(text), postgresNode);
   const plan = readFaultPlan({ name: "sim.inject", text: written }, context);
   const refused = (what: string) => new UsageError(`sim.inject("${text}"): ${what}.`, { code: "BAD_FAULT_PLAN" });
   if (
@@ -47,18 +51,8 @@ export async function injectFaults(
     plan.specs.some((spec) => "kind" in spec || ("everyMs" in spec.timing && spec.timing.everyMs))
   )
     throw refused("name single faults, and repeat them with a loop");
-  const specs = plan.specs.map((spec) => {
-    if ("kind" in spec) return spec;
-    const { fault } = spec;
-    const terms = spec.terms
-      .map((term) => ({ ...term, names: term.names.filter((name) => canTarget(fault, name, postgresNode ?? "")) }))
-      .filter(({ names }) => names.length > 0);
-    if (terms.length > 0 || spec.terms.every(({ names }) => names.length === 0)) return { ...spec, terms };
-    throw refused(
-      postgresNode ? `${fault.name} is a fault of another server` : `${fault.name} needs the option postgres`,
-    );
-  });
-  const planned = expandFaults({ specs }, context, (index) => randomStream(scene.seed, "inject", index)).map((fault) =>
+  const fitting = keepFittingTargets(plan, postgresNode, refused);
+  const planned = expandFaults(fitting, context, (index) => randomStream(scene.seed, "inject", index)).map((fault) =>
     postgresNode ? sparePostgres(fault, redisNodes) : fault,
   );
   if (planned.some((fault) => fault.trigger.kind === "on" && !awaitsCommand(fault)))

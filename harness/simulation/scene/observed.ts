@@ -42,6 +42,7 @@ export interface Remarks {
   /** By their subject. A search keeps the first of each. */
   warnings: Record<string, string>;
   limits: Limit[];
+  assumptions: Assumption[];
   /** The fields that a comparison has left out as noise. */
   masked: string[];
 }
@@ -74,9 +75,6 @@ export interface Observed {
   situations: Record<string, boolean>;
   /** The errors that ended a process after a fault. */
   crashes: string[];
-  /** What the trial of `harness app` says beside its properties. */
-  limits?: Limit[] | undefined;
-  assumptions?: Assumption[] | undefined;
   /** The commands after the last fault. */
   commands: SeenCommand[];
   times?: Times | undefined;

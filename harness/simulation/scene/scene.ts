@@ -6,7 +6,6 @@ import { HarnessError, UsageError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { covers, nameFaults } from "../../verdict/finding-key.ts";
-import type { Assumption, Limit } from "../../verdict/property.ts";
 import { findOwnPlace, listFrames } from "../places.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
@@ -42,8 +41,6 @@ export class Scene {
   readonly invariants: Invariant[] = [];
   readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
   readonly checked = new Set([ENDS]);
-  readonly limits: Limit[] = [];
-  readonly assumptions: Assumption[] = [];
   readonly timeoutsMs = new Set<number>();
   /** Called when a process begins to listen, or ends. */
   readonly onListening = new Set<() => void>();
@@ -61,7 +58,7 @@ export class Scene {
   readonly timeline: Timeline | undefined;
   trials: Observed["trials"];
   outcome: unknown;
-  readonly remarks: Remarks = { warnings: {}, limits: [], masked: [] };
+  readonly remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
   private readonly passedOver: NonNullable<Observed["passedOver"]> = [];
@@ -256,13 +253,11 @@ export class Scene {
       trials: this.trials,
       outcome: this.outcome,
       references: keeps && this.order.references,
-      remarks: this.remarks,
+      remarks: blankSecretsIn(this.remarks),
       struck: traffic.struck,
       checked: [...this.checked],
       situations: Object.fromEntries(this.situations.map(({ name, wasReached }) => [name, wasReached])),
       crashes: [...this.crashes],
-      ...(this.limits.length > 0 && { limits: blankSecretsIn(this.limits) }),
-      ...(this.assumptions.length > 0 && { assumptions: blankSecretsIn(this.assumptions) }),
       commands: traffic.commands(keeps === "commands"),
       times: keeps && { ttlsMs: [...traffic.ttlsMs], timeoutsMs: [...this.timeoutsMs], windowMs },
       shape: traffic.shape,

@@ -85,7 +85,7 @@ function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...circu
   onTestFinished(() => rmSync(temporaryFolder, { recursive: true }));
   const { rounds, leftOut } = planDefaultTrials({
     ...{ plan: { ...plan, ...stated }, profile: profileOf(job), topology: "single", skipped: [], only: [] },
-    ...{ temporaryFolder, environment: {}, ...circumstances },
+    ...{ temporaryFolder, environment: {}, hasPostgres: false, ...circumstances },
   });
   const nameOf = ({ fault, role, tolerated }) => `${fault}${role ? ` ${role}` : ""}${tolerated ? "?" : ""}`;
   return { faults: rounds.map((trials) => trials.map(nameOf).join("+")), leftOut, rounds };
@@ -106,6 +106,11 @@ test("the probe that confirms a recovery has a request for each connection of a 
   const requests = { ...plan, workers: 2, work: { from: "requests", perSecond: 20 } };
   const { probeJobs } = makeExpectations(requests, profileOf("1 does J"), { topology: {}, node: {} });
   expect(probeJobs).toEqual({ first: 4, confirming: 20 });
+});
+
+test("only a run with a PostgreSQL restarts it", () => {
+  expect(planFaults({ hasPostgres: true }).faults).toContain("postgres-restart");
+  expect(planFaults({}).faults).not.toContain("postgres-restart");
 });
 
 test("each topology has its failovers, and a tolerated fault counts once the user names it", () => {

@@ -28,9 +28,7 @@ export function makeCertificate(): { key: string; cert: string } {
   // The first byte keeps the number positive.
   const serial = Buffer.concat([Buffer.from([1]), randomBytes(8)]);
   // A client that trusts several of these finds the right one by its name.
-  const name = sequence(
-    der(0x31, sequence(COMMON_NAME, der(0x0c, Buffer.from(`testRedis ${serial.toString("hex")}`)))),
-  );
+  const name = sequence(der(0x31, sequence(COMMON_NAME, der(0x0c, Buffer.from(`Holdfast ${serial.toString("hex")}`)))));
   const body = sequence(
     VERSION_3,
     der(0x02, serial),

@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { createSecureContext, TLSSocket } from "node:tls";
 import { makeCertificate } from "./certificate.ts";
 
-/** TLS ends at the proxy, so that faults and the log can read commands, and the server needs no TLS of its own. */
+/** TLS ends before the fault proxy reads a connection, so that faults and the log can read commands, and the server needs no TLS of its own. */
 export interface TlsTermination {
   /** The certificate that clients must trust, as PEM. */
   ca: string;

@@ -1,0 +1,52 @@
+// The fault language as a real run has it: with workers that are somebody else's program, and perhaps with a PostgreSQL.
+import { numbered, type PlannedFault, type TopologyName } from "../../contracts/fault.ts";
+import { impossible } from "../../core/errors.ts";
+import { randomStream } from "../../core/random-stream.ts";
+import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
+import { faultRegistry } from "../../faults/registry.ts";
+import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import {
+  keepFittingTargets,
+  namePostgresNode,
+  POSTGRES_RESTART,
+  sparePostgres,
+} from "../../simulation/postgres/faults.ts";
+
+export interface AppFaultContext extends PlanContext {
+  /** The name of PostgreSQL, which is the node after those of Redis. Undefined: the run has none. */
+  postgresNode: string | undefined;
+}
+
+const countRedisNodes = (topology: TopologyName): number => topologyNamed(topology)?.nodes ?? 1;
+
+/** Which faults a run with these workers and servers allows. */
+export function makeFaultContext(run: {
+  workers: number;
+  topology: TopologyName;
+  hasPostgres: boolean;
+  roundMs: number;
+}): AppFaultContext {
+  const { workers, topology, hasPostgres, roundMs } = run;
+  const redisNodes = countRedisNodes(topology);
+  return {
+    faults: [...faultRegistry, POSTGRES_RESTART],
+    counts: { nodes: redisNodes + Number(hasPostgres), workers, sentinels: topologyNamed(topology)?.sentinels ?? 0 },
+    postgresNode: hasPostgres ? namePostgresNode(redisNodes) : undefined,
+    roundMs,
+    topology,
+    rounds: 1,
+    refusesHarmfulFaults: true,
+    hasForeignWorkers: true,
+  };
+}
+
+/** The explicit faults of a plan, each aimed only at the servers that can have it. @throws UsageError */
+export function expandAppFaults(plan: FaultPlan, context: AppFaultContext, seed: number): PlannedFault[] {
+  const { postgresNode, topology, counts } = context;
+  const fitting = keepFittingTargets(plan, postgresNode, (what) => impossible(`--faults: ${what}.`));
+  // `random(...)` draws the targets of its faults from these counts, and it has those of Redis.
+  const nodes = countRedisNodes(topology);
+  const ofRedis = { ...context, counts: { ...counts, nodes } };
+  const faults = expandFaults(fitting, ofRedis, (entry) => randomStream(seed, "faults", 1, entry));
+  return postgresNode ? faults.map((fault) => sparePostgres(fault, numbered("node", nodes))) : faults;
+}

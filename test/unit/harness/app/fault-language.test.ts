@@ -1,0 +1,31 @@
+import { expect, test } from "vitest";
+import { expandAppFaults, makeFaultContext } from "../../../../harness/app/real/fault-language.ts";
+import { readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
+import { resolvePostgresTarget } from "../../../../harness/simulation/postgres/faults.ts";
+
+function listTargets(written: string, hasPostgres = true) {
+  const context = makeFaultContext({ workers: 1, topology: "single", hasPostgres, roundMs: 60_000 });
+  const text = resolvePostgresTarget(written, context.postgresNode);
+  return expandAppFaults(readFaultPlan({ name: "--faults", text }, context), context, 1).flatMap(
+    ({ targets }) => targets,
+  );
+}
+
+test.for([
+  ["refuse(for=1s)", ["node:1", "node:2"]],
+  ["partition(for=1s, target=client:1-postgres)", ["client:1-node:2"]],
+  ["postgres-restart(for=1s)", ["node:2"]],
+  ["redis-pause(for=1s)", ["node:1"]],
+  ["managed-failover(target=client:1)", ["client:1-node:1"]],
+] as const)("beside a PostgreSQL, %s meets %j", ([text, targets]) => {
+  expect(listTargets(text)).toEqual(targets);
+});
+
+test("a seed draws the same random faults with a PostgreSQL as without", () => {
+  expect(listTargets("random(faults=8)")).toEqual(listTargets("random(faults=8)", false));
+});
+
+test("a fault of a server that it cannot meet is refused", () => {
+  expect(() => listTargets("postgres-restart(for=1s)", false)).toThrow("postgres-restart needs the option postgres");
+  expect(() => listTargets("redis-kill(target=postgres)")).toThrow("redis-kill is a fault of another server");
+});
