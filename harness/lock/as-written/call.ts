@@ -2,16 +2,14 @@ import { randomUUID } from "node:crypto";
 import { defineLock, type LockModule } from "../../contracts/lock-adapter.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { messageOf } from "../../core/errors.ts";
+import { DEFAULT, type Reference, readSteps, type StepSyntax } from "./call-syntax.ts";
 
 // `--call` is JavaScript. Its names are exports of the module, or placeholders for which each job has a value.
 
 const PLACEHOLDERS = ["name", "ttlMs", "ttlSeconds", "work", "token"] as const;
-const WORDS = new Set(["true", "false", "null", "undefined", "new", "await", "Infinity", "Math"]);
-const STRING = /"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'/g;
-/** A variable with the members that follow it. Neither a member nor the key of an object matches by itself. */
-const REFERENCE = /(?<![\w$.])[A-Za-z_$][\w$]*(?:\.[\w$]+)*(?![\w$.]|\s*:)/g;
-/** `default` is a keyword, so the default export has this name in the compiled code. */
-const DEFAULT = "$default";
+/** What a call may use of JavaScript, unless the module has an export of that name. */
+const GLOBALS: Exports = { Math, Date, JSON, Number, String, Boolean, Object, Array, Promise, Error, AbortSignal };
+const CONSTANTS = ["undefined", "Infinity", "NaN"];
 const EXAMPLES = "'withLock(name, ttlMs, work)', or 'token = acquire(name, ttlMs); release(name, token)'";
 
 type Exports = Record<string, unknown>;
@@ -25,7 +23,7 @@ interface Call {
   result?: string | undefined;
   takesTtl: boolean;
   /** What it needs of the module: `locks.withLock`. */
-  references: { path: string[]; isCalled: boolean }[];
+  references: Reference[];
 }
 
 /** The call among the options of a lock. An adapter may have an option of its own with this name. */
@@ -37,21 +35,20 @@ export function parseCall(text: string): Call {
   const refuse = (problem: string): never => {
     throw new Error(`${problem}. Write it like ${EXAMPLES}`);
   };
-  const [first = "", second, ...more] = text.split(";").filter((step) => step.trim() !== "");
-  const [, result, acquire = first] = /^\s*(?:const\s+|let\s+)?([A-Za-z_$][\w$]*)\s*=(?![=>])(.*)$/s.exec(first) ?? [];
-  const sources = second === undefined ? [acquire] : [acquire, second];
-  if (more.length > 0) refuse("it has more than two steps");
-  if (!sources.every((source) => source.includes("("))) refuse("it lacks the arguments");
-  const [inAcquire = [], inRelease = []] = sources.map(referencesIn);
-  const all = [...inAcquire, ...inRelease];
-  const variables = [...new Set(all.map(({ path }) => path[0]!))];
-  const [acquireStep, release] = sources.map((source) => {
-    try {
-      return compile(source, variables);
-    } catch (error) {
-      return refuse(`it is no JavaScript (${messageOf(error)})`);
-    }
-  });
+  let steps: StepSyntax[] = [];
+  try {
+    steps = readSteps(text);
+  } catch (error) {
+    refuse(`it is no JavaScript (${messageOf(error)})`);
+  }
+  if (steps.length > 2) refuse("it has more than two steps");
+  if (steps.length === 0 || !steps.every(({ code }) => code.includes("("))) refuse("it lacks the arguments");
+  const { result } = steps[0]!;
+  const [inAcquire = [], inRelease = []] = steps.map(({ references }) =>
+    references.filter(({ path }) => !CONSTANTS.includes(path[0]!)),
+  );
+  const variables = [...new Set([...inAcquire, ...inRelease].map(({ path }) => path[0]!))];
+  const [acquireStep, release] = steps.map(({ code }) => compile(code, variables));
   const acquireUses = (variable: string) => inAcquire.some(({ path }) => path[0] === variable);
   if (!acquireUses("name")) refuse("it does not pass on `name`, the name of the lock");
   if (!release && !acquireUses("work")) refuse("it has neither `work` nor a second step that releases the lock");
@@ -71,19 +68,8 @@ export function parseCall(text: string): Call {
   };
 }
 
-function referencesIn(source: string): Call["references"] {
-  const code = source.replace(STRING, '""');
-  return [...code.matchAll(REFERENCE)]
-    .map(({ 0: found, index }) => ({
-      path: found.split("."),
-      isCalled: /^\s*\(/.test(code.slice(index + found.length)),
-    }))
-    .filter(({ path }) => !WORDS.has(path[0]!));
-}
-
-function compile(source: string, variables: readonly string[]): Step {
+function compile(code: string, variables: readonly string[]): Step {
   const parameters = variables.map((name) => (name === "default" ? `default: ${DEFAULT}` : name));
-  const code = source.replace(/(?<![\w$.'"])default(?=\s*[.(])/g, () => DEFAULT);
   return new Function(`return async ({ ${parameters.join(", ")} }) => (${code})`)() as Step;
 }
 
@@ -93,7 +79,7 @@ function findExports({ references }: Call, module: Exports, file: string): Expor
   const found: Exports = {};
   for (const { path, isCalled } of references) {
     const [name = "", ...members] = path;
-    const value = module[name] ?? inner[name];
+    const value = module[name] ?? inner[name] ?? GLOBALS[name];
     if (value === undefined) {
       const known = [...Object.keys(module), ...PLACEHOLDERS];
       throw new Error(

@@ -20,6 +20,13 @@ test.each([
   ["withLock(work, { key: name, ttlMs, mode: 'a b' })", [{ key: "run:a", ttlMs: 1_200, mode: "a b" }], true],
   ["withLock(work, [name])", [["run:a"]], undefined],
   ["locks.withLock(work, name)", ["run:a"], undefined],
+  ["withLock(async () => work(), name)", ["run:a"], undefined],
+  [
+    "withLock(async ({ held = true }) => { const done = await work(); return held && done; }, name)",
+    ["run:a"],
+    undefined,
+  ],
+  ["withLock(work, ttlMs > 0 ? name : null, 'a; default(b)', Math.min(ttlMs, 5))", ["run:a", "a; default(b)", 5], true],
   ["default(work, name)", ["run:a"], undefined],
 ])("%s passes on its arguments", async (call, expected, keepsTtl) => {
   const calls: unknown[] = [];
@@ -47,6 +54,7 @@ test.each([
   ["withLock", "it lacks the arguments"],
   ["withLock(name, work", "it is no JavaScript"],
   ["withLock(ttlMs, work)", "does not pass on `name`"],
+  ["withLock(name, (work) => work())", "neither `work` nor a second step"],
   ["withLock(name, ttlMs)", "neither `work` nor a second step"],
   ["withLock(name); withLock(name, token)", "neither takes `token` nor assigns it"],
   ["withLock(name, ttl, work)", "`ttl` is neither an export of my.js (withLock)"],

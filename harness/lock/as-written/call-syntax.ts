@@ -1,0 +1,103 @@
+// The syntax of `--call`: its steps, and the names that they take from outside.
+import { createRequire } from "node:module";
+import type * as Acorn from "acorn";
+
+/** `default` is a keyword, so the default export has this name in the code of a step. */
+export const DEFAULT = "$default";
+
+/** A variable with the members that follow it, such as `locks.withLock`. */
+export interface Reference {
+  path: string[];
+  isCalled: boolean;
+}
+
+export interface StepSyntax {
+  /** An expression. */
+  code: string;
+  /** The variable that gets its value. */
+  result?: string | undefined;
+  references: Reference[];
+}
+
+const OPTIONS: Acorn.Options = { ecmaVersion: "latest", allowAwaitOutsideFunction: true };
+/** The parser is loaded only here, because most commands have no call. */
+const loadParser = (): typeof Acorn => createRequire(import.meta.url)("acorn");
+
+/** @throws SyntaxError */
+export function readSteps(text: string): StepSyntax[] {
+  const code = renameDefault(text);
+  const statements = loadParser().parse(code, OPTIONS).body;
+  return statements
+    .filter(({ type }) => type !== "EmptyStatement")
+    .map((statement) => {
+      const { result, value } = splitAssignment(statement);
+      return { code: code.slice(value.start, value.end), result, references: findReferences(value) };
+    });
+}
+
+function renameDefault(text: string): string {
+  const { tokenizer, tokTypes } = loadParser();
+  const tokens = [...tokenizer(text, OPTIONS)];
+  const isAt = (index: number, ...types: Acorn.TokenType[]) => types.some((type) => type === tokens[index]?.type);
+  const isExport = (_: Acorn.Token, index: number) =>
+    isAt(index, tokTypes._default) &&
+    !isAt(index - 1, tokTypes.dot, tokTypes.questionDot) &&
+    isAt(index + 1, tokTypes.dot, tokTypes.parenL);
+  return tokens
+    .filter(isExport)
+    .reduceRight((code, { start, end }) => code.slice(0, start) + DEFAULT + code.slice(end), text);
+}
+
+function splitAssignment(statement: Acorn.AnyNode): { result?: string; value: Acorn.Expression } {
+  if (statement.type === "ExpressionStatement") {
+    const { expression } = statement;
+    if (expression.type === "AssignmentExpression" && expression.left.type === "Identifier")
+      return { result: expression.left.name, value: expression.right };
+    return { value: expression };
+  }
+  const [first, second] = statement.type === "VariableDeclaration" ? statement.declarations : [];
+  if (first?.init && first.id.type === "Identifier" && !second) return { result: first.id.name, value: first.init };
+  throw new SyntaxError("a step must be an expression, or assign one to a name");
+}
+
+/** The parts of a node that are code. A key or a member that is written as a name is none. */
+function listChildren(node: Acorn.AnyNode): Acorn.AnyNode[] {
+  const isComputed = "computed" in node && node.computed;
+  return Object.entries(node)
+    .filter(([field]) => isComputed || !["key", "property", "label"].includes(field))
+    .flatMap(([, value]) => value)
+    .filter((child) => typeof child?.type === "string");
+}
+
+/** The names that a pattern such as `{ signal, extend = noop }` binds. */
+function listBound(pattern: Acorn.AnyNode): string[] {
+  if (pattern.type === "Identifier") return [pattern.name];
+  return pattern.type === "AssignmentPattern" ? listBound(pattern.left) : listChildren(pattern).flatMap(listBound);
+}
+
+/** The names that a node declares for the code within it. */
+function listDeclared(node: Acorn.AnyNode): string[] {
+  if (node.type === "CatchClause") return node.param ? listBound(node.param) : [];
+  if ("params" in node) return [...node.params, ...(node.id ? [node.id] : [])].flatMap(listBound);
+  return listChildren(node).flatMap((child) => {
+    if (child.type === "VariableDeclaration") return child.declarations.flatMap(({ id }) => listBound(id));
+    return child.type === "FunctionDeclaration" && child.id ? [child.id.name] : [];
+  });
+}
+
+/** Undefined: the node is more than a variable and its members. */
+function readPath(node: Acorn.AnyNode): string[] | undefined {
+  if (node.type === "Identifier") return [node.name === DEFAULT ? "default" : node.name];
+  if (node.type !== "MemberExpression" || node.computed || node.optional) return undefined;
+  const owner = readPath(node.object);
+  return owner && [...owner, (node.property as Acorn.Identifier).name];
+}
+
+function findReferences(node: Acorn.AnyNode, isCalled = false): Reference[] {
+  const path = readPath(node);
+  if (path) return [{ path, isCalled }];
+  const declared = listDeclared(node);
+  return listChildren(node)
+    .flatMap((child) => findReferences(child, "callee" in node && node.callee === child))
+    .filter((reference) => !declared.includes(reference.path[0]!));
+}
