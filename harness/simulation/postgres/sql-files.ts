@@ -43,8 +43,9 @@ function listFiles(path: string, leftOut: LeftOut): string[] {
     );
   if (!existsSync(path)) throw refuse(`there is no file ${path}. For a command, write { command: "..." }.`);
   if (!statSync(path).isDirectory()) return [path];
-  const { names, undoing } = chooseMigrations(readdirSync(path, { recursive: true, encoding: "utf8" }));
+  const { names, undoing, unused } = chooseMigrations(readdirSync(path, { recursive: true, encoding: "utf8" }));
   for (const name of undoing) leftOut.add("files that undo or verify a migration", name);
+  for (const name of unused) leftOut.add("files that Flyway would not run on an empty database", name);
   if (names.length === 0) throw refuse(`the folder ${path} has no .sql file.`);
   return names.map((name) => join(path, name));
 }

@@ -49,7 +49,19 @@ test.each([
   [["V1__a.sql", "V1_1__b.sql", "V2__c.sql", "R__view.sql"], ["U2__c.sql"]],
   [["deploy/a.sql"], ["revert/a.sql", "verify/a.sql"]],
 ])("%j run in this order, and %j do not", (names, undoing) => {
-  expect(chooseMigrations([...names, ...undoing].reverse())).toEqual({ names, undoing });
+  expect(chooseMigrations([...names, ...undoing].reverse())).toEqual({ names, undoing, unused: [] });
+});
+
+test("Flyway begins at its latest baseline, and runs only the callbacks of a migration", () => {
+  const names = ["beforeMigrate.sql", "B2__all.sql", "V10__c.sql", "afterMigrate__grants.sql"];
+  const unused = ["B1__all.sql", "V1__a.sql", "V2__b.sql", "afterMigrateError.sql", "beforeClean.sql"];
+  const chosen = chooseMigrations([...unused, ...names]);
+  expect([chosen.names, chosen.unused.sort()]).toEqual([names, unused]);
+});
+
+test("node-pg-migrate's marks may have a text, and come in either order", () => {
+  const [up, down] = ["-- Up Migration: a\ncreate table a ();\n", "-- Down Migration: a\ndrop table a;\n"];
+  expect([cutDownPart(up + down), cutDownPart(down + up)]).toEqual([up, `\n\n${up}`]);
 });
 
 test("only a line that is a mark and nothing else ends a migration", () => {
