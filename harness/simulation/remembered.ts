@@ -4,7 +4,9 @@ export function remembered<Key, Value>(
   key: Key,
   make: (key: Key) => Value,
 ): Value {
-  const value = map.get(key) ?? make(key);
+  const known = map.get(key);
+  if (known !== undefined) return known;
+  const value = make(key);
   map.set(key, value);
   return value;
 }

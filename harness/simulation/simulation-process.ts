@@ -24,6 +24,8 @@ const LOOK_EVERY_MS = 1_000;
  */
 export const FOR_SHORT_RUNS = [
   "--min-semi-space-size=16",
+  // The modules of a large service fill more than that in each schedule.
+  "--max-semi-space-size=128",
   "--max-inlined-bytecode-size-cumulative=300",
   "--single-threaded",
   "--no-allocation-site-pretenuring",

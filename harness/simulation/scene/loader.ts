@@ -55,8 +55,12 @@ const PARAMETERS = "exports require module __filename __dirname jitiImport jitiE
 const TYPESCRIPT = /\.[cm]?tsx?$/;
 const IN_PACKAGE = /[/\\]node_modules[/\\]/;
 const nodeRequire = createRequire(import.meta.url);
-const resolved = new Map<string, string | Error>();
-const compiled = new Map<string, { evaluate: Evaluate; isEsm: boolean }>();
+/** What the names in the files of one folder lead to. */
+type Resolved = Map<string, string | Error>;
+const resolvedInFolder = new Map<string, Resolved>();
+const resolvedInFile = { import: new Map<string, Resolved>(), require: new Map<string, Resolved>() };
+type Compiled = { evaluate: Evaluate; isEsm: boolean };
+const compiled = { forImport: new Map<string, Compiled>(), forRequire: new Map<string, Compiled>() };
 const searchPaths = new Map<string, string[] | null>();
 const namespaces = new WeakMap<object, object>();
 let jiti: Jiti;
@@ -68,9 +72,13 @@ export async function prepareLoader(): Promise<void> {
   areLed = true;
 }
 
+/** A large service asks ten thousand times at each start. So this builds no key once it knows a file. */
+const findResolved = (from: string, way: "import" | "require"): Resolved =>
+  remembered(resolvedInFile[way], from, () => remembered(resolvedInFolder, `${way} ${dirname(from)}`, () => new Map()));
+
 /** The file that a module means by a name. Packages are also looked for in the working folder, because a shipped simulation lies elsewhere. */
 export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
-  const file = remembered(resolved, `${way}\0${dirname(from)}\0${name}`, () => {
+  const file = remembered(findResolved(from, way), name, () => {
     const byRequire = (parent: string) => createRequire(parent).resolve(name);
     const byImport = (parent: string, resolver = jiti) => {
       const url = resolver.esmResolve(name, { parentURL: pathToFileURL(parent).href, conditions: ["node", way] });
@@ -120,7 +128,7 @@ function adviseOnMissing(name: string, from: string): string {
 }
 
 /** @param isAsync true: the module may use `await` at its top level */
-function compile(file: string, isAsync: boolean): { evaluate: Evaluate; isEsm: boolean } {
+function compile(file: string, isAsync: boolean): Compiled {
   const source = readFileSync(file, "utf8").replace(/^\uFEFF?(#!.*)?/, "");
   const wrap = (code: string, prefix: string) => {
     // In the inner function, a module may declare `require` or `__dirname` itself.
@@ -211,8 +219,18 @@ function namespaceOf(exports: unknown, importer: string): unknown {
  * During a search, all processes share these packages and what they import. They take long to evaluate, and keep their state in the objects
  * that they make. Every other package is evaluated anew for each process.
  */
-export const SLOW_TO_LOAD =
-  /[/\\]node_modules[/\\](@?ioredis|iovalkey|@?redis|bull(mq)?|@nestjs|reflect-metadata|rxjs|express|fastify|zod|lodash|luxon|date-fns|pg|drizzle-orm|typeorm|knex|kysely|sequelize|@prisma)[/\\](?!.*node_modules)/;
+export const SLOW_TO_LOAD = new RegExp(
+  String.raw`[/\\]node_modules[/\\](${[
+    "@?ioredis iovalkey @?redis bull(mq)? pg mongodb bson",
+    "@nestjs reflect-metadata rxjs express fastify graphql",
+    "drizzle-orm typeorm knex kysely sequelize @prisma",
+    "zod ajv joi validator lodash luxon date-fns semver core-js-pure",
+    // These mostly consist of tables.
+    "psl tr46 mime-db iconv-lite libphonenumber-js",
+  ]
+    .join(" ")
+    .replaceAll(" ", "|")})[/\\](?!.*node_modules)`,
+);
 
 const loadedFiles = new Set<string>();
 
@@ -224,7 +242,7 @@ export function preload(files: readonly string[]): void {
   for (const file of files) {
     try {
       if (SLOW_TO_LOAD.test(file)) nodeRequire(file);
-      else remembered(compiled, `true ${file}`, () => compile(file, true));
+      else remembered(compiled.forImport, file, () => compile(file, true));
     } catch {
       // The process gets this error if it needs the file.
     }
@@ -364,6 +382,7 @@ export class Loader {
   }
 
   private withoutFile(name: string): unknown {
+    if (name[0] === ".") return undefined;
     const bare = name.replace(/^node:/, "");
     if (Object.hasOwn(this.host.provided, bare)) return this.host.provided[bare];
     if (bare !== "module") return isBuiltin(name) ? process.getBuiltinModule(name) : undefined;
@@ -385,7 +404,7 @@ export class Loader {
   }
 
   private evaluate(file: string, isAsync: boolean, chain: readonly string[], parent?: LoadedModule): LoadedModule {
-    const { evaluate, isEsm } = remembered(compiled, `${isAsync} ${file}`, () => {
+    const { evaluate, isEsm } = remembered(isAsync ? compiled.forImport : compiled.forRequire, file, () => {
       if (SLOW_TO_LOAD.test(file) || TYPESCRIPT.test(file) || !IN_PACKAGE.test(file)) loadedFiles.add(file);
       return this.host.outside(() => onDisk(() => compile(file, isAsync)));
     });
