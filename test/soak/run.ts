@@ -10,6 +10,7 @@
 // npm run soak -- simulations [NAME ...] [--seeds N] [--real N] [--schedules N] [--twice N]
 // npm run soak -- simulated-bugs [PACKAGE[@VERSION] ...] [--real]
 // npm run soak -- depth [PAIR ...] [--seeds N] [--bin PATH] [--fixed] [--schedules N] [--shards N]
+// npm run soak -- node-tests [WORD ...] [--from CHECKOUT]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
@@ -20,6 +21,7 @@ import { soakMatrix } from "./matrix.ts";
 import { soakModel } from "./model.ts";
 import { soakFaults } from "./random-faults.ts";
 import { soakDepth } from "./simulations/depth.ts";
+import { soakNodeTests } from "./simulations/node-tests.ts";
 import { soakPublicBugs } from "./simulations/public-bugs.ts";
 import { soakShipped } from "./simulations/shipped.ts";
 import { soakVirtual } from "./virtual.ts";
@@ -37,6 +39,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   simulations: soakShipped,
   "simulated-bugs": soakPublicBugs,
   depth: soakDepth,
+  "node-tests": soakNodeTests,
 };
 
 const [name = "", ...args] = process.argv.slice(2);

@@ -1,3 +1,4 @@
+import { resolve } from "node:path";
 import { type EscapeOptions, refuseCall, replace } from "../escapes.ts";
 import { confineAddons } from "./addons.ts";
 
@@ -10,6 +11,9 @@ export const PROGRAM_ESCAPES: EscapeOptions = {
 /** Refuses what a lock may use, but a program may not. */
 export function closeProgramEscapes(): void {
   replace(globalThis, "BroadcastChannel", () => refuseCall("BroadcastChannel"));
-  replace(process, "chdir", () => refuseCall("process.chdir"));
+  // All processes share one working folder. Many programs only make sure that it is their own.
+  replace(process, "chdir", ([folder]) =>
+    resolve(String(folder)) === process.cwd() ? undefined : refuseCall("process.chdir"),
+  );
   confineAddons();
 }

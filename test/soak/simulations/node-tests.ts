@@ -1,0 +1,101 @@
+// Node's own tests of net, http, timers and module, each as a process of a simulation. They measure how well virtual time imitates Node.
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { execa } from "execa";
+import { messageOf } from "../../../harness/core/errors.ts";
+import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
+import { type SimulationProcess, startSimulationProcess } from "../../../harness/simulation/explore/virtual-process.ts";
+import { RESULTS } from "./explore.ts";
+
+const GOAL = 0.9;
+const SUBJECT = /^test-(net|http|timers|module)(-.*)?\.js$/;
+
+/** The tests that are left out, by what their text has. */
+const NOT_CHOSEN: Readonly<Record<string, RegExp>> = {
+  "look into Node, or need a flag": /\/\/ Flags:|['"]internal\/|process\.binding|internalBinding|\._handle\b/,
+  "use what a simulation refuses":
+    /require\(['"](node:)?(child_process|cluster|worker_threads|dgram|tls|https|http2)['"]\)/,
+};
+
+/** Such a test changes a module of Node, which all schedules of a process share. So the next test gets a new process. */
+const CHANGES_NODE =
+  /\.prototype\b|\b(net|http|Module|EventEmitter|events|fs|Date|global|process|console|require)\.[\w.]+ = |setDefault|domain|PerformanceObserver|createHook|diagnostics_channel|freeze|delete global/;
+
+/** Has the path of the test that the simulation runs next. */
+const NEXT = resolve(RESULTS, "next-node-test.txt");
+
+const SIMULATION = `import { readFileSync } from "node:fs";
+import { defineSimulation } from "holdfast";
+export default defineSimulation(async (sim) => {
+  const env = { NODE_TEST_KNOWN_GLOBALS: "0" };
+  sim.spawn(readFileSync(${JSON.stringify(NEXT)}, "utf8"), { name: "test", restart: false, env });
+  for (let second = 0; second < 200 && sim.exits.length === 0; second++) await sim.sleep("1s");
+  if (sim.exits.length === 0) throw new Error("It does not end.");
+});`;
+
+/** The tests of the Node that runs this. */
+async function fetchTests(): Promise<string> {
+  const folder = resolve(RESULTS, `node-${process.version}`);
+  if (existsSync(join(folder, "test/parallel"))) return folder;
+  const options = ["--depth=1", "--filter=blob:none", "--sparse", `--branch=${process.version}`];
+  await execa("git", ["clone", ...options, "https://github.com/nodejs/node", folder]);
+  await execa("git", ["sparse-checkout", "set", "test/common", "test/fixtures", "test/parallel"], { cwd: folder });
+  return folder;
+}
+
+function chooseTests(folder: string, only: readonly string[]): string[] {
+  let files = readdirSync(folder)
+    .filter((name) => SUBJECT.test(name) && (only.length === 0 || only.some((word) => name.includes(word))))
+    .map((name) => join(folder, name));
+  for (const [why, pattern] of Object.entries(NOT_CHOSEN)) {
+    const before = files.length;
+    files = files.filter((file) => !pattern.test(readFileSync(file, "utf8")));
+    console.log(`${before - files.length} tests are left out, because they ${why}.`);
+  }
+  return files;
+}
+
+/** Undefined: the test passes. */
+async function findFailure(simulating: SimulationProcess, test: string): Promise<string | undefined> {
+  writeFileSync(NEXT, test);
+  const { violation, gap } = await simulating.run({ schedule: { seed: 1, faults: [] }, mostCpuMs: 10_000 });
+  return gap ?? (violation && `${violation.message} ${violation.place?.replace(/.*\//, "") ?? ""}`);
+}
+
+/** `--from` names a checkout of Node, and words choose the tests whose names have them. */
+export async function soakNodeTests(args: string[]): Promise<number> {
+  const { values, positionals: only } = parseArgs({
+    args,
+    allowPositionals: true,
+    options: { from: { type: "string" } },
+  });
+  const tests = resolve(values.from ?? (await fetchTests()), "test");
+  const files = chooseTests(join(tests, "parallel"), only);
+  // The tests change to this folder when they clean up.
+  process.chdir(tests);
+  mkdirSync(RESULTS, { recursive: true });
+  const file = resolve(RESULTS, "node-tests.sim.mjs");
+  writeFileSync(file, SIMULATION);
+  const supervisor = await startSupervisor({ runId: `node-tests-${process.pid}` });
+  const owner = { supervisor, signal: new AbortController().signal };
+  let simulating: SimulationProcess | undefined;
+  let passed = 0;
+  for (const test of files) {
+    let isSpent = CHANGES_NODE.test(readFileSync(test, "utf8"));
+    simulating ??= startSimulationProcess({ file, member: "default" }, owner);
+    const failure = await findFailure(simulating, test).catch((error: unknown) => {
+      isSpent = true;
+      return messageOf(error);
+    });
+    if (failure === undefined) passed += 1;
+    else console.log(`${test.replace(/.*\//, "")}: ${failure.replace(/\s+/g, " ").slice(0, 240)}`);
+    if (!isSpent) continue;
+    simulating.end();
+    simulating = undefined;
+  }
+  simulating?.end();
+  await supervisor.close();
+  console.log(`${passed} of ${files.length} tests pass.`);
+  return passed >= GOAL * files.length ? 0 : 1;
+}
