@@ -14,7 +14,6 @@ import { readLedger } from "../record/ledger.ts";
 import { RECONNECT_MS } from "../trial/recovery-bound.ts";
 import { isEndless, msToNs, nsToMs, type Testbed, waitUntil } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
-import { notVirtual } from "./refusal.ts";
 import { Service } from "./service.ts";
 import { type Baseline, makeTestbed, openStoredWork, PATIENCE_MS } from "./testbed.ts";
 import { concludeBaseline, concludeTrial } from "./verdict.ts";
@@ -97,8 +96,7 @@ async function playBaseline(service: Service, stored: StoredWork): Promise<Basel
 /** The search injects its faults at the commands that this work causes. */
 async function workUnderFaults(service: Service, { ledger }: Testbed): Promise<void> {
   const { plan, clock, load } = service;
-  const { traffic } = service.place.scene;
-  const { struck, struckAtMs } = traffic;
+  const { struck, struckAtMs } = service.place.scene.traffic;
   const startMs = clock.nowMs();
   const isFaultOn = () =>
     struck.some(({ name, ms = 0 }, index) => name !== "worker-clock" && struckAtMs[index]! + ms > clock.nowMs());
@@ -113,8 +111,6 @@ async function workUnderFaults(service: Service, { ledger }: Testbed): Promise<v
     return false;
   }
   await waitUntil(clock, isOver, startMs + WINDOW_MS - clock.nowMs());
-  if (struck.length === 0 && traffic.commands(false).length === 0)
-    throw notVirtual("The program sends no command while it works, like a subscriber. Aiming faults at it");
 }
 
 /** A client may hold back its writes until it has connected again, so the check waits for that. */

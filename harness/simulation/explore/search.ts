@@ -452,7 +452,7 @@ class Search {
 }
 
 const NO_COMMANDS =
-  'No process sent a command during sim.run, so no fault could strike. For a run without faults, give defineSimulation { faults: "none" }.';
+  "No process sent a command during the work (sim.run), so no fault could strike. Give --faults none, or use harness app without --virtual, whose faults need no command.";
 const noPlaceFor = (names: readonly CommandFaultName[]): string =>
   `No process sent a command during sim.run at which ${names.join(" or ")} could strike. Choose other faults.`;
 const KEEPS_STATE =

@@ -132,7 +132,8 @@ export async function runReal(
     await new Promise((resolve) => setTimeout(resolve, CHECK_EVERY_MS));
     asSimulation(() => scene.check());
   }
-  const works = judge?.();
+  const answer = judge?.();
+  const works = answer && answer !== "unclear" ? answer === "works" : undefined;
   postgres?.end();
   return { works, ...scene.observed() };
 }

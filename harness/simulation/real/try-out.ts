@@ -7,13 +7,16 @@ export type TryOut =
   /** The work without faults is done, so that the faults could begin. */
   | { shows: "work" };
 
+/** `unclear`: it has not started in time, which may be due to a busy machine. */
+export type TryOutAnswer = "works" | "fails" | "unclear";
+
 const START_WITHIN_MS = 60_000;
 /** A crash may come this much later than in virtual time. */
 const LATE_CRASH_MS = 2_000;
 const WORK_WITHIN_MS = 10_000;
 
-/** Gives a function that says whether the program works. Undefined: that is still open. */
-export function watchTryOut(scene: Scene, tryOut: TryOut): () => boolean | undefined {
+/** Gives a function that says what the run has shown. Undefined: that is still open. */
+export function watchTryOut(scene: Scene, tryOut: TryOut): () => TryOutAnswer | undefined {
   const { stage, switchboard, exits, traffic } = scene;
   let startedMs: number | undefined;
   const hasStarted = () =>
@@ -24,13 +27,13 @@ export function watchTryOut(scene: Scene, tryOut: TryOut): () => boolean | undef
   return () => {
     const nowMs = stage.nowMs();
     const programs = switchboard.actors.filter(({ isSpared }) => !isSpared).map(({ name }) => name);
-    if (scene.hasNoResult || exits.some(({ process, code }) => code && programs.includes(process))) return false;
-    if (tryOut.shows === "work" && (scene.windowMs > 0 || scene.isOver)) return scene.windowMs > 0;
+    if (scene.hasNoResult || exits.some(({ process, code }) => code && programs.includes(process))) return "fails";
+    if (tryOut.shows === "work" && (scene.windowMs > 0 || scene.isOver)) return scene.windowMs > 0 ? "works" : "fails";
     const hasCaughtUp = tryOut.shows === "work" || traffic.order.length >= tryOut.commands || scene.isOver;
     if (hasStarted() && hasCaughtUp) startedMs ??= nowMs;
     const crashMs = tryOut.shows === "no crash" ? tryOut.crashMs : 0;
-    if (startedMs === undefined) return nowMs > START_WITHIN_MS + crashMs ? false : undefined;
-    if (tryOut.shows === "work") return nowMs > startedMs + WORK_WITHIN_MS ? false : undefined;
-    return nowMs > startedMs + crashMs + LATE_CRASH_MS ? true : undefined;
+    if (startedMs === undefined) return nowMs > START_WITHIN_MS + crashMs ? "unclear" : undefined;
+    if (tryOut.shows === "work") return nowMs > startedMs + WORK_WITHIN_MS ? "fails" : undefined;
+    return nowMs > startedMs + crashMs + LATE_CRASH_MS ? "works" : undefined;
   };
 }

@@ -83,7 +83,7 @@ export interface Observed {
   timeline?: RecordedTimeline | undefined;
   /** True: `skipsStarting` would have made another run of it. */
   hasWaitedForStart?: boolean | undefined;
-  /** The answer of a real run that tries a program out. */
+  /** The answer of a real run that tries a program out. Undefined: it has none. */
   works?: boolean | undefined;
   endMs: number;
 }

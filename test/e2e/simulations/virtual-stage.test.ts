@@ -68,6 +68,10 @@ describe("a file as a process", () => {
     expect(await printedBy("a.mjs", 'import { sep } from "#path"; console.log(sep)', { files })).toEqual(["/"]);
   });
 
+  test("process.chdir may name the working folder", async () => {
+    expect(await printedBy("a.cjs", 'process.chdir(process.cwd()); console.log("there")')).toEqual(["there"]);
+  });
+
   test("an option of node:fs may be undefined", async () => {
     const code = `const fs = require("node:fs"); fs.writeFileSync(__dirname + "/made", "x", { mode: undefined });
       console.log(fs.readFileSync(__dirname + "/made", "utf8"))`;
@@ -523,6 +527,14 @@ describe("nothing escapes", () => {
     const { gap } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
     expect([gap, server.connections]).toEqual([expect.stringContaining(`a-1 connects to localhost:${server.port}`), 0]);
   });
+});
+
+test.each([
+  ["", true],
+  ["sim.output.length;", false],
+])("with `%s` in the simulation, a line of output is unread: %s", async (look, isUnread) => {
+  const { timeline } = await run(`sim.spawn("./a.cjs"); await sim.run("1s"); ${look}`, { "a.cjs": "console.log(1)" });
+  expect(timeline.entries.find(({ kind }) => kind === "output").isUnread).toBe(isUnread);
 });
 
 describe("a native addon that Holdfast does not know", () => {

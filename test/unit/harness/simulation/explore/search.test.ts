@@ -321,6 +321,15 @@ describe("a search without a violation", () => {
     expect(doubts).toEqual({ [DETERMINISTIC]: expect.stringMatching(reason) });
   });
 
+  test.each([
+    [true, "passed"],
+    [false, "unknown"],
+  ])("with a line that only one run prints, and isUnread %s, it is %s", async (isUnread, expected) => {
+    const warned = timeline("DeprecationWarning", "SET");
+    Object.assign(warned.entries[0], { isUnread });
+    expect((await searched(recording(differs(warned, timeline("SET"))))).verdict).toBe(expected);
+  });
+
   test("finds a bug that shared packages have hidden", async () => {
     const { verdict } = await searched(
       (schedule, { isFresh }) => isFresh && { shape: 2, ...(has(schedule, "reset") && broken()) },
