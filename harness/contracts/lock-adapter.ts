@@ -47,10 +47,7 @@ export interface LockContext {
   monotonicMs?: () => number;
   /** Time limit for one Redis command, in ms. Absent: use the default of the client library. Many libraries then wait for ever. */
   commandTimeoutMs?: number | undefined;
-  /**
-   * True in a benchmark with `--rate max`. If the client can send all commands of one turn of the event loop together, it should. This is
-   * faster under that load, and slower under any other.
-   */
+  /** @deprecated Never set. With `--rate max`, the worker batches the writes of every lock. */
   batchCommands?: boolean | undefined;
   /** True with `--rate max --keys N`: `acquire` should wait for a held key, if the lock has a way to. After a refusal, the worker asks again. */
   mayWait?: boolean | undefined;
@@ -203,6 +200,8 @@ export interface Lock {
   close(): Promise<void>;
   /** True: the lock came without `close`, so what stays open at the end is no defect. */
   readonly staysOpen?: boolean;
+  /** True: `defineLock` made this lock of one that runs a function while it is held. */
+  readonly isWrapped?: boolean;
 }
 
 export type CreateLock = (context: LockContext) => Lock | Promise<Lock>;
@@ -323,6 +322,7 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
   return {
     capabilities,
     staysOpen: lock.close === undefined,
+    isWrapped: true,
     onLost(listener) {
       lostListener = listener;
     },

@@ -184,6 +184,8 @@ const armSchema = armFiguresSchema.extend({
   changedDefaults: z.array(changedDefaultSchema).optional(),
   /** Whether a command of the lock carried a time of day. Absent: there is no trace. */
   sendsTimeOfDay: z.boolean().optional(),
+  /** True: the lock runs a function while it is held, so a wrapper turned it into acquire and release. Only with `--rate max`. */
+  isWrapped: z.boolean().optional(),
   rounds: z.array(roundFiguresSchema),
   /** Step of the series, ms. */
   seriesStepMs: z.number(),

@@ -32,12 +32,23 @@ export function closedLoopTable({ arms }: LockResult): Table {
 /** What a reader needs beside these figures. */
 export function explainClosedLoop(result: LockResult): string[] {
   const { arms, plan } = result;
-  if (!plan.hotKeys) return nameBottlenecks(result);
+  if (!plan.hotKeys) return [...describeTerms(result), ...nameBottlenecks(result)];
   return [
     describeCeiling(result),
     ...describeRetries(arms, plan.hotKeys.retryAfterMs),
     ...nameUnfair(arms),
     ...nameBottlenecks(result),
+  ];
+}
+
+/** What was the same for all locks, and what was not. */
+export function describeTerms({ arms }: LockResult): string[] {
+  // Older results have no usage of the machine, and only their shipped locks were batched.
+  if (arms.some(({ machine }) => machine === undefined)) return [];
+  const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(nameColumn);
+  const wrapper = ` Holdfast calls ${enumerate(wrapped)} through a wrapper (--call or using), whose time is part of "Worker CPU".`;
+  return [
+    `For every lock, the commands of one turn of the event loop leave in one write.${wrapped.length > 0 ? wrapper : ""}`,
   ];
 }
 
@@ -66,11 +77,11 @@ export function describeRetries(
 const UNFAIR = 0.8;
 
 function nameUnfair(arms: readonly ArmResult[]): string[] {
-  return arms.flatMap((arm) => {
-    const { fairness = null, longestStarvationMs } = arm.hotKeys ?? {};
-    if (fairness === null || fairness >= UNFAIR) return [];
-    const share = `${formatNumber(100 * fairness)} %`;
-    return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for ${formatMs(longestStarvationMs)}.`;
+  const unfair = arms.filter(({ hotKeys }) => (hotKeys?.fairness ?? 1) < UNFAIR);
+  if (unfair.length > 3) return [`Unfair, with an index below ${UNFAIR}: ${enumerate(unfair.map(nameColumn))}.`];
+  return unfair.map((arm) => {
+    const share = `${formatNumber(100 * (arm.hotKeys?.fairness ?? 0))} %`;
+    return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
   });
 }
 

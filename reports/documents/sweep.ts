@@ -10,7 +10,7 @@ import { findBottleneck } from "../summary/bottleneck.ts";
 import { chooseFigures, fitsArm, labelFigure, showFigure } from "../summary/load-figures.ts";
 import { nameColumn } from "../summary/lock-figures.ts";
 import { describeSweep, findLimitOfKnee, listArms, nameKnee, nameValue } from "../summary/sweep.ts";
-import { describeRetries } from "./closed-loop.ts";
+import { describeRetries, describeTerms, isClosedLoop } from "./closed-loop.ts";
 import { lockDocument } from "./lock.ts";
 
 /** The report of `harness lock --sweep`. Its findings are shown as those of any run. */
@@ -25,7 +25,10 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
     kind: "sweep",
     setting: `${visible(describeSweep(result, sweep), 400)}, seed ${seed}, ${formatLength(durationMs)}.${stored}`,
     figures: kneeTable(sweep),
-    figureNotes: [...retries, ...(sweep.knees ? nameLimitsOfKnees(sweep) : nameLimitedPoints(result, sweep))],
+    figureNotes: [
+      ...(isClosedLoop(result) && !plan.hotKeys ? describeTerms(result) : retries),
+      ...(sweep.knees ? nameLimitsOfKnees(sweep) : nameLimitedPoints(result, sweep)),
+    ],
     evidence: status === "failed" ? usual.evidence : [],
     sections: [
       ...usual.sections.filter(({ id }) => id === "findings"),

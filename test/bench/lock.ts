@@ -14,6 +14,8 @@ const IN_FLIGHT = 16;
 const SATURATION_SECONDS = sized(5, 1);
 const LOAD_SECONDS = sized(6, 1);
 const ROUNDS = sized(3, 1);
+const AS_WRITTEN = "./test/bench/programs/set-nx-as-written.mjs";
+const CALL = "token = acquire(name, ttlMs); release(name, token)";
 
 /** How much time the harness adds to an acquire, compared with a simple loop that sends the same commands. */
 export const observerEffect: Benchmark = {
@@ -59,9 +61,15 @@ export const saturation: Benchmark = {
     const ours: number[] = [];
     const peer: number[] = [];
     const bare: number[] = [];
+    const called: number[] = [];
     for (let round = 0; round < ROUNDS; round += 1) {
-      const result = await harnessLock(["--rate", "max", "--duration", `${SATURATION_SECONDS}s`]);
-      ours.push(lockArm(result).cyclesPerSecond ?? Number.NaN);
+      // The two locks take turns in going first.
+      const locks = round % 2 === 0 ? ["set-nx", AS_WRITTEN] : [AS_WRITTEN, "set-nx"];
+      const load = ["--rate", "max", "--duration", `${SATURATION_SECONDS}s`];
+      const { arms } = await harnessLock([...load, "--lock", locks.join(), "--call", CALL]);
+      const cyclesOf = (lock: string) => arms[locks.indexOf(lock)]?.cyclesPerSecond ?? Number.NaN;
+      ours.push(cyclesOf("set-nx"));
+      called.push(cyclesOf(AS_WRITTEN));
       peer.push(await benchmarkCyclesPerSecond());
       bare.push(await bareCyclesPerSecond());
     }
@@ -73,13 +81,20 @@ export const saturation: Benchmark = {
         measured: perSecond(ours),
         peer: `redis-benchmark ${perSecond(peer)}`,
         ratio: against(peer),
-        goal: { atLeast: 1 },
+        goal: { atLeast: 1.5 },
       },
       {
         name: "the same",
         measured: perSecond(ours),
         peer: `bare ioredis ${perSecond(bare)}`,
         ratio: against(bare),
+        goal: { atLeast: 1 },
+      },
+      {
+        name: "the same algorithm through --call",
+        measured: perSecond(called),
+        peer: `set-nx ${perSecond(ours)}`,
+        ratio: median(called.map((value, index) => value / ours[index]!)),
         goal: { atLeast: 0.9 },
       },
     ];

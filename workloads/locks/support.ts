@@ -44,7 +44,7 @@ export function connectSingle<Names extends string>(
  */
 export function connectNode(
   node: LockNode,
-  { commandTimeoutMs, batchCommands = false }: Pick<LockContext, "commandTimeoutMs" | "batchCommands">,
+  { commandTimeoutMs }: Pick<LockContext, "commandTimeoutMs">,
   options: Omit<RedisOptions, "replyMapping"> = {},
 ): Redis {
   const redisOptions = { ...ioredisOptions(node, { commandTimeoutMs }), ...options };
@@ -55,35 +55,8 @@ export function connectNode(
         scripts: options.scripts,
       } as never) as unknown as Redis)
     : new Redis(redisOptions);
-  if (batchCommands) batchWrites(client);
   client.on("error", () => {});
   return client;
-}
-
-/**
- * Makes a client send all commands of one turn of the event loop in one write. The auto-pipelining of ioredis does this
- * too. But it adds a pipeline and three promises to each command, which cost more than the writes.
- */
-export function batchWrites(client: Redis): void {
-  const send = client.sendCommand.bind(client);
-  let corked: Redis["stream"] | undefined;
-
-  function uncork(): void {
-    corked?.uncork();
-    corked = undefined;
-  }
-
-  client.sendCommand = (command, stream) => {
-    // There is no stream before the first connection.
-    const connection: Redis["stream"] | undefined = client.stream;
-    if (!corked && connection) {
-      corked = connection;
-      corked.cork();
-      // Write after all callbacks of this turn's replies have sent their commands.
-      process.nextTick(uncork);
-    }
-    return send(command, stream);
-  };
 }
 
 /** Deletes the key only if its value is the caller's token. Source: redis.io, "Distributed Locks with Redis". */

@@ -13,14 +13,14 @@ const CONSTANTS = ["undefined", "Infinity", "NaN"];
 const EXAMPLES = "'withLock(name, ttlMs, work)', or 'token = acquire(name, ttlMs); release(name, token)'";
 
 type Exports = Record<string, unknown>;
-type Step = (scope: Exports) => unknown;
+type Placeholders = Record<(typeof PLACEHOLDERS)[number], unknown>;
+/** The three sources of names stay apart, because one object of them for each job would take a tenth of a cycle of `--rate max`. */
+type Step = (exports: Exports, placeholders: Placeholders, resultOfAcquire?: unknown) => unknown;
 
 interface Call {
   acquire: Step;
   /** Absent: `acquire` takes the work, and releases the lock itself. */
   release?: Step | undefined;
-  /** The variable that gets the result of `acquire`. */
-  result?: string | undefined;
   takesTtl: boolean;
   /** What it needs of the module: `locks.withLock`. */
   references: Reference[];
@@ -48,7 +48,7 @@ export function parseCall(text: string): Call {
     references.filter(({ path }) => !CONSTANTS.includes(path[0]!)),
   );
   const variables = [...new Set([...inAcquire, ...inRelease].map(({ path }) => path[0]!))];
-  const [acquireStep, release] = steps.map(({ code }) => compile(code, variables));
+  const [acquireStep, release] = steps.map(({ code }, step) => compile(code, variables, step === 0 ? undefined : result));
   const acquireUses = (variable: string) => inAcquire.some(({ path }) => path[0] === variable);
   if (!acquireUses("name")) refuse("it does not pass on `name`, the name of the lock");
   if (!release && !acquireUses("work")) refuse("it has neither `work` nor a second step that releases the lock");
@@ -59,7 +59,6 @@ export function parseCall(text: string): Call {
   return {
     acquire: acquireStep!,
     release,
-    result,
     takesTtl: acquireUses("ttlMs") || acquireUses("ttlSeconds"),
     references: [
       ...inAcquire.filter(({ path }) => !(PLACEHOLDERS as readonly unknown[]).includes(path[0])),
@@ -68,9 +67,16 @@ export function parseCall(text: string): Call {
   };
 }
 
-function compile(code: string, variables: readonly string[]): Step {
-  const parameters = variables.map((name) => (name === "default" ? `default: ${DEFAULT}` : name));
-  return new Function(`return async ({ ${parameters.join(", ")} }) => (${code})`)() as Step;
+/** @param result the variable that has the result of the step before. It hides a placeholder, which hides an export */
+function compile(code: string, variables: readonly string[], result: string | undefined): Step {
+  const others = variables.filter((name) => name !== result);
+  const placeholders = others.filter((name) => (PLACEHOLDERS as readonly string[]).includes(name));
+  const exports = others
+    .filter((name) => !placeholders.includes(name))
+    .map((name) => (name === "default" ? `default: ${DEFAULT}` : name));
+  const parameters = `{ ${exports.join(", ")} }, { ${placeholders.join(", ")} }, ${result ?? ""}`;
+  // An async function adds a promise and two turns to each call.
+  return new Function(`return ${/\bawait\b/.test(code) ? "async " : ""}(${parameters}) => (${code})`)() as Step;
 }
 
 /** The exports that a call needs. A method of the default export keeps its `this`. @throws Error if one is missing */
@@ -112,7 +118,7 @@ export function adaptByCall(module: Exports, text: string, file: string): LockMo
     capabilities: { sentinel: false, cluster: false },
     using({ keyPrefix }) {
       async function run(name: string, work: (signal?: AbortSignal) => Promise<void>, ttlMs: number): Promise<unknown> {
-        const values: Record<(typeof PLACEHOLDERS)[number], unknown> = {
+        const values: Placeholders = {
           name: keyPrefix + name,
           ttlMs,
           ttlSeconds: Math.ceil(ttlMs / 1_000),
@@ -120,13 +126,12 @@ export function adaptByCall(module: Exports, text: string, file: string): LockMo
           // Some locks hand their work a token or a handle.
           work: (given?: unknown) => work(given instanceof AbortSignal ? given : undefined),
         };
-        const scope = { ...exported, ...values };
-        const result = await call.acquire(scope);
+        const result = await call.acquire(exported, values);
         if (!call.release || !isGrant(result)) return result;
         try {
           return await work();
         } finally {
-          await call.release(call.result === undefined ? scope : { ...scope, [call.result]: result });
+          await call.release(exported, values, result);
         }
       }
       // The number of parameters says whether the lock promises the TTL.

@@ -21,6 +21,7 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
     changedDefaults: arm.changedDefaults?.map((each) => ({ ...each })),
     ...addFigures(rounds),
     sendsTimeOfDay: sendsTimeOfDay(facts.map(({ index }) => index)),
+    isWrapped: (plan.load.kind === "max" && facts.some(hasWrappedLock)) || undefined,
     starts: startFigures(facts.flatMap(({ starts }) => starts)),
     rounds,
     seriesStepMs: stepMs,
@@ -28,6 +29,9 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
     acquires: arm.role === "lock" ? acquirePointsOf(facts) : undefined,
   };
 }
+
+const hasWrappedLock = ({ index }: RoundFacts): boolean =>
+  [...index.incarnations.values()].some(({ ready }) => ready?.detail?.isWrapped === true);
 
 /** The figures of one round of an arm. */
 function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {

@@ -77,8 +77,6 @@ export async function connectWorker(
         keyPrefix,
         clock,
         commandTimeoutMs,
-        // Only in a benchmark: a batch carries the commands of many holds at once.
-        batchCommands: load.kind === "max" && load.holdMs === undefined && load.hotKeys === undefined,
         mayWait: findHotKeys(plan) !== undefined,
       }),
     ).catch((error: unknown) => {

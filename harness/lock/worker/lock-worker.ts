@@ -22,6 +22,7 @@ import { asLock, createAsLock, endRedirection, redirectLock } from "../as-writte
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
+import { batchWrites } from "./batch-writes.ts";
 import { runSaturation } from "./closed-loop.ts";
 import { refuseSingleNodeClient } from "./cluster-client.ts";
 import { type ConnectedWorker, connectWorker, type Workloads, watchOpenResources } from "./connected-worker.ts";
@@ -94,6 +95,8 @@ export class LockWorker {
     const journal = journalOf(assignment);
     this.stopReporting = reportUnhandled(journal);
     if (assignment.mark) markConnections(assignment.mark);
+    // A lock of the user may connect as it loads.
+    if (measuresCycles(assignment.plan)) batchWrites();
     const workloads = this.loaded.workloads ?? (await this.loadRedirected(assignment));
     const connecting = connectWorker(assignment, workloads, {
       clock: this.clock,
@@ -178,10 +181,15 @@ export class LockWorker {
   }
 }
 
+/** Batches are faster only if many cycles wait for nothing but Redis. No process is used again after such a plan. */
+const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
+  load.kind === "max" && load.holdMs === undefined && load.hotKeys === undefined;
+
 /** The checks judge a lock by what it says it can do. */
 export const lockFactsOf = (lock: Lock) => ({
   capabilities: capabilitiesOfLock(lock),
   sameKey: namesOfOneKey(lock),
+  isWrapped: lock.isWrapped,
 });
 
 function journalOf({ journalFile: file, startedAtMonotonicNs, round, arm, worker, incarnation }: WorkerAssignment) {

@@ -1,17 +1,19 @@
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { batchWrites } from "../../../../workloads/locks/support.ts";
-import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
+import { batchWrites } from "../../../../../harness/lock/worker/batch-writes.ts";
+import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
 
 let redis: TestRedis;
 let client: Redis;
+let endBatching: () => void;
 
 beforeAll(async () => {
   redis = await startTestRedis();
+  endBatching = batchWrites();
   client = new Redis({ port: redis.port, host: "127.0.0.1", retryStrategy: () => 10 });
-  batchWrites(client);
 });
 afterAll(async () => {
+  endBatching();
   client.disconnect();
   await redis.stop();
 });
@@ -42,4 +44,16 @@ test("a connection that was lost in the middle of a batch hinders none that foll
   client.stream.destroy();
   expect(await lost).toBe("1");
   expect(await client.get("b")).toBe("1");
+});
+
+test("the connection after a lost one is batched, too", async () => {
+  const answer = client.get("b");
+  expect(client.stream.writableCorked).toBe(1);
+  await answer;
+});
+
+test("a batch of texts and bytes arrives whole, and in its order", async () => {
+  const bytes = Buffer.from([0, 255, 128]);
+  const answers = [client.set("c", "é😀"), client.set("d", bytes), client.get("c"), client.getBuffer("d")];
+  expect(await Promise.all(answers)).toEqual(["OK", "OK", "é😀", bytes]);
 });
