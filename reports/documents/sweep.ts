@@ -93,7 +93,7 @@ function kneeTable(sweep: Sweep): Table | undefined {
     const limit = failed === null ? nothing : (findLimitOfKnee(sweep, knee)?.what ?? "lock");
     return [[nameColumn(point!), nameKnee(knee), failed === null ? nothing : nameValue("rate", failed), limit]];
   });
-  return rows.length === 0 ? undefined : { head: ["", "Held", "Backlog grew", "Limit"], align: "lrrl", rows };
+  return rows.length === 0 ? undefined : { head: ["", "Held", "Not held", "Limit"], align: "lrrl", rows };
 }
 
 function nameLimitsOfKnees(sweep: Sweep): string[] {
@@ -103,7 +103,7 @@ function nameLimitsOfKnees(sweep: Sweep): string[] {
     const [limit, name] = [findLimitOfKnee(sweep, knee), nameColumn(point!)];
     if (limit)
       return `${name} at ${nameValue("rate", knee.failedPerSecond)}: the ${limit.what} was the limit: ${limit.why}.`;
-    return `${name}: a job takes up a worker's place while it waits for the lock, so more --workers or --concurrency may hold more.`;
+    return `${name}: a job takes up a worker's place while it waits for the lock, so more workers or a higher concurrency may hold more.`;
   });
 }
 

@@ -162,6 +162,7 @@ export const components = `
 .verdict-do{padding:1rem 1.5rem;border-top:1px solid var(--rule)}
 .first-tables{display:flex;flex-wrap:wrap;gap:.5rem 2.5rem;align-items:flex-start}
 .figures{flex:0 1 36rem;min-width:0}
+.figures:has(thead th:nth-child(5)){flex-basis:100%}
 .figures>.scroll{margin:0 0 .5rem}
 .figures>p{margin:.25rem 0}
 .properties{flex:1 1 16rem;min-width:0}

@@ -32,7 +32,9 @@ export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => stri
     const knee = sweep.knees?.find(({ arm }) => arm === point.name);
     return knee ? `${nameKnee(knee)} ${point.role === "lock" ? `with ${nameArm(point)}` : "without a lock"}` : [];
   });
-  return `Highest rate held: ${enumerate(held)}.`;
+  // Rates that a busy machine decided must not read as a ranking of the locks.
+  const isBusy = sweep.knees.some((knee) => findLimitOfKnee(sweep, knee)?.what === "machine");
+  return `Highest rate held${isBusy ? ", with the machine at its limit" : ""}: ${enumerate(held)}.`;
 }
 
 /** A knee this close to that of the baseline is the same, because the rates of a sweep are up to this factor apart. */

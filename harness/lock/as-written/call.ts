@@ -48,7 +48,9 @@ export function parseCall(text: string): Call {
     references.filter(({ path }) => !CONSTANTS.includes(path[0]!)),
   );
   const variables = [...new Set([...inAcquire, ...inRelease].map(({ path }) => path[0]!))];
-  const [acquireStep, release] = steps.map(({ code }, step) => compile(code, variables, step === 0 ? undefined : result));
+  const [acquireStep, release] = steps.map(({ code }, step) =>
+    compile(code, variables, step === 0 ? undefined : result),
+  );
   const acquireUses = (variable: string) => inAcquire.some(({ path }) => path[0] === variable);
   if (!acquireUses("name")) refuse("it does not pass on `name`, the name of the lock");
   if (!release && !acquireUses("work")) refuse("it has neither `work` nor a second step that releases the lock");

@@ -95,6 +95,11 @@ test("a knee on a busy machine, or at that of the baseline, is not blamed on the
     "the machine was the limit: its processors were 95 % busy",
   );
   expect(notesOf(points.map((point) => ({ ...point, machine: machine(0.85) })))).not.toContain("was the limit");
+  const busy = assembleSweep(
+    "rate",
+    points.map((point) => ({ ...point, machine: machine(0.95) })),
+  );
+  expect(headline({ ...slower, sweep: busy })).toContain("with the machine at its limit");
   const baseline = points.map((point) => ({ ...point, name: "none", role: "control" as const }));
   expect(notesOf([...points, ...baseline])).toContain("the harness was the limit: without a lock, the backlog grew at");
 });
