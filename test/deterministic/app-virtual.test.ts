@@ -1,6 +1,7 @@
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
+import { globSync } from "tinyglobby";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { bin, folderForTest, latestRun } from "../e2e/run-harness.ts";
@@ -182,6 +183,16 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     const { exitCode, stdout } = await checked("all.mjs");
     expect(exitCode, stdout).toBe(0);
     expect(await checked("typo.mjs")).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("typo.mjs") });
+  });
+
+  test("gives a service the addon whose error it logs, and passes its work without commands", async () => {
+    const { cwd, app } = project();
+    cpSync(globSync("node_modules/@parcel/watcher-*/watcher.node")[0]!, join(cwd, "addon.node"));
+    const serve = 'require("node:http").createServer((_, response) => response.end()).listen(process.env.PORT)';
+    const code = `try { require("./addon.node"); ${serve} } catch (error) { console.log(error.message) }`;
+    writeFileSync(join(cwd, "logs.cjs"), code);
+    const { exitCode, stderr } = await app(...orders, "--faults", "none", "--", "node logs.cjs");
+    expect(exitCode, stderr).toBe(0);
   });
 
   test("tests nothing if requests are refused without a fault", async () => {

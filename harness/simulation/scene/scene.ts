@@ -205,6 +205,11 @@ export class Scene {
     return this.violation !== undefined || this.hasNoResult;
   }
 
+  /** True: the run was refused, because the program does no work even without faults. */
+  get didNoWork(): boolean {
+    return this.error instanceof HarnessError && this.error.code === "NO_EFFECT";
+  }
+
   get hasNoResult(): boolean {
     return this.gap !== undefined || this.error !== undefined;
   }

@@ -96,6 +96,8 @@ export class VirtualStage implements Stage {
   private readonly test: Program;
   /** The ports on which a process has listened. */
   private readonly usedPorts = new Set<number>();
+  /** The last native addon that has failed to load in this run. */
+  private leftOutAddon: string | undefined;
   private readonly inherited = process.env;
 
   constructor(order: RunOrder, file: string, { redis = ONE_SERVER, start, injects = false, cluster }: Setup) {
@@ -193,13 +195,18 @@ export class VirtualStage implements Stage {
     }
   }
 
-  /** True: the last event has left an addon out, and has failed. Then the run must begin again with that addon. */
+  /** True: the program has failed over an addon that was left out. Then the run must begin again with that addon. */
   private lacksAddon(): boolean {
     const { time, scene } = this;
-    const addon = takeLeftOutAddon();
+    const justLeftOut = takeLeftOutAddon();
+    this.leftOutAddon = justLeftOut ?? this.leftOutAddon;
+    const addon = this.leftOutAddon;
     if (addon === undefined) return false;
     const hasProcessFailed = time.current instanceof Program && time.current.failedInEvent === time.eventsRun;
-    if (!hasProcessFailed && !scene.hasFailed) return false;
+    const failsAtOnce = justLeftOut !== undefined && (hasProcessFailed || scene.hasFailed);
+    // A framework may log the error later, and stay up without serving.
+    const hasGivenUp = scene.didNoWork && scene.output.entries.some(({ text }) => text.includes(addon));
+    if (!failsAtOnce && !hasGivenUp) return false;
     neededAddons.add(addon);
     time.fail(new SetupNeeded({}));
     return true;
