@@ -48,7 +48,33 @@ export function findEnvFiles(cwd: string, commands: readonly string[] = [], env:
 
 /** From now on, the secrets in the project's `.env` files are hidden, whichever library loads them. */
 export function learnProjectSecrets(cwd: string, commands: readonly string[] = []): void {
-  for (const { variables } of findEnvFiles(cwd, withScripts(commands, cwd))) learnVariables(variables);
+  const files = findEnvFiles(cwd, withScripts(commands, cwd));
+  const ofLoadedFiles = Object.assign(
+    {},
+    ...files.filter(({ isLoaded }) => isLoaded).map(({ variables }) => variables),
+  );
+  for (const { variables } of files) {
+    // Some loaders expand references, and some do not. A reference may lead to the same file or to another.
+    learnVariables(variables);
+    for (const scope of [
+      { ...ofLoadedFiles, ...variables, ...process.env },
+      { ...variables, ...ofLoadedFiles },
+    ])
+      learnVariables(Object.fromEntries(Object.entries(variables).map(([name, text]) => [name, expand(text, scope, [name])])));
+  }
+}
+
+/** The groups are the name in `${NAME}` or `${NAME:-default}`, the default, and the name in `$NAME`. */
+const REFERENCE = /\\\$|\$\{(\w+)(?::?-([^{}]*))?\}|\$([a-z_]\w*)/gi;
+
+/** Replaces references to variables, as dotenv-expand and a shell do. @param open the variables that are being expanded */
+function expand(text: string, scope: Variables, open: readonly string[] = []): string {
+  return text.replace(REFERENCE, (_, braced: string | undefined, fallback = "", bare: string | undefined) => {
+    const name = braced ?? bare;
+    if (name === undefined) return "$";
+    const value = Object.hasOwn(scope, name) && !open.includes(name) ? scope[name] : undefined;
+    return expand(value || fallback, scope, [...open, name]);
+  });
 }
 
 /** The commands, and the scripts of package.json that they may run. */

@@ -24,6 +24,7 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
     ofAll(valuesOf("grant")),
     ofAll(valuesOf("redisUsage")),
   ];
+  const releases = ofAll(valuesOf("release"));
   const [hotKeys, machines] = [ofAll(valuesOf("hotKeys")), ofAll(valuesOf("machine"))];
   return {
     jobs: addJobs(valuesOf("jobs")),
@@ -33,6 +34,7 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
     redisUsage: usages && addUsages(usages),
     acquire: mergeLatencies(valuesOf("acquire")),
     acquireOutsideFaults: mergeLatencies(valuesOf("acquireOutsideFaults")),
+    release: releases && mergeLatencies(releases),
     response: mergeLatencies(valuesOf("response")),
     service: mergeLatencies(valuesOf("service")),
     starts: { ...sumsOf(valuesOf("starts"), "late", "dropped", "droppedInFaults"), lateP50Ms: null, lateP99Ms: null },

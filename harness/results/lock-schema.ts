@@ -128,6 +128,8 @@ const armFiguresSchema = z.object({
   acquire: latencySchema,
   /** Acquisitions that neither began nor ended inside a window of a pause or a stop. */
   acquireOutsideFaults: latencySchema,
+  /** The calls of release that have returned. Absent before 0.4. */
+  release: latencySchema.optional(),
   /** The time from the planned arrival of a job to its acknowledgement. */
   response: latencySchema,
   /** The time from the delivery of a job to its acknowledgement. */

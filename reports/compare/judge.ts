@@ -303,7 +303,9 @@ const defaultThresholds: Thresholds = {
 /** What a threshold may be set for. */
 export const thresholdNames: readonly string[] = [
   ...Object.keys(defaultThresholds),
-  ...["acquire", "response"].flatMap((kind) => ["p50", "p90", "p99"].map((percentile) => `${kind}.${percentile}`)),
+  ...["acquire", "release", "response"].flatMap((kind) =>
+    ["p50", "p90", "p99"].map((percentile) => `${kind}.${percentile}`),
+  ),
 ];
 
 /** The significance level, over all gated metrics together. */

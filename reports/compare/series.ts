@@ -77,6 +77,7 @@ function lockSeries(result: LockResult): MetricSeries[] {
   if (result.plan.hotKeys) return comparedArms(result).flatMap((arm) => figureSeries(arm));
   return comparedArms(result).flatMap((arm) => [
     ...latencySeries(arm, "acquire", ({ acquire }) => acquire, true),
+    ...latencySeries(arm, "release", ({ release }) => release, true),
     ...latencySeries(arm, "response", ({ response }) => response, true),
     ...latencySeries(arm, "acquireOutsideFaults", ({ acquireOutsideFaults }) => acquireOutsideFaults, false),
     ...rateSeries(arm),
@@ -147,23 +148,28 @@ function figureSeries(arm: ArmResult | SweepPoint, suffix = ""): MetricSeries[] 
   });
 }
 
-const latencyNames = { acquire: "acquire", response: "response", acquireOutsideFaults: "acquire outside faults" };
+const latencyNames = {
+  acquire: "acquire",
+  release: "release",
+  response: "response",
+  acquireOutsideFaults: "acquire outside faults",
+};
 
 function latencySeries(
   arm: ArmResult,
   kind: keyof typeof latencyNames,
-  pick: (figures: ArmFigures) => Latency,
+  pick: (figures: ArmFigures) => Latency | undefined,
   gatedKind: boolean,
 ): MetricSeries[] {
   return percentiles.flatMap(({ metric, label, key }): MetricSeries[] => {
     const rounds = new Map<number, number>();
     for (const round of arm.rounds) {
-      const value = pick(round)[key];
-      if (value !== null && value > 0) rounds.set(round.round, value);
+      const value = pick(round)?.[key] ?? 0;
+      if (value > 0) rounds.set(round.round, value);
     }
     if (rounds.size === 0) return [];
     const needed = gatedKind && metric in SAMPLES_FOR ? SAMPLES_FOR[metric as keyof typeof SAMPLES_FOR] : undefined;
-    const perRound = medianOf(arm.rounds.map((round) => pick(round).count));
+    const perRound = medianOf(arm.rounds.map((round) => pick(round)?.count ?? 0));
     return [
       {
         group: arm.name,

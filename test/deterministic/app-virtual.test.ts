@@ -45,6 +45,15 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(asTest.stdout).toContain("was accepted, and had no effect");
   });
 
+  test("a further address of Redis in .env leads to the same server", async () => {
+    const { cwd, app } = project();
+    writeFileSync(join(cwd, ".env"), "QUEUE_URL=redis://queue.invalid:7000\n");
+    const second = 'import { Redis } from "ioredis";\nawait new Redis(process.env.QUEUE_URL).ping();\n';
+    writeFileSync(join(cwd, "both.mjs"), `${second}await import("./worker.mjs");\n`);
+    const { exitCode } = await app(...queue, "--faults", "none", "--", "node", "--env-file=.env", "both.mjs");
+    expect(exitCode).toBe(0);
+  });
+
   test("a repeat is a violation or not, as the guarantee says", async () => {
     const { app } = project();
     const safe = [...queue, "--env", "SAFE=1", "--skip-faults", "worker-terminate"];

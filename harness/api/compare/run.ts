@@ -66,7 +66,8 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
     };
     await refuseUnplannable(request, around);
     const needed = roundsForComparison(1) + warmupOf(pairs);
-    if (pairs < needed) {
+    // Virtual time has no noise, so two pairs show a change there.
+    if (pairs < needed && !request.head.args.includes("--virtual")) {
       io.progress.note(
         `${pairs} ${pairs === 1 ? "pair shows" : "pairs show"} only new failures. To find a change of a metric, give --pairs ${needed} or more.`,
       );

@@ -2,6 +2,7 @@ import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Sim } from "../../contracts/simulation.ts";
 import { UsageError } from "../../core/errors.ts";
+import { findOwnAddresses, redirectAddresses } from "../../core/own-servers/own-servers.ts";
 import { onDisk } from "../../simulation/disk.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../simulation/postgres/address.ts";
 import { remembered } from "../../simulation/remembered.ts";
@@ -221,7 +222,8 @@ export class Service {
     const { scene, file: from } = this.place;
     const { env: given, fill } = this.makeEnvironment(worker);
     const [words, variables] = [command.map(fill), { ...given, ...more }];
-    const read = () => onDisk(() => readNodeCommand(words, dirname(from), variables));
+    const read = () =>
+      onDisk(() => readNodeCommand(words, dirname(from), { ...this.redirectRedis(words, variables), ...variables }));
     const { file, args, preloads, env } = remembered(commands, JSON.stringify([words, variables, from]), read);
     spawn(
       scene,
@@ -236,6 +238,14 @@ export class Service {
       return this.recorder.events.length > known;
     };
     return actor;
+  }
+
+  /** As in a real run, each address of Redis in the user's variables leads to the one server. */
+  private redirectRedis(command: readonly string[], given: Environment): Environment {
+    const { scene, file } = this.place;
+    const { REDIS_URL: url = "", REDIS_HOST: host = "", REDIS_PORT: port = "" } = listVariables(scene.stage);
+    const project = { cwd: dirname(file), environment: process.env, commands: [command.join(" ")], given };
+    return redirectAddresses(findOwnAddresses(project), { redis: { url, host, port } });
   }
 
   private findPort(worker: number): number {

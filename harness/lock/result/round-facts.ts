@@ -45,6 +45,8 @@ export interface RoundFacts {
   acquiresOutsideFaults: readonly number[];
   /** For each job that got the lock: the time from its first call of acquire to its first grant. */
   grantsNs: readonly number[];
+  /** How long each call of release took that has returned. */
+  releasesNs: readonly number[];
   /** The times from the planned arrival of a job to its first acknowledgement. */
   responsesNs: readonly number[];
   /** The times from a delivery to its acknowledgement. */
@@ -77,6 +79,7 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
   const grants = firstGrants(acquires);
   const drops = dropTimes(executions);
   const begunNs = [...index.arrivals.keys()].flatMap((job) => grants.get(job)?.atNs ?? drops.get(job) ?? []);
+  const releases = executions.flatMap((execution) => execution.releases);
   const hotKeys = measureHotKeys(round, during);
   return {
     arm: armRound.arm,
@@ -89,11 +92,11 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
     crashes: armRound.events.filter(({ op, outcome }) => op === "worker" && outcome === "crashed").length,
     achieved: completedNs.filter(isDuringLoad).length,
     backlog: measureBacklog(plannedArrivalsNs(index), begunNs, during),
-    cycles: executions.flatMap(({ releases }) => releases).filter(({ invoke }) => invoke && isDuringLoad(invoke.atNs))
-      .length,
+    cycles: releases.filter(({ invoke }) => invoke && isDuringLoad(invoke.atNs)).length,
     acquires,
     acquiresOutsideFaults: outsideStalls(index, acquires),
     grantsNs: hotKeys ? timeGrants(round) : [...grants.values()].map(({ waitedNs }) => waitedNs),
+    releasesNs: releases.flatMap(({ invoke, end }) => (invoke && end ? end.atNs - invoke.atNs : [])),
     responsesNs: responses(index, acks),
     servicesNs: executions.flatMap(serviceOf),
     starts: startsOf(index, executions, load.startNs),

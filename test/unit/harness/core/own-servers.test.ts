@@ -2,12 +2,13 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findEnvFiles } from "../../../../harness/core/env-files.ts";
+import { findEnvFiles, learnProjectSecrets } from "../../../../harness/core/env-files.ts";
 import {
   checkOwnAddresses,
   findOwnAddresses,
   redirectAddresses,
 } from "../../../../harness/core/own-servers/own-servers.ts";
+import { blankSecrets } from "../../../../harness/core/secrets.ts";
 
 // These tests only rewrite text. Nothing connects.
 function projectWith(files, { folder = ".", ...more } = {}) {
@@ -103,3 +104,18 @@ test.each([
   if (isRefused) expect(checking).toThrow("DIRECT_URL in .env");
   else expect(checking).not.toThrow();
 });
+
+// biome-ignore-start lint/suspicious/noTemplateCurlyInString: These are references of a .env file.
+test.each([
+  ["Zq1${PART}end", "Zq1kk29dk1end"],
+  ["Zq2$PART-end", "Zq2kk29dk1-end"],
+  ["Zq3${NESTED}", "Zq3x7kk29dk1"],
+  ["Zq4${ABSENT:-93dk20x}", "Zq493dk20x"],
+  ["Zq5\\$PART81", "Zq5$PART81"],
+  ["Zq6k2810x${SESSION_SECRET}", "Zq6k2810x"],
+])("the secret %s is hidden as it is written, and as %s", (written, expanded) => {
+  const files = { ".env": `NESTED=x7$PART\nSESSION_SECRET=${written}`, ".env.local": "PART=kk29dk1" };
+  learnProjectSecrets(projectWith(files).cwd);
+  expect(blankSecrets(`using ${written} or ${expanded}`)).toBe("using *** or ***");
+});
+// biome-ignore-end lint/suspicious/noTemplateCurlyInString: The references end here.

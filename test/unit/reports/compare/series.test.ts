@@ -23,7 +23,7 @@ test("a percentile is gated if a round has enough requests for it, and a round w
   const acquire = { count: 50, p50Ms: 1, p90Ms: 2, p99Ms: 3, p999Ms: 4, maxMs: 5 };
   const median = { ...none, count: 50, p50Ms: 6 };
   const result = lock([
-    round(1, { acquire, response: median, acquireOutsideFaults: median }),
+    round(1, { acquire, release: median, response: median, acquireOutsideFaults: median }),
     round(2, { acquire: { ...none, count: 50, p50Ms: 0 } }),
   ]);
   expect(lines(result)).toEqual([
@@ -32,11 +32,12 @@ test("a percentile is gated if a round has enough requests for it, and a round w
     "a|acquire.p99|acquire P99|ms|lower|false|0.05|1,3",
     "a|acquire.p999|acquire P99.9|ms|lower|false|0.05|1,4",
     "a|acquire.max|acquire maximum|ms|lower|false|0.05|1,5",
+    "a|release.p50|release P50|ms|lower|true|0.05|1,6",
     "a|response.p50|response P50|ms|lower|true|0.05|1,6",
     "a|acquireOutsideFaults.p50|acquire outside faults P50|ms|lower|false|0.05|1,6",
   ]);
   const needed = seriesOf(result as never).map(({ requests }) => requests?.needed);
-  expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, undefined]);
+  expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, 10, undefined]);
 });
 
 test("throughput is the share of done jobs, or without jobs the cycles; a baseline counts if there is no lock", () => {

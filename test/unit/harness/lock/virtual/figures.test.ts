@@ -18,19 +18,19 @@ const setNx = await loadWorkload<LockModule>("locks/set-nx#set-nx");
 const job = await loadWorkload<Job>("jobs#email");
 
 const slowedBy =
-  (delayMs: number): LockModule["createLock"] =>
+  (delayMs: number, method = "acquire"): LockModule["createLock"] =>
   async (context) => {
     const lock = await setNx.createLock(context);
-    const acquire = lock.acquire.bind(lock);
-    lock.acquire = async (...args) => {
+    const call = lock[method].bind(lock);
+    lock[method] = async (...args) => {
       await new Promise((resolve) => setTimeout(resolve, delayMs));
-      return await acquire(...args);
+      return await call(...args);
     };
     return lock;
   };
 
 /** The figures of 4 s in which 20 jobs arrive each second. A worker does one job at a time. */
-async function measure({ workers = 1, jobMs = 100, lockMs = 0, sharedKey = "" }) {
+async function measure({ workers = 1, jobMs = 100, lockMs = 0, sharedKey = "", slow = "acquire" }) {
   const arm = {
     name: "set-nx",
     role: "lock",
@@ -58,7 +58,7 @@ async function measure({ workers = 1, jobMs = 100, lockMs = 0, sharedKey = "" })
   const createConsumer = () => Promise.reject(new Error("not used")) as never;
   const [round] = await simulateRounds({
     plan,
-    startProcess: () => ({ createLock: slowedBy(lockMs), createConsumer, job }),
+    startProcess: () => ({ createLock: slowedBy(lockMs, slow), createConsumer, job }),
   });
   return armResultOf(arm, [roundFactsOf(round!, plan)], plan);
 }
@@ -107,4 +107,11 @@ test("the time to the grant has the wait after a refusal, which no single call s
 
 test("set-nx costs four commands a job: SET, and a script with GET and DEL", async () => {
   expect(commandsPerJob(await measure({ jobMs: 10 }))).toBe(4);
+});
+
+test("a slow release has a figure, although no job waits for it", async () => {
+  const { release, response } = await measure({ jobMs: 10, lockMs: 20, slow: "release" });
+  expect(release?.count).toBe(80);
+  expect(release?.p50Ms).toBeGreaterThanOrEqual(20);
+  expect(response.p50Ms).toBeLessThan(20);
 });
