@@ -60,7 +60,9 @@ export function learnProjectSecrets(cwd: string, commands: readonly string[] = [
       { ...ofLoadedFiles, ...variables, ...process.env },
       { ...variables, ...ofLoadedFiles },
     ])
-      learnVariables(Object.fromEntries(Object.entries(variables).map(([name, text]) => [name, expand(text, scope, [name])])));
+      learnVariables(
+        Object.fromEntries(Object.entries(variables).map(([name, text]) => [name, expand(text, scope, [name])])),
+      );
   }
 }
 

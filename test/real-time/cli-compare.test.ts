@@ -324,9 +324,11 @@ test("two configurations of a real lock run in turns", async () => {
     ...pairs,
   );
   expect(stderr).not.toContain("internal");
-  expect(exitCode).toBe(0);
   expect(result).toMatchObject({ of: "lock", paired: true, correctness: [], rounds: { base: 1 } });
-  expect(result?.statusReason).toContain("Not enough rounds");
+  // The token of the fenced lock costs commands. One pair shows that, and nothing about speed.
+  const regressed = result?.metrics.filter(({ verdict }) => verdict === "regressed").map(({ metric }) => metric);
+  expect([exitCode, regressed]).toEqual([1, ["commands"]]);
+  expect(result?.metrics.find(({ metric }) => metric === "acquire.p50")?.note).toBe("not enough rounds");
   expect(result?.differences.map(({ what }) => what)).toContain("lock");
   const folder = join(cwd, "harness-results", result?.id ?? "");
   expect(readdirSync(join(folder, "rounds")).sort()).toEqual(["01-base", "01-head", "02-base", "02-head"]);

@@ -72,7 +72,11 @@ function signal(campaigns: readonly Campaign[], name: NodeJS.Signals): void {
 
 async function schedulesOf(campaigns: readonly Campaign[]): Promise<number> {
   const ended = await Promise.all(campaigns);
-  return sum(ended.map(({ stdout }) => (JSON.parse(stdout) as ConvergeResult).crdts[0]!.schedules));
+  // On a busy machine, the warm-up can end before a campaign has begun. Then it has run no schedule.
+  const begun = ended.filter(
+    ({ stdout, signal, exitCode }) => stdout !== "" || (signal !== "SIGINT" && exitCode !== 130),
+  );
+  return sum(begun.map(({ stdout }) => (JSON.parse(stdout) as ConvergeResult).crdts[0]!.schedules));
 }
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, number) => total + number, 0);

@@ -17,7 +17,11 @@ const round = (number, more = {}) => ({
   jobs: { ...template.jobs, offered: 0, executed: 0 },
   ...more,
 });
-const lock = (rounds, role = "lock") => ({ kind: "lock", arms: [{ name: "a", role, jobs: rounds[0].jobs, rounds }] });
+const lock = (rounds, role = "lock") => ({
+  kind: "lock",
+  plan: {},
+  arms: [{ name: "a", role, jobs: rounds[0].jobs, rounds }],
+});
 
 test("a percentile is gated if a round has enough requests for it, and a round without a value is left out", () => {
   const acquire = { count: 50, p50Ms: 1, p90Ms: 2, p99Ms: 3, p999Ms: 4, maxMs: 5 };
