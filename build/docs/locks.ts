@@ -15,3 +15,4 @@ if (result.kind !== "lock" || !result.plan.hotKeys) throw new Error(`${folder} h
 const [before] = readFileSync(PAGE, "utf8").split(/^### Measured$/m);
 writeFileSync(PAGE, `${before}${contentionPart(result, readFileSync("docs/matrix.md", "utf8"))}`);
 writeFileSync(`docs/${PLOT_FILE}`, contentionPlot(result));
+execFileSync("npx", ["biome", "check", "--write", PAGE], { stdio: "inherit" });
