@@ -148,3 +148,15 @@ test("the comparison carries the evidence of new findings only, and of at most 4
     expect([many.findings.length, many.head.findings.length]).toEqual([40, 40]);
   }
 });
+
+test("sweeps of one option are shown side by side, whatever the length of their rounds", () => {
+  const sweep = (of, roundMs) => ({ ...lock, plan: { ...lock.plan, roundMs }, sweep: { of, points: [] } });
+  const [base, head] = [sweep("keys", 1), sweep("keys", 2)];
+  expect(compared(base, head, stored)).toMatchObject({
+    differences: [],
+    spectra: [],
+    sweeps: { base: base.sweep, head: head.sweep },
+  });
+  for (const other of [sweep("rate", 1), lock])
+    expect(compared(other, base, stored)).toMatchObject({ sweeps: undefined, spectra: [] });
+});

@@ -78,3 +78,52 @@ test("a benchmark is compared by its rounds, or else by its median", () => {
 test("a run of a program has no metrics", () => {
   expect(seriesOf(appResult())).toEqual([]);
 });
+
+const median = { ...none, count: 50, p50Ms: 6 };
+const redisUsage = { commands: 8 };
+
+test("under contention, commands are no exact count, and a figure that hangs on one event is not gated", () => {
+  const hotKeys = { fairness: 0.5, longestStarvationMs: 9 };
+  const figures = { cyclesPerSecond: 7, hotKeys, redisUsage, grant: { ...none, count: 2 } };
+  const result = lock([round(1, figures), round(2)]);
+  Object.assign(result, { plan: { hotKeys: {} }, arms: [{ ...round(0, figures), ...result.arms[0] }] });
+  const shown = seriesOf(result as never).map(({ metric, unit, gated, isCount, floor, rounds }) =>
+    [metric, unit, gated, isCount, floor, ...rounds].join(" "),
+  );
+  expect(shown).toEqual(
+    expect.arrayContaining([
+      "cycles  true false 0 1,7",
+      "fairness  true false 0 1,0.5",
+      "starvation ms false false 0.05 1,9",
+      "commands  true false 0 1,4",
+    ]),
+  );
+});
+
+test("a sweep has the knee of each round, and the figures of each lock at the rates that it held", () => {
+  const jobs = { ...template.jobs, offered: 2, executed: 2 };
+  const figures = (grewBy) => ({ jobs, response: median, redisUsage, backlog: { grewBy, arrived: 100 } });
+  const point = (name, role, value, ...growths) => ({
+    ...{ ...round(0, figures(growths[0])), name, role, value },
+    rounds: growths.map((grewBy, index) => round(index + 1, figures(grewBy))),
+  });
+  const points = [
+    point("a", "lock", 10, 0, 0, 50),
+    point("a", "lock", 20, 50, 0, 50),
+    point("b", "lock", 5, 50),
+    point("none", "control", 10, 0),
+  ];
+  const knees = [10, null, 10].map((heldPerSecond, index) => ({ arm: ["a", "b", "none"][index], heldPerSecond }));
+  const result = { kind: "lock", sweep: { of: "rate", points, knees } };
+  expect(lines(result).slice(0, 2)).toEqual([
+    "a|knee|highest rate held|jobs/s|higher|true|0|1,10 2,20 3,0",
+    "b|knee|highest rate held|jobs/s|higher|true|0|1,0",
+  ]);
+  const [first, second, ...rest] = seriesOf(result as never);
+  expect([first.overall, second.overall]).toEqual([10, 0]);
+  expect(new Set(rest.map(({ group, name }) => group + name.replace(/.* at/, "")))).toEqual(new Set(["a 10/s"]));
+  expect(rest.filter(({ gated }) => gated).map(({ metric, isCount }) => [metric, isCount])).toEqual([
+    ["response.p50", false],
+    ["commands", true],
+  ]);
+});
