@@ -7,9 +7,9 @@ export const GRACE_MS = 10_000;
 
 /**
  * What a command is: one for Redis, a write, a write that needs memory, a call of a script by its hash, a write to a server that has
- * replicas, a statement for PostgreSQL, or a request to the receiver of `--effect-http`.
+ * replicas, a statement for PostgreSQL, one that reads or writes a table or commits, or a request to the receiver of `--effect-http`.
  */
-export type CommandTrait = "redis" | "write" | "memory" | "hash" | "replicated" | "postgres" | "effect";
+export type CommandTrait = "redis" | "write" | "memory" | "hash" | "replicated" | "postgres" | "table" | "effect";
 
 /** A fault of a simulation's search. */
 export interface SearchFault {
@@ -23,6 +23,8 @@ export interface SearchFault {
   command?: "lost" | "lost if for Redis" | "unanswered";
   /** True: Redis loses a write that it has acknowledged. No code can prevent that, so a violation is only a limit. */
   losesWrite?: true;
+  /** True: only `harness app` tries it by default. A simulation must name it, so that its seeds draw what they always drew. */
+  isOptional?: true;
   /** What happens to the sender of the command, as the rest of a sentence. */
   effect(variant: { length: string; isBack: boolean; isBefore: boolean }): string;
   /** The same fault in the fault language. `ms` names the parameter that takes the length or the step. */
@@ -30,6 +32,8 @@ export interface SearchFault {
   /** What the fault language cannot say. */
   differs?: string;
 }
+
+const ONLY_IN_SEARCH = "The fault language does not have it. A simulation tries it only if `faults` names it.";
 
 /** A name here is a short form: `written` says what it means in the fault language. The order decides what a seed draws. */
 const table = {
@@ -127,6 +131,28 @@ const table = {
     written: { ms: "for" },
     differs: "Of the fault language, only `sim.inject` has it.",
   },
+  "postgres-close": {
+    isOptional: true,
+    needs: "postgres",
+    command: "lost",
+    effect: () => "PostgreSQL closed this connection (57P01) before the statement ran",
+    written: {},
+    differs: ONLY_IN_SEARCH,
+  },
+  "postgres-cancel": {
+    isOptional: true,
+    needs: "table",
+    effect: () => "the statement was cancelled (57014), as after a statement_timeout",
+    written: {},
+    differs: ONLY_IN_SEARCH,
+  },
+  "postgres-conflict": {
+    isOptional: true,
+    needs: "table",
+    effect: () => "the statement failed with a serialization failure (40001)",
+    written: {},
+    differs: ONLY_IN_SEARCH,
+  },
 } satisfies Record<string, SearchFault>;
 
 export type CommandFaultName = keyof typeof table;
@@ -160,6 +186,8 @@ export const commandFaultSchema = z.strictObject({
   ms: z.number().optional(),
   /** For `worker-kill`. True: the command never leaves the process. */
   isBefore: z.boolean().optional(),
+  /** For `postgres-restart`. True: the port is closed for the first half of the time. Without it, each login is answered with 57P03. */
+  closesPort: z.boolean().optional(),
 });
 
 export type CommandPlace = z.infer<typeof commandPlaceSchema>;

@@ -123,6 +123,8 @@ const oneSimulationSchema = z.object({
     })
     .optional(),
   counterexample: counterexampleSchema.optional(),
+  /** The other findings of a search that went on, the gravest first. Each has its files in a folder within the run's folder. */
+  further: z.array(counterexampleSchema.extend({ folder: z.string().regex(/^finding-\d+$/) })).optional(),
   /** Only with `--shard`. `index` begins at 0. */
   shard: shardSchema.optional(),
   share: shareSchema.optional(),

@@ -60,8 +60,8 @@ const isJudged = ({ properties = [], status }: Result, { property, subject }: Su
 function readSimulation(result: SimulationResult): Tested {
   const { simulation: subject, counterexample, passedOver = [], covered, struck, schedules, status } = result;
   const found: KeyedFinding[] = passedOver.map((one) => ({ ...one, subject }));
-  if (counterexample) {
-    const { property, kind, schedule, message, foundAfter } = counterexample;
+  for (const one of counterexample ? [counterexample, ...(result.further ?? [])].reverse() : []) {
+    const { property, kind, schedule, message, foundAfter } = one;
     found.unshift({ subject, property, kind, faults: nameFaults(schedule.faults), message, foundAfter });
   }
   return {

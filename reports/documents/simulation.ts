@@ -19,15 +19,33 @@ import { whoRan } from "../summary/converge.ts";
 
 /** The report on a simulation: its counterexample, or what the search covered. */
 export function simulationDocument(result: SimulationResult): ReportDocument {
-  const { simulation, mode, seed, durationMs, counterexample } = result;
+  const { simulation, mode, seed, durationMs, counterexample, further = [] } = result;
   const where = mode === "real" ? "on real processes and a real Redis" : "in virtual time";
   return {
     kind: "simulation",
     setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${describeShards(result)}${formatLength(durationMs)}.`,
-    evidence: counterexample ? counterexampleBlocks(counterexample, result.isApp) : [],
+    evidence: counterexample ? showFindings([counterexample, ...further], result.isApp) : [],
     sources: counterexample?.sources,
     sections: [],
   };
+}
+
+/** Several findings get numbers. One schedule may break several properties, and its timeline is shown once. */
+function showFindings(findings: readonly SimulationCounterexample[], isApp?: boolean): Block[] {
+  if (findings.length === 1) return counterexampleBlocks(findings[0]!, isApp);
+  const nameSchedule = ({ schedule: { faults, trial, startMs } }: SimulationCounterexample) =>
+    JSON.stringify([faults, trial, startMs]);
+  return findings.flatMap((finding, index): Block[] => {
+    const { property, message, replay } = finding;
+    const first = findings.findIndex((other) => nameSchedule(other) === nameSchedule(finding));
+    const isInTable = findings.findIndex((other) => other.property === property) === index;
+    const lines = message.split("\n").slice(0, isInTable ? 1 : undefined);
+    return [
+      visible(`Finding ${index + 1} of ${findings.length}, "${property}": ${lines.join(" ")}`, 1_000),
+      ...(first === index ? counterexampleBlocks(finding, isApp) : [{ list: [`It has the schedule of finding ${first + 1}.`] }]),
+      ...(index === 0 ? [] : [{ list: [`Again: ${replay}`] }]),
+    ];
+  });
 }
 
 function describeShards({ shard, shards }: SimulationResult): string {
@@ -42,7 +60,8 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
     ? [mode !== "real" && foundSentences(counterexample, result.shards !== undefined), describeDepth(result)]
     : [describeDepth(result), coveredSentence(result)];
   const reason = sentences.filter(Boolean).join(" ") || undefined;
-  return { word: undefined, headline: visible(statusReason, 400), reason };
+  const inAll = result.further ? ` The search has ${result.further.length + 1} findings in all.` : "";
+  return { word: undefined, headline: visible(statusReason, 400) + inAll, reason };
 }
 
 /** How deep a search looked. It also names a depth that no schedule had. */

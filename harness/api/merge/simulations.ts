@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { plural } from "../../../reports/format.ts";
 import { type AcceptedFinding, applyAccepted } from "../../results/known.ts";
 import { refuseDifferent, shardText } from "../../results/shards.ts";
-import type { SimulationResult } from "../../results/simulation-schema.ts";
+import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
 import { findGravest, noteReplay, uniteSimulations } from "../../results/simulation-suite.ts";
 import { makeInnerFolder, PLAN_FILE, type RunFolder } from "../../results/store.ts";
 import { mergeSearches } from "../../simulation/explore/merge-shards.ts";
@@ -84,8 +84,12 @@ function withoutShard({ config: { shard: _, ...config }, replay }: SimulationRes
 }
 
 /** The files of the counterexamples of a result, within its folder. */
-export function listFiles({ counterexample, simulations = [] }: SimulationResult): string[] {
-  const own = counterexample ? [COUNTEREXAMPLE_FILE, TIMELINE_FILE, counterexample.test ?? []].flat() : [];
+export function listFiles({ counterexample, further = [], simulations = [] }: SimulationResult): string[] {
+  const listOwn = ({ test }: SimulationCounterexample) => [COUNTEREXAMPLE_FILE, TIMELINE_FILE, test ?? []].flat();
+  const own = [
+    ...(counterexample ? listOwn(counterexample) : []),
+    ...further.flatMap((one) => listOwn(one).map((name) => `${one.folder}/${name}`)),
+  ];
   return [...own, ...simulations.flatMap((member) => listFiles(member).map((name) => `${member.folder}/${name}`))];
 }
 
@@ -159,6 +163,10 @@ function listUnfinished(results: readonly SimulationResult[]): string[] {
 }
 
 function copyCounterexample({ result, read }: SearchedShard, to: RunFolder, cwd: string): SimulationResult {
+  const further = result.further?.map((one) => ({
+    ...one,
+    replay: formatReplay(makeInnerFolder(to, one.folder).path, cwd),
+  }));
   for (const name of listFiles(result)) to.writeFile(name, read(name));
-  return { ...result, counterexample: { ...result.counterexample!, replay: formatReplay(to.path, cwd) } };
+  return { ...result, ...(further && { further }), counterexample: { ...result.counterexample!, replay: formatReplay(to.path, cwd) } };
 }

@@ -20,7 +20,7 @@ export interface SimulationRequest extends ResolvedRequest {
   simulation: NamedSimulation;
   search: Pick<
     SearchOptions,
-    "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "defaultFaults" | "cores" | "shard"
+    "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "defaultFaults" | "cores" | "shard" | "goesOn"
   >;
   /** Only `harness app --virtual` has one. */
   plan?: AppPlan | undefined;

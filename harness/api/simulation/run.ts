@@ -6,11 +6,12 @@ import { blankSecretsIn } from "../../core/secrets.ts";
 import { explainKnownOnly, selectAccepted } from "../../results/known.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
-import type { RunFolder } from "../../results/store.ts";
+import { makeInnerFolder, type RunFolder } from "../../results/store.ts";
 import { askRealityBeforeAccusing } from "../../simulation/explore/ask-reality.ts";
 import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
 import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
 import { type Confirmed, type Explored, searchSimulation } from "../../simulation/explore/search.ts";
+import type { RecordedTimeline } from "../../simulation/scene/observed.ts";
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
 import { pickKey } from "../../verdict/finding-key.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../../verdict/verdict.ts";
@@ -60,7 +61,8 @@ export function recordSimulationRun(
     });
     const tell = (text: string) => io.progress.note(text);
     const explored = await askRealityBeforeAccusing(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
-    return explored.confirmed ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };
+    const isCutShort = explored.confirmed && !search.goesOn;
+    return isCutShort ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };
   });
 }
 
@@ -127,19 +129,26 @@ export function recordExplored(
     run.begin(unfinished);
     const {
       confirmed,
+      further: others,
       timeline = confirmed?.timeline,
       ...explored
     } = await work({ supervisor: await run.supervisor(), signal: io.signal }, run, soFar);
-    if (timeline) {
-      const entries = blankSecretsIn(listEntries(timeline, io.cwd));
-      run.storing(() => run.folder.writeFile(TIMELINE_FILE, timelineText(entries)));
-    }
-    const counterexample = confirmed && store(confirmed, request, run, io.cwd);
+    const storeTimeline = (recorded: RecordedTimeline, folder: RunFolder) =>
+      run.storing(() => folder.writeFile(TIMELINE_FILE, timelineText(blankSecretsIn(listEntries(recorded, io.cwd)))));
+    if (timeline) storeTimeline(timeline, run.folder);
+    const counterexample = confirmed && store(confirmed, request, run, run.folder, io.cwd);
+    const further = others?.map((other, index) => {
+      const folder = `finding-${index + 2}`;
+      const inner = makeInnerFolder(run.folder, folder);
+      storeTimeline(other.timeline, inner);
+      return { ...store(other, request, run, inner, io.cwd), folder };
+    });
     return {
       ...unfinished(reasonOf(explored, mode)),
       ...explored,
       status: verdictOf(explored.properties),
       counterexample,
+      ...(further && { further }),
       replay: mode === "search" && counterexample ? counterexample.replay : replay,
     };
   });
@@ -171,6 +180,7 @@ function store(
   confirmed: Confirmed,
   { simulation, mode }: Recording,
   run: Run<"simulation">,
+  folder: RunFolder,
   cwd: string,
 ): SimulationCounterexample {
   const { schedule, violation, timeline, foundAfter, needsExactTiming } = confirmed;
@@ -178,8 +188,8 @@ function store(
   const known = { property, ...schedule };
   const test = mode === "real" ? undefined : nameTestFile("counterexample", findTestRunner(cwd));
   run.storing(() => {
-    run.folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation, known));
-    if (test) run.folder.writeFile(test.name, formatTestFile(test, [makeSimulationTest(simulation, known)]));
+    folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation, known));
+    if (test) folder.writeFile(test.name, formatTestFile(test, [makeSimulationTest(simulation, known)]));
   });
   return {
     property,
@@ -190,7 +200,7 @@ function store(
     ...explainViolation(violation, timeline, cwd),
     foundAfter,
     needsExactTiming,
-    replay: formatReplay(run.folder.path, cwd),
+    replay: formatReplay(folder.path, cwd),
     test: test?.name,
   };
 }

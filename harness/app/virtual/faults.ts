@@ -19,6 +19,8 @@ const IN_SEARCH: Partial<Record<DefaultFault, readonly CommandFaultName[]>> = {
   partition: ["partition", "delay-reply"],
 };
 
+const OF_POSTGRES = ["postgres-restart", "postgres-close", "postgres-cancel", "postgres-conflict"] as const;
+
 /** What only a real run tests. */
 export const ONLY_REAL = [
   "failovers, idle timeouts, a Redis that hangs or loses its data, and the ownership of locks (a run without --virtual has them)",
@@ -29,5 +31,5 @@ export function chooseFaults(only: readonly DefaultFault[], skipped: readonly De
   const missing = only.find((name) => !IN_SEARCH[name]);
   if (missing) throw notVirtual(`--only-faults ${missing}`);
   const wanted = only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !skipped.includes(name));
-  return [...new Set(wanted.flatMap((name) => IN_SEARCH[name] ?? []))];
+  return [...new Set(wanted.flatMap((name) => IN_SEARCH[name] ?? [])), ...(only.length > 0 ? [] : OF_POSTGRES)];
 }

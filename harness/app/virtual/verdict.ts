@@ -2,7 +2,7 @@
 import { duration } from "../../core/words.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import { judgeApp } from "../judge/judge.ts";
-import type { Trial } from "../judge/record.ts";
+import type { Harm, Trial } from "../judge/record.ts";
 import type { AppPlan } from "../plan.ts";
 import { listMarks } from "../record/events.ts";
 import { readIncidents, type SeenIncident } from "../record/incidents.ts";
@@ -17,6 +17,18 @@ import type { Baseline } from "./testbed.ts";
 type VirtualRecord = GuessedRecord<SeenIncident>;
 
 const BASELINE: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
+
+/** A search lists its findings in this order. A crash or a failed check is graver than a repeat. */
+const RANKS: Record<Harm["kind"], number> = {
+  "stuck process": 0,
+  "stuck data": 0,
+  stuck: 0,
+  lost: 1,
+  "keeps losing": 2,
+  incident: 3,
+  twice: 4,
+  slow: 5,
+};
 
 /** Judges the work before the first fault. */
 export function concludeBaseline(service: Service, baseline: Baseline): "over" | "goes on" {
@@ -108,7 +120,7 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
       );
     else {
       const message = describeHarm(service, record, harm);
-      scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs: service.sim.nowMs });
+      scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs: service.sim.nowMs, rank: RANKS[kind] });
     }
   }
   // What a known harm leaves open in its schedule, the other schedules test.

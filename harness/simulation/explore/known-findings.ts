@@ -23,6 +23,8 @@ export interface Played<Run> {
  */
 export class KnownFindings<Run extends Observed> {
   readonly keys: FindingKey[];
+  /** Those of `keys` that this search has found and reports itself. Each stands for its violation under any faults. */
+  private readonly reported = new Set<FindingKey>();
   private readonly occurred = new Map<FindingKey, PassedOver>();
   private readonly play: (schedule: FaultSchedule) => Promise<Run>;
   /** Most schedules have one fault, and are the same without it. So the last run without faults is kept. */
@@ -44,6 +46,7 @@ export class KnownFindings<Run extends Observed> {
     if (run.violation) return played;
     for (const violation of run.passedOver ?? []) {
       const key = this.keys.find((one) => covers(one, violation))!;
+      if (this.reported.has(key)) continue;
       let isNeeded = true;
       for (const name of key.faults ?? []) {
         const without = await this.replay({ ...schedule, faults: schedule.faults.filter((one) => one.name !== name) });
@@ -70,6 +73,14 @@ export class KnownFindings<Run extends Observed> {
     const key = { property: violation.property, kind: violation.kind, faults: nameFaults(small.schedule.faults) };
     this.keys.push(key);
     this.occurred.set(key, { ...key, message: small.violation.message, foundAfter });
+    this.calm = undefined;
+  }
+
+  /** From now on, runs pass over violations of this property and kind, whatever their faults. */
+  noteReported({ property, kind }: Violation): void {
+    const key = { property, kind };
+    this.keys.push(key);
+    this.reported.add(key);
     this.calm = undefined;
   }
 

@@ -13,7 +13,7 @@ import { covers, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { Observed, RecordedTimeline, RunOrder } from "../scene/observed.ts";
-import type { Violation } from "../scene/properties.ts";
+import { ENDS, type Violation } from "../scene/properties.ts";
 import { AHEAD, runInOrder, type SearchProgress } from "../search/pool.ts";
 import { onceEach, shrink, smallerFaults } from "../search/shrink.ts";
 import { simplerFaults } from "../search/simpler-faults.ts";
@@ -55,6 +55,8 @@ export interface SearchOptions extends ProcessOwner {
   known?: readonly FindingKey[] | undefined;
   /** True: each violation becomes a known one. */
   collects?: boolean | undefined;
+  /** True: the search goes on for its time after a violation, and reports one for each property and kind. */
+  goesOn?: boolean | undefined;
   onProgress?(progress: SearchProgress): void;
   /** Called for a violation before it is shrunk. */
   onFound?(violation: Violation): void;
@@ -80,7 +82,10 @@ export interface Explored {
   covered?: Covered | undefined;
   struck?: string[][] | undefined;
   passedOver?: PassedOver[] | undefined;
+  /** The gravest violation. */
   confirmed?: Confirmed | undefined;
+  /** The other violations of a search that went on, the gravest first. */
+  further?: Confirmed[] | undefined;
   share?: Share | undefined;
   /** What happened in a replay, also if nothing was violated. */
   timeline?: RecordedTimeline | undefined;
@@ -129,6 +134,8 @@ class Search {
   private readonly tally = new Tally();
   private readonly leftOut: string[] = [];
   private readonly limits: Limit[] = [];
+  private readonly findings: Confirmed[] = [];
+  private hasFound = false;
   /** For each busy loop that is a limit, the names of its faults. */
   private readonly loopCauses: CommandFaultName[][] = [];
   private readonly start: () => SimulationProcess;
@@ -162,13 +169,18 @@ class Search {
     this.budget = makeBudget(plain);
     tally.add(plain);
     await this.known.lookBehind({ schedule: calm, run: plain }, 1);
-    const found = plain.violation ? { schedule: calm, violation: plain.violation } : await this.search(plain);
-    const confirmed = found && (await this.confirm(found));
-    if (!found && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
+    if (plain.violation) await this.reportAll(calm, plain, false);
+    else await this.search(plain);
+    const [confirmed, ...further] = this.findings.sort(compareGravity);
+    // What fails without a fault is not searched.
+    const hasGoneOn = this.options.goesOn === true && !plain.violation;
+    if (!this.hasFound && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
     tally.noteKnown(this.known.passedOver);
     const explored: Explored = {
-      properties: tally.properties(confirmed?.violation),
-      leftOut: confirmed ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
+      properties: tally
+        .properties(confirmed?.violation, this.options.goesOn ? further.map(({ violation }) => violation) : undefined)
+        .filter(({ state }) => !(plain.violation && confirmed && state === "held")),
+      leftOut: confirmed && !hasGoneOn ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
       limits: [...this.limits, ...tally.limits],
       ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
       warnings: tally.warnings(),
@@ -178,6 +190,7 @@ class Search {
       struck: tally.struck,
       passedOver: this.known.passedOver,
       confirmed,
+      ...(further.length > 0 && { further }),
     };
     const { shard } = this.options;
     return shard ? { ...explored, ...asShard(explored, shard, plain, this.strategy?.left) } : explored;
@@ -196,12 +209,12 @@ class Search {
     return process.run({ schedule: whole, isFresh, mostCpuMs, ...order });
   }
 
-  private async search(plain: VirtualRun): Promise<Found | undefined> {
+  private async search(plain: VirtualRun): Promise<void> {
     const { tally, options } = this;
     const { seed, timeMs, isTimeGiven, shard = WHOLE, schedules: ofAll = plain.options?.schedules } = options;
     const schedules = ofAll && countShare(ofAll, shard);
     const chosen = options.faults ?? plain.options?.faults;
-    const names = chosen === "none" ? [] : (chosen ?? options.defaultFaults ?? COMMAND_FAULTS);
+    const names = chosen === "none" ? [] : (chosen ?? listDefaultFaults(options.defaultFaults, plain));
     if (plain.trials && plain.gap === undefined) return await this.searchTrials(plain.trials, names, ofAll);
     if (ofAll === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (ofAll === 1 || plain.gap !== undefined) return undefined;
@@ -218,10 +231,11 @@ class Search {
     const { runners, addCores } = this.runners({ seed, faults: [] });
     const budget = schedules === undefined ? { timeMs } : { schedules };
     let [drawn, cpuMs] = [1, 0];
-    let found: Found | undefined;
+    let isEnded = false;
     await runInOrder<FaultSchedule, VirtualRun>(runners, {
       next: () => (drawn++ < (schedules ?? Number.POSITIVE_INFINITY) ? strategy.next() : undefined),
-      consume: async (schedule, run) => {
+      consume: async (schedule, ran) => {
+        const run = await this.bringUpToDate(schedule, ran);
         tally.add(run);
         cpuMs += run.cpuMs;
         if (cpuMs >= MORE_CORES_AFTER_MS) addCores();
@@ -230,12 +244,12 @@ class Search {
         const isLimit = chosen === undefined && losesWrites(struck);
         const isSound = !run.violation && !run.isCutShort && !isLimit && run.struck.length === schedule.faults.length;
         strategy.learn(schedule, isSound ? run.commands : []);
-        found = await this.findViolation(struck, run, chosen === undefined);
+        isEnded = await this.reportAll(struck, run, chosen === undefined);
         this.isOutOfTime = run.isOutOfTime === true;
-        return found !== undefined || this.isOutOfTime || isTimeOver(cpuMs);
+        return isEnded || this.isOutOfTime || isTimeOver(cpuMs);
       },
     });
-    if (found || strategy.isFirstPassOver) return found;
+    if (isEnded || strategy.isFirstPassOver) return;
     const missed = describeMissed(strategy.covered);
     if (tally.schedules === schedules) this.leftOut.push(describeTooFew(schedules, strategy.covered));
     else
@@ -243,7 +257,6 @@ class Search {
         FIRST_PASS,
         `The time was over, and ${missed}. Give the search more --time, or shorten the simulation.`,
       );
-    return undefined;
   }
 
   /** Plays each trial without faults, then with one hold or fault at each of its commands, and then with two holds while there is time. */
@@ -251,7 +264,7 @@ class Search {
     offers: readonly TrialOffer[],
     names: readonly CommandFaultName[],
     schedules = Number.POSITIVE_INFINITY,
-  ): Promise<Found | undefined> {
+  ): Promise<void> {
     const { tally, options } = this;
     const { seed, timeMs, isTimeGiven } = options;
     const isCounted = Number.isFinite(schedules);
@@ -260,7 +273,7 @@ class Search {
     const offerOf = new Map(offers.map((offer) => [offer.trial, offer]));
     let pass: FaultSchedule[] = offers.map(({ trial }) => ({ seed, trial, faults: [] }));
     let cpuMs = 0;
-    let found: Found | undefined;
+    let isEnded = false;
     for (let depth = 0; pass.length > 0; depth++) {
       const defaultMs = isCounted ? Number.POSITIVE_INFINITY : depth < 2 ? LONGEST_FIRST_PASS_MS : timeMs;
       const isSpent = () => cpuMs >= (isTimeGiven ? timeMs : defaultMs) || tally.schedules >= schedules;
@@ -268,7 +281,8 @@ class Search {
       let left = pass.length;
       await runInOrder<FaultSchedule, VirtualRun>(runners, {
         next: () => (isSpent() ? undefined : waiting.next().value),
-        consume: async (schedule, run) => {
+        consume: async (schedule, ran) => {
+          const run = await this.bringUpToDate(schedule, ran);
           tally.add(run);
           left -= 1;
           cpuMs += run.cpuMs;
@@ -278,12 +292,12 @@ class Search {
           if (depth === 0)
             next.push(...listSingleFaults(offer, run, names).map((fault) => ({ ...schedule, faults: [fault] })));
           if (depth === 1 && offer.tries === "holds") next.push(...listSecondHolds(schedule, run.commands));
-          found = await this.findViolation({ ...schedule, faults: run.struck }, run, true);
+          isEnded = await this.reportAll({ ...schedule, faults: run.struck }, run, true);
           this.isOutOfTime = run.isOutOfTime === true;
-          return found !== undefined || this.isOutOfTime || isSpent();
+          return isEnded || this.isOutOfTime || isSpent();
         },
       });
-      if (found) return found;
+      if (isEnded) return;
       const missed = `${left} of ${pass.length} schedules with ${["no fault", "one hold or fault", "two holds"][depth]}`;
       if (left > 0 && (depth === 2 || tally.schedules >= schedules)) this.leftOut.push(missed);
       else if (left > 0) tally.doubt(FIRST_PASS, `The time was over before ${missed}. Give the search more --time.`);
@@ -292,7 +306,29 @@ class Search {
     this.leftOut.push(`orders that need three holds, and ${names.length > 0 ? "two faults at once" : "faults"}`);
     if (tally.masked.size > 0)
       this.leftOut.push(`the values of ids, times and tokens (${[...tally.masked].sort().join(", ")})`);
-    return undefined;
+  }
+
+  /** A run that began before its violation was reported is played again. Otherwise the number of cores would change the search. */
+  private async bringUpToDate(schedule: FaultSchedule, run: VirtualRun): Promise<VirtualRun> {
+    const isOutdated = this.options.goesOn && this.known.isOutdated(run);
+    return isOutdated ? await this.runIn(this.first, schedule, findOrder(schedule)) : run;
+  }
+
+  /** Shrinks and confirms the new violations of a run. Resolves with true if the search ends here. */
+  private async reportAll(struck: FaultSchedule, run: VirtualRun, hasLimits: boolean): Promise<boolean> {
+    const found = await this.findViolation(struck, run, hasLimits);
+    if (!found) return false;
+    this.hasFound = true;
+    const confirmed = await this.confirm(found);
+    if (confirmed) this.findings.push(confirmed);
+    // Each run of a busy loop is slow, and so is a run that never ends.
+    if (!confirmed || !this.options.goesOn || [NO_BUSY_LOOP, ENDS].includes(found.violation.property)) {
+      if (confirmed && this.options.goesOn) this.leftOut.push(`the schedules after number ${this.tally.schedules}`);
+      return true;
+    }
+    this.known.noteReported(found.violation);
+    // The same schedule may have a further violation.
+    return await this.reportAll(struck, (await this.known.replay(struck)).run, hasLimits);
   }
 
   /** The violation of a run that is neither known nor a limit. @param hasLimits false: the user has chosen the faults */
@@ -314,7 +350,7 @@ class Search {
   /** One runner for each core. All but the first start when `addCores` is called, and take part when they have loaded the code. */
   private runners(calm: FaultSchedule) {
     const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) =>
-      this.runIn(process, schedule, schedule.trial && schedule.faults.length === 0 ? { keeps: "commands" } : undefined);
+      this.runIn(process, schedule, findOrder(schedule));
     let addCores = () => {};
     const wanted = new Promise<void>((resolve) => {
       addCores = resolve;
@@ -457,6 +493,23 @@ const noPlaceFor = (names: readonly CommandFaultName[]): string =>
   `No process sent a command during sim.run at which ${names.join(" or ")} could strike. Choose other faults.`;
 const KEEPS_STATE =
   "The code keeps state from one schedule to the next, such as in a module of Node or a built-in object.";
+
+/** The faults of a trial are aimed at the commands of its run without faults. */
+const findOrder = ({ trial, faults }: FaultSchedule): Pick<RunOrder, "keeps"> | undefined =>
+  trial && faults.length === 0 ? { keeps: "commands" } : undefined;
+
+/** Of equally grave violations, that with fewer faults is the likelier to happen. */
+const compareGravity = (one: Confirmed, other: Confirmed): number =>
+  (one.violation.rank ?? 0) - (other.violation.rank ?? 0) || one.schedule.faults.length - other.schedule.faults.length;
+
+/** Of the faults that `harness app` wants, a program gets none of a server that it never uses, unless it wants no others. */
+function listDefaultFaults(wanted: readonly CommandFaultName[] | undefined, plain: VirtualRun): readonly CommandFaultName[] {
+  if (!wanted) return COMMAND_FAULTS.filter((name) => !SEARCH_FAULTS[name].isOptional);
+  if (plain.trials) return wanted;
+  const isUsed = (name: CommandFaultName) =>
+    name.startsWith("postgres-") ? plain.options?.postgres : !name.startsWith("redis-") || plain.usesRedis;
+  return wanted.some(isUsed) ? wanted.filter(isUsed) : wanted;
+}
 
 function* withFewerFaults(schedule: FaultSchedule): Generator<FaultSchedule> {
   const { faults } = schedule;

@@ -73,10 +73,13 @@ export class Tally {
     if (!this.doubts.has(name)) this.doubts.set(name, message);
   }
 
-  /** The violated property comes first, and those that every simulation has come last. Beside a violation, none counts as held. */
-  properties(violation?: Violation): Property[] {
+  /**
+   * The violated property comes first, and those that every simulation has come last. Beside a violation, none counts as held.
+   * @param further the other violations of a search that went on. Then the other properties were tested, and may have held
+   */
+  properties(violation?: Violation, further?: readonly Violation[]): Property[] {
     const rows = new Map<string, Property>();
-    for (const [name, schedules] of violation ? [] : [...this.held, ...this.situations]) {
+    for (const [name, schedules] of violation && !further ? [] : [...this.held, ...this.situations]) {
       if (schedules > 0) rows.set(name, { name, state: "held", tested: { schedules } });
       else rows.set(name, { name, state: "not tested", message: NOT_REACHED });
     }
@@ -84,7 +87,10 @@ export class Tally {
     if (!violation && this.hasBeenCutShort && !this.held.has(ENDS))
       rows.set(ENDS, { name: ENDS, state: "not tested", message: ALL_CUT_SHORT });
     for (const [name, message] of this.doubts) rows.set(name, { name, state: "not tested", message });
-    if (violation) rows.set(violation.property, makeViolated(violation.property, violation.message));
+    const violations = violation ? [violation, ...(further ?? [])] : [];
+    for (const { property } of violations) rows.delete(property);
+    for (const { property, message } of violations)
+      if (!rows.has(property)) rows.set(property, makeViolated(property, message));
     const rank = (row: Property) => (isNewViolation(row) ? -1 : Number(isBuiltIn(row.name)));
     return [...rows.values()].sort((a, b) => rank(a) - rank(b));
   }

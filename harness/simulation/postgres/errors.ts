@@ -9,6 +9,7 @@ const terminated = (code: string, reason: string): SqlError => ({
 /** The errors that the simulation gives in the server's place, with the server's codes and words. */
 export const ERRORS = {
   deadlock: { code: "40P01", text: "deadlock detected" },
+  conflict: { code: "40001", text: "could not serialize access due to concurrent update" },
   cancel: cancelled("57014", "user request"),
   lock_timeout: cancelled("55P03", "lock timeout"),
   statement_timeout: cancelled("57014", "statement timeout"),

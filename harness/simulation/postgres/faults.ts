@@ -2,8 +2,9 @@ import { endsOf, type PlannedFault } from "../../contracts/fault.ts";
 import type { FaultDefinition, ProcessFaultDefinition } from "../../faults/fault.ts";
 import type { FaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import type { Wire } from "../scene/stage.ts";
+import type { Batch } from "./batches.ts";
 import { ERRORS } from "./errors.ts";
-import { asksForEncryption, encodeError } from "./protocol.ts";
+import { asksForEncryption, encode, encodeError, type SqlError } from "./protocol.ts";
 
 /** It is in no registry, since only a run with a PostgreSQL has it. */
 export const POSTGRES_RESTART: Omit<ProcessFaultDefinition, "inject"> = {
@@ -37,6 +38,21 @@ export const refuseLogin = (client: Wire): Wire => ({
   finished() {},
   lost() {},
 });
+
+const isCommit = (kind: string): boolean => kind === "COMMIT" || kind === "END";
+
+/**
+ * Whether a timeout or a conflict can hit this batch: it commits, or its kind names a table, as `UPDATE accounts #3fa2` does.
+ * A batch that ends with a Flush reads from a cursor, and no Query may stand in for it.
+ */
+export const canFail = (kind: string, { type }: Batch): boolean =>
+  (type === "Q" || type === "S") && (isCommit(kind) || /^\w+ \S+ #/.test(kind));
+
+/** Stands in for a statement that fails. The server raises the error itself, so the transaction is aborted, or ends if this was its COMMIT. */
+export function makeFailingQuery(kind: string, { code, text }: SqlError): Buffer {
+  const raise = `DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '${code}', MESSAGE = '${text}'; END $$`;
+  return encode("Q", isCommit(kind) ? `ROLLBACK; ${raise}` : raise);
+}
 
 export const namePostgresNode = (redisNodes: number): string => `node:${redisNodes + 1}`;
 

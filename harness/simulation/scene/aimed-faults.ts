@@ -1,4 +1,7 @@
 import { type CommandFault, DOWN_MS } from "../../contracts/command-fault.ts";
+import { ERRORS } from "../postgres/errors.ts";
+import { canFail, makeFailingQuery } from "../postgres/faults.ts";
+import { encodeError, type SqlError } from "../postgres/protocol.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
 import type { Link } from "./link.ts";
@@ -37,7 +40,7 @@ export class AimedFaults {
   }
 
   /** @param healed is called when a fault that lasts is over */
-  strike({ name, ms = 0 }: CommandFault, link: Link, actor: Actor, healed: () => void): void {
+  strike({ name, ms = 0, closesPort }: CommandFault, link: Link, actor: Actor, healed: () => void): void {
     const lasting = (heal: () => void) =>
       this.until(ms, () => {
         healed();
@@ -68,7 +71,13 @@ export class AimedFaults {
       "redis-loading": () => trouble("redis-loading", this.takeRedisDown(server)),
       "redis-script-flush": () => void stage.flushScripts(server).then(link.up.hold(), this.fail),
       "reset-handshake": () => this.resetHandshakes(link, actor),
-      "postgres-restart": () => lasting(this.takePostgresDown()),
+      "postgres-restart": () => {
+        if (closesPort) this.until(ms / 2, this.closePostgresPort());
+        lasting(this.takePostgresDown());
+      },
+      "postgres-close": () => link.hangUp(encodeError("FATAL", ERRORS.shutdown)),
+      "postgres-cancel": () => failStatement(link, ERRORS.statement_timeout),
+      "postgres-conflict": () => failStatement(link, ERRORS.conflict),
       "replica-lag": () => {
         const lags = Promise.all(findReplicas(stage.layout, server).map((replica) => stage.lag(replica)));
         const begins = lags.then((heals) => () => Promise.all(heals.map((heal) => heal())));
@@ -161,6 +170,14 @@ export class AimedFaults {
     };
   }
 
+  /** Nobody listens between a shutdown and the next start. Returns the function that opens the port. */
+  private closePostgresPort(): () => void {
+    this.switchboard.postgresPortOutages += 1;
+    return () => {
+      this.switchboard.postgresPortOutages -= 1;
+    };
+  }
+
   /** The replica has all that happened before this command. */
   private failOver(link: Link): void {
     const release = link.up.hold();
@@ -177,4 +194,8 @@ export class AimedFaults {
     });
     prepared.catch(this.fail);
   }
+}
+
+function failStatement({ request }: Link, error: SqlError): void {
+  if (request?.batch && canFail(request.kind!, request.batch)) request.bytes = makeFailingQuery(request.kind!, error);
 }

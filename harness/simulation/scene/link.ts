@@ -271,12 +271,13 @@ export class Link implements Wire {
     this.client.lost();
   }
 
-  /** Ends the connection after what the client has got so far, as a server does that goes down. */
-  hangUp(): void {
+  /** Ends the connection after what the client has got so far, as a server does that goes down. @param lastWords the server sends these first */
+  hangUp(lastWords?: Buffer): void {
     if (this.isCut) return;
     this.isCut = true;
     this.watcher.closed(this);
     this.server.lost();
+    if (lastWords) this.client.receive(lastWords);
     this.client.finished();
   }
 }

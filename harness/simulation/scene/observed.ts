@@ -78,6 +78,8 @@ export interface Observed {
   /** The commands after the last fault. */
   commands: SeenCommand[];
   times?: Times | undefined;
+  /** True: a process has connected to Redis, also if it sent no command while faults could strike. */
+  usesRedis?: boolean | undefined;
   /** A hash of who sent which kind of command when. */
   shape: number;
   timeline?: RecordedTimeline | undefined;

@@ -17,6 +17,8 @@ export interface Violation {
   /** `file:line` of the assertion or the error. */
   place?: string | undefined;
   atMs: number;
+  /** Orders the findings of one search: 0 is the gravest. Default: 0. */
+  rank?: number | undefined;
 }
 
 const assertions = new Map<string, string>();

@@ -265,6 +265,7 @@ export class Scene {
       crashes: [...this.crashes],
       commands: traffic.commands(keeps === "commands"),
       times: keeps && { ttlsMs: [...traffic.ttlsMs], timeoutsMs: [...this.timeoutsMs], windowMs },
+      usesRedis: this.switchboard.actors.some(({ hasReachedRedis }) => hasReachedRedis),
       shape: traffic.shape,
       timeline: timeline && {
         entries: timeline.entries.map((entry) => ({

@@ -1,4 +1,5 @@
 import { LOCAL, nameAddress } from "../../core/host-names.ts";
+import { POSTGRES_PORT } from "../postgres/address.ts";
 import { refuseLogin } from "../postgres/faults.ts";
 import { isPostgres } from "../postgres/protocol.ts";
 import { remembered } from "../remembered.ts";
@@ -27,6 +28,8 @@ export class Switchboard {
   readonly redisOutages: number[] = [];
   /** How many faults keep processes from PostgreSQL. */
   postgresOutages = 0;
+  /** How many of them have closed its port. */
+  postgresPortOutages = 0;
   /** Called for each new connection of a process. */
   onLink: (link: Link) => void = () => {};
   /** Called whenever PostgreSQL sends something to a process. */
@@ -79,6 +82,7 @@ export class Switchboard {
     const local = isLocal ? this.listenerAt(port, from) : undefined;
     if (local || (isLocal && isNoRedis))
       return to(local, { isToItself: from?.ports.has(port) === true, isToReceiver: this.receiverPorts.has(port) });
+    if (port === POSTGRES_PORT && this.postgresPortOutages > 0 && from?.isSpared === false) return undefined;
     this.redisHosts.add(host);
     if (REDIS_PORTS.has(port)) return toRedis();
     return (client) => this.byFirstBytes(client, from, isLocal ? undefined : `${host}:${port}`, port, toRedis);

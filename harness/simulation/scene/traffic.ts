@@ -8,6 +8,8 @@ import {
 import { blankSecretShapes } from "../../core/secrets.ts";
 import { readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { Batch } from "../postgres/batches.ts";
+import { canFail } from "../postgres/faults.ts";
 import { commandHasFlag } from "../redis/commands/command.ts";
 import type { CommandLine } from "../redis/model.ts";
 import { remembered } from "../remembered.ts";
@@ -31,6 +33,8 @@ interface Sent {
   /** The name of the command as it was sent. An HTTP request has none. */
   name: string | undefined;
   link: Link;
+  /** Only what goes to PostgreSQL has it. */
+  batch: Batch | undefined;
   before: Sent | undefined;
   /** The names of the commands that its script sent. */
   inner: string;
@@ -101,6 +105,7 @@ export class Traffic implements LinkWatcher {
       actor,
       name,
       link,
+      batch: link.request?.batch,
       before: this.lastOf.get(actor),
       inner: "",
     };
@@ -150,7 +155,7 @@ export class Traffic implements LinkWatcher {
   commands(all: boolean): SeenCommand[] {
     const counts = new Map<string, number>();
     const seen: SeenCommand[] = [];
-    for (const { at, atMs, actor, name, link, before, inner } of this.sent) {
+    for (const { at, atMs, actor, name, link, batch, before, inner } of this.sent) {
       const kind = `${actor.group} ${at.command}`;
       const branch = `${kind}${inner} after ${before?.at.command}${before?.inner}`;
       const count = (counts.get(branch) ?? 0) + 1;
@@ -158,7 +163,7 @@ export class Traffic implements LinkWatcher {
       if (!all && count > PLACES_OF_A_BRANCH) continue;
       const traits =
         name === undefined
-          ? findTraitsOfLink(link)
+          ? findTraitsOfLink(link, batch !== undefined && canFail(at.command, batch))
           : findTraits(name, inner, this.options.hasReplicas(link.redisServer));
       seen.push({ at, kind, branch, traits, atMs, timeZone: actor.timeZone });
     }
@@ -167,10 +172,11 @@ export class Traffic implements LinkWatcher {
 }
 
 const OF_A_STATEMENT: readonly CommandTrait[] = ["postgres"];
+const ON_A_TABLE: readonly CommandTrait[] = ["postgres", "table"];
 const OF_AN_EFFECT: readonly CommandTrait[] = ["effect"];
 
-function findTraitsOfLink({ isToPostgres, isToReceiver }: Link): readonly CommandTrait[] {
-  if (isToPostgres) return OF_A_STATEMENT;
+function findTraitsOfLink({ isToPostgres, isToReceiver }: Link, isOnTable: boolean): readonly CommandTrait[] {
+  if (isToPostgres) return isOnTable ? ON_A_TABLE : OF_A_STATEMENT;
   return isToReceiver ? OF_AN_EFFECT : [];
 }
 
@@ -184,6 +190,7 @@ function findTraits(name: string, inner: string, hasReplicas: boolean): CommandT
     const traits: Record<CommandTrait, boolean> = {
       redis: true,
       postgres: false,
+      table: false,
       effect: false,
       write: has("write"),
       memory: has("denyoom"),

@@ -91,7 +91,9 @@ export function variantsOf(names: readonly CommandFaultName[], lengthsMs: readon
     const { varies } = SEARCH_FAULTS[name];
     if (varies === "side") return [{ name }, { name, isBefore: true }];
     if (varies === "direction") return [longestMs, -longestMs].map((ms) => ({ name, ms }));
-    if (varies === "extremes") return [...new Set([longestMs, Math.min(...lengthsMs)])].map((ms) => ({ name, ms }));
+    const more = name === "postgres-restart" && { closesPort: true };
+    if (varies === "extremes")
+      return [...new Set([longestMs, Math.min(...lengthsMs)])].map((ms) => ({ name, ms, ...more }));
     return varies === "length" ? lengthsMs.map((ms) => ({ name, ms })) : [{ name }];
   };
   return inTurns(names.flatMap(ofName), ({ name }) => name).flat();

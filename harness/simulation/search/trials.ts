@@ -21,7 +21,7 @@ const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside" })[] = [
   { name: "worker-kill", isBefore: true },
   { name: "lose-reply" },
   { name: "reset" },
-  { name: "postgres-restart", ms: SHORT_MS },
+  { name: "postgres-restart", ms: SHORT_MS, closesPort: true },
   { name: "redis-restart", only: "redis" },
   { name: "delay-reply", ms: LATE_MS, only: "outside" },
 ];

@@ -14,13 +14,6 @@ import { describeApp, readVirtualPlan } from "./read-options.ts";
 
 const DEFAULT_TIME_MS = 10_000;
 
-/** Without faults, a scenario still has its holds. */
-function chooseForScenario({ schedules, onlyFaults, skipFaults }: AppOptions["values"], hasNoFaults: boolean) {
-  const faults = chooseFaults(onlyFaults, skipFaults);
-  if (onlyFaults.length === 0 && !faults.includes("postgres-restart")) faults.push("postgres-restart");
-  return { schedules, defaultFaults: hasNoFaults ? [] : faults };
-}
-
 /** Checks the options of `harness app --virtual`, which is a search of a simulation. Starts nothing. @throws UsageError */
 export async function makeVirtualAppRequest(
   options: AppOptions,
@@ -51,12 +44,7 @@ export async function makeVirtualAppRequest(
     config: { ...request.config, program: [...command] },
     replay: request.replay + (command.length > 0 ? ` -- ${shellCommand(command)}` : ""),
     simulation: findSimulation({ app }, context.cwd),
-    leftOut:
-      values.scenario !== undefined
-        ? []
-        : values.postgres === undefined
-          ? ONLY_REAL
-          : [...ONLY_REAL, "postgres-restart (a simulation has it)"],
+    leftOut: values.scenario === undefined ? ONLY_REAL : [],
     plan,
     search: {
       seed,
@@ -64,7 +52,9 @@ export async function makeVirtualAppRequest(
       isTimeGiven: values.time !== undefined,
       schedules: hasNoFaults ? 1 : values.schedules,
       defaultFaults: chooseFaults(values.onlyFaults, values.skipFaults),
-      ...(values.scenario !== undefined && chooseForScenario(values, hasNoFaults)),
+      // Without faults, a scenario still has its holds.
+      ...(values.scenario !== undefined && hasNoFaults && { schedules: values.schedules, defaultFaults: [] }),
+      goesOn: !values.bail,
       cores: values.cores,
       shard: readShard(values),
     },
