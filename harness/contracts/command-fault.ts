@@ -186,6 +186,8 @@ export const commandFaultSchema = z.strictObject({
   ms: z.number().optional(),
   /** For `worker-kill`. True: the command never leaves the process. */
   isBefore: z.boolean().optional(),
+  /** How often it strikes: at this command, and at the next ones of its kind in the same process. Default: once. */
+  times: z.int().min(2).optional(),
   /** For `postgres-restart`. True: the port is closed for the first half of the time. Without it, each login is answered with 57P03. */
   closesPort: z.boolean().optional(),
 });
@@ -224,5 +226,6 @@ export function fateOfCommand({ name, isBefore }: FaultVariant, isToRedis: boole
 /** The fault as a sentence. @param place the line of code that sent the command */
 export function describeFault(fault: CommandFault, place?: string): string {
   const { process, command, nth } = fault.at;
-  return `${process} sent ${command}${nth === 1 ? "" : ` (no. ${nth})`}${place ? ` at ${place}` : ""}, and ${effectOf(fault)}.`;
+  const again = fault.times ? ` This happened ${fault.times} times in a row.` : "";
+  return `${process} sent ${command}${nth === 1 ? "" : ` (no. ${nth})`}${place ? ` at ${place}` : ""}, and ${effectOf(fault)}.${again}`;
 }

@@ -19,3 +19,6 @@ function trimmed(value: number): string {
 export function withArticle(noun: string): string {
   return `${/^[aeiou]/i.test(noun) ? "an" : "a"} ${noun}`;
 }
+
+/** Whether a line of a program's output names an error, as the runtimes of most languages print one. */
+export const looksLikeError = (line: string): boolean => /(Error|Exception)\b|fatal|panic/.test(line);

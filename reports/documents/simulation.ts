@@ -42,7 +42,9 @@ function showFindings(findings: readonly SimulationCounterexample[], isApp?: boo
     const lines = message.split("\n").slice(0, isInTable ? 1 : undefined);
     return [
       visible(`Finding ${index + 1} of ${findings.length}, "${property}": ${lines.join(" ")}`, 1_000),
-      ...(first === index ? counterexampleBlocks(finding, isApp) : [{ list: [`It has the schedule of finding ${first + 1}.`] }]),
+      ...(first === index
+        ? counterexampleBlocks(finding, isApp)
+        : [{ list: [`It has the schedule of finding ${first + 1}.`] }]),
       ...(index === 0 ? [] : [{ list: [`Again: ${replay}`] }]),
     ];
   });

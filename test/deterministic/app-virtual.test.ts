@@ -21,7 +21,7 @@ function project() {
     return { exitCode, stdout, stderr, result, violated: named("violated"), held: named("held") };
   }
   const app = (...args: string[]) =>
-    harness(["app", "--virtual", "--json", "--seed", "1", "--schedules", "150", ...args]);
+    harness(["app", "--virtual", "--json", "--seed", "1", "--schedules", "150", "--bail", ...args]);
   return { cwd, harness, app };
 }
 
@@ -52,6 +52,39 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     writeFileSync(join(cwd, "both.mjs"), `${second}await import("./worker.mjs");\n`);
     const { exitCode } = await app(...queue, "--faults", "none", "--", "node", "--env-file=.env", "both.mjs");
     expect(exitCode).toBe(0);
+  });
+
+  test("lists a repeat beside a crash, each with its own replay, and warns of a key that lost its TTL", async () => {
+    const { cwd, harness } = project();
+    writeFileSync(
+      join(cwd, "three.mjs"),
+      `import { createServer } from "node:http";
+      import { Redis } from "ioredis";
+      const redis = new Redis({ maxRetriesPerRequest: 0 }).on("error", () => {});
+      createServer(async ({ url }, response) => {
+        console.log("stored", url);
+        await redis.incr("hits:" + url);
+        await redis.expire("hits:" + url, 60).catch(() => {});
+        response.end();
+      }).listen(process.env.PORT);`,
+    );
+    const search = ["--virtual", "--json", "--seed", "1", "--schedules", "12", "--only-faults", "reset"];
+    const { result } = await harness([
+      "app",
+      ...search,
+      ...orders,
+      "--effect",
+      "stored (\\S+)",
+      "--",
+      "node three.mjs",
+    ]);
+    expect([result.counterexample, ...result.further].map(({ property }) => property)).toEqual([
+      "no crash",
+      "exactly once",
+    ]);
+    expect(result.warnings.join()).toMatch(/The key hits:\S+ has no TTL.*EXPIRE .* at three\.mjs:7/);
+    const again = await harness(["replay", join(latestRun(cwd), "finding-2/counterexample.json"), "--json"]);
+    expect(again.violated).toContain("exactly once");
   });
 
   test("a repeat is a violation or not, as the guarantee says", async () => {

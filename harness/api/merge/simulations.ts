@@ -168,5 +168,9 @@ function copyCounterexample({ result, read }: SearchedShard, to: RunFolder, cwd:
     replay: formatReplay(makeInnerFolder(to, one.folder).path, cwd),
   }));
   for (const name of listFiles(result)) to.writeFile(name, read(name));
-  return { ...result, ...(further && { further }), counterexample: { ...result.counterexample!, replay: formatReplay(to.path, cwd) } };
+  return {
+    ...result,
+    ...(further && { further }),
+    counterexample: { ...result.counterexample!, replay: formatReplay(to.path, cwd) },
+  };
 }

@@ -43,6 +43,7 @@ export function recordSimulationRun(
     const searched = searchSimulation(simulation, {
       ...search,
       ...owner,
+      cwd: io.cwd,
       known: selectAccepted(request.accepted ?? [], simulation.app ? "app --virtual" : "explore", [
         simulation.name,
       ]).map(pickKey),

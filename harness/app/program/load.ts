@@ -39,8 +39,9 @@ export interface Load {
   /**
    * Adds this many jobs one by one, at the user's rate, without waiting for answers. A command that adds all jobs is
    * started once instead. `tries` limits those of a request. With `mayFail`, a command that fails in the baseline does not end the run.
+   * `isAtOnce` ignores the rate.
    */
-  add(jobs: number, options?: { tries?: number; mayFail?: boolean }): Promise<void>;
+  add(jobs: number, options?: { tries?: number; mayFail?: boolean; isAtOnce?: boolean }): Promise<void>;
   /** How often `add` was called. */
   readonly calls: number;
   /** Whether the run can give these workers more work now. */
@@ -147,12 +148,12 @@ export function createLoad(options: LoadOptions): Load {
     get calls() {
       return calls;
     },
-    async add(jobs, { tries, mayFail = false } = {}) {
+    async add(jobs, { tries, mayFail = false, isAtOnce = false } = {}) {
       calls += 1;
       if (work.from === "command") track(running, addBatch(work.command, mayFail));
       if (!("perSecond" in work)) return;
       const startedMs = performance.now();
-      const everyMs = 1000 / work.perSecond;
+      const everyMs = isAtOnce ? 0 : 1000 / work.perSecond;
       for (let index = 0; index < jobs; index++) {
         await sleepUnlessAborted(startedMs + index * everyMs - performance.now(), signal);
         if (!signal.aborted) track(running, addJob(tries));

@@ -2,6 +2,7 @@ import { createWriteStream } from "node:fs";
 import { messageOf } from "../../core/errors.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { looksLikeError } from "../../core/words.ts";
 import { type ProgramExit, startProgram } from "./program.ts";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -66,7 +67,7 @@ export const quotable = (line: string): string => blankSecrets(line).trimEnd().s
 
 /** The last line that names an error, or none. */
 export function findLastError(lines: readonly string[]): string | undefined {
-  const line = lines.findLast((each) => /(Error|Exception)\b|fatal|panic/.test(each));
+  const line = lines.findLast(looksLikeError);
   return line === undefined ? undefined : quotable(line.trim());
 }
 

@@ -17,9 +17,8 @@ const IN_SEARCH: Partial<Record<DefaultFault, readonly CommandFaultName[]>> = {
   "worker-kill": ["worker-kill"],
   reset: ["reset", "lose-reply"],
   partition: ["partition", "delay-reply"],
+  "postgres-restart": ["postgres-restart", "postgres-close", "postgres-cancel", "postgres-conflict"],
 };
-
-const OF_POSTGRES = ["postgres-restart", "postgres-close", "postgres-cancel", "postgres-conflict"] as const;
 
 /** What only a real run tests. */
 export const ONLY_REAL = [
@@ -31,5 +30,5 @@ export function chooseFaults(only: readonly DefaultFault[], skipped: readonly De
   const missing = only.find((name) => !IN_SEARCH[name]);
   if (missing) throw notVirtual(`--only-faults ${missing}`);
   const wanted = only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !skipped.includes(name));
-  return [...new Set(wanted.flatMap((name) => IN_SEARCH[name] ?? [])), ...(only.length > 0 ? [] : OF_POSTGRES)];
+  return [...new Set(wanted.flatMap((name) => IN_SEARCH[name] ?? []))];
 }

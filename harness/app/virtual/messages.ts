@@ -1,11 +1,12 @@
 // Puts a harm of a schedule into words. The first line says what broke, and later lines are its evidence.
 import { count, duration } from "../../core/words.ts";
+import type { Violation } from "../../simulation/scene/properties.ts";
 import { realEffects } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { unitsOfProbe } from "../judge/recovery.ts";
 import { describeAnswer } from "../program/http.ts";
-import { listAnswers, listWorkerEvents } from "../record/events.ts";
+import { type AnswerEvent, listAnswers, listEffects, listWorkerEvents } from "../record/events.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { describeSharedKey } from "../result/diagnosis.ts";
 import type { Service } from "./service.ts";
@@ -14,7 +15,14 @@ type Harm = JudgedHarm<SeenIncident>;
 
 const ONLY_THE_LINE =
   "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http see effects where they arrive.";
+const USED_UP =
+  "The fault had to strike several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
 const SHOWN = 4;
+
+const LOADS: Record<string, string> = {
+  cold: "The workers had just been started again, after a quiet hour.",
+  burst: "More jobs came at once than a default pool has connections.",
+};
 
 const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
   "stuck process": "New workers went on, so the processes were stuck.",
@@ -23,25 +31,84 @@ const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
 };
 
 export function describeHarm(service: Service, record: AppRecord, harm: Harm): string {
-  const [incident] = harm.incidents ?? [];
-  if (incident) return [`${incident.text.replace(/^the /, "The ")}.`, ...incident.lines].join("\n");
-  if (harm.kind === "lost") return describeLoss(service, record, harm).join("\n");
-  if (harm.kind === "twice") return describeRepeat(service, record, harm).join("\n");
-  return describeRecovery(service, record, harm).join("\n");
+  const load = LOADS[service.loadName ?? ""] ?? [];
+  const residue = Object.values(service.place.scene.residue ?? {}).map((text) => `Left behind: ${text}`);
+  const [what = "", ...evidence] = describeKind(service, record, harm);
+  return [what, residue, load, evidence].flat().join("\n");
 }
 
-const nameJob = ({ units: [unit] }: Harm): string => (unit?.name === undefined ? "A job" : `Job ${unit.name}`);
+function describeKind(service: Service, record: AppRecord, harm: Harm): string[] {
+  const [incident] = harm.incidents ?? [];
+  if (incident) return [`${incident.text.replace(/^the /, "The ")}.`, ...incident.lines];
+  if (harm.kind === "lost") return describeLoss(service, record, harm);
+  if (harm.kind === "twice") return describeRepeat(service, record, harm);
+  return describeRecovery(service, record, harm);
+}
+
+/** The words by which commands may name the job of a harm, and those of the other jobs. */
+export function listJobWords(service: Service, { ledger }: AppRecord, harm: Harm): Violation["jobs"] {
+  const name = harm.kind === "lost" || harm.kind === "twice" ? findJobName(service, harm) : undefined;
+  if (name === undefined) return undefined;
+  // A timeline shows only the start of a UUID.
+  const offers = service.recorder.events.flatMap((event) =>
+    event.op === "arrive" && event.phase === "invoke" && event.job
+      ? [[event.job, event.detail.uuid?.slice(0, 6) ?? event.job]]
+      : [],
+  );
+  const numbers = name.match(/\d+/g) ?? [];
+  const own = [name, ...(offers.find(([job]) => numbers.length === 1 && job === numbers[0]) ?? [])];
+  const all = new Set([...ledger.flatMap((unit) => unit.name ?? []), ...offers.flat()]);
+  return { own, others: [...all].filter((word) => !own.includes(word)) };
+}
+
+const quoteRefusals = ({ nameWorker }: Service, refusals: readonly AnswerEvent[]): string[] =>
+  refusals.slice(0, SHOWN).map(({ worker, detail }) => `${nameWorker(worker)}: ${describeAnswer(detail)}`);
+
+export const describeCalmRefusals = (service: Service, refusals: readonly AnswerEvent[], cause: string): string =>
+  [
+    `Without any fault, ${count(refusals.length, "request")} got an error or no answer.`,
+    cause,
+    ...quoteRefusals(service, refusals),
+  ].join("\n");
+
+/** Quotes what the service answered, in place of a guess why. */
+export function describeCalmDoubt(service: Service, doubt: string, refusals: readonly AnswerEvent[]): string {
+  const quoted = quoteRefusals(service, refusals).slice(0, 2);
+  const facts = quoted.length > 0 ? `${doubt.replace(/ Look for a rate limit.*/, "")} ${quoted.join("; ")}.` : doubt;
+  return `${facts} timeline.txt in the run's folder shows what the program did.`;
+}
+
+/**
+ * The name of the first job of a harm. Where effects are only counted, a lost job has none. But if each effect has the number of a job, as
+ * `mail-4` does, the missing number tells. Unless it is the last one: a program that numbers its effects itself always lacks that.
+ */
+function findJobName({ recorder }: Service, { units: [unit] }: Harm): string | undefined {
+  if (unit?.name !== undefined) return unit.name;
+  const offers = recorder.events.filter(({ op, job }) => op === "arrive" && job !== undefined);
+  const done = listEffects(recorder.events).map(({ job }) => job.match(/\d+/g)?.join());
+  if (!done.every((number) => offers.some(({ job }) => job === number))) return undefined;
+  const lastDone = Math.max(...done.map(Number));
+  return offers.find(({ phase, job }) => phase === "ok" && !done.includes(job) && Number(job) < lastDone)?.job;
+}
+
+function nameJob(service: Service, harm: Harm): string {
+  const name = findJobName(service, harm);
+  return name === undefined ? "A job" : `Job ${name}`;
+}
 
 /** The other jobs with the same harm, and why the guarantee does not excuse it. */
 function describeRest({ guarantee }: AppRecord, { kind, units, trial }: Harm): string {
   const others = units.length > 1 ? ` The same goes for ${count(units.length - 1, "other job")}.` : "";
   if (guarantee !== (kind === "lost" ? "at-most-once" : "at-least-once")) return others;
-  const advice = trial.graceful ? ", and every deployment sends SIGTERM: finish the jobs in hand before you exit" : "";
-  return `${others} The guarantee excuses this only after a fault${advice}.`;
+  const allowed = `${guarantee.replaceAll("-", " ")} allows ${kind === "lost" ? "a loss" : "a repeat"} only after a failure`;
+  return trial.graceful
+    ? `${others} Nothing had failed: a worker was only told to stop, and ${allowed}. Every deployment sends SIGTERM, so finish the jobs in hand before you exit.`
+    : `${others} Nothing had failed before, and ${allowed}.`;
 }
 
-function describeLoss({ plan, recorder, nameWorker }: Service, record: AppRecord, harm: Harm): string[] {
-  const lost = `${nameJob(harm)} was accepted, and had no effect.${describeRest(record, harm)}`;
+function describeLoss(service: Service, record: AppRecord, harm: Harm): string[] {
+  const { plan, recorder, nameWorker } = service;
+  const lost = `${nameJob(service, harm)} was accepted, and had no effect.${describeRest(record, harm)}`;
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(
     ({ detail }) => detail.job === harm.units[0]!.name,
   );
@@ -52,16 +119,18 @@ function describeLoss({ plan, recorder, nameWorker }: Service, record: AppRecord
   return seesLines && harm.trial.startNs !== undefined ? [lost, ONLY_THE_LINE] : [lost];
 }
 
-function describeRepeat({ nameWorker }: Service, record: AppRecord, harm: Harm): string[] {
+function describeRepeat(service: Service, record: AppRecord, harm: Harm): string[] {
+  const { nameWorker } = service;
   const effects = realEffects(harm.units[0]!);
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
-    `${nameJob(harm)} was done ${times}.${describeRest(record, harm)}`,
+    `${nameJob(service, harm)} was done ${times}.${describeRest(record, harm)}`,
     ...effects.slice(0, SHOWN).map(({ worker, atNs, text }) => `${nameWorker(worker)} at ${duration(atNs)}: ${text}`),
   ];
 }
 
-function describeRecovery({ recorder, nameWorker }: Service, { ledger }: AppRecord, harm: Harm): string[] {
+function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): string[] {
+  const { recorder, nameWorker } = service;
   const { kind, units, trial } = harm;
   const { healedNs, boundMs, attempts } = trial.healing!;
   const { probe, waiting } = attempts[0]!;
@@ -81,8 +150,9 @@ function describeRecovery({ recorder, nameWorker }: Service, { ledger }: AppReco
     ({ phase, atNs }) => phase === "fail" && probe && atNs > probe.offeredNs && atNs <= endNs,
   );
   return [
-    `${duration(endNs - healedNs)} after the faults were healed, ${sayWhatFailed()}.`,
-    ...refusals.slice(0, SHOWN).map(({ worker, detail }) => `${nameWorker(worker)}: ${describeAnswer(detail)}`),
+    `${duration(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}, ${sayWhatFailed()}.`,
+    ...quoteRefusals(service, refusals),
     OF_NEW_WORKERS[kind] ?? [],
+    kind === "stuck process" && service.place.scene.traffic.struck.some(({ times }) => times) ? USED_UP : [],
   ].flat();
 }

@@ -23,11 +23,12 @@ import { plainLine } from "../program/program.ts";
 import { type CommandEnd, type Environment, keepLine, quotable } from "../program/shell.ts";
 import { Recorder } from "../record/recorder.ts";
 import { Activity } from "../trial/activity.ts";
-import type { Clock } from "../trial/testbed.ts";
+import { type Clock, waitUntil } from "../trial/testbed.ts";
 import { type NodeCommand, readNodeCommand } from "./node-command.ts";
 
 /** As in the real run, and in Kubernetes. */
 const GRACE_MS = 30_000;
+export const START_WITHIN_MS = 30_000;
 const REQUEST_TIMEOUT_MS = 5_000;
 const CHECK_LIMIT_MS = 120_000;
 /** The run reads the rows of `--effect-sql` by this name, so that its statements stay out of the timeline. */
@@ -52,6 +53,8 @@ export class Service {
   isInBaseline = true;
   /** How long the program needs for a piece of work without faults. */
   paceMs = 0;
+  /** True: a fault struck while the workers started, before there was work. */
+  wasStartStruck = false;
   private readonly producers: Actor[] = [];
   private balancer: Balancer | undefined;
 
@@ -75,6 +78,26 @@ export class Service {
   get hasHadFaults(): boolean {
     const { traffic, injections } = this.place.scene;
     return traffic.struck.length + injections > 0;
+  }
+
+  /** The load of this schedule. Undefined: the usual one. */
+  get loadName(): string | undefined {
+    return this.place.scene.order.schedule.trial?.[0];
+  }
+
+  /** Waits until each worker listens or has reached Redis. Resolves with false if none listens, though one must. */
+  async awaitStart(): Promise<boolean> {
+    const { plan, clock, workers } = this;
+    const listens = () => workers.some(({ ports }) => ports.size > 0);
+    const hasSettled = () => workers.every(({ ports, hasReachedRedis }) => ports.size > 0 || hasReachedRedis);
+    await waitUntil(
+      clock,
+      () => hasSettled() && (listens() || !servesHttp(plan)),
+      plan.startWithinMs ?? START_WITHIN_MS,
+    );
+    if (plan.http && !listens()) return false;
+    await clock.sleep(500);
+    return true;
   }
 
   readonly nameWorker = (worker: number): string => this.workers[worker - 1]?.name ?? "a process";

@@ -7,6 +7,7 @@ import type { Unit } from "../judge/record.ts";
 import { listRoles } from "../plan.ts";
 import { readLedger } from "../record/ledger.ts";
 import { type Expectations, type Testbed, waitUntil } from "../trial/testbed.ts";
+import type { Inventory } from "./residue.ts";
 import type { Service } from "./service.ts";
 
 /** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
@@ -22,6 +23,7 @@ export interface Baseline {
   events: number;
   units: readonly Unit[];
   names: JobNames;
+  inventory: Inventory;
 }
 
 export function openStoredWork({ place }: Service): StoredWork {

@@ -6,54 +6,66 @@ import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { learnJobNames } from "../infer/job-names.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import { type AppPlan, jobsOf, servesHttp } from "../plan.ts";
+import type { AppPlan } from "../plan.ts";
 import { quotedAnswers } from "../program/http.ts";
 import { quotedLines } from "../program/shell.ts";
 import { listAnswers, listMarks } from "../record/events.ts";
 import { readLedger } from "../record/ledger.ts";
 import { RECONNECT_MS } from "../trial/recovery-bound.ts";
-import { isEndless, msToNs, nsToMs, type Testbed, waitUntil } from "../trial/testbed.ts";
+import { isEndless, msToNs, nsToMs, waitUntil } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
-import { Service } from "./service.ts";
+import { takeInventory } from "./inventory.ts";
+import { listLoads, offerLoad } from "./loads.ts";
+import { describeResidue, findResidue, type Leftover } from "./residue.ts";
+import { Service, START_WITHIN_MS } from "./service.ts";
 import { type Baseline, makeTestbed, openStoredWork, PATIENCE_MS } from "./testbed.ts";
-import { concludeBaseline, concludeTrial } from "./verdict.ts";
+import { concludeBaseline, concludeTrial, narrowPlan } from "./verdict.ts";
 
-const START_WITHIN_MS = 30_000;
-/** Faults may be injected, and last, for this long. */
-const WINDOW_MS = 60_000;
-/** Work comes this often while a fault lasts. */
-const OFFER_EVERY_MS = 10_000;
+/** A pool of pg closes a connection that has been idle for 10 s. What stays for longer is no work under way. */
+const RESIDUE_STAYS_MS = 15_000;
 
 /** A counterexample names its commands by their count. So a change of the work or the times before the healing can invalidate stored ones. */
 export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const service = new Service(sim, plan, place);
   const stored = openStoredWork(service);
   await service.start();
-  await awaitStart(service);
+  if (!(await service.awaitStart())) {
+    const limit = duration(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
+    throw refuse(service, `No process listened within ${limit}. Try --start-within.`);
+  }
+  place.scene.loads = listLoads(service);
   const baseline = await playBaseline(service, stored);
   if (concludeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
   const bed = makeTestbed(service, stored, baseline);
-  await playTrial(bed, {
+  let left: Leftover[] = [];
+  const outcome = await playTrial(bed, {
     usualMs: 2 * service.paceMs,
     async inject() {
-      await sim.run(() => workUnderFaults(service, bed));
+      await sim.run(() => offerLoad(service, bed, stored));
       await sim.settle();
     },
+    // New workers would take the connections of the old ones with them.
+    async afterFirstAttempt() {
+      left = findResidue(baseline.inventory, takeInventory(place.scene));
+    },
   });
-  if (plan.check !== undefined) await check(service, plan.check);
+  const { check: command } = narrowPlan(service, plan);
+  if (command !== undefined) await check(service, command);
+  // A violation ends the schedule, and has what was left then as its cause.
+  if (left.length > 0) place.scene.residue = describeResidue(left);
   concludeTrial(service, baseline);
+  if (place.scene.isOver || outcome !== "well") return;
+  const lasting = await keepLasting(service, baseline, left);
+  place.scene.residue = lasting.length > 0 ? describeResidue(lasting) : undefined;
 }
 
-async function awaitStart(service: Service): Promise<void> {
-  const { plan, clock, workers } = service;
-  const limitMs = plan.startWithinMs ?? START_WITHIN_MS;
-  const listens = () => workers.some(({ ports }) => ports.size > 0);
-  const hasSettled = () => workers.every(({ ports, hasReachedRedis }) => ports.size > 0 || hasReachedRedis);
-  await waitUntil(clock, () => hasSettled() && (listens() || !servesHttp(plan)), limitMs);
-  if (plan.http && !listens())
-    throw refuse(service, `No process listened within ${duration(msToNs(limitMs))}. Try --start-within.`);
-  await clock.sleep(500);
+/** Of what is left now, that which nothing touches for a while. */
+async function keepLasting(service: Service, baseline: Baseline, left: readonly Leftover[]): Promise<Leftover[]> {
+  if (left.length === 0) return [];
+  await service.clock.sleep(RESIDUE_STAYS_MS);
+  const later = findResidue(baseline.inventory, takeInventory(service.place.scene));
+  return later.filter(({ identity }) => left.some((one) => one.identity === identity));
 }
 
 /** Work without faults. It shows how fast the program works, and what its producer adds. */
@@ -90,27 +102,7 @@ async function playBaseline(service: Service, stored: StoredWork): Promise<Basel
   service.paceMs = measurePaceMs();
   const names = learnJobNames(plan, recorder.events);
   if (!isEndless(service)) await stored.noteAllDone();
-  return { events: recorder.events.length, units: readUnits(), names };
-}
-
-/** The search injects its faults at the commands that this work causes. */
-async function workUnderFaults(service: Service, { ledger }: Testbed): Promise<void> {
-  const { plan, clock, load } = service;
-  const { struck, struckAtMs } = service.place.scene.traffic;
-  const startMs = clock.nowMs();
-  const isFaultOn = () =>
-    struck.some(({ name, ms = 0 }, index) => name !== "worker-clock" && struckAtMs[index]! + ms > clock.nowMs());
-  await load.add(jobsOf(plan.work));
-  await clock.sleep(isEndless(service) ? 2 * service.paceMs + 1_000 : 100);
-  let offeredMs = clock.nowMs();
-  async function isOver(): Promise<boolean> {
-    if (!isFaultOn()) return load.pending() === 0 && !ledger().some(isUndone);
-    if (clock.nowMs() - offeredMs < OFFER_EVERY_MS || plan.work.from === "command") return false;
-    offeredMs = clock.nowMs();
-    await load.add(plan.workers);
-    return false;
-  }
-  await waitUntil(clock, isOver, startMs + WINDOW_MS - clock.nowMs());
+  return { events: recorder.events.length, units: readUnits(), names, inventory: takeInventory(service.place.scene) };
 }
 
 /** A client may hold back its writes until it has connected again, so the check waits for that. */

@@ -1,16 +1,18 @@
 // Gives a schedule to the judge of `harness app`, and the judge's properties to the search.
 import { duration } from "../../core/words.ts";
 import { nameHarmKind } from "../../results/tested.ts";
+import type { Violation } from "../../simulation/scene/properties.ts";
 import { judgeApp } from "../judge/judge.ts";
-import type { Harm, Trial } from "../judge/record.ts";
+import type { Harm, Trial, Unit } from "../judge/record.ts";
 import type { AppPlan } from "../plan.ts";
-import { listMarks } from "../record/events.ts";
+import { listAnswers, listMarks } from "../record/events.ts";
 import { readIncidents, type SeenIncident } from "../record/incidents.ts";
 import { readLedger } from "../record/ledger.ts";
 import { readHealing } from "../record/read-record.ts";
 import type { WatchedRound } from "../record/read-round.ts";
 import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
-import { describeHarm } from "./messages.ts";
+import { describeStrayUnlock } from "./inventory.ts";
+import { describeCalmDoubt, describeCalmRefusals, describeHarm, listJobWords } from "./messages.ts";
 import type { Service } from "./service.ts";
 import type { Baseline } from "./testbed.ts";
 
@@ -58,7 +60,22 @@ export function concludeTrial(service: Service, baseline: Baseline): void {
       graceful: !wasKilled && struck.every(({ name }) => name === "worker-terminate"),
     }),
   };
-  report(service, (plan) => makeRecord(service, plan, baseline, trial));
+  report(service, (plan) => makeRecord(service, narrowPlan(service, plan), baseline, trial));
+}
+
+/** A check may rely on keys that a quiet hour has let expire, or on the memory of the old processes. A burst may wait for its turn. */
+export function narrowPlan({ loadName }: Service, plan: AppPlan): AppPlan {
+  if (loadName === "cold") return { ...plan, check: undefined };
+  return loadName === "burst" ? { ...plan, answerWithinMs: undefined } : plan;
+}
+
+/** Whether a harm counts in this schedule. */
+function isJudged(service: Service, { kind, property }: Harm): boolean {
+  // A process that cannot start without its servers ends, and is started again.
+  if (service.wasStartStruck && property === "no crash") return false;
+  // A job may use up its attempts if one fault strikes again and again, and a circuit breaker may stay open for long.
+  const isRepeated = service.place.scene.traffic.struck.some(({ times }) => times);
+  return !isRepeated || RANKS[kind] === 0;
 }
 
 function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: Trial | undefined): VirtualRecord {
@@ -69,10 +86,16 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   const before = readLedger(plan, events.slice(0, baseline.events));
   const id = trial?.fault ? trial.id : BASELINE.id;
   const during = readLedger(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id });
+  // A service may refuse a part of a burst, and what follows it.
+  const isShed = ({ accepted, effects }: Unit) => !accepted && effects.length === 0;
+  const isCalmBurst = service.loadName === "burst" && !trial?.fault;
+  const probe = trial?.healing?.attempts[0]?.probe;
+  const isJudgedUnit = (unit: Unit) =>
+    !isCalmBurst || !isShed(unit) || unit.offeredNs >= (probe?.offeredNs ?? Infinity);
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
-    ledger: [...before.units, ...during.units],
+    ledger: [...before.units, ...during.units.filter(isJudgedUnit)],
     trials: trial ? [BASELINE, trial] : [BASELINE],
     ...readIncidents(plan, [watchRound(service)], () => (trial ?? BASELINE).id),
     guesses: [before.guess, during.guess].filter((guess) => guess !== undefined),
@@ -102,7 +125,7 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   const { properties, harms } = judgeApp(record);
   const wasStruck = scene.traffic.struck.length > 0;
   const doubt = properties.find((one) => one.state === "not tested")?.message;
-  const violations = harms.filter(({ excuse }) => !excuse);
+  const violations = harms.filter((harm) => !harm.excuse && isJudged(service, harm));
   scene.remarks.assumptions.push(...findAssumptions(plan, record, readRecord));
   for (const { property, trial } of harms.filter(({ excuse }) => excuse === "long timeout")) {
     const kept = listMarks(recorder.events, "hour-passed")[0]?.detail.kept.join(", ");
@@ -110,21 +133,28 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
     const message = `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was done when the run let an hour pass in Redis.`;
     scene.remarks.limits.push({ property, message });
   }
+  const violate = (property: string, kind: Harm["kind"], message: string, jobs?: Violation["jobs"]) => {
+    const { nowMs: atMs } = service.sim;
+    scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs, rank: RANKS[kind], jobs });
+  };
+  const refusals = listAnswers(recorder.events).filter(({ phase }) => phase === "fail");
+  // A status below 500 may be a rate limit or a missing header, and so no fault of the service.
+  const hasErrors = refusals.some(({ detail }) => detail.status === 0 || detail.status >= 500);
+  const stray = describeStrayUnlock(scene);
+  if (stray) scene.remarks.warnings["stray unlock"] = stray;
+  const isLockedOut = stray !== undefined && hasErrors && !wasStruck && !service.loadName;
+  if (isLockedOut) violate("recovery", "stuck", describeCalmRefusals(service, refusals, stray));
+  let reason = isLockedOut ? undefined : doubt;
   for (const harm of violations) {
     if (scene.isOver) break;
     const { property, kind } = harm;
-    if (property === "recovery" && !wasStruck)
-      scene.giveUp(
-        doubt ??
-          "Even without a fault, fresh work was refused or not done. Look for a rate limit, and give the jobs new names each time that they are added.",
-      );
-    else {
-      const message = describeHarm(service, record, harm);
-      scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs: service.sim.nowMs, rank: RANKS[kind] });
-    }
+    if (property !== "recovery" || wasStruck || (hasErrors && RANKS[kind] === 0))
+      violate(property, kind, describeHarm(service, record, harm), listJobWords(service, record, harm));
+    else reason ??= "Even without a fault, fresh work was refused or not done.";
   }
-  // What a known harm leaves open in its schedule, the other schedules test.
-  if (doubt && !(wasStruck && violations.length > 0)) scene.giveUp(doubt);
+  // What a known harm leaves open in its schedule, the other schedules test. So does the usual load for the others.
+  const isTestedElsewhere = (wasStruck && harms.some(({ excuse }) => !excuse)) || service.loadName !== undefined;
+  if (reason && !isTestedElsewhere) scene.giveUp(wasStruck ? reason : describeCalmDoubt(service, reason, refusals));
   for (const { name, state } of properties)
     if (state === "held" && (wasStruck || name !== "recovery")) scene.checked.add(name);
 }

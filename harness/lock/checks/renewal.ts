@@ -367,7 +367,8 @@ function flood(round: LockRound, hold: Hold): Case | undefined {
   const heldNs = Math.max(0, hold.endNs - hold.startNs);
   // Where a worker calls extend itself, the lock may send two commands for each call.
   const allowed =
-    round.capabilities.nodes * (10 + (10 * heldNs) / (round.ttlMs * 1e6) + 2 * hold.execution.extends.length);
+    round.capabilities.nodes *
+    (10 + (10 * heldNs) / (Math.max(1, round.ttlMs) * 1e6) + 2 * hold.execution.extends.length);
   const sent = round.renewal === "none" ? [] : round.renewalsOf(hold, 0);
   if (sent.length <= allowed) return undefined;
   const message = () =>

@@ -1,5 +1,6 @@
 import { exists, hasFlag } from "@ioredis/commands";
 import { findPackage } from "../places.ts";
+import type { Violation } from "../scene/properties.ts";
 import { type RecordedEntry, withoutIds } from "../scene/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { BLOCKING, HTTP_REQUEST } from "./join-entries.ts";
@@ -95,11 +96,36 @@ function findIdlePolls(entries: readonly RecordedEntry[]): Set<RecordedEntry> {
   ]);
 }
 
+/** The points for an entry that names the job, and for a line of output unlike any before the first fault. */
+const OWN_JOB = 12;
+const NEW_LINE = 10;
+
+/** Whose job each entry names. A bare number may be anything, so it counts only within a key, a path or a name, or as the last word. */
+function sortByJob(entries: readonly RecordedEntry[], jobs: Violation["jobs"]): Map<RecordedEntry, "own" | "other"> {
+  const sorted = new Map<RecordedEntry, "own" | "other">();
+  if (!jobs) return sorted;
+  const toPattern = (word: string) =>
+    /^\d+$/.test(word)
+      ? String.raw`(?<=[-:/_("'])${word}(?![\w.])|(?<= )${word}$`
+      : String.raw`(?<![\w])${word.replace(/[^\w]/g, "\\$&")}(?![\w])`;
+  const [own, other] = [jobs.own, jobs.others].map((words) => new RegExp(words.map(toPattern).join("|") || "(?!)"));
+  for (const entry of entries) {
+    if (entry.kind !== "command" && entry.kind !== "reply" && entry.kind !== "output") continue;
+    const texts = [entry.text, entry.reply?.replace(/^(INSERT|UPDATE|DELETE)[ \d]+$/, "").replace(/\]$/, "") ?? ""];
+    if (texts.some((text) => own!.test(text))) sorted.set(entry, "own");
+    else if (texts.some((text) => other!.test(text))) sorted.set(entry, "other");
+  }
+  // If no entry names the job, its commands have another name for it, and the numbers that were found mean something else.
+  return [...sorted.values()].includes("own") ? sorted : new Map();
+}
+
 /**
  * The entries that explain most: the faults and the violation, what touches their subjects, and how a process reacts to its fault.
  * Writes go before reads, the user's calls before those of a library, and what is rare or near a fault before the rest.
+ * If the violation is that of one job, the entries that name it come first, and those that name only other jobs are left out.
  */
-export function excerptOf(entries: readonly RecordedEntry[]): RecordedEntry[] {
+export function excerptOf(entries: readonly RecordedEntry[], jobs?: Violation["jobs"]): RecordedEntry[] {
+  const ofJob = sortByJob(entries, jobs);
   const countAlike = countBy(entries, ({ kind, text, reply = "" }) =>
     withoutIds(`${kind}:${text}:${reply}`.replaceAll(" ", ":")),
   );
@@ -109,8 +135,17 @@ export function excerptOf(entries: readonly RecordedEntry[]): RecordedEntry[] {
   // What a fault's command does a second time is often the harm itself.
   const struck = new Set(entries.filter(isFault).map(({ text }) => text));
   const setUpRows = entries.findIndex(({ process }) => process !== TEST);
+  const firstFault = entries.findIndex(isFault);
+  const shapeOf = ({ text }: RecordedEntry) => text.replace(/\S*\d\S*/g, "");
+  const usualLines = new Set(
+    entries
+      .slice(0, firstFault)
+      .filter(({ kind }) => kind === "output")
+      .map(shapeOf),
+  );
   const score = (entry: RecordedEntry, index: number) => {
     if (isFault(entry) || entry.isSentAgain) return WEIGHT.fault;
+    if (ofJob.get(entry) === "other") return undefined;
     const isOnSubject = entry.touches?.some((key) => subjects.has(key)) && !isOfLibrary(entry);
     if (idle.has(entry) && !(isOnSubject && decisive.has(entry))) return undefined;
     if (index < setUpRows && entry.reply !== undefined && !isOnSubject) return undefined;
@@ -120,6 +155,10 @@ export function excerptOf(entries: readonly RecordedEntry[]): RecordedEntry[] {
     return (
       (isRead ? 1.5 * rarity : WEIGHT[entry.kind] + 3 * rarity) +
       (isOnSubject ? (isRead ? 2 : 3) * (1 + rarity) : 0) +
+      (ofJob.get(entry) === "own" ? OWN_JOB : 0) +
+      (entry.kind === "output" && index > firstFault && firstFault >= 0 && !usualLines.has(shapeOf(entry))
+        ? NEW_LINE * rarity
+        : 0) +
       (struck.has(entry.text) ? 3 * rarity : 0) +
       (decisive.has(entry) ? 4 : 0) +
       4 / (1 + distance) -

@@ -11,6 +11,7 @@ import type { Shard } from "../../results/shards.ts";
 import type { Share } from "../../results/simulation-schema.ts";
 import { covers, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../../verdict/property.ts";
+import { nameCall } from "../quote-source.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { Observed, RecordedTimeline, RunOrder } from "../scene/observed.ts";
 import { ENDS, type Violation } from "../scene/properties.ts";
@@ -32,6 +33,7 @@ import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { makeBudget } from "./budget.ts";
 import { describeMissed, describeTooFew, FIRST_PASS } from "./first-pass.ts";
+import { FollowUps, weigh } from "./follow-ups.ts";
 import { KnownFindings, type PassedOver } from "./known-findings.ts";
 import { asShard } from "./shard.ts";
 import { Tally } from "./tally.ts";
@@ -57,6 +59,8 @@ export interface SearchOptions extends ProcessOwner {
   collects?: boolean | undefined;
   /** True: the search goes on for its time after a violation, and reports one for each property and kind. */
   goesOn?: boolean | undefined;
+  /** Warnings name lines of code from here. */
+  cwd?: string | undefined;
   onProgress?(progress: SearchProgress): void;
   /** Called for a violation before it is shrunk. */
   onFound?(violation: Violation): void;
@@ -67,6 +71,7 @@ export interface Confirmed {
   schedule: FaultSchedule;
   violation: Violation;
   timeline: RecordedTimeline;
+  residue?: Observed["residue"];
   foundAfter?: number | undefined;
   needsExactTiming?: boolean | undefined;
 }
@@ -101,6 +106,8 @@ const MORE_CORES_AFTER_MS = 300;
 const MORE_CORES_FOR_TRIALS_AFTER_MS = 4_000;
 /** Even a short `--time` gives one schedule this much. */
 const LEAST_FOR_A_SCHEDULE_MS = 1_000;
+/** Each warning of a residue costs a run that finds lines of code. */
+const MOST_RESIDUES = 3;
 const DETERMINISTIC = "the same schedule gives the same run";
 
 /** Searches for a schedule that violates a property of a simulation, shrinks it, and runs it again in a fresh process. */
@@ -144,6 +151,7 @@ class Search {
   private readonly first: SimulationProcess;
   private readonly known: KnownFindings<VirtualRun>;
   private strategy: Strategy | undefined;
+  private followUps: FollowUps | undefined;
   /** What the shrinker may put in the place of a fault. */
   private simpler: (faults: readonly CommandFault[]) => Iterable<CommandFault[]> = () => [];
   private budget: EventBudget | undefined;
@@ -183,13 +191,15 @@ class Search {
       leftOut: confirmed && !hasGoneOn ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
       limits: [...this.limits, ...tally.limits],
       ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
-      warnings: tally.warnings(),
+      warnings: [...(await this.describeResidues()), ...tally.warnings()],
       schedules: tally.schedules,
       schedulesByFaults: tally.schedulesByFaults,
       covered: this.strategy?.covered,
       struck: tally.struck,
       passedOver: this.known.passedOver,
       confirmed,
+      // What a service did in place of its work is the only hint why.
+      ...(plain.loads && plain.gap !== undefined && { timeline: (await this.recorded(calm, this.first)).timeline }),
       ...(further.length > 0 && { further }),
     };
     const { shard } = this.options;
@@ -224,16 +234,22 @@ class Search {
     const strategy = new Strategy(seed, plain.commands, variants, plain.options?.start === undefined, shard);
     if (names.length > 0 && strategy.covered.variants === 0) return void tally.doubt(FIRST_PASS, noPlaceFor(names));
     this.strategy = names.length > 0 ? strategy : undefined;
+    const followUps = new FollowUps(seed, plain, variants, shard);
+    this.followUps = followUps;
+    const isFirstPassOver = () => strategy.isFirstPassOver && followUps.left === 0;
     const isTimeOver = (cpuMs: number) =>
       isTimeGiven
         ? cpuMs >= timeMs
-        : schedules === undefined && cpuMs >= (strategy.isFirstPassOver ? timeMs : LONGEST_FIRST_PASS_MS);
+        : schedules === undefined && cpuMs >= (isFirstPassOver() ? timeMs : LONGEST_FIRST_PASS_MS);
     const { runners, addCores } = this.runners({ seed, faults: [] });
     const budget = schedules === undefined ? { timeMs } : { schedules };
     let [drawn, cpuMs] = [1, 0];
     let isEnded = false;
     await runInOrder<FaultSchedule, VirtualRun>(runners, {
-      next: () => (drawn++ < (schedules ?? Number.POSITIVE_INFINITY) ? strategy.next() : undefined),
+      next: () =>
+        drawn++ < (schedules ?? Number.POSITIVE_INFINITY)
+          ? (followUps.next(strategy.isFirstPassDrawn) ?? strategy.next())
+          : undefined,
       consume: async (schedule, ran) => {
         const run = await this.bringUpToDate(schedule, ran);
         tally.add(run);
@@ -243,12 +259,15 @@ class Search {
         const struck = { ...schedule, faults: run.struck };
         const isLimit = chosen === undefined && losesWrites(struck);
         const isSound = !run.violation && !run.isCutShort && !isLimit && run.struck.length === schedule.faults.length;
-        strategy.learn(schedule, isSound ? run.commands : []);
+        if (!followUps.has(schedule)) strategy.learn(schedule, isSound ? run.commands : []);
+        followUps.learn(schedule, run);
         isEnded = await this.reportAll(struck, run, chosen === undefined);
         this.isOutOfTime = run.isOutOfTime === true;
         return isEnded || this.isOutOfTime || isTimeOver(cpuMs);
       },
     });
+    if (!isEnded && followUps.left > 0)
+      this.leftOut.push(`${followUps.left} schedules with a restart, a burst or a repeated fault`);
     if (isEnded || strategy.isFirstPassOver) return;
     const missed = describeMissed(strategy.covered);
     if (tally.schedules === schedules) this.leftOut.push(describeTooFew(schedules, strategy.covered));
@@ -306,6 +325,25 @@ class Search {
     this.leftOut.push(`orders that need three holds, and ${names.length > 0 ? "two faults at once" : "faults"}`);
     if (tally.masked.size > 0)
       this.leftOut.push(`the values of ids, times and tokens (${[...tally.masked].sort().join(", ")})`);
+  }
+
+  /** A warning for each residue that no finding has as its cause, with the lines of the faults that leave it. */
+  private async describeResidues(): Promise<string[]> {
+    const { cwd = process.cwd() } = this.options;
+    const warnings: string[] = [];
+    const told = new Set<string>();
+    for (const { subject, schedule } of this.followUps?.residues ?? []) {
+      if (warnings.length >= MOST_RESIDUES || told.has(subject)) continue;
+      if (this.findings.some(({ residue }) => residue?.[subject])) continue;
+      const { residue, timeline } = await this.recorded(schedule, this.first, { findsPlaces: true });
+      if (!residue?.[subject]) continue;
+      for (const other of Object.keys(residue)) told.add(other);
+      const faults = timeline.faults.map(({ fault, ...where }) => describeFault(fault, nameCall(where, cwd)));
+      const cause =
+        faults.length > 0 ? `The fault: ${faults.join(" ")}` : "This needs no fault, only many requests at once.";
+      warnings.push(`Left behind: ${Object.values(residue).join(" ")} ${cause}`);
+    }
+    return warnings;
   }
 
   /** A run that began before its violation was reported is played again. Otherwise the number of cores would change the search. */
@@ -449,7 +487,14 @@ class Search {
       if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
       const passed = this.known.keys.filter((key) => run.passedOver?.some((one) => covers(key, one)));
       if (passed.length > 0) stored.passesOver = passed.map(pickKey);
-      return { schedule: stored, violation, timeline, foundAfter: this.tally.schedules, needsExactTiming };
+      return {
+        schedule: stored,
+        violation,
+        timeline,
+        residue: run.residue,
+        foundAfter: this.tally.schedules,
+        needsExactTiming,
+      };
     }
     const difference = firstDifference(timeline, (await this.recorded(schedule, this.first)).timeline);
     this.needsFreshPackages = difference === undefined && !this.isFresh;
@@ -500,10 +545,13 @@ const findOrder = ({ trial, faults }: FaultSchedule): Pick<RunOrder, "keeps"> | 
 
 /** Of equally grave violations, that with fewer faults is the likelier to happen. */
 const compareGravity = (one: Confirmed, other: Confirmed): number =>
-  (one.violation.rank ?? 0) - (other.violation.rank ?? 0) || one.schedule.faults.length - other.schedule.faults.length;
+  (one.violation.rank ?? 0) - (other.violation.rank ?? 0) || weigh(one.schedule) - weigh(other.schedule);
 
 /** Of the faults that `harness app` wants, a program gets none of a server that it never uses, unless it wants no others. */
-function listDefaultFaults(wanted: readonly CommandFaultName[] | undefined, plain: VirtualRun): readonly CommandFaultName[] {
+function listDefaultFaults(
+  wanted: readonly CommandFaultName[] | undefined,
+  plain: VirtualRun,
+): readonly CommandFaultName[] {
   if (!wanted) return COMMAND_FAULTS.filter((name) => !SEARCH_FAULTS[name].isOptional);
   if (plain.trials) return wanted;
   const isUsed = (name: CommandFaultName) =>

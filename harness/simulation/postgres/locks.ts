@@ -45,3 +45,8 @@ export function isInCycle(pid: number, waitsFor: ReadonlyMap<number, readonly nu
   for (const other of reached) for (const next of waitsFor.get(other) ?? []) reached.add(next);
   return reached.has(pid);
 }
+
+export async function hasAdvisoryLock(observer: Backend, pid: number): Promise<boolean> {
+  const rows = await observer.query(`select 1 from pg_locks where locktype = 'advisory' and granted and pid = ${pid}`);
+  return rows.length > 0;
+}

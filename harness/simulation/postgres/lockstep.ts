@@ -1,5 +1,6 @@
 import { UnavailableError } from "../../core/errors.ts";
 import type { Side, VirtualNetwork } from "../network.ts";
+import type { SessionState } from "../scene/stage.ts";
 import type { VirtualProcess } from "../virtual-time.ts";
 import { PATIENCE_MS } from "./backend.ts";
 import { type Batch, watchForEnd } from "./batches.ts";
@@ -8,7 +9,7 @@ import type { Cluster } from "./cluster.ts";
 import { findTimeWords } from "./day-words.ts";
 import { ERRORS } from "./errors.ts";
 import { logIn } from "./handshake.ts";
-import { findBlockers, findHolders, isInCycle, isWaiting } from "./locks.ts";
+import { findBlockers, findHolders, hasAdvisoryLock, isInCycle, isWaiting } from "./locks.ts";
 import { Logins, readDirectory } from "./logins.ts";
 import * as wire from "./protocol.ts";
 import { real } from "./real.ts";
@@ -22,6 +23,8 @@ const CLOSE: Batch = { messages: [], type: "X" };
 const FIRST_PID = 5_000_001;
 const NAMES_A_DATABASE = /\b(create|drop|alter)\s+database\b/i;
 const CHANGES_DIRECTORY = /^(DO|(CREATE|ALTER|DROP) (DATABASE|ROLE))$/;
+/** The functions for the locks of a session. Those of a transaction have `xact` in their names. */
+const SESSION_LOCK = /advisory_(un)?lock|discard\s+all/i;
 const REORGANISES = /^(VACUUM|ANALYZE|CLUSTER|REINDEX|TRUNCATE TABLE)$/;
 const OUTLIVES_A_SCHEDULE = /^\s*alter\s+system\b/i;
 const CATCHES = String.raw`when\s[\w\s'']*(others|deadlock_detected|lock_not_available|transaction_rollback|40P01|55P03)`;
@@ -45,6 +48,8 @@ export interface LockstepOptions {
  * for a lock is stopped by a signal. Otherwise two of them would race for a row when a transaction ends.
  */
 export class Lockstep {
+  /** The first unlock of an advisory lock that failed while another session of its process had one. */
+  strayUnlock: { process: string; sql: string } | undefined;
   private readonly sessions: Session[] = [];
   /** In the order in which they began to wait. */
   private readonly waiting: Session[] = [];
@@ -78,6 +83,15 @@ export class Lockstep {
   shutDown(isHit: (process: string) => boolean): void {
     this.work(async () => {
       for (const session of this.sessions) if (isHit(session.name)) await this.terminate(session, ERRORS.shutdown);
+    });
+  }
+
+  describeSessions(): SessionState[] {
+    const open = this.sessions.filter(({ backend }) => backend);
+    return open.map((session) => {
+      const { name: process, pid, step, sql, status, advisoryLockSql } = session;
+      const isInTransaction = status !== "I" && !this.waiting.includes(session);
+      return { process, pid, step, sql, isInTransaction, advisoryLockSql };
     });
   }
 
@@ -344,8 +358,26 @@ export class Lockstep {
     const tags = session.learn(reply);
     if (tags.some((tag) => REORGANISES.test(tag))) cluster.reorganised.add(session.backend!.database);
     if (tags.some((tag) => CHANGES_DIRECTORY.test(tag))) cluster.directory = await readDirectory(cluster.observer);
+    await this.noteAdvisoryLocks(session, reply);
     if (reply.length > 0) this.send(session, reply);
     this.watchIdle(session);
+  }
+
+  private async noteAdvisoryLocks(session: Session, reply: readonly Buffer[]): Promise<void> {
+    const { name, sql, backend } = session;
+    if (SESSION_LOCK.test(sql)) session.uncheckedLockSql = sql;
+    const { uncheckedLockSql } = session;
+    if (uncheckedLockSql === undefined) return;
+    const isRefusal = (message: Buffer) =>
+      wire.readType(message) === "N" && wire.readField(message, "M").startsWith("you don't own a lock");
+    const isOfSibling = (other: Session) => other.name === name && other.backend && other.advisoryLockSql;
+    if (reply.some(isRefusal) && this.sessions.some((other) => other !== session && isOfSibling(other)))
+      this.strayUnlock ??= { process: name, sql };
+    // Within a transaction, its own locks would count, too.
+    if (!session.isIdle) return;
+    session.uncheckedLockSql = undefined;
+    const hasLock = await hasAdvisoryLock(this.cluster.observer, backend!.pid);
+    session.advisoryLockSql = hasLock ? (session.advisoryLockSql ?? uncheckedLockSql) : undefined;
   }
 
   private watchIdle(session: Session): void {

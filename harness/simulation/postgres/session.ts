@@ -31,6 +31,10 @@ export class Session {
   /** True: after an error, the server passes over all until Sync. */
   skips = false;
   listens = false;
+  /** The last statement that named an advisory lock, until the server has been asked what came of it. */
+  uncheckedLockSql: string | undefined;
+  /** The statement since which it has an advisory lock outside a transaction. */
+  advisoryLockSql: string | undefined;
   isReusable = true;
   isClosed = false;
   loginNs = 0;

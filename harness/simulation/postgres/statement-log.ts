@@ -30,7 +30,7 @@ export function classifyStatement(sql: string): string {
   });
 }
 
-function showStatement(sql: string, values: readonly (string | null)[]): string {
+export function showStatement(sql: string, values: readonly (string | null)[]): string {
   const text = simplify(sql)
     .replace(/^\w+/, (verb) => verb.toUpperCase())
     // The columns that an ORM lists would hide the table and the condition.

@@ -273,6 +273,13 @@ export class RedisModel {
     return this.#databases[db]?.copy(key);
   }
 
+  /** The keys of all databases, also those that have expired and are not deleted yet. */
+  listKeys(): { key: string; expires: boolean }[] {
+    return this.#databases.flatMap(({ stored }) =>
+      Array.from(stored, ([key, { expiresAtMs }]) => ({ key, expires: expiresAtMs !== NEVER })),
+    );
+  }
+
   /** Every key of every database with what it holds, for comparisons. */
   *entries(): Generator<{ db: number; key: string; entry: StoredEntry }> {
     for (const [db, database] of this.#databases.entries())

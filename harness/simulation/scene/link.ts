@@ -64,6 +64,8 @@ export interface LinkWatcher {
   arriving(link: Link, kind: string): void;
   /** Undefined: the run keeps no timeline. */
   record: ((link: Link, kind: TimelineEntry["kind"], text: string, whole?: string) => TimelineEntry) | undefined;
+  /** The client gets bytes from the server now. */
+  replying(link: Link): void;
   closed(link: Link): void;
 }
 
@@ -215,6 +217,7 @@ export class Link implements Wire {
     if (this.isCut) return;
     if (this.statements) this.statements.received(bytes);
     else if (this.watcher.record) this.recordReply(bytes);
+    this.watcher.replying(this);
     this.client.receive(bytes);
     const { afterReply } = this;
     this.afterReply = undefined;

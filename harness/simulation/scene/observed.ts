@@ -47,10 +47,21 @@ export interface Remarks {
   masked: string[];
 }
 
+/** Another load of a simulation. A schedule names it as its `trial`. */
+export interface LoadOffer {
+  name: string;
+  /** Where its faults strike: at the kinds of commands that the usual load lacks, or at a statement in the midst of it. */
+  aimsAt: "new kinds" | "statements";
+}
+
 /** What one run of a simulation showed. */
 export interface Observed {
   /** The trials of a simulation that has several. Only a schedule that names none gets them. */
   trials?: TrialOffer[] | undefined;
+  /** Only a simulation that offers work for as long as a fault is repeated has them. */
+  loads?: LoadOffer[] | undefined;
+  /** What stayed behind in the servers: a sentence for each subject. */
+  residue?: Record<string, string> | undefined;
   /** What a reference has left. */
   outcome?: unknown;
   /** Only a run that keeps more than usual has them. They spare another process the work. */

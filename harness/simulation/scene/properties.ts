@@ -19,6 +19,8 @@ export interface Violation {
   atMs: number;
   /** Orders the findings of one search: 0 is the gravest. Default: 0. */
   rank?: number | undefined;
+  /** The words that name the job to which it happened, and those of all other jobs. They choose the excerpt. */
+  jobs?: { own: string[]; others: string[] } | undefined;
 }
 
 const assertions = new Map<string, string>();

@@ -1,4 +1,5 @@
 import { type CommandFault, effectOf } from "../../contracts/command-fault.ts";
+import { groupBy } from "../../core/collections.ts";
 import { findKeys } from "../../redis/commands.ts";
 import type { Link, Request } from "./link.ts";
 import type { StruckFault } from "./observed.ts";
@@ -28,7 +29,14 @@ export class RequestLog {
   }
 
   listFaults(): StruckFault[] {
-    return [...this.struck].map(([{ sent }, { fault, entry }]) => ({
+    // A repeated fault is listed where it struck first, with the count of its last time.
+    const byPlace = groupBy([...this.struck], ([, { fault }]) => JSON.stringify(fault.at));
+    const firsts = [...byPlace.values()].map((same) => ({
+      ...same[0]![0],
+      ...same[0]![1],
+      fault: same.at(-1)![1].fault,
+    }));
+    return firsts.map(({ sent, fault, entry }) => ({
       fault: { ...fault, at: { ...fault.at, command: withTitles(fault.at.command) } },
       atMs: entry.atMs,
       touches: entry.touches ?? [],

@@ -4,6 +4,7 @@ import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
+import { looksLikeError } from "../../core/words.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { covers, nameFaults } from "../../verdict/finding-key.ts";
 import { findOwnPlace, listFrames } from "../places.ts";
@@ -19,6 +20,9 @@ import { Steering } from "./steering.ts";
 import { Switchboard } from "./switchboard.ts";
 import { cut, type RecordedEntry, Timeline, withTitles } from "./timeline.ts";
 import { TEST, Traffic } from "./traffic.ts";
+
+/** The error that ended a process is looked for in so many of its lines. */
+const LAST_LINES = 30;
 
 interface Invariant {
   name: string;
@@ -57,6 +61,8 @@ export class Scene {
   error: unknown;
   readonly timeline: Timeline | undefined;
   trials: Observed["trials"];
+  loads: Observed["loads"];
+  residue: Observed["residue"];
   outcome: unknown;
   readonly remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
   private readonly crashes = new Set<string>();
@@ -138,7 +144,9 @@ export class Scene {
       this.crashes.add(`${group} ${endOf(exit)}${place ? ` (${basename(place)})` : ""}`);
     } else {
       const isTelling = ({ process, text }: OutputLine) => process === name && !/^\s*(at .*|\W*)$/.test(text);
-      const last = exit.error === undefined ? this.output.entries.findLast(isTelling) : undefined;
+      const lines = exit.error === undefined ? this.output.entries.filter(isTelling).slice(-LAST_LINES) : [];
+      // An error is often printed with its fields, so its message is not the last line.
+      const last = lines.findLast(({ text }) => looksLikeError(text)) ?? lines.at(-1);
       const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${cut(stripVTControlCharacters(last.text), 300)}` : ""}`;
       this.violate({ property: NO_CRASH, message, place: findOwnPlace(readStack(error)), atMs: exit.atMs }, name);
     }
@@ -256,6 +264,8 @@ export class Scene {
       ...(this.passedOver.length > 0 && { passedOver: this.passedOver, isCutShort: this.isCutShort }),
       gap: this.gap,
       trials: this.trials,
+      loads: this.loads,
+      residue: this.residue && blankSecretsIn(this.residue),
       outcome: this.outcome,
       references: keeps && this.order.references,
       remarks: blankSecretsIn(this.remarks),

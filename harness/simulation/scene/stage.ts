@@ -38,6 +38,25 @@ export interface StagedProcess {
   changeClock(change: ClockChange): void;
 }
 
+export interface StoredKey {
+  key: string;
+  expires: boolean;
+}
+
+/** An open session of PostgreSQL. */
+export interface SessionState {
+  process: string;
+  pid: number;
+  /** It changes with each statement. */
+  step: number;
+  /** Its last statement. */
+  sql: string;
+  /** True: it is idle, and its transaction is open. */
+  isInTransaction: boolean;
+  /** The statement after which it had an advisory lock outside a transaction, as it still does. */
+  advisoryLockSql: string | undefined;
+}
+
 /** The PostgreSQL of a stage. */
 export interface StagedPostgres {
   /**
@@ -47,6 +66,10 @@ export interface StagedPostgres {
   accept(client: Wire, process: string, from: number): Wire;
   /** Ends the connections of these processes as a fast shutdown does. Their transactions roll back. */
   shutDown(isHit: (process: string) => boolean): void;
+  /** Only virtual time has these two. */
+  listSessions?(): SessionState[];
+  /** The first unlock of an advisory lock that failed while another session of its process had one. */
+  findStrayUnlock?(): { process: string; sql: string } | undefined;
 }
 
 /** Where a simulation takes place: in virtual time, or on real processes and a real Redis. Everything in this folder works on both. */
@@ -63,6 +86,8 @@ export interface Stage {
   start(launch: Launch, events: ProcessEvents): StagedProcess;
   /** @param from the number of the process. 0: the simulation itself */
   dialRedis(client: Wire, from: number, server: number): Wire;
+  /** The keys of the first server. Only virtual time can read them without a command. */
+  listKeys?(): StoredKey[];
   flushScripts(server: number): Promise<void>;
   /** Makes a server refuse commands, for about this long. Returns the function that ends it. */
   trouble(server: number, trouble: Trouble, ms: number): Promise<() => unknown>;

@@ -18,7 +18,7 @@ import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
 import { RequestLog } from "./request-log.ts";
 import type { TimedCommand } from "./steering.ts";
-import { MOST_ENTRIES, type Timeline } from "./timeline.ts";
+import { MOST_ENTRIES, type Timeline, withoutIds } from "./timeline.ts";
 
 /** The lane of the simulation's own code. */
 export const TEST = "test";
@@ -38,6 +38,16 @@ interface Sent {
   before: Sent | undefined;
   /** The names of the commands that its script sent. */
   inner: string;
+}
+
+/** How a process has used one of its connections. */
+interface Use {
+  /** When it first carried anything, and when last. */
+  openedMs: number;
+  activeMs: number;
+  /** The kind of its last command, other than a ROLLBACK, and whether a fault met it. */
+  last: { kind: string; wasStruck: boolean } | undefined;
+  kinds: Set<string>;
 }
 
 export interface TrafficOptions {
@@ -60,12 +70,16 @@ export class Traffic implements LinkWatcher {
   readonly struckAtMs: number[] = [];
   readonly order: TimedCommand[] = [];
   readonly ttlsMs = new Set<number>();
+  /** The patterns of the keys that a command has given a TTL. */
+  readonly expiring = new Set<string>();
+  readonly uses = new Map<Link, Use>();
   readonly requests = new RequestLog();
   shape = 0;
   readonly record: LinkWatcher["record"];
   readonly closed: LinkWatcher["closed"];
   private readonly options: TrafficOptions;
   private readonly counts = new Map<string, number>();
+  private readonly strikes = new Map<CommandFault, { index: number; times: number }>();
   private sent: Sent[] = [];
   private readonly lastOf = new Map<Link | Actor, Sent>();
   private running: Sent | undefined;
@@ -98,6 +112,9 @@ export class Traffic implements LinkWatcher {
     const at = { process: actor.name, command, nth };
     this.shape = (Math.imul(this.shape, 31) + Math.round(nowMs() * 1e3) + actor.number + command.length) | 0;
     if (timeline && this.order.length < MOST_ENTRIES) this.order.push({ atMs: nowMs(), ...at });
+    const use = this.noteUse(link);
+    use.kinds.add(command);
+    if (command !== "ROLLBACK") use.last = { kind: command, wasStruck: false };
     if (!isOpen()) return undefined;
     const sent = {
       at,
@@ -111,22 +128,51 @@ export class Traffic implements LinkWatcher {
     };
     this.lastOf.set(actor, sent).set(link, sent);
     if (this.sent.length < MOST_COMMANDS && !link.isToItself) this.sent.push(sent);
+    const isDue = ({ at: first, times = 1 }: CommandFault) => nth >= first.nth && nth < first.nth + times;
     const fault = faults.find(
-      (one) => one.at.nth === nth && one.at.process === at.process && isCommand(one.at.command, command),
+      (one) => isDue(one) && one.at.process === at.process && isCommand(one.at.command, command),
     );
     // The shrinker tries other faults at a command without knowing its traits.
     if (!fault || (link.isToReceiver && !canStrike(fault, { traits: OF_AN_EFFECT }))) return undefined;
+    use.last = { kind: command, wasStruck: true };
     this.strike(fault, link, actor);
     return fault;
   }
 
+  replying(link: Link): void {
+    if (link.actor) this.noteUse(link);
+  }
+
+  private noteUse(link: Link): Use {
+    const nowMs = this.options.nowMs();
+    const use = this.uses.get(link) ?? { openedMs: nowMs, activeMs: nowMs, last: undefined, kinds: new Set() };
+    use.activeMs = nowMs;
+    if (this.uses.size < MOST_COMMANDS) this.uses.set(link, use);
+    return use;
+  }
+
+  /** How often the repeated faults of the schedule have still to strike. */
+  get repeatsLeft(): number {
+    const countLeft = (fault: CommandFault) => (fault.times ? fault.times - (this.strikes.get(fault)?.times ?? 0) : 0);
+    return this.options.faults.reduce((sum, fault) => sum + countLeft(fault), 0);
+  }
+
+  /** The search aims no fault at the commands until now. */
+  forgetCommands(): void {
+    this.sent = [];
+  }
+
   private strike(fault: CommandFault, link: Link, actor: Actor): void {
     const note = (kind: TimelineEntry["kind"], text: string) => this.record?.(link, kind, text);
-    this.struck.push(fault);
-    this.struckAtMs.push(this.options.nowMs());
+    // A repeated fault is listed once, with the number of times that it has struck.
+    const { times: _, ...once } = fault;
+    const strikes = remembered(this.strikes, fault, () => ({ index: this.struck.length, times: 0 }));
+    strikes.times += 1;
+    this.struck[strikes.index] = strikes.times > 1 ? { ...fault, times: strikes.times } : once;
+    this.struckAtMs[strikes.index] ??= this.options.nowMs();
     this.sent = [];
     const entry = note("fault", `${fault.at.command}: ${effectOf(fault)}`);
-    if (entry) this.requests.addFault(link, fault, entry);
+    if (entry) this.requests.addFault(link, this.struck[strikes.index]!, entry);
     this.options.strike(fault, link, actor, () => note("life", `${nameFault(fault)} is over`));
   }
 
@@ -141,6 +187,7 @@ export class Traffic implements LinkWatcher {
     if (client === "lua" && running && !running.inner.includes(` ${name},`)) running.inner += ` ${name},`;
     const ttlMs = readTtlMs(name, words.slice(1), atMs) ?? 0;
     if (ttlMs > 0 && this.ttlsMs.size < 1_000) this.ttlsMs.add(ttlMs);
+    if (ttlMs > 0 && this.expiring.size < 1_000) this.expiring.add(withoutIds(words[1]!));
   }
 
   /** How often a process has sent each kind of command, the most frequent first. */

@@ -35,11 +35,15 @@ export function onceEach<Schedule, Outcome>(run: (schedule: Schedule) => Promise
 /** Lengths that are easy to read. A fault is not cut to the very edge of its effect, because a real run would then miss it. */
 const ROUND_MS = [1, 10, 100, 1e3, 1e4, 1e5, 1e6].flatMap((unit) => [10, 20, 50].map((step) => step * unit));
 
-/** The lists with one fault less, and then those with one fault that is about a tenth or half as long. */
-export function* smallerFaults<Fault extends Pick<CommandFault, "ms">>(faults: readonly Fault[]): Generator<Fault[]> {
+/** The lists with one fault less, and then those with one fault that is rarer, or about a tenth or half as long. */
+export function* smallerFaults<Fault extends Pick<CommandFault, "ms" | "times">>(
+  faults: readonly Fault[],
+): Generator<Fault[]> {
   for (const index of faults.keys()) yield faults.toSpliced(index, 1);
   for (const [index, fault] of faults.entries()) {
-    const { ms = 0 } = fault;
+    const { ms = 0, times } = fault;
+    if (times) yield faults.with(index, { ...fault, times: undefined });
+    if (times && times > 3) yield faults.with(index, { ...fault, times: Math.ceil(times / 2) });
     for (const share of [0.1, 0.6]) {
       const shorterMs = ROUND_MS.findLast((round) => round <= share * Math.abs(ms));
       if (shorterMs) yield faults.with(index, { ...fault, ms: Math.sign(ms) * shorterMs });

@@ -176,6 +176,8 @@ export class Strategy {
   private readonly longestMs: number;
   private readonly seed: number;
   private drawn = 0;
+  /** True: `next` has given all schedules of the first pass. */
+  isFirstPassDrawn = false;
 
   /**
    * @param commands those of the run with this seed and without faults
@@ -294,6 +296,7 @@ export class Strategy {
 
   private draw(): FaultSchedule {
     const first = this.firstPass.next().value;
+    this.isFirstPassDrawn = !first;
     const single = first ?? (++this.drawn % 2 === 0 ? this.singles.next().value : undefined);
     if (single) {
       this.aims.set(single.schedule, { command: single.command, isFirst: single === first });

@@ -16,7 +16,16 @@ import type { RunOrder } from "../scene/observed.ts";
 import { ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { listVariables } from "../scene/sim.ts";
-import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, StagedPostgres, Wire } from "../scene/stage.ts";
+import type {
+  Accept,
+  InjectedWorker,
+  Launch,
+  ProcessEvents,
+  Stage,
+  StagedPostgres,
+  StoredKey,
+  Wire,
+} from "../scene/stage.ts";
 import { withTitles } from "../scene/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { withTransports } from "../scene/transports.ts";
@@ -150,6 +159,8 @@ export class VirtualStage implements Stage {
     this.postgres = lockstep && {
       accept: (client, name, from) => this.dialPostgres(client, name, from),
       shutDown: (isHit) => void this.after(0, () => lockstep.shutDown(isHit)),
+      listSessions: () => lockstep.describeSessions(),
+      findStrayUnlock: () => lockstep.strayUnlock,
     };
     this.test = new Program({ name: TEST, file, args: [], env: listVariables(this), seed }, this.inherited, time, {
       printed: (text) => scene.note(TEST, "output", text.trimEnd()),
@@ -273,6 +284,10 @@ export class VirtualStage implements Stage {
     const isProxied = injector !== undefined && from > 0;
     const accepted = isProxied ? injector.accept(side, from, index) : server.isAlive && server.accept(side, from === 0);
     return accepted ? this.wireOf(accepted, !isProxied) : this.refuse(side);
+  }
+
+  listKeys(): StoredKey[] {
+    return this.servers[0]!.model.listKeys();
   }
 
   private dialPostgres(client: Wire, name: string, from: number): Wire {

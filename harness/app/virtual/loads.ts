@@ -1,0 +1,81 @@
+// The work during which the search injects its faults. A schedule names its load, unless it is the usual one.
+import type { LoadOffer } from "../../simulation/scene/observed.ts";
+import type { StoredWork } from "../infer/stored-work.ts";
+import { isUndone } from "../judge/guarantee.ts";
+import { jobsOf } from "../plan.ts";
+import { isEndless, type Testbed, waitUntil } from "../trial/testbed.ts";
+import type { Service } from "./service.ts";
+
+/** Faults may be injected, and last, for this long. */
+const WINDOW_MS = 60_000;
+/** Work comes this often while a fault lasts. */
+const OFFER_EVERY_MS = 10_000;
+/** The default pools of pg, postgres.js, Knex and TypeORM have 10 connections. */
+const BURST_FOR_EACH_WORKER = 12;
+/** A fault is no longer repeated once it has met no command in this many offers of work. */
+const MOST_IDLE_OFFERS = 4;
+
+/** The other loads that suit this program. */
+export function listLoads(service: Service): LoadOffer[] {
+  const { plan, place } = service;
+  const loads: LoadOffer[] = [];
+  // A restart would meet a job of a program that never rests.
+  if (!isEndless(service)) loads.push({ name: "cold", aimsAt: "new kinds" });
+  const canBurst = plan.work.from === "requests" || plan.work.from === "bullmq";
+  if (canBurst && place.scene.stage.postgres) loads.push({ name: "burst", aimsAt: "statements" });
+  return loads;
+}
+
+export async function offerLoad(service: Service, bed: Testbed, stored: StoredWork): Promise<void> {
+  const { plan, clock, load, loadName } = service;
+  const { traffic } = service.place.scene;
+  if (loadName === "cold") await startCold(service, bed, stored);
+  const startMs = clock.nowMs();
+  const leftMs = () => startMs + WINDOW_MS - clock.nowMs();
+  if (loadName === "burst") await load.add(BURST_FOR_EACH_WORKER * plan.workers, { isAtOnce: true });
+  else await load.add(jobsOf(plan.work));
+  await clock.sleep(isEndless(service) ? 2 * service.paceMs + 1_000 : 100);
+  await feedRepeats(service, leftMs);
+  await workWhileFaultsLast(service, bed, leftMs());
+  // Timers send their commands while nothing else happens.
+  if (loadName === "cold") await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
+}
+
+/** New processes after a quiet hour: some commands are sent only at a start, at the first request, or when a key has expired. */
+async function startCold(service: Service, bed: Testbed, stored: StoredWork): Promise<void> {
+  const { workers, place } = service;
+  await bed.restartWorkers(async () => {
+    await stored.letAnHourPass([]);
+    place.scene.traffic.forgetCommands();
+    for (const actor of workers) actor.hasReachedRedis = false;
+  });
+  await service.awaitStart();
+  service.wasStartStruck = service.hasHadFaults;
+}
+
+/** Offers work for as long as a fault wants to strike again, and still meets its command. */
+async function feedRepeats({ plan, clock, load, paceMs, place }: Service, leftMs: () => number): Promise<void> {
+  const { traffic } = place.scene;
+  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MOST_IDLE_OFFERS && leftMs() > 0; ) {
+    const before = traffic.repeatsLeft;
+    if (load.canAdd()) await load.add(2 * plan.workers);
+    await clock.sleep(Math.min(leftMs(), 1_000 + 2 * paceMs));
+    idleOffers = traffic.repeatsLeft < before ? 0 : idleOffers + 1;
+  }
+}
+
+async function workWhileFaultsLast(service: Service, { ledger }: Testbed, limitMs: number): Promise<void> {
+  const { plan, clock, load } = service;
+  const { struck, struckAtMs } = service.place.scene.traffic;
+  const isFaultOn = () =>
+    struck.some(({ name, ms = 0 }, index) => name !== "worker-clock" && struckAtMs[index]! + ms > clock.nowMs());
+  let offeredMs = clock.nowMs();
+  async function isOver(): Promise<boolean> {
+    if (!isFaultOn()) return load.pending() === 0 && !ledger().some(isUndone);
+    if (clock.nowMs() - offeredMs < OFFER_EVERY_MS || plan.work.from === "command") return false;
+    offeredMs = clock.nowMs();
+    await load.add(plan.workers);
+    return false;
+  }
+  await waitUntil(clock, isOver, limitMs);
+}

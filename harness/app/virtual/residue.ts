@@ -1,0 +1,102 @@
+// A probe shows that the service works now, and not that it is as it was. So the servers' state after a trial is compared with that after the baseline.
+import { groupBy } from "../../core/collections.ts";
+import { count } from "../../core/words.ts";
+import { showStatement } from "../../simulation/postgres/statement-log.ts";
+import type { SessionState, StoredKey } from "../../simulation/scene/stage.ts";
+import { cut, withoutIds } from "../../simulation/scene/timeline.ts";
+
+/** An open connection of a worker. Times are ms since the start. */
+export interface Connection {
+  process: string;
+  server: string;
+  openedMs: number;
+  /** When it last carried a request or a reply. */
+  activeMs: number;
+  /** The kind of its last command, and whether a fault met it. */
+  last: { kind: string; wasStruck: boolean } | undefined;
+  kinds: ReadonlySet<string>;
+}
+
+/** Facts from the servers and the network. Taking them sends nothing, so it does not change the run. */
+export interface Inventory {
+  keys: readonly StoredKey[];
+  /** The patterns of the keys that a command has given a TTL so far. */
+  expiring: ReadonlySet<string>;
+  sessions: readonly SessionState[];
+  connections: readonly Connection[];
+  /** All connections so far, also those that are closed. */
+  opened: readonly Connection[];
+}
+
+export interface Leftover {
+  /** The same for the same mistake, in whichever schedule and process. */
+  subject: string;
+  /** The same in two inventories only if nothing has touched it in between. */
+  identity: string;
+  /** As a sentence. */
+  text: string;
+}
+
+export const findResidue = (baseline: Inventory, now: Inventory): Leftover[] => [
+  ...findImmortalKeys(baseline, now),
+  ...findAbandonedConnections(now),
+  ...findOpenTransactions(baseline, now),
+  ...findAdvisoryLocks(baseline, now),
+];
+
+function findImmortalKeys(baseline: Inventory, now: Inventory): Leftover[] {
+  const lasting = new Set(baseline.keys.filter(({ expires }) => !expires).map(({ key }) => withoutIds(key)));
+  const alwaysExpired = (pattern: string) => baseline.expiring.has(pattern) && !lasting.has(pattern);
+  return now.keys
+    .filter(({ key, expires }) => !expires && alwaysExpired(withoutIds(key)))
+    .map(({ key }) => ({
+      subject: `key ${withoutIds(key)}`,
+      identity: `key ${key}`,
+      text: `The key ${cut(key, 80)} has no TTL, so it stays for ever. Without faults, such keys always expire.`,
+    }));
+}
+
+/** No pool opens a connection while it has an idle one. So the process has lost track of the old one. */
+function findAbandonedConnections({ connections, opened }: Inventory): Leftover[] {
+  const replaces = (next: Connection, old: Connection) =>
+    next.process === old.process &&
+    next.server === old.server &&
+    next.openedMs > old.activeMs &&
+    next.kinds.has(old.last!.kind);
+  const abandoned = connections.filter((old) => old.last?.wasStruck && opened.some((next) => replaces(next, old)));
+  return [...groupBy(abandoned, ({ process, server }) => `${process} ${server}`).values()].map((same) => {
+    const { process, server, last, openedMs, activeMs } = same[0]!;
+    const which = same.length === 1 ? "a connection" : count(same.length, "connection");
+    return {
+      subject: `connection ${server} ${last!.kind}`,
+      identity: `connection ${process} ${openedMs} ${activeMs}`,
+      text: `${process} keeps ${which} to ${server} open and unused since its ${nameKind(last!.kind)}, and opens new ones. Give a client back to its pool, or close it, also after an error.`,
+    };
+  });
+}
+
+const nameKind = (kind: string): string => kind.replace(/ #\w+$/, "");
+
+function findOpenTransactions(baseline: Inventory, now: Inventory): Leftover[] {
+  const listOpen = ({ sessions }: Inventory) => sessions.filter(({ isInTransaction }) => isInTransaction);
+  if (listOpen(now).length <= listOpen(baseline).length) return [];
+  return listOpen(now).map(({ process, pid, step, sql }) => ({
+    subject: "transaction",
+    identity: `transaction ${pid} ${step}`,
+    text: `A session of ${process} is idle in a transaction, after ${showStatement(sql, [])}. Send BEGIN and its COMMIT or ROLLBACK on one client, also after an error.`,
+  }));
+}
+
+function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leftover[] {
+  const listHolders = ({ sessions }: Inventory) => sessions.filter(({ advisoryLockSql }) => advisoryLockSql);
+  if (listHolders(now).length <= listHolders(baseline).length) return [];
+  return listHolders(now).map(({ process, pid, advisoryLockSql }) => ({
+    subject: "advisory lock",
+    identity: `advisory lock ${pid}`,
+    text: `A session of ${process} still has the advisory lock of ${showStatement(advisoryLockSql!, [])}.`,
+  }));
+}
+
+/** One sentence for each subject. */
+export const describeResidue = (leftovers: readonly Leftover[]): Record<string, string> =>
+  Object.fromEntries(leftovers.toReversed().map(({ subject, text }) => [subject, text]));

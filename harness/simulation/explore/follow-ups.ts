@@ -1,0 +1,127 @@
+// The schedules that a simulation asks for beside those of the strategy: faults under its other loads, and a fault that strikes again and again.
+import type { CommandFault, CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
+import { groupBy } from "../../core/collections.ts";
+import type { Shard } from "../../results/shards.ts";
+import type { Observed } from "../scene/observed.ts";
+import { dealTo } from "../search/split.ts";
+import { canStrike, type FaultSchedule, type SeenCommand } from "../search/strategy.ts";
+
+/** A pool has 10 connections by default, and seldom more than 20. */
+export const MOST_TIMES = 25;
+/** A residue may come of many faults. So many of them are repeated. */
+const REPEATS_OF_A_RESIDUE = 2;
+/** Each schedule of another load costs more than a usual one. So only this many kinds of commands get faults in it. */
+const MOST_KINDS = 12;
+/** What breaks a command, its connection or its process. */
+const BREAKING: readonly CommandFaultName[] = [
+  "worker-kill",
+  "reset",
+  "redis-kill",
+  "postgres-close",
+  "postgres-cancel",
+];
+
+/** Something that a schedule has left behind. */
+export interface Residue {
+  subject: string;
+  /** The first schedule that left it, or a later one with fewer faults. */
+  schedule: FaultSchedule;
+}
+
+export class FollowUps {
+  private readonly drawn = new WeakSet<FaultSchedule>();
+  /** They come before the strategy's schedules. */
+  private readonly urgent: FaultSchedule[] = [];
+  /** They come after the strategy's first pass. */
+  private readonly later: FaultSchedule[] = [];
+  private readonly found = new Map<string, Residue & { repeats: number }>();
+  private readonly plain: Observed;
+  private readonly variants: readonly FaultVariant[];
+  private readonly shard: Shard;
+  /** How many have still to run. */
+  left = 0;
+
+  /** @param plain the run without faults */
+  constructor(seed: number, plain: Observed, variants: readonly FaultVariant[], shard: Shard) {
+    this.plain = plain;
+    this.variants = variants;
+    this.shard = shard;
+    if (!plain.loads || variants.length === 0) return;
+    for (const { name } of plain.loads) this.add(this.urgent, [{ seed, trial: [name], faults: [] }]);
+    // A client that is not given back after its connection broke leaves nothing that a server could see.
+    const closes = this.aim(plain.commands, ({ name }) => name === "postgres-close", 0);
+    const repeated = closes.map((fault) => ({ seed, faults: [{ ...fault, times: MOST_TIMES }] }));
+    this.add(this.later, dealTo(shard, repeated));
+  }
+
+  get residues(): Residue[] {
+    return [...this.found.values()];
+  }
+
+  has(schedule: FaultSchedule): boolean {
+    return this.drawn.has(schedule);
+  }
+
+  next(isFirstPassOver: boolean): FaultSchedule | undefined {
+    return this.urgent.shift() ?? (isFirstPassOver ? this.later.shift() : undefined);
+  }
+
+  /** Takes note of any schedule of the search that has run. */
+  learn(schedule: FaultSchedule, run: Observed): void {
+    if (this.drawn.has(schedule)) this.left -= 1;
+    const isSound = !run.violation && !run.passedOver && run.gap === undefined;
+    if (schedule.trial && schedule.faults.length === 0 && isSound) this.aimAtLoad(schedule, run.commands);
+    for (const subject of Object.keys(run.residue ?? {}))
+      if (!this.plain.residue?.[subject]) this.noteResidue(subject, { ...schedule, faults: run.struck });
+  }
+
+  private aimAtLoad(calm: FaultSchedule, commands: readonly SeenCommand[]): void {
+    const { aimsAt } = this.plain.loads!.find(({ name }) => name === calm.trial![0])!;
+    const usual = new Set(this.plain.commands.map(({ kind }) => kind));
+    const unusual = commands.filter(({ kind }) => !usual.has(kind));
+    const faults =
+      aimsAt === "new kinds"
+        ? this.aim(unusual, ({ name }) => BREAKING.includes(name), 0)
+        : this.aim(commands, ({ name }) => name === "postgres-cancel", 0.5);
+    const schedules = faults.map((fault) => ({ ...calm, faults: [fault] }));
+    this.add(this.later, dealTo(this.shard, schedules));
+  }
+
+  /** The wanted faults at one command of each kind. @param share 0: the first of its kind. 0.5: one in the middle */
+  private aim(
+    commands: readonly SeenCommand[],
+    isWanted: (variant: FaultVariant) => boolean,
+    share: number,
+  ): CommandFault[] {
+    // The first length of a fault is enough.
+    const variants = [
+      ...groupBy(this.variants.filter(isWanted), ({ name, isBefore }) => `${name} ${isBefore}`).values(),
+    ];
+    const fitting = commands.filter((command) => variants.some(([variant]) => canStrike(variant!, command)));
+    const kinds = [...groupBy(fitting, ({ kind }) => kind).values()].slice(0, MOST_KINDS);
+    return kinds.flatMap((same) => {
+      const command = same[Math.floor(share * same.length)]!;
+      return variants.flatMap(([variant]) => (canStrike(variant!, command) ? { at: command.at, ...variant! } : []));
+    });
+  }
+
+  private noteResidue(subject: string, schedule: FaultSchedule): void {
+    const known = this.found.get(subject) ?? { subject, schedule, repeats: 0 };
+    this.found.set(subject, known);
+    if (weigh(schedule) < weigh(known.schedule)) known.schedule = schedule;
+    if (weigh(schedule) !== 1 || known.repeats >= REPEATS_OF_A_RESIDUE) return;
+    known.repeats += 1;
+    this.add(this.urgent, [{ ...schedule, faults: [{ ...schedule.faults[0]!, times: MOST_TIMES }] }]);
+  }
+
+  private add(queue: FaultSchedule[], schedules: Iterable<FaultSchedule>): void {
+    for (const schedule of schedules) {
+      queue.push(schedule);
+      this.drawn.add(schedule);
+      this.left += 1;
+    }
+  }
+}
+
+/** How often the faults of a schedule strike. */
+export const weigh = ({ faults }: FaultSchedule): number => faults.reduce((sum, { times = 1 }) => sum + times, 0);

@@ -1,0 +1,36 @@
+import { expect, test } from "vitest";
+import { findResidue } from "../../../../harness/app/virtual/residue.ts";
+
+const inventory = (more = {}) => ({
+  keys: [],
+  expiring: new Set(),
+  sessions: [],
+  connections: [],
+  opened: [],
+  ...more,
+});
+const subjects = (before, now) => findResidue(inventory(before), inventory(now)).map(({ subject }) => subject);
+
+test("a key without a TTL is residue only if such keys always had one", () => {
+  const [expiring, keys] = [new Set(["hits:*"]), [{ key: "hits:7", expires: false }]];
+  expect(subjects({ expiring }, { keys })).toEqual(["key hits:*"]);
+  expect(subjects({}, { keys })).toEqual([]);
+  expect(subjects({ expiring, keys: [{ key: "hits:1", expires: false }] }, { keys })).toEqual([]);
+});
+
+test("a connection is abandoned if a fault met it, and a new one took its work while it was idle", () => {
+  const last = { kind: "BEGIN", wasStruck: true };
+  const old = { process: "api-1", server: "PostgreSQL", openedMs: 0, activeMs: 10, last, kinds: new Set(["BEGIN"]) };
+  const beside = (next, own = old) => subjects({}, { connections: [own], opened: [own, { ...old, ...next }] });
+  expect(beside({ openedMs: 11 })).toEqual(["connection PostgreSQL BEGIN"]);
+  expect(beside({ openedMs: 9 })).toEqual([]);
+  expect(beside({ openedMs: 11, process: "api-2" })).toEqual([]);
+  expect(beside({ openedMs: 11 }, { ...old, last: { ...last, wasStruck: false } })).toEqual([]);
+});
+
+test("a transaction or an advisory lock is residue unless the baseline left as many", () => {
+  const session = { process: "api-1", pid: 1, step: 1, sql: "BEGIN", isInTransaction: true };
+  const sessions = [{ ...session, advisoryLockSql: "SELECT pg_advisory_lock(1)" }];
+  expect(subjects({}, { sessions })).toEqual(["transaction", "advisory lock"]);
+  expect(subjects({ sessions }, { sessions })).toEqual([]);
+});
