@@ -153,9 +153,9 @@ export function createLoad(options: LoadOptions): Load {
       if (work.from === "command") track(running, addBatch(work.command, mayFail));
       if (!("perSecond" in work)) return;
       const startedMs = performance.now();
-      const everyMs = isAtOnce ? 0 : 1000 / work.perSecond;
+      const everyMs = 1000 / work.perSecond;
       for (let index = 0; index < jobs; index++) {
-        await sleepUnlessAborted(startedMs + index * everyMs - performance.now(), signal);
+        if (!isAtOnce) await sleepUnlessAborted(startedMs + index * everyMs - performance.now(), signal);
         if (!signal.aborted) track(running, addJob(tries));
       }
     },

@@ -26,6 +26,6 @@ export function describeStrayUnlock({ stage }: Scene): string | undefined {
   const stray = stage.postgres?.findStrayUnlock?.();
   return (
     stray &&
-    `An advisory lock stayed, because the unlock went to another session: ${stray.process} sent ${showStatement(stray.sql, [])} on a connection that did not have the lock. Lock and unlock on one client, or use pg_advisory_xact_lock in a transaction.`
+    `An advisory lock stayed, because the unlock went to another session: ${stray.process} sent ${showStatement(stray.sql)} on a connection that did not have the lock. Lock and unlock on one client, or use pg_advisory_xact_lock in a transaction.`
   );
 }

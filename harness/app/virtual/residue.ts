@@ -83,7 +83,7 @@ function findOpenTransactions(baseline: Inventory, now: Inventory): Leftover[] {
   return listOpen(now).map(({ process, pid, step, sql }) => ({
     subject: "transaction",
     identity: `transaction ${pid} ${step}`,
-    text: `A session of ${process} is idle in a transaction, after ${showStatement(sql, [])}. Send BEGIN and its COMMIT or ROLLBACK on one client, also after an error.`,
+    text: `A session of ${process} is idle in a transaction, after ${showStatement(sql)}. Send BEGIN and its COMMIT or ROLLBACK on one client, also after an error.`,
   }));
 }
 
@@ -93,7 +93,7 @@ function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leftover[] {
   return listHolders(now).map(({ process, pid, advisoryLockSql }) => ({
     subject: "advisory lock",
     identity: `advisory lock ${pid}`,
-    text: `A session of ${process} still has the advisory lock of ${showStatement(advisoryLockSql!, [])}.`,
+    text: `A session of ${process} still has the advisory lock of ${showStatement(advisoryLockSql!)}.`,
   }));
 }
 

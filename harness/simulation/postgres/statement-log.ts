@@ -30,13 +30,13 @@ export function classifyStatement(sql: string): string {
   });
 }
 
-export function showStatement(sql: string, values: readonly (string | null)[]): string {
+export function showStatement(sql: string, values?: readonly (string | null)[]): string {
   const text = simplify(sql)
     .replace(/^\w+/, (verb) => verb.toUpperCase())
     // The columns that an ORM lists would hide the table and the condition.
     .replace(/^SELECT (?:(?! from ).){40,}?(?= from )/i, "SELECT …")
     .replace(/\b(password )'[^']*'/gi, "$1'***'")
-    .replace(/\$(\d+)/g, (_, nth: string) => showValue(values[Number(nth) - 1] ?? null, 12));
+    .replace(/\$(\d+)/g, (whole, nth: string) => (values ? showValue(values[Number(nth) - 1] ?? null, 12) : whole));
   return cut(text, 90);
 }
 
