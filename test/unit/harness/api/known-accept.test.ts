@@ -1,13 +1,16 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { join, relative } from "node:path";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { KNOWN_FILE } from "../../../../harness/api/config/common-options.ts";
 import { acceptRun } from "../../../../harness/api/known/accept.ts";
 import { readKnownFile } from "../../../../harness/api/known/file.ts";
+import * as counterexamples from "../../../../harness/api/simulation/counterexample.ts";
 import { RESULT_FILE } from "../../../../harness/results/store.ts";
+import * as searching from "../../../../harness/simulation/explore/search.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
 import { benchResult } from "../../../fixtures/results/bench-result.ts";
+import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
 function storedRun(result) {
   const cwd = mkdtempSync(join(tmpdir(), "holdfast-accept-"));
@@ -16,7 +19,10 @@ function storedRun(result) {
   return {
     cwd,
     accept: (more = {}) =>
-      acceptRun({ folder: cwd, path: undefined, reason: "", timeMs: undefined, ...more }, { cwd } as never),
+      acceptRun({ folder: cwd, path: undefined, reason: "", timeMs: undefined, ...more }, {
+        cwd,
+        progress: { note() {}, end() {} },
+      } as never),
     readFaults: (name = KNOWN_FILE) => readKnownFile(join(cwd, name)).map(({ faults }) => faults),
   };
 }
@@ -57,4 +63,46 @@ test("the findings go into the file that the run has read, unless another is nam
 
 test("a benchmark has nothing to accept", async () => {
   await expect(storedRun(benchResult()).accept()).rejects.toThrow("no findings that can be accepted");
+});
+
+describe("a search that found something goes on, for the findings behind the first", () => {
+  const behind = { property: "other", faults: ["reset"], message: "m" };
+  const searched = (more = {}) => ({ ...simulationResult(), search: { timeMs: 5, schedules: 7 }, ...more });
+
+  /** Accepts a stored search, and returns what the further searches were asked. */
+  async function acceptSearch(result, request = {}) {
+    const search = vi.spyOn(searching, "searchSimulation").mockResolvedValue({ passedOver: [behind] } as never);
+    const read = vi.spyOn(counterexamples, "readCounterexample").mockReturnValue({ simulation: "s" } as never);
+    onTestFinished(() => void vi.restoreAllMocks());
+    const { cwd, accept, readFaults } = storedRun(result);
+    const told = await accept(request);
+    const paths = read.mock.calls.map(([path]) => relative(cwd, path));
+    return { told, asked: search.mock.calls.map(([, options]) => options), paths, faults: readFaults() };
+  }
+
+  test("with its seed and its finding, for twice as long", async () => {
+    const { asked, paths, faults } = await acceptSearch(searched());
+    const known = [{ faults: ["worker-kill"] }];
+    expect(asked).toMatchObject([{ seed: 7, timeMs: 10, schedules: 14, isTimeGiven: false, collects: true, known }]);
+    expect([paths, faults]).toEqual([["counterexample.json"], [["worker-kill"], ["reset"]]]);
+  });
+
+  test.each([
+    [{}, { timeMs: 3 }, { timeMs: 3, isTimeGiven: true, schedules: undefined }],
+    [{ search: { timeMs: 5, schedules: 1 } }, {}, { schedules: 1 }],
+    [{ search: undefined }, {}, { timeMs: 20_000, schedules: undefined }],
+  ])("after %j and with %j, as %j", async (stored, request, options) => {
+    expect((await acceptSearch(searched(stored), request)).asked).toMatchObject([options]);
+  });
+
+  test("in a suite, each by itself, and not a replay or a search that passed", async () => {
+    const members = { a: {}, b: {}, c: { mode: "replay" }, d: { counterexample: undefined } };
+    const simulations = Object.entries(members).map(([name, more]) =>
+      searched({ simulation: name, folder: `simulations/${name}`, ...more }),
+    );
+    const { told, asked, paths } = await acceptSearch(searched({ simulations }));
+    expect(paths).toEqual(["simulations/a/counterexample.json", "simulations/b/counterexample.json"]);
+    expect(asked.map(({ known }) => known.length)).toEqual([1, 1]);
+    expect(told).toContain('  b: "other" with reset: m\n');
+  });
 });

@@ -131,3 +131,20 @@ test("a load script that ends with an error is refused work", () => {
 test("the names of the first batch are no guess", () => {
   expect(readLedger(plan, eventsOf(`${batchAt(1)};; 3 1 does 1;; 4 1 does 2`)).guess).toBeUndefined();
 });
+
+const ignored = (ms, job) => `${ms} 1 is shared-key {"job":"${job}","firstJob":"x","key":"k","text":"t"}`;
+
+test.each([
+  [`1 0 adds 3;; 2 0 adds 4;; 3 1 does /m/4;; ${ignored(4, "/m/3")}`, ["/m/3", "/m/4 3"]],
+  [`1 0 adds 3;; 2 1 does /m/3;; 3 0 adds 4;; ${ignored(3, "/m/4")}`, ["/m/3 2", "4"]],
+  [`1 0 adds 3;; 2 0 adds 4;; 3 1 does a;; ${ignored(4, "b")};; ${ignored(5, "b")}`, ["b", "a 3"]],
+  [`1 0 adds 3;; 2 0 adds 4;; 3 1 does a;; ${ignored(4, "a")}`, ["-", "a 3"]],
+  [`1 1 does a;; ${ignored(2, "b")};; ${ignored(3, "b")}`, ["a 1", "b"]],
+])("a request that its receiver ignored names work without an effect: %s", (story, expected) => {
+  expect(rows(story)).toEqual(expected);
+});
+
+test("work whose request was ignored owes an effect, also if nobody offered it", () => {
+  const { units } = readLedger(plan, eventsOf(`1 1 does a;; ${ignored(2, "b")}`));
+  expect(units.map(({ owesEffect }) => owesEffect)).toEqual([false, true]);
+});

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { GIVEN_STEP } from "../../../../harness/app/plan.ts";
+import { processOf } from "../../../../harness/app/record/events.ts";
 import { readRecord } from "../../../../harness/app/record/read-record.ts";
 import { parseRounds } from "../../../../harness/app/record/read-round.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
@@ -204,4 +205,41 @@ describe("incidents", () => {
     const { incidents } = watch(`200 1 answers 0 150;; 900 0 fault ${fault}`, { answerWithinMs: 100 });
     expect(incidents).toMatchObject([{ isUnavoidable, atNs: 200e6, evidence: [{ op: "deliver" }], lines: [] }]);
   });
+});
+
+test.each(["1 0 mark load-start", "1 1 does 7", step("crash")])("a round with %s has begun", (story) => {
+  expect(read([story]).rounds).toHaveLength(2);
+});
+
+test.each([
+  ["killed", true],
+  ["stopping", true],
+  ["crashed", true],
+  ["started", false],
+])("a process that is %s has ended: %s", (outcome, hasEnded) => {
+  const [, round] = read([`${step("crash")};; 1 2.3 is ${outcome} {"code":1}`]).rounds;
+  const process = processOf({ worker: 2, incarnation: 3 });
+  expect(round.endOf(process)?.outcome).toBe(hasEnded ? outcome : undefined);
+  expect(round.endOf(processOf({ worker: 2 }))).toBeUndefined();
+});
+
+test("a fault of a worker hits the process that had started last", () => {
+  const starts = "1 2 is started;; 5 2.2 is started;; 5 1.7 is started;; 6 2.3 is started";
+  const [, round] = read([
+    `${step("crash")};; ${starts};; 5 0 fault worker-kill worker:2;; 7 0 fault reset worker:2`,
+  ]).rounds;
+  expect(round.faults.map(({ process }) => process)).toEqual([processOf({ worker: 2, incarnation: 2 }), undefined]);
+});
+
+test.each([
+  ["output", true],
+  ["file", true],
+  ["requests", false],
+])("effects in %s are lines, which a kill can lose: %s", (source, seesLines) => {
+  expect(read([], { effects: { ...plan.effects, in: source } }).rounds[0].seesLines).toBe(seesLines);
+});
+
+test("lost work that has a name keeps it", () => {
+  const story = `${planned({ fault: "reset" })};; 1 0 adds 7;; 9 0 mark copies-ended {"undone":["a"]}`;
+  expect(read([story]).ledger.at(-1).name).toBe("7");
 });
