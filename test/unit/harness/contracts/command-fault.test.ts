@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { COMMAND_FAULTS, nameFault, writeFault } from "../../../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS, writeFault } from "../../../../harness/contracts/command-fault.ts";
 import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../../../harness/faults/registry.ts";
@@ -14,7 +14,14 @@ const context = {
   rounds: 1,
 };
 
-test.each(variantsOf(COMMAND_FAULTS, [1_650]))("the fault language reads the printed form of %j", (variant) => {
+const isOnlyInSearch = (name) => SEARCH_FAULTS[name].differs?.startsWith("The fault language does not have it");
+const inLanguage = COMMAND_FAULTS.filter((name) => !isOnlyInSearch(name));
+
+test.each(COMMAND_FAULTS.filter(isOnlyInSearch))("the fault language lacks %s, as the reference says", (name) => {
+  expect(() => readFaultPlan({ name: "test", text: name }, context)).toThrow("there is no fault");
+});
+
+test.each(variantsOf(inLanguage, [1_650]))("the fault language reads the printed form of %j", (variant) => {
   const plan = readFaultPlan({ name: "test", text: writeFault(variant) }, context);
   const [{ name, parameters, forMs }] = expandFaults(plan, context, () => randomStream(1, "target"));
   const { takesKeys } = context.faults.find((fault) => fault.name === name).effects(parameters);
