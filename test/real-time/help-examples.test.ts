@@ -63,7 +63,7 @@ test("every example in the help works as pasted", async () => {
       if (example.endsWith("--real")) continue;
       const cwd = await folderFor(example, env);
       const { exitCode, stderr } = await execa("sh", ["-c", example], { cwd, env, reject: false, input: "" });
-      const wrong = stderr.replaceAll(/^Wrote .*\n?/gm, "");
+      const wrong = stderr.replaceAll(/^(Wrote|This is the first) .*\n?/gm, "");
       expect(`${example}: ${exitCode} ${wrong}`).toMatch(name === "doctor" ? /: (0|69) / : /: 0 $/);
     }
   }
