@@ -167,7 +167,7 @@ describe("a metric that is not gated", () => {
     ["looks worse", pair(flat(2), near(2, 300)), false],
     ["is unchanged", pair(flat(8), flat(8)), true],
     ["of another lock regressed", pair(flat(8), near(8, 150), { group: "b" }), true],
-  ])("if a gated one %s, its own slowdown is shown: %3$s", (name, gated, isShown) => {
+  ])("shows its slowdown unless a gated one of its lock does: that one %s", (name, gated, isShown) => {
     const { metrics } = judgeMetrics([gated, pair(flat(8), near(8, 150), few)] as never, paired);
     expect(metrics.map(({ looksWorse }) => looksWorse)).toEqual([name === "looks worse", isShown]);
   });
