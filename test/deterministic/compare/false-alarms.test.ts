@@ -1,4 +1,6 @@
+import { randomLcg } from "d3-random";
 import { describe, expect, it } from "vitest";
+import { judgeMetrics } from "../../../reports/compare/judge.ts";
 import { alarms, bare, family } from "../../unit/reports/compare/simulation.ts";
 
 // The proof that the statistics keep what they promise, on simulated machines.
@@ -68,3 +70,15 @@ function normalShare(z: number): number {
     (0.3193815 + t * (-0.3565638 + t * (1.781478 + t * (-1.821256 + t * 1.330274))));
   return z > 0 ? 1 - tail : tail;
 }
+
+it("equal sides regress in both batches, and so fail, in less than 1 % of comparisons", () => {
+  const machine = { random: randomLcg(0.7), weather: 0.1, noise: 0.1 };
+  const regressed = () =>
+    judgeMetrics(family(machine, 11, "turns"), { paired: true })
+      .metrics.filter(({ verdict }) => verdict === "regressed")
+      .map(({ metric }) => metric);
+  const failures = Array.from({ length: 2_000 }, regressed).filter(
+    (first) => first.length > 0 && regressed().some((metric) => first.includes(metric)),
+  );
+  expect(failures.length).toBeLessThan(20);
+});
