@@ -84,10 +84,22 @@ describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { tim
     expect(result?.outcomes).toMatchObject([{ name: "postgres-restart", did: "returned errors" }]);
   });
 
-  test.concurrent("is reached by the default faults of the network", async ({ expect }) => {
-    const options = ["--env", "ONE_CLIENT=1", "--only-faults", "drop-idle", "--recover-within", "5s"];
-    const { classes, why } = await runApp([...orders, ...options], service);
+  test.concurrent("is reached by the default faults of the network, also in a service without Redis", async ({
+    expect,
+  }) => {
+    const options = [
+      "--env",
+      "ONE_CLIENT=1",
+      "--env",
+      "NO_REDIS=1",
+      "--only-faults",
+      "drop-idle",
+      "--recover-within",
+      "5s",
+    ];
+    const { result, classes, why } = await runApp([...orders, ...options], service);
     expect(classes, why).toEqual(["stuck process"]);
+    expect(result?.leftOut).toContainEqual(expect.stringContaining("the faults of Redis"));
   });
 
   test.concurrent("loses the reply to a statement that a fault names", async ({ expect }) => {

@@ -11,7 +11,8 @@ import { canBeAlone, harnessAlone } from "../e2e/one-loopback-address.ts";
 import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
 import { startHarness } from "../e2e/run-harness.ts";
 
-vi.setConfig({ testTimeout: 600_000, maxConcurrency: 5 });
+// The longest test waits for three minutes, and takes several times as long on a loaded machine.
+vi.setConfig({ testTimeout: 1_800_000, maxConcurrency: 5 });
 
 const worker = ["node", fixture("worker.mjs")];
 const service = ["node", fixture("service.mjs")];
@@ -187,6 +188,21 @@ test.concurrent("a worker that deletes the lock of another fails", async ({ expe
     ["node", fixture("deletes-lock.mjs")],
   );
   expect(states.ownership, why).toBe("violated");
+});
+
+test.concurrent("a job whose worker gave up the command that took it is stuck", async ({ expect }) => {
+  const faults = given("pause-between(command=LMOVE, key=waiting, on=effect#5, for=3s)");
+  const options = [...sent, "--start", enqueue, "--workers", "1", ...faults, "--recover-within", "5s"];
+  const { states, why } = await runApp(options, ["node", fixture("gives-up.mjs")]);
+  expect(states.recovery, why).toBe("violated");
+  expect(why).toMatch(/stuck in active:\d+/);
+});
+
+test.concurrent("a client of sentinels recovers after a failover", async ({ expect }) => {
+  const options = ["--request", "POST /orders/{id}", "--workers", "1", "--topology", "sentinel"];
+  const { result, states, why } = await runApp([...options, "--only-faults", "redis-failover"], service);
+  expect(result?.trials?.[1], why).toMatchObject({ fault: "redis-failover", struck: true });
+  expect(states.recovery, why).toBe("held");
 });
 
 test.concurrent("keys in two slots fail on a cluster", async ({ expect }) => {

@@ -76,6 +76,8 @@ export interface BaselineFacts {
   eager: readonly number[];
   listeners: readonly number[];
   producerUsesRedis: boolean;
+  /** True: no worker connected to Redis. */
+  usesOnlyPostgres: boolean;
   /** True: the producer reaches Redis through the proxy, so faults must name the workers. */
   isProducerProxied: boolean;
 }

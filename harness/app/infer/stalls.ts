@@ -1,12 +1,14 @@
-// Guesses whether a stall of the machine can have ended a lease.
+// Guesses whether a stall of the machine can have ended a lease, or made an answer late.
 import { duration } from "../../core/words.ts";
 import type { Trial } from "../judge/record.ts";
-import type { AppEvent } from "../record/events.ts";
+import { type AnswerEvent, type AppEvent, listAnswers, sentNs, WAITS_EVERY_MS } from "../record/events.ts";
 import type { Guess, Stated } from "./guess.ts";
 import type { SeenHold } from "./locks.ts";
 
 /** Libraries renew a lease at a third to a half of its length. A stall that is longer than this part can make the renewal late. */
 const PART_OF_LEASE = 1 / 3;
+
+const GUESS = "machine-stalls";
 
 /** The times in which a lease may have ended because the machine stalled. */
 export function findStalls(
@@ -14,7 +16,7 @@ export function findStalls(
   holds: readonly SeenHold[],
   stated: Stated,
 ): { stalls: Trial["stalls"]; guess?: Guess } {
-  if (stated?.["machine-stalls"] === false) return { stalls: [] };
+  if (stated?.[GUESS] === false) return { stalls: [] };
   const leaseNs = Math.min(...new Set(holds.map(({ grant }) => (grant.detail.leaseMs || Infinity) * 1e6)));
   const long = events
     .map((event) => ({ atNs: event.atNs, forNs: readStallMs(event) * 1e6 }))
@@ -24,8 +26,50 @@ export function findStalls(
   const evidence = `This machine stalled for ${duration(longestNs)}, which was taken to be enough to end a lease of ${duration(leaseNs)}.`;
   return {
     stalls: long.map(({ atNs, forNs }) => ({ startNs: atNs - forNs, endNs: atNs + leaseNs })),
-    guess: { name: "machine-stalls", isAssumed: true, evidence },
+    guess: { name: GUESS, isAssumed: true, evidence },
   };
+}
+
+/**
+ * Returns a function that says how much of the time of an answer may be due to the machine, in ms. A request also waits behind earlier ones,
+ * so the stalls count from the last moment at which its worker had no open request.
+ * Example: requests are open from 0 to 3 s and from 2 to 5 s, and the machine stalls from 1 to 2 s. Both may have lost 1,000 ms.
+ */
+export function measureDelayByStalls(events: readonly AppEvent[], stated: Stated): (answer: AnswerEvent) => number {
+  if (stated?.[GUESS] === false) return () => 0;
+  const stalls = events.filter((event) => readStallMs(event) > 0);
+  const busySinceNs = findBusyPeriods(listAnswers(events));
+  return (answer) => {
+    const fromNs = busySinceNs.get(answer)!;
+    return stalls.reduce((totalMs, stall) => totalMs + measureOverlapMs(stall, fromNs, answer.atNs), 0);
+  };
+}
+
+export const describeDelayGuess = (delayMs: number): Guess => ({
+  name: GUESS,
+  isAssumed: true,
+  evidence: `This machine kept the run waiting for ${duration(delayMs * 1e6)}, which was taken to be the cause of a late answer.`,
+});
+
+/** For each answer: since when its worker has had an open request without a break. */
+function findBusyPeriods(answers: readonly AnswerEvent[]): Map<AnswerEvent, number> {
+  const periods = new Map<number, { startNs: number; endNs: number }>();
+  const busySinceNs = new Map<AnswerEvent, number>();
+  for (const answer of answers.toSorted((a, b) => sentNs(a) - sentNs(b))) {
+    const last = periods.get(answer.worker);
+    const startNs = last && last.endNs > sentNs(answer) ? last.startNs : sentNs(answer);
+    periods.set(answer.worker, { startNs, endNs: Math.max(answer.atNs, last?.endNs ?? 0) });
+    busySinceNs.set(answer, startNs);
+  }
+  return busySinceNs;
+}
+
+/** How much of a stall may lie between two moments. Of a wait for a processor, it is only known that it came since the last look. */
+function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number): number {
+  const stallMs = readStallMs(stall);
+  const windowMs = stall.op === "sample" ? stallMs : Math.max(stallMs, WAITS_EVERY_MS);
+  const overlapNs = Math.min(stall.atNs, toNs) - Math.max(stall.atNs - windowMs * 1e6, fromNs);
+  return Math.min(stallMs, Math.max(0, overlapNs / 1e6));
 }
 
 function readStallMs(event: AppEvent): number {

@@ -14,6 +14,8 @@ export interface Judgement<Seen> {
   harms: JudgedHarm<Seen>[];
   /** True: faults would show nothing, because something is wrong without them. */
   isWrongWhenCalm: boolean;
+  /** Says that more than a few requests were refused without any fault. Absent: they were not. */
+  refusals?: string | undefined;
 }
 
 const GRAVEST_FIRST: readonly Harm["kind"][] = [
@@ -50,6 +52,7 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgem
   return {
     properties: rulings.map((ruling) => decide(ruling, refusals)),
     harms,
+    refusals,
     isWrongWhenCalm:
       refusals !== undefined ||
       harms.some(({ trial }) => trial === calm) ||
@@ -73,7 +76,7 @@ function findRefusals(units: readonly Unit[]): string | undefined {
   const offered = units.filter(({ accepted }) => accepted !== undefined).length;
   const refused = units.filter(({ accepted }) => accepted === false).length;
   if (refused <= Math.max(FEW.units, FEW.share * offered)) return undefined;
-  return `${refused} of ${offered} requests were refused without any fault, so the run tests nothing. Look for a rate limit or a missing --header, or lower --rate.`;
+  return `${refused} of ${offered} requests were refused without any fault, so the run tests nothing.`;
 }
 
 function judgeIncidents<Seen extends Incident>(

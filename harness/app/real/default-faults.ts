@@ -37,6 +37,9 @@ const GRACE_MS = 30_000;
 /** A kill follows so many of the last writes before an effect. If effects are seen late, the very last may really come after the effect. */
 const LAST_WRITES = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
 
+/** These faults strike only Redis. The others also strike PostgreSQL, or the workers. */
+const OF_REDIS = /^(redis-|managed-failover)/;
+
 const time = (ms: number) => formatDurationMs(Math.ceil(ms));
 
 /**
@@ -52,7 +55,7 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
     ...clocks.filter((clock) => typeof clock === "object"),
     ...roles.flatMap((role) => faultsOfWorkers(role, circumstances)),
     ...faultsOfServers(circumstances),
-  ];
+  ].filter(({ fault }) => !(profile.usesOnlyPostgres && OF_REDIS.test(fault)));
   const isWanted = (fault: string) =>
     (only.length === 0 || only.includes(fault)) && !skipped.includes(fault) && !skipped.includes(fault.split("(")[0]!);
   const wanted = all
@@ -80,6 +83,7 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
     leftOut: [
       ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
       ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
+      ...(profile.usesOnlyPostgres ? ["the faults of Redis (no worker connected to the Redis of this run)"] : []),
       ...(isWanted("worker-clock") ? [...reasons].map((reason) => `worker-clock (${reason})`) : []),
     ],
   };

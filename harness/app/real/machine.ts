@@ -2,18 +2,16 @@ import { readFileSync } from "node:fs";
 import { waitedForProcessorMs } from "../../core/process-state.ts";
 import { descendantsOf } from "../../core/supervisor/process-identity.ts";
 import type { Journal } from "../../history/journal.ts";
-import type { Usage } from "../record/events.ts";
+import { type Usage, WAITS_EVERY_MS } from "../record/events.ts";
 import type { Recorder } from "../record/recorder.ts";
 import type { AppServers } from "./servers.ts";
 import type { Workers } from "./workers.ts";
 
 const LOOK_EVERY_MS = 100;
 const STALL_MS = 250;
-/** How often the scheduler is asked about the processes of the run, in ms. */
-const WAITS_EVERY_MS = 500;
 
 /**
- * Records when the machine gives this process no time, and for how long workers, proxy and Redis wait for a processor. Both excuse what is late.
+ * Records when the machine gives this process no time, and for how long the processes of the run wait for a processor. Both cast doubt on what is late.
  */
 export function watchMachine(journal: Journal, recorder: Recorder): { stalledMs(): number; stop(): void } {
   let stalledMs = 0;
@@ -25,11 +23,12 @@ export function watchMachine(journal: Journal, recorder: Recorder): { stalledMs(
     if (loopDelayMaxMs > STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
   }, LOOK_EVERY_MS);
 
-  let before = new Map<number, number>();
+  // This process counts, too: requests and statements pass through it.
+  const readWaits = () => new Map(listFamily(process.pid).map((pid) => [pid, waitedForProcessorMs(pid)]));
+  let before = process.platform === "linux" ? readWaits() : new Map<number, number>();
   const noteWaits = () => {
-    const family = descendantsOf([{ pid: process.pid, startTime: "" }]);
-    const now = new Map(family.map(({ pid }) => [pid, waitedForProcessorMs(pid)]));
-    const waitedMs = Math.round(Math.max(0, ...[...now].map(([pid, ms]) => ms - (before.get(pid) ?? ms))));
+    const now = readWaits();
+    const waitedMs = Math.round(Math.max(0, ...[...now].map(([pid, ms]) => ms - (before.get(pid) ?? 0))));
     before = now;
     if (waitedMs > WAITS_EVERY_MS / 10) recorder.mark("waited", { waitedMs });
   };
@@ -46,13 +45,19 @@ export async function measureWorkers(stage: {
   const owners = (await servers.stored.clients().catch(() => [])).map(({ address }) => servers.workerAt(address));
   return workers.all.map((_, index) => {
     const pid = workers.pidOf(index + 1) ?? 0;
-    const family = pid > 0 ? [pid, ...descendantsOf([{ pid, startTime: "" }]).map((one) => one.pid)] : [];
+    const family = pid > 0 ? listFamily(pid) : [];
     return {
       incarnation: recorder.incarnationOf(index + 1),
       connections: owners.filter((worker) => worker === index + 1).length,
-      memoryMb: Math.round([...new Set(family)].reduce((sum, one) => sum + readResidentKb(one), 0) / 1024),
+      memoryMb: Math.round(family.reduce((sum, one) => sum + readResidentKb(one), 0) / 1024),
     };
   });
+}
+
+/** A process and all that it has started. */
+function listFamily(pid: number): number[] {
+  const descendants = descendantsOf([{ pid, startTime: "" }]);
+  return [...new Set([pid, ...descendants.map((descendant) => descendant.pid)])];
 }
 
 function readResidentKb(pid: number): number {

@@ -27,7 +27,7 @@ import { watchMachine } from "./machine.ts";
 import { createMoments } from "./moments.ts";
 import { type Observation, type Observed, observeRound } from "./observe-round.ts";
 import { makeRealTime, type Stage, type Step } from "./stage.ts";
-import { untilStarted, watchConnections } from "./start.ts";
+import { hasConnected, untilStarted, watchConnections } from "./start.ts";
 import { startWorkers, type Workers } from "./workers.ts";
 
 export interface RoundOptions
@@ -141,9 +141,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       programOf,
       logOf: (worker) => join(folder, logOf(nameOf(worker))),
       hasWorked: () =>
-        round > 1 ||
-        (servers.connected.size > 0 && activity.workedNs() > 0) ||
-        /^CROSSSLOT/.test(seen.lastError() ?? ""),
+        round > 1 || (hasConnected(options) && activity.workedNs() > 0) || /^CROSSSLOT/.test(seen.lastError() ?? ""),
       onLine(worker, line) {
         options.onLine?.(worker, line);
         seen.readLine(worker, line);
@@ -243,6 +241,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       idleKinds: seen.idleKinds,
       periodicCommands: seen.periodicCommands.measurePeriods(),
       producerUsesRedis,
+      usesOnlyPostgres: servers.connected.size === 0 && servers.isPostgresUsed,
       isProducerProxied: servers.connected.has(0),
     };
     return { again: played.again, facts };

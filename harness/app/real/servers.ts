@@ -63,6 +63,8 @@ export interface AppServers {
   workerAt(address: string): number;
   /** The workers that have connected to Redis since the last `empty`. 0: the producer, or a worker that this system cannot tell from it. */
   connected: ReadonlySet<number>;
+  /** Whether a worker has connected to the private PostgreSQL since the last `empty`. */
+  readonly isPostgresUsed: boolean;
   /** Calls back for each command of a worker, when the server has replied. Returns a function that stops this. */
   onReply(onExchange: (worker: number, exchange: Exchange) => void): () => void;
   /** Removes all keys from the servers, but only if the run started them. */
@@ -103,8 +105,12 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
 
   const owners = new Map<string, number>();
   const connected = new Set<number>();
+  let isPostgresUsed = false;
   proxy.on("connected", (source, address, to) => {
-    if (to === postgres?.node) return;
+    if (to === postgres?.node) {
+      isPostgresUsed = true;
+      return;
+    }
     const worker = sources.indexOf(source);
     owners.set(address, Math.max(0, worker));
     if (worker >= 0) connected.add(worker);
@@ -183,6 +189,9 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     get isUsualPortTaken() {
       return isUsualPortTaken;
     },
+    get isPostgresUsed() {
+      return isPostgresUsed;
+    },
     workerAt: (address) => owners.get(address) ?? 0,
     onReply(onExchange) {
       const listener = (exchange: Exchange) => onExchange(Math.max(0, sources.indexOf(exchange.source)), exchange);
@@ -191,6 +200,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     },
     async empty() {
       connected.clear();
+      isPostgresUsed = false;
       if (!node.owned) return;
       await Promise.all(nodes.map(({ name }) => proxy.redirect(name, name)));
       await topology.reset();

@@ -60,25 +60,31 @@ export async function untilStarted(
 
 const WHERE_REDIS_IS =
   "Its address is in REDIS_URL, REDIS_HOST and REDIS_PORT. If the program reads another variable: --env 'NAME={url}'.";
+const ONLY_POSTGRES = "If it uses only PostgreSQL: --postgres.";
 
-/** Rejects if the program does not use the Redis of the run. Never resolves. */
+/** Whether the program has reached a server of the run. It may do without Redis, unless its jobs are there. */
+export const hasConnected = ({ plan, servers }: Pick<Stage, "plan" | "servers">): boolean =>
+  servers.connected.size > 0 || (servers.isPostgresUsed && plan.work.from !== "bullmq");
+
+/** Rejects if the program uses no server of the run. Never resolves. */
 export async function watchConnections(stage: Stage): Promise<never> {
   const { servers, signal, workers, observation } = stage;
   // A program that serves HTTP may connect only at its first request.
   const waitMs = limitMs(stage) + (stage.plan.http ? SOON_MS * measureSlowdown() + START_LIMIT_MS : 0);
-  const isConnected = () => servers.connected.size > 0;
+  const isConnected = () => hasConnected(stage);
   const isInTime = await until(signal, () => isConnected() || observation.hadEffects(), waitMs);
   if (await until(signal, isConnected, isInTime ? PROXY_DELAY_MS * measureSlowdown() : 0))
     return await new Promise(() => {});
   const lines = quotedLines(workers.lastLines());
+  const advice = servers.postgres ? WHERE_REDIS_IS : `${WHERE_REDIS_IS} ${ONLY_POSTGRES}`;
   if (isInTime) {
     throw new UsageError(
-      `${nameOf(stage)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${WHERE_REDIS_IS}${lines}`,
+      `${nameOf(stage)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${advice}${lines}`,
       { code: "OTHER_REDIS" },
     );
   }
   throw new UsageError(
-    `${nameOf(stage)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${WHERE_REDIS_IS} ` +
+    `${nameOf(stage)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +
       `${servers.isUsualPortTaken ? "Another program listens at port 6379. If yours always uses this port, end the other one. " : ""}` +
       `If it always uses another port: --listen PORT.${lines}`,
     { code: "NEVER_CONNECTED" },

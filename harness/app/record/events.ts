@@ -32,6 +32,9 @@ export type Allowance = z.infer<typeof allowanceSchema>;
 const usageSchema = z.object({ incarnation: z.number(), connections: z.number(), memoryMb: z.number() });
 export type Usage = z.infer<typeof usageSchema>;
 
+/** How often a real run asks the scheduler about its processes. */
+export const WAITS_EVERY_MS = 500;
+
 /** What the run notes about a round. Their `op` is `round`. */
 const MARKS = {
   /** The workers have started. `output` has the files with their output. */
@@ -73,7 +76,7 @@ const MARKS = {
   /** Periodic commands that have not come since the healing. */
   stopped: z.object({ habits: z.array(z.object({ worker: z.number(), kind: z.string() })), silentMs: z.number() }),
   usage: z.object({ before: z.array(usageSchema), after: z.array(usageSchema) }),
-  /** A process of the run had to wait for a processor. */
+  /** A process of the run had to wait for a processor, since the last look `WAITS_EVERY_MS` ago. */
   waited: z.object({ waitedMs: z.number() }),
   healed: nothing,
   /** The round is complete. `givenUp` has the keys with jobs that the queue has given up. */

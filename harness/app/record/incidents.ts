@@ -1,9 +1,11 @@
 // Finds the single events that violate a property, such as a crash. Real and virtual runs share these rules.
 import type { Evidence } from "../../contracts/check.ts";
 import { duration } from "../../core/words.ts";
+import type { Guess } from "../infer/guess.ts";
+import { describeDelayGuess, measureDelayByStalls } from "../infer/stalls.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
 import type { AppPlan } from "../plan.ts";
-import { type AnswerEvent, type AppEvent, listAnswers, listMarks, listWorkerEvents, sentNs } from "./events.ts";
+import { type AppEvent, listAnswers, listMarks, listWorkerEvents, sentNs } from "./events.ts";
 import { eventsOfHold, howEnded } from "./evidence.ts";
 import type { WatchedRound } from "./read-round.ts";
 
@@ -29,6 +31,7 @@ interface Watch {
   found: Found[];
   tested?: Record<string, number>;
   doubt?: string | undefined;
+  guess?: Guess;
 }
 
 type Rounds = readonly WatchedRound[];
@@ -37,7 +40,7 @@ export function readIncidents(
   plan: AppPlan,
   rounds: Rounds,
   trialAt: (event: AppEvent) => number,
-): Pick<AppRecord<SeenIncident>, "watched" | "incidents"> {
+): Pick<AppRecord<SeenIncident>, "watched" | "incidents"> & { guesses: Guess[] } {
   const watches = [
     watchSlots(rounds),
     watchCheck(plan, rounds),
@@ -58,7 +61,11 @@ export function readIncidents(
       lines,
     })),
   );
-  return { watched: watches.map(({ name, tested = {}, doubt }) => ({ name, tested, doubt })), incidents };
+  return {
+    watched: watches.map(({ name, tested = {}, doubt }) => ({ name, tested, doubt })),
+    incidents,
+    guesses: watches.flatMap(({ guess }) => guess ?? []),
+  };
 }
 
 /** Only a cluster refuses such commands, so the property is listed only if one did. */
@@ -97,35 +104,34 @@ function watchLines({ never = [] }: AppPlan, rounds: Rounds): Watch | undefined 
   return { name: "never", check: "never", class: "forbidden line", found };
 }
 
-function watchAnswers({ answerWithinMs }: AppPlan, rounds: Rounds): Watch | undefined {
+function watchAnswers({ answerWithinMs, assume }: AppPlan, rounds: Rounds): Watch | undefined {
   if (answerWithinMs === undefined) return undefined;
-  const limitNs = answerWithinMs * 1e6;
   const requests = rounds.flatMap(({ events }) => listAnswers(events)).length;
-  const found = rounds.flatMap(({ events, wasInterrupted }) => {
-    const isSlow = ({ detail }: AnswerEvent) => detail.tookMs > answerWithinMs;
-    const isLate = (answer: AnswerEvent) => answer.atNs - sentNs(answer) - stalledNs(events, answer) > limitNs;
+  const late = rounds.flatMap(({ events, wasInterrupted }) => {
+    const measureDelayMs = measureDelayByStalls(events, assume);
     return listAnswers(events)
-      .filter((answer) => isSlow(answer) && isLate(answer))
+      .filter(({ detail }) => detail.tookMs > answerWithinMs)
       .map((event) => {
         const { request, status, tookMs } = event.detail;
         const text = `${request} ${status === 0 ? "had no answer" : "was answered"} after ${duration(tookMs * 1e6)}`;
-        return { event, text, isUnavoidable: wasInterrupted(event.worker, sentNs(event), event.atNs) };
+        const isUnavoidable = wasInterrupted(event.worker, sentNs(event), event.atNs);
+        const delayMs = measureDelayMs(event);
+        const isDoubtful = !isUnavoidable && tookMs - delayMs <= answerWithinMs;
+        return { found: { event, text, isUnavoidable }, delayMs, isDoubtful };
       });
   });
-  const doubt = requests === 0 ? "No request came to APP_URL." : undefined;
-  const name = `answer within ${duration(limitNs)}`;
-  return { name, check: "answers", class: "late answer", found, tested: { requests }, doubt };
-}
-
-/** For how long the machine gave the run no time while a request was open. */
-function stalledNs(events: readonly AppEvent[], answer: AnswerEvent): number {
-  let totalNs = 0;
-  for (const event of events) {
-    if (event.op !== "sample") continue;
-    const startNs = event.atNs - event.detail.loopDelayMaxMs * 1e6;
-    totalNs += Math.max(0, Math.min(event.atNs, answer.atNs) - Math.max(startNs, sentNs(answer)));
-  }
-  return totalNs;
+  const watch: Watch = {
+    name: `answer within ${duration(answerWithinMs * 1e6)}`,
+    check: "answers",
+    class: "late answer",
+    found: late.filter(({ isDoubtful }) => !isDoubtful).map(({ found }) => found),
+    tested: { requests },
+    doubt: requests === 0 ? "No request came to APP_URL." : undefined,
+  };
+  const doubtful = late.find(({ isDoubtful }) => isDoubtful);
+  if (!doubtful) return watch;
+  const doubt = `${doubtful.found.text}, while this machine was overloaded. Run it on a quieter machine.`;
+  return { ...watch, doubt, guess: describeDelayGuess(doubtful.delayMs) };
 }
 
 function watchOwnership(rounds: Rounds): Watch | undefined {

@@ -58,6 +58,7 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): ReadR
     const last = own[0]?.events.faults.findLast(isCause);
     return (own.find(({ faults }) => last && faults.includes(last)) ?? own.find(isLead)!).id;
   };
+  const { watched, incidents, guesses: ofIncidents } = readIncidents(plan, rounds, trialAt);
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
@@ -67,8 +68,10 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): ReadR
     guesses: [
       ...parts.flatMap(({ guesses }) => guesses.flatMap((guess) => guess ?? [])),
       ...listLockGuesses(plan, rounds),
+      ...ofIncidents,
     ],
-    ...readIncidents(plan, rounds, trialAt),
+    watched,
+    incidents,
   };
 }
 

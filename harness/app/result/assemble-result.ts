@@ -1,7 +1,7 @@
 import type { ArmRound } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
 import { shellQuote } from "../../core/config/option.ts";
-import { count } from "../../core/words.ts";
+import { count, duration } from "../../core/words.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { sentence, tagOf } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
@@ -9,8 +9,10 @@ import { verdictOf } from "../../verdict/verdict.ts";
 import { isRepeated, isUndone, realEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
 import { type AppPlan, GIVEN_STEP } from "../plan.ts";
+import { describeAnswer } from "../program/http.ts";
+import { listAnswers, sentNs } from "../record/events.ts";
 import { type ReadRecord, type ReadTrial, readRecord } from "../record/read-record.ts";
-import { parseRounds, readLocks } from "../record/read-round.ts";
+import { parseRounds, type ReadRound, readLocks } from "../record/read-round.ts";
 import { findAssumptions } from "./assumptions.ts";
 import { describeLimit, explain, findFix } from "./explain.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
@@ -34,7 +36,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const record = readRecord(plan, rounds);
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
   const assumptions = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
-  const { harms, ...judgement } = judgeApp(record);
+  const { harms, refusals, ...judgement } = judgeApp(record);
   const violations = harms.filter(({ excuse }) => !excuse);
   const findings = violations.map((harm) => {
     const { suspects, evidence, ...explained } = explain(harm, record);
@@ -66,7 +68,8 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
-  const reason = tellFirstOfEach(findings) || [...new Set(untested)].join(" ") || describePass(record, jobs);
+  const doubts = [...new Set(untested), ...(refusals ? quoteRefusals(record.rounds[0]!) : [])];
+  const reason = tellFirstOfEach(findings) || doubts.join(" ") || describePass(record, jobs);
   return {
     schema: "harness.result/1",
     kind: "app",
@@ -101,6 +104,18 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
 
 const tellFirstOfEach = (findings: readonly { check: string; message: string }[]): string =>
   [...groupBy(findings, ({ check }) => check).values()].map(([first]) => first!.message).join(" ");
+
+/** The first two refusals of a round as one sentence, if it has any. Their times tell a service that refuses at once from one that begins to. */
+function quoteRefusals({ events, nameWorker }: ReadRound): string[] {
+  const answers = listAnswers(events);
+  const refusals = answers.filter(({ phase }) => phase === "fail").slice(0, 2);
+  const firstNs = answers.reduce((leastNs, answer) => Math.min(leastNs, sentNs(answer)), Number.POSITIVE_INFINITY);
+  const quoted = refusals.map((refusal) => {
+    const when = `${duration(sentNs(refusal) - firstNs)} after the first request`;
+    return `${nameWorker(refusal.worker)}, ${when}: ${describeAnswer(refusal.detail)}`;
+  });
+  return quoted.length > 0 ? [`${quoted.join("; ")}.`] : [];
+}
 
 /** The command that runs these trials alone. Faults that the user gave run as they were given. */
 function commandOfTrials(

@@ -71,10 +71,10 @@ export const describeCalmRefusals = (service: Service, refusals: readonly Answer
     ...quoteRefusals(service, refusals),
   ].join("\n");
 
-/** Quotes what the service answered, in place of a guess why. */
+/** Adds what the service answered. */
 export function describeCalmDoubt(service: Service, doubt: string, refusals: readonly AnswerEvent[]): string {
   const quoted = quoteRefusals(service, refusals).slice(0, 2);
-  const facts = quoted.length > 0 ? `${doubt.replace(/ Look for a rate limit.*/, "")} ${quoted.join("; ")}.` : doubt;
+  const facts = quoted.length > 0 ? `${doubt} ${quoted.join("; ")}.` : doubt;
   return `${facts} timeline.txt in the run's folder shows what the program did.`;
 }
 

@@ -421,6 +421,27 @@ describe("what the user states", () => {
     expect(violated("5020 1 answers 200 5000;; 5000 0 stalls 4000", within)).toEqual([]);
   });
 
+  test("a late answer that the machine may have caused is unknown, and the guess is named", () => {
+    const waited = (ms: number) => `${ms} 0 mark waited {"waitedMs":400}`;
+    const story = `${waited(1500)};; ${waited(2000)};; 3500 1 answers 200 2800`;
+    expect(judge(undefined, { answerWithinMs: 2_000 }, `${calmStory};; ${story}`)).toMatchObject({
+      verdict: "unknown",
+      statusReason: "GET / was answered after 2.8 s, while this machine was overloaded. Run it on a quieter machine.",
+      assumptions: [{ override: "--assume no-machine-stalls" }],
+    });
+    expect(judge(undefined, { answerWithinMs: 1_999 }, `${calmStory};; ${story}`).verdict).toBe("failed");
+  });
+
+  test("refusals without any fault are quoted with their times, and nothing is guessed", () => {
+    const refusals = [2, 3, 4].map((job) => `${job}00 0 offers ${job};; ${job}10 2 answers 429 10 slow down`);
+    const { verdict, statusReason } = judge(undefined, {}, [calmStory, "5 1 answers 200 4", ...refusals].join(";;"));
+    expect(verdict).toBe("unknown");
+    expect(statusReason).toBe(
+      "3 of 4 requests were refused without any fault, so the run tests nothing. " +
+        'worker 2, 199 ms after the first request: GET /: status 429, "slow down"; worker 2, 299 ms after the first request: GET /: status 429, "slow down".',
+    );
+  });
+
   test("a worker that deletes the lock of another fails, also if no job ran twice", () => {
     const story = (verb: string) => `20 1 locks lock:9 10;; 40 2 locks lock:9 1000;; 50 1 ${verb} lock:9`;
     expect(violated(story("deletes"))).toMatchObject([{ name: "ownership", findings: ["locks: lock deleted"] }]);

@@ -108,6 +108,14 @@ test("the probe that confirms a recovery has a request for each connection of a 
   expect(probeJobs).toEqual({ first: 4, confirming: 20 });
 });
 
+test("a program that uses only PostgreSQL gets no faults of Redis, and is told so", () => {
+  const profile = { ...profileOf("1 does J"), usesOnlyPostgres: true };
+  const { faults, leftOut } = planFaults({ profile, hasPostgres: true });
+  expect(faults).toEqual(expect.arrayContaining(["refuse", "drop-idle", "postgres-restart", "worker-kill"]));
+  expect(faults.join()).not.toMatch(/redis|failover/);
+  expect(leftOut).toEqual(["the faults of Redis (no worker connected to the Redis of this run)"]);
+});
+
 test("only a run with a PostgreSQL restarts it", () => {
   expect(planFaults({ hasPostgres: true }).faults).toContain("postgres-restart");
   expect(planFaults({}).faults).not.toContain("postgres-restart");

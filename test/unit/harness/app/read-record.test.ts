@@ -189,6 +189,18 @@ describe("incidents", () => {
     expect(watch(story, { check: "c", never: ["x"], answerWithinMs: 100 }).told).toEqual(told ? [told] : []);
   });
 
+  test.each([
+    ["a wait for a processor", '300 0 mark waited {"waitedMs":20}', true],
+    ["a shorter wait", '300 0 mark waited {"waitedMs":19}', false],
+    ["a wait that began after the answer", '700 0 mark waited {"waitedMs":200}', false],
+    ["a stall during an earlier request that was still open", "70 0 stalls 20;; 90 1 answers 200 80", true],
+    ["a stall during an earlier request that had ended", "70 0 stalls 20;; 80 1 answers 200 70", false],
+    ["a stall during a request to another worker", "70 0 stalls 20;; 90 2 answers 200 80", false],
+  ])("an answer is 20 ms late, beside %s", (_, story, isDoubt) => {
+    const { watched, incidents } = watch(`${story};; 200 1 answers 200 120`, { answerWithinMs: 100 });
+    expect([watched[0].doubt !== undefined, incidents.length]).toEqual([isDoubt, isDoubt ? 0 : 1]);
+  });
+
   test("a check that the run has ended is a doubt, and no violation", () => {
     const passed = '1 0 mark check {"lines":[]}';
     const ended = watch(`${passed};; 2 0 mark check {"failure":"f","wasEnded":true,"lines":[]}`, { check: "c" });

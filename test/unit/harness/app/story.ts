@@ -4,7 +4,7 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
 
 /**
  * A round of a history, written as lines `ms process what`. A process is `2`, or `2.3` for the third process of worker 2. What it does:
- * `does JOB [KEY]`, `locks KEY MS`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS`, or
+ * `does JOB [KEY]`, `locks KEY MS`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS [BODY]`, or
  * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
  */
 export function roundOf(round: number, story: string, { study } = {}) {
@@ -40,7 +40,12 @@ export function roundOf(round: number, story: string, { study } = {}) {
       events.push({ ...at, op: verb === "is" ? "worker" : "round", outcome: first, detail: detail() });
     else if (verb === "stalls") events.push({ ...at, op: "sample", detail: { loopDelayMaxMs: Number(first) } });
     else if (verb === "answers") {
-      const answer = { request: "GET /", status: Number(first), tookMs: Number(second) };
+      const answer = {
+        request: "GET /",
+        status: Number(first),
+        tookMs: Number(second),
+        body: third && rest.slice(2).join(" "),
+      };
       events.push({ ...at, op: "deliver", phase: first === "200" ? "ok" : "fail", detail: answer });
     } else if (verb === "fault") {
       const effects = faultNamed(first)?.effects(first === "redis-restart" ? { emptied: "no" } : {});
