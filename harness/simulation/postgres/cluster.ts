@@ -28,6 +28,11 @@ export class Cluster {
   directory: Directory;
   /** The databases that a reset must make anew, because a statement has changed their statistics or their files. */
   readonly reorganised = new Set<string>();
+  /**
+   * The databases whose tables a program has listed, in any schedule. Each reset makes them anew, too: its usual TRUNCATE moves rows of the
+   * catalog, so the list would have another order in each schedule.
+   */
+  readonly listed = new Set<string>();
   private readonly folder: string;
   private readonly atStart: Directory;
   /** The one that was used last comes last. */
@@ -134,7 +139,8 @@ export class Cluster {
     const changed: string[] = [];
     let now = this.directory;
     for (const database of atStart.databases) {
-      if (!now.databases.includes(database) || reorganised.has(database)) changed.push(database);
+      const needsCopy = reorganised.has(database) || (this.listed.has(database) && this.used.has(database));
+      if (needsCopy || !now.databases.includes(database)) changed.push(database);
       else if (this.used.has(database)) {
         const keeper = await this.reach(database);
         const [[isDone, directory]] = (await keeper.query(RESET, ...(isTidy ? TIDY : []))) as [[string, string]];

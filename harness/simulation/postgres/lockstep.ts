@@ -26,10 +26,16 @@ const CHANGES_DIRECTORY = /^(DO|(CREATE|ALTER|DROP) (DATABASE|ROLE))$/;
 /** The functions for the locks of a session. Those of a transaction have `xact` in their names. */
 const SESSION_LOCK = /advisory_(un)?lock|discard\s+all/i;
 const REORGANISES = /^(VACUUM|ANALYZE|CLUSTER|REINDEX|TRUNCATE TABLE)$/;
+/** The catalog of tables, and the views of it. */
+const READS_TABLES = /\b(information_schema|pg_(class|tables|indexes|(mat)?views))\b/i;
 const OUTLIVES_A_SCHEDULE = /^\s*alter\s+system\b/i;
 const CATCHES = String.raw`when\s[\w\s'']*(others|deadlock_detected|lock_not_available|transaction_rollback|40P01|55P03)`;
 const FUNCTIONS_WITH_TIMEOUT = `select proname, prorettype = 'trigger'::regtype, split_part(setting, '=', 2)
   from pg_proc, unnest(proconfig) setting where oid >= 16384 and setting like 'holdfast.lock_timeout=%' order by 1`;
+
+/** True: the reply shows the order of the rows in the catalog of tables. */
+const listsTables = (sql: string, reply: readonly Buffer[]): boolean =>
+  READS_TABLES.test(sql) && reply.filter((message) => wire.readType(message) === "D").length > 1;
 
 export interface LockstepOptions {
   cluster: Cluster;
@@ -357,6 +363,7 @@ export class Lockstep {
     const reply = this.obeyNotices(session, whole);
     const tags = session.learn(reply);
     if (tags.some((tag) => REORGANISES.test(tag))) cluster.reorganised.add(session.backend!.database);
+    if (listsTables(session.sql, reply)) cluster.listed.add(session.backend!.database);
     if (tags.some((tag) => CHANGES_DIRECTORY.test(tag))) cluster.directory = await readDirectory(cluster.observer);
     await this.noteAdvisoryLocks(session, reply);
     if (reply.length > 0) this.send(session, reply);

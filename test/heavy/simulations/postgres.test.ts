@@ -139,6 +139,31 @@ test("a role without LOGIN is let in, and stays without it", async () => {
   ]);
 });
 
+test("a login is refused for a missing CONNECT or a limit, but not for Holdfast's connections or those of earlier schedules", async () => {
+  const schema = `create role clerk login connection limit 2; create role guest login; create role porter login;
+    revoke connect on database app from public; grant connect on database app to clerk, porter; alter database app connection limit 3`;
+  const body = `const logIn = async (user, application_name) => {
+      const client = new pg.Client({ user, application_name }).on("error", () => {});
+      return await client.connect().then(() => client, ({ code }) => code);
+    };
+    for (const round of ["first", "second"]) {
+      const clients = [];
+      for (const user of ["guest", "clerk", "clerk", "clerk", "porter", "porter"]) clients.push(await logIn(user, round));
+      print(clients.map((client) => (client.end ? "in" : client)));
+      for (const client of clients) await client.end?.();
+    }`;
+  const expected = ["42501", "in", "in", "53300", "in", "53300"];
+  expect(await printedBy('{ postgres: "./a.sql" }', body, { "a.sql": schema })).toEqual([expected, expected]);
+});
+
+test("a list of the tables has the same order in each schedule", async () => {
+  // This is the order in which the rows were written. A query without ORDER BY gets it from some plans.
+  const body = `print(await query("select relname from pg_class where relname in ('one', 'two') order by xmin::text::int, relname"));
+    await query("insert into one values (1)");`;
+  const files = { "a.sql": "create table one (n int); create table two (n int)" };
+  expect(await printedBy('{ postgres: "./a.sql" }', body, files)).toEqual([[{ relname: "one" }, { relname: "two" }]]);
+});
+
 describe("a schedule leaves nothing for the next", () => {
   const SCHEMA = `create table parent (id serial primary key, n int); insert into parent (n) values (1);
     create table child (id int references parent); insert into child values (1);
