@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { parseEnv } from "node:util";
 import { parse } from "shell-quote";
-import { messageOf, UsageError } from "../../core/errors.ts";
+import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { resolveFile } from "../../simulation/scene/loader.ts";
 import type { Environment } from "../program/shell.ts";
@@ -29,6 +29,7 @@ const MOST_NESTED_SCRIPTS = 10;
  * Reads `node FILE`, `tsx FILE`, or an npm script that is one of these.
  * @param command as for a real process: a single word is a line for the shell
  * @throws UsageError for any other command
+ * @throws UnavailableError for a loader. It is a part of the program, so the run is UNKNOWN
  */
 export function readNodeCommand(command: readonly string[], cwd: string, given: Environment): NodeCommand {
   const env = { ...given };
@@ -81,7 +82,7 @@ function readNodeArguments(
     const value = attached ?? words.shift() ?? "";
     if (!flag.startsWith("--env-file")) {
       if (NEEDLESS_PRELOAD.test(value)) continue;
-      if (flag === "--loader") throw refuse(`has the loader ${value}`);
+      if (flag === "--loader") throw new UnavailableError(describeLoader(value));
       preloads.push(resolveFile(value, join(cwd, "package.json"), flag === "--import" ? "import" : "require"));
       // All processes of a simulation have one working folder, which need not be that of the command.
       if (value === "dotenv/config" && cwd !== process.cwd()) fromFiles.DOTENV_CONFIG_PATH = join(cwd, ".env");
@@ -106,6 +107,9 @@ function readNodeArguments(
     );
   }
 }
+
+const describeLoader = (file: string): string =>
+  `The program has the loader ${file}, whose hooks cannot be simulated. Test it with \`harness app\`, without --virtual.`;
 
 function readScripts(cwd: string): Record<string, unknown> {
   const path = join(cwd, "package.json");

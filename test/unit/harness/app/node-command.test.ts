@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { readNodeCommand } from "../../../../harness/app/virtual/node-command.ts";
+import { UnavailableError } from "../../../../harness/core/errors.ts";
 
 const cwd = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-command-")));
 afterAll(() => rmSync(cwd, { recursive: true, force: true }));
@@ -52,4 +53,8 @@ test.for([
   ["node dist/main.js", "There is no file dist/main.js"],
 ])("%s is refused: %s", ([command, why]) => {
   expect(() => readNodeCommand([command], cwd, {})).toThrow(why);
+});
+
+test("a loader is no mistake in the command, but a part of the program that cannot be simulated", () => {
+  expect(() => readNodeCommand(["node --loader ./tracing.js main.js"], cwd, {})).toThrow(UnavailableError);
 });
