@@ -60,7 +60,7 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
   if (status === "interrupted") return { word: undefined, headline: interruptedHeadline, reason: statusReason };
   const sentences = counterexample
     ? [mode !== "real" && foundSentences(counterexample, result.shards !== undefined), describeDepth(result)]
-    : [describeDepth(result), coveredSentence(result)];
+    : [describeShortSearch(result), describeDepth(result), coveredSentence(result)];
   const reason = sentences.filter(Boolean).join(" ") || undefined;
   const inAll = result.further ? ` The search has ${result.further.length + 1} findings in all.` : "";
   return { word: undefined, headline: visible(statusReason, 400) + inAll, reason };
@@ -126,6 +126,14 @@ function foundSentences(
 }
 
 /** Says how much was tried. Without this, "nothing found" has no meaning. */
+/** With few `--schedules`, a search passes before any kind of command has had each fault. */
+function describeShortSearch({ status, covered, shard }: SimulationResult): string | undefined {
+  if (status !== "passed" || shard || covered?.kindsCovered !== 0) return undefined;
+  const { variants, kinds } = covered;
+  const whole = `up to ${plural(variants, "fault")} at each kind of command, of which the program has ${formatNumber(kinds)}`;
+  return `That says little: a whole search tries ${whole}, and this one finished none. Give it more --schedules.`;
+}
+
 function coveredSentence({ covered, isApp, shards }: SimulationResult): string | undefined {
   if (!covered || covered.kindsCovered === 0) return undefined;
   const { faults, variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;

@@ -21,6 +21,15 @@ test.each([
   expect(reason).toBe(`${sentences} It reached 15 different pairs of successive commands.`);
 });
 
+test("a search that passed after a few schedules says how little it has tried", () => {
+  const covered = { variants: 29, commands: 10, commandsCovered: 0, kinds: 4, kindsCovered: 0, branches: 2 };
+  const result = { ...simulationResult(), status: "passed", counterexample: undefined, covered };
+  expect(simulationVerdict(result).reason).toBe(
+    "That says little: a whole search tries up to 29 faults at each kind of command, of which the program has 4, and this one finished none. Give it more --schedules.",
+  );
+  expect(simulationVerdict({ ...result, status: "unknown" }).reason).toBeUndefined();
+});
+
 test.each([
   [[1, 1], "1 schedule had one fault, 0 had two and 0 had three."],
   [[9, 1_200, 30, 20, 4, 1], "1,200 schedules had one fault, 30 had two, 20 had three, 5 had more and 9 had none."],
