@@ -121,6 +121,12 @@ export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);
 /** Whether the workers listen for requests, behind the balancer or at ports that the user chose. */
 export const servesHttp = ({ http, env }: AppPlan): boolean => http === true || "PORT" in env;
 
+/** Whether the workers report their effects themselves, so that a report can be lost with its worker. */
+export const seesLines = ({ effects }: AppPlan): boolean => effects?.in === "output" || effects?.in === "file";
+
+/** The numbers of all workers. */
+export const listWorkers = ({ workers }: AppPlan): number[] => Array.from({ length: workers }, (_, index) => index + 1);
+
 export interface Role {
   /** Undefined: the program has no roles. */
   name: string | undefined;

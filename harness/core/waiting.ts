@@ -77,3 +77,13 @@ export async function unlessAborted<Value>(
     signal.removeEventListener("abort", abort);
   }
 }
+
+/** A promise that only rejects, for a failure that may come at any time. Race it with the work. If nobody does, the failure is ignored. */
+export function createFailureChannel(): { broken: Promise<never>; breakWith(error: unknown): void } {
+  let breakWith: (error: unknown) => void = () => {};
+  const broken = new Promise<never>((_, reject) => {
+    breakWith = reject;
+  });
+  broken.catch(() => {});
+  return { broken, breakWith };
+}

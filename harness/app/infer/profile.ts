@@ -14,7 +14,7 @@ import {
 import { type Command, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 import { type EarlyWrite, earlyWritesIn, type Write } from "./early-writes.ts";
 import { beforeSecondBatch, type JobNames, learnJobNames } from "./job-names.ts";
-import { commandsByJob, keyPattern, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
+import { commandsByJob, keyPattern, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
 import { hasRole } from "./queues.ts";
 import { guessHeartbeat, readTimeoutMs } from "./timeouts.ts";
@@ -66,7 +66,7 @@ export interface Profile extends BaselineFacts {
   takers: readonly number[];
 }
 
-/** What only the running calm round knows. */
+/** What only the running baseline knows. */
 export interface BaselineFacts {
   /** The kinds of requests that workers sent before there was work. */
   idleKinds: ReadonlySet<string>;
@@ -100,13 +100,26 @@ type Sent = Request & { hasLock: boolean };
 /** Only so many reads and writes are remembered. */
 const MAX_NOTED = 10_000;
 
+/** What a study has counted. */
+interface Notes {
+  readsBeforeEffects: readonly Sent[];
+  /** Each write that followed a read of its key by the same worker. */
+  changes: readonly { read: Sent; write: Command }[];
+  writes: readonly Write[];
+  /** The timeouts that commands have named. */
+  timeoutsMs: ReadonlySet<number>;
+  heartbeat: Allowance | undefined;
+  withoutTtl: ReadonlySet<string>;
+  usesKeys: boolean;
+}
+
 export function createStudy(): Study {
   /** The last request of each worker, and its last request on each key. */
   const latest = new Map<string, Sent>();
   const readsBeforeEffects: Sent[] = [];
   const changes: { read: Sent; write: Command }[] = [];
   const writes: Write[] = [];
-  const timeouts = new Set<number>();
+  const timeoutsMs = new Set<number>();
   let heartbeat: Allowance | undefined;
   const withoutTtl = new Set<string>();
   return {
@@ -114,7 +127,7 @@ export function createStudy(): Study {
       const { worker, commands, value } = request;
       if (value === "error") return;
       for (const command of commands) {
-        timeouts.add(Math.ceil(readTimeoutMs(command) / 1000) * 1000);
+        timeoutsMs.add(Math.ceil(readTimeoutMs(command) / 1000) * 1000);
         const guessed = guessHeartbeat(command);
         if (guessed && guessed.ms > (heartbeat?.ms ?? 0)) heartbeat = guessed;
       }
@@ -139,85 +152,112 @@ export function createStudy(): Study {
       const last = latest.get(`${worker}`);
       if (last && onlyReads(last) && readsBeforeEffects.length < MAX_NOTED) readsBeforeEffects.push(last);
     },
-    profileOf(plan, all, facts) {
-      const { idleKinds } = facts;
-      const events = beforeSecondBatch(all);
-      const effects = listEffects(events);
-      const jobLocks = seenLocks(events, plan.assume).filter(({ ofJobs }) => ofJobs);
-      const perJob = new Set(jobLocks.filter(({ ofLeader }) => !ofLeader).map(({ name }) => name));
-      const allHolds = seenHolds(events);
-      const holds = allHolds.filter(({ key }) => perJob.has(keyPattern(key)));
-      const findsItsWork = !events.some(({ op }) => op === "arrive");
-      const taken = takesIn(events);
-      const takes = new Map(taken.map(({ take }) => [`${take.detail.kindOfRequest}`, take.detail.gets]));
-      const durationsMs = [
-        ...holds.flatMap(({ grant, release }) => (release ? [release.atNs - grant.atNs] : [])),
-        ...taken.map(({ take, effect }) => effect.atNs - take.atNs),
-        ...listAnswers(events).map(({ detail }) => detail.tookMs * 1e6),
-      ]
-        .map((ns) => ns / 1e6)
-        .sort((a, b) => a - b);
-      const gapsMs = effects.slice(1).map(({ atNs }, index) => (atNs - (effects[index]?.atNs ?? 0)) / 1e6);
-      const leases = jobLocks.flatMap(({ leaseMs }) => leaseMs ?? []);
-      const leaseMs = largest(leases.filter((ms) => ms <= MAX_WAIT_MS));
-      const rechecks = allHolds
-        .filter(({ key }) => hasRole("recheck", key))
-        .map(({ grant }) => grant.detail.leaseMs ?? Number.POSITIVE_INFINITY);
-      const longestWait = (times: number[]) => largest(times.filter((ms) => ms <= MAX_WAIT_MS));
-      const knownWaitMs = longestWait([leaseMs, ...timeouts]);
-      const waitMs = longestWait([knownWaitMs, heartbeat?.ms ?? 0]);
-      const ofData = changes.filter(({ write }) => !perJob.has(keyPattern(write.keys[0] ?? "")));
-      const lastOf = (reads: readonly Sent[]) =>
-        mostOften(reads.filter(({ hasLock }) => hasLock || jobLocks.length === 0).map(kindOf), effects.length / 2);
-      const [command, key] =
-        mostOften(
-          ofData.map(({ write }) => inFaultLanguage(write)),
-          0,
-        )?.split(/ (.*)/s) ?? [];
-      // Other kills are aimed at takes and locks.
-      const ofJobs = writes.filter(
-        ({ kind, keys }) =>
-          !takes.has(kind) &&
-          !idleKinds.has(kind) &&
-          !keys.every((one) => jobLocks.some(({ name }) => name === keyPattern(one))),
-      );
-      const working = [...effects, ...listAnswers(events), ...holds, ...taken.map(({ take }) => take)];
-      const pollCommands = new Set([...takes.keys()].filter((kind) => findsItsWork || idleKinds.has(kind)));
-      const worked = new Set(working.map(({ worker }) => worker));
-      const canShow =
-        !jobLocks.some(({ ofLeader }) => ofLeader) && (plan.work.from !== "command" || pollCommands.size > 0);
-      const takers = [
-        ...allHolds.filter(({ key }) => jobLocks.some(({ name }) => name === keyPattern(key))),
-        ...taken.map(({ take }) => take),
-      ];
-      return {
-        ...facts,
-        ...readSecondBatch(plan, effects, listEffects(all).slice(effects.length), facts),
-        names: learnJobNames(plan, all),
-        batchMs: measureBatchMs(events),
-        jobLocks,
-        leaseMs: leaseMs === 0 ? null : leaseMs,
-        timeoutsMs: waitMs + 2 * longestWait(rechecks),
-        guessedTimeout: heartbeat && waitMs > knownWaitMs ? { ...heartbeat, ms: waitMs - knownWaitMs } : undefined,
-        longTimeoutMs:
-          largest([...leases, ...timeouts, heartbeat?.ms ?? 0].filter((ms) => ms > MAX_WAIT_MS)) || undefined,
-        jobMs: durationsMs[durationsMs.length >> 1] ?? 0,
-        paceMs: largest([...durationsMs.slice(-1), ...gapsMs]),
-        dequeueCommands: takes,
-        earlyWrites: earlyWritesIn(events, ofJobs, taken),
-        withoutTtl,
-        usesKeys: latest.size > 0,
-        pollCommands,
-        lastRead: lastOf(ofData.map(({ read }) => read)) ?? lastOf(readsBeforeEffects),
-        lateWrite: command === undefined || key === undefined ? undefined : { command, key },
-        periodicLocks: guessPeriodicLocks(holds, plan.assume),
-        regularWorkers: listRoles(plan).flatMap(({ workers }) =>
-          canShow && workers.every((one) => worked.has(one)) ? workers : [],
-        ),
-        takers: [...new Set(takers.map(({ worker }) => worker))],
-      };
+    profileOf(plan, events, facts) {
+      const usesKeys = latest.size > 0;
+      const notes = { readsBeforeEffects, changes, writes, timeoutsMs, heartbeat, withoutTtl, usesKeys };
+      return makeProfile(plan, events, facts, notes);
     },
   };
+}
+
+/** @param all the events of the baseline, with its second batch */
+function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFacts, notes: Notes): Profile {
+  const events = beforeSecondBatch(all);
+  const effects = listEffects(events);
+  const jobLocks = seenLocks(events, plan.assume).filter(({ ofJobs }) => ofJobs);
+  const isJobLock = (key: string) => jobLocks.some(({ name }) => name === keyPattern(key));
+  // A leader keeps its lock, so its holds say nothing about single jobs.
+  const isLockOfOneJob = (key: string) => jobLocks.some(({ name, ofLeader }) => !ofLeader && name === keyPattern(key));
+  const allHolds = seenHolds(events);
+  const holds = allHolds.filter(({ key }) => isLockOfOneJob(key));
+
+  const taken = findTakes(events);
+  const takes = taken.map(({ take }) => take);
+  const dequeueCommands = new Map(takes.map(({ detail }) => [`${detail.kindOfRequest}`, detail.gets]));
+  const findsItsWork = !events.some(({ op }) => op === "arrive");
+  const pollCommands = new Set([...dequeueCommands.keys()].filter((kind) => findsItsWork || facts.idleKinds.has(kind)));
+  // Other kills are aimed at takes and locks.
+  const writesOfJobs = notes.writes.filter(
+    ({ kind, keys }) => !dequeueCommands.has(kind) && !facts.idleKinds.has(kind) && !keys.every(isJobLock),
+  );
+  const changesOfData = notes.changes.filter(({ write }) => !isLockOfOneJob(write.keys[0] ?? ""));
+  function findLastRead(reads: readonly Sent[]): string | undefined {
+    const inJobs = reads.filter(({ hasLock }) => hasLock || jobLocks.length === 0);
+    return findMostFrequent(inJobs.map(kindOf), effects.length / 2);
+  }
+
+  const worked = new Set([...effects, ...listAnswers(events), ...holds, ...takes].map(({ worker }) => worker));
+  const hasLeader = jobLocks.some(({ ofLeader }) => ofLeader);
+  const canShowReturn = !hasLeader && (plan.work.from !== "command" || pollCommands.size > 0);
+  const takers = [...allHolds.filter(({ key }) => isJobLock(key)), ...takes].map(({ worker }) => worker);
+  return {
+    ...facts,
+    ...readSecondBatch(plan, effects, listEffects(all).slice(effects.length), facts),
+    ...readTimeouts(jobLocks, allHolds, notes),
+    ...measurePace(events, holds, taken),
+    names: learnJobNames(plan, all),
+    batchMs: measureBatchMs(events),
+    jobLocks,
+    dequeueCommands,
+    pollCommands,
+    earlyWrites: earlyWritesIn(events, writesOfJobs, taken),
+    withoutTtl: notes.withoutTtl,
+    usesKeys: notes.usesKeys,
+    lastRead: findLastRead(changesOfData.map(({ read }) => read)) ?? findLastRead(notes.readsBeforeEffects),
+    lateWrite: findLateWrite(changesOfData.map(({ write }) => write)),
+    periodicLocks: guessPeriodicLocks(holds, plan.assume),
+    regularWorkers: listRoles(plan).flatMap(({ workers }) =>
+      canShowReturn && workers.every((worker) => worked.has(worker)) ? workers : [],
+    ),
+    takers: [...new Set(takers)],
+  };
+}
+
+/**
+ * How long the job of a dead worker may wait.
+ * Example: BullMQ has a lease of 30 s, and looks for stalled jobs every 30 s. It needs two looks, so `timeoutsMs` is 90,000.
+ */
+function readTimeouts(
+  jobLocks: readonly SeenLock[],
+  holds: readonly SeenHold[],
+  { timeoutsMs, heartbeat }: Notes,
+): Pick<Profile, "leaseMs" | "timeoutsMs" | "guessedTimeout" | "longTimeoutMs"> {
+  const findLongestWait = (timesMs: number[]) => largest(timesMs.filter((ms) => ms <= MAX_WAIT_MS));
+  const leasesMs = jobLocks.flatMap(({ leaseMs }) => leaseMs ?? []);
+  const rechecksMs = holds
+    .filter(({ key }) => hasRole("recheck", key))
+    .map(({ grant }) => grant.detail.leaseMs ?? Number.POSITIVE_INFINITY);
+  const knownMs = [...leasesMs, ...timeoutsMs];
+  const allMs = [...knownMs, heartbeat?.ms ?? 0];
+  const waitMs = findLongestWait(allMs);
+  const guessedMs = waitMs - findLongestWait(knownMs);
+  return {
+    leaseMs: findLongestWait(leasesMs) || null,
+    timeoutsMs: waitMs + 2 * findLongestWait(rechecksMs),
+    guessedTimeout: heartbeat && guessedMs > 0 ? { ...heartbeat, ms: guessedMs } : undefined,
+    longTimeoutMs: largest(allMs.filter((ms) => ms > MAX_WAIT_MS)) || undefined,
+  };
+}
+
+/** A job lasts from its grant to its release, from its take to its effect, or from its request to its answer. */
+function measurePace(
+  events: readonly AppEvent[],
+  holds: readonly SeenHold[],
+  taken: readonly Taken[],
+): Pick<Profile, "jobMs" | "paceMs"> {
+  const durationsMs = [
+    ...holds.flatMap(({ grant, release }) => (release ? [(release.atNs - grant.atNs) / 1e6] : [])),
+    ...taken.map(({ take, effect }) => (effect.atNs - take.atNs) / 1e6),
+    ...listAnswers(events).map(({ detail }) => detail.tookMs),
+  ].sort((a, b) => a - b);
+  const effects = listEffects(events);
+  const gapsMs = effects.slice(1).map(({ atNs }, index) => (atNs - effects[index]!.atNs) / 1e6);
+  return { jobMs: durationsMs[durationsMs.length >> 1] ?? 0, paceMs: largest([...durationsMs, ...gapsMs]) };
+}
+
+function findLateWrite(writes: readonly Command[]): Profile["lateWrite"] {
+  const [command, key] = findMostFrequent(writes.map(inFaultLanguage), 0)?.split(/ (.*)/s) ?? [];
+  return command === undefined || key === undefined ? undefined : { command, key };
 }
 
 /** A command with the same names each time may run again if its jobs are done again, unless the user's own rules could take them for repeats. */
@@ -243,7 +283,7 @@ function readSecondBatch(
 export const kindWithReply = (request: Request): string => `${kindOf(request)} ${request.value}`;
 
 /** The text that occurs most often, if it occurs often enough. */
-const mostOften = (texts: readonly string[], least: number): string | undefined =>
+const findMostFrequent = (texts: readonly string[], least: number): string | undefined =>
   [...groupBy(texts, (text) => text)]
     .filter(([, { length }]) => length >= Math.max(OFTEN, least))
     .sort((a, b) => b[1].length - a[1].length)[0]?.[0];
@@ -254,8 +294,10 @@ const inFaultLanguage = ({ name, keys: [key = ""] }: Command): string =>
 
 const largest = (numbers: readonly number[]): number => numbers.reduce((most, one) => Math.max(most, one), 0);
 
-/** For each effect, the command by which its worker began the job. */
-function takesIn(events: readonly AppEvent[]): { effect: EffectEvent; take: CommandEvent }[] {
+/** An effect, and the command by which its worker began the job. */
+type Taken = { effect: EffectEvent; take: CommandEvent };
+
+function findTakes(events: readonly AppEvent[]): Taken[] {
   const commands = commandsByJob(events);
   return listEffects(events).flatMap((effect) => {
     const own = (commands.get(effect.job) ?? []).filter(

@@ -13,7 +13,7 @@ export interface Judgement<Seen> {
   /** Violations and limits, the gravest first. Of one kind, that with the most work comes first: it is the likeliest to come again. */
   harms: JudgedHarm<Seen>[];
   /** True: faults would show nothing, because something is wrong without them. */
-  isWrongWhenCalm: boolean;
+  hasBaselineFailed: boolean;
   /** Says that more than a few requests were refused without any fault. Absent: they were not. */
   refusals?: string | undefined;
 }
@@ -32,10 +32,10 @@ const GRAVEST_FIRST: readonly Harm["kind"][] = [
 /** Says for each property whether it held. A pure function of the ledger, the trials and the incidents. */
 export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgement<Seen> {
   const { guarantee, ledger, trials, watched } = record;
-  const calm = trials.find(({ fault }) => fault === null);
-  if (!calm) return { properties: [], harms: [], isWrongWhenCalm: false };
-  const calmUnits = ledger.filter(({ trial }) => trial === calm.id);
-  const refusals = findRefusals(calmUnits);
+  const baseline = trials.find(({ fault }) => fault === null);
+  if (!baseline) return { properties: [], harms: [], hasBaselineFailed: false };
+  const baselineUnits = ledger.filter(({ trial }) => trial === baseline.id);
+  const refusals = findRefusals(baselineUnits);
   const rulings = [
     ...(guarantee ? [judgeGuarantee(record, guarantee)] : []),
     ...(trials.length > 1 ? [judgeRecovery(record)] : []),
@@ -53,10 +53,10 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgem
     properties: rulings.map((ruling) => decide(ruling, refusals)),
     harms,
     refusals,
-    isWrongWhenCalm:
+    hasBaselineFailed:
       refusals !== undefined ||
-      harms.some(({ trial }) => trial === calm) ||
-      calmUnits.some(({ effects }) => effects.filter(({ harmless }) => !harmless).length > 1),
+      harms.some(({ trial }) => trial === baseline) ||
+      baselineUnits.some(({ effects }) => effects.filter(({ harmless }) => !harmless).length > 1),
   };
 }
 

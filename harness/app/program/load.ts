@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { UsageError } from "../../core/errors.ts";
-import { sleepUnlessAborted } from "../../core/waiting.ts";
+import { createFailureChannel, sleepUnlessAborted } from "../../core/waiting.ts";
 import type { Work } from "../plan.ts";
 import { listAnswers } from "../record/events.ts";
 import type { Recorder } from "../record/recorder.ts";
@@ -73,11 +73,7 @@ export function createLoad(options: LoadOptions): Load {
   const commands = new Set<Promise<unknown>>();
   const queue = work.from === "bullmq" ? openQueue(work.queue, options.bullmq, isFaultFree, signal) : undefined;
   let calls = 0;
-  let breakWith: (error: unknown) => void = () => {};
-  const broken = new Promise<never>((_, reject) => {
-    breakWith = reject;
-  });
-  broken.catch(() => {});
+  const { broken, breakWith } = createFailureChannel();
 
   function track(all: Set<Promise<unknown>>, one: Promise<unknown>): void {
     all.add(one);

@@ -6,10 +6,10 @@ import { impossible } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
 import { installedFaketime } from "../../redis/faketime.ts";
 import type { Profile } from "../infer/profile.ts";
-import { type AppPlan, listRoles, type Role, servesHttp } from "../plan.ts";
+import { type AppPlan, listRoles, listWorkers, type Role, servesHttp } from "../plan.ts";
 import type { Aim } from "./aim.ts";
 import { announcesAddresses } from "./servers.ts";
-import { RECEIVER_HANG } from "./stage.ts";
+import { LATE_MS, RECEIVER_HANG } from "./stage.ts";
 import type { PlannedTrial } from "./steps.ts";
 
 interface Circumstances {
@@ -26,8 +26,6 @@ interface Circumstances {
 
 /** Google documents that a failover of Memorystore takes this long on average, if a repair is its cause. */
 const OUTAGE_MS = 30_000;
-/** Longer than the 10 s after which many clients give up, in ms. */
-const LATE_MS = 11_000;
 /** A restart is short. The trial `refuse` has the long outage of PostgreSQL. */
 const POSTGRES_RESTART_MS = 5_000;
 const CLOCK_OFFSET_MS = 2_000;
@@ -66,20 +64,9 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
     const others = [...new Set(all.map(({ fault }) => fault))].join(", ");
     throw impossible(`--only-faults ${unfit}: this program and topology have no such trial. They have ${others}.`);
   }
-  // Sentinels answer a pause with a failover, whose lost writes would excuse the harm of the other faults.
-  const sharedPause = circumstances.topology === "sentinel" ? undefined : "redis-pause";
-  // A job that a fault takes from its worker comes again only after the program's timeouts. If these are long, all wait for them at once.
-  const takesJobs = ({ aims, graceful, fault }: PlannedTrial) => (aims && !graceful) || fault === sharedPause;
-  const together =
-    profile.timeoutsMs > LATE_MS && wanted.some(({ aims, graceful }) => aims && !graceful)
-      ? wanted.filter(takesJobs)
-      : [];
-  const alone = (trial: PlannedTrial) => [trial.fault === sharedPause ? aimAtLease(trial, circumstances) : trial];
   const reasons = new Set(clocks.filter((clock) => typeof clock === "string"));
   return {
-    rounds: wanted.flatMap((trial) =>
-      trial === together[0] ? [together] : together.includes(trial) ? [] : [alone(trial)],
-    ),
+    rounds: groupIntoRounds(wanted, circumstances),
     leftOut: [
       ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
       ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
@@ -89,19 +76,37 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
   };
 }
 
+/** Whether the fault of this trial takes a job from its worker. The job then comes again only after the program's timeouts. */
+export const takesJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
+
+/** Each trial has its own round. But if the program's timeouts are long, the trials that wait for them do so side by side, in one round. */
+function groupIntoRounds(trials: readonly PlannedTrial[], circumstances: Circumstances): PlannedTrial[][] {
+  const { profile, topology } = circumstances;
+  // Sentinels answer a pause with a failover, whose lost writes would excuse the harm of the other faults.
+  const endsLeases = ({ fault }: PlannedTrial) => fault === "redis-pause" && topology !== "sentinel";
+  const isWaitLong = profile.timeoutsMs > LATE_MS && trials.some(takesJob);
+  const together = isWaitLong ? trials.filter((trial) => takesJob(trial) || endsLeases(trial)) : [];
+  return trials.flatMap((trial) => {
+    if (together.includes(trial)) return trial === together[0] ? [together] : [];
+    return [[endsLeases(trial) ? aimAtLease(trial, circumstances) : trial]];
+  });
+}
+
 /** A pause of Redis does harm only to a job in hand, which chance alone would often miss. */
 function aimAtLease(trial: PlannedTrial, { plan, profile }: Circumstances): PlannedTrial {
   const { text, ...rest } = trial;
   if (text === undefined || !profile.jobLocks.some(({ ofLeader }) => !ofLeader)) return trial;
-  const workers = Array.from({ length: plan.workers }, (_, index) => index + 1);
-  return { ...rest, aimed: true, aims: [{ at: "take", workers, fault: () => text }] };
+  return { ...rest, aimed: true, aims: [{ at: "take", workers: listWorkers(plan), fault: () => text }] };
 }
 
-const clientsOf = ({ workers }: AppPlan): string =>
-  Array.from({ length: workers }, (_, index) => `client:${index + 1}`).join("+");
+/** The parameter that aims a fault at the connections of all workers, and spares those of the user's commands. */
+const targetWorkers = (plan: AppPlan): string =>
+  `target=${listWorkers(plan)
+    .map((worker) => `client:${worker}`)
+    .join("+")}`;
 
 /** A trial of the fault with these parameters. */
-const trialOf = (fault: string, parameters: string, lastsMs: number, timing: PlannedTrial["timing"] = "after") => ({
+const makeTrial = (fault: string, parameters: string, lastsMs: number, timing: PlannedTrial["timing"] = "after") => ({
   fault,
   lastsMs,
   timing,
@@ -110,42 +115,45 @@ const trialOf = (fault: string, parameters: string, lastsMs: number, timing: Pla
 
 /** These begin while no job is under way, so that the trial need not wait for a lease. */
 function faultsOfConnections({ plan, profile, topology }: Circumstances): PlannedTrial[] {
-  const target = `target=${clientsOf(plan)}`;
+  const target = targetWorkers(plan);
   const { lateWrite, isProducerProxied } = profile;
   const write = lateWrite && `command=${quoteIfNeeded(lateWrite.command)}, key=${quoteIfNeeded(lateWrite.key)}`;
   // Only a fault of the whole server closes its port.
   const ofWorkers = isProducerProxied || topology !== "single" ? `, ${target}` : "";
   return [
-    trialOf("refuse", `for=${time(OUTAGE_MS)}${ofWorkers}`, OUTAGE_MS),
-    trialOf("reset-handshake", `for=2s, ${target}`, 2_000),
+    makeTrial("refuse", `for=${time(OUTAGE_MS)}${ofWorkers}`, OUTAGE_MS),
+    makeTrial("reset-handshake", `for=2s, ${target}`, 2_000),
     // A script that only a timer runs is missed long after the probe.
     topology !== "external" && {
-      ...trialOf("redis-restart", "emptied=no, target=node:1", LATE_MS, "idle"),
+      ...makeTrial("redis-restart", "emptied=no, target=node:1", LATE_MS, "idle"),
       watchMs: LATE_MS,
     },
-    trialOf("drop-idle", `idle=1s, for=2s, ${target}`, 2_000, "idle"),
-    write !== undefined && trialOf("delay-request", `${write}, delay=700ms, for=5s, ${target}`, 5_000),
-    plan.effects?.in === "requests" && trialOf(RECEIVER_HANG, "", LATE_MS),
+    makeTrial("drop-idle", `idle=1s, for=2s, ${target}`, 2_000, "idle"),
+    write !== undefined && makeTrial("delay-request", `${write}, delay=700ms, for=5s, ${target}`, 5_000),
+    plan.effects?.in === "requests" && makeTrial(RECEIVER_HANG, "", LATE_MS),
   ].filter((trial) => trial !== false);
 }
 
 function faultsOfServers({ plan, profile, topology, hasPostgres }: Circumstances): PlannedTrial[] {
-  const target = `target=${clientsOf(plan)}`;
+  const target = targetWorkers(plan);
   const awayMs = (profile.leaseMs ?? LATE_MS - 1_000) + 1_000;
   const away =
     topology === "sentinel"
-      ? trialOf("redis-pause", "for=1h, target=node:1", LATE_MS, "until replaced")
-      : trialOf("redis-pause", `for=${time(awayMs)}`, awayMs, "amid");
+      ? makeTrial("redis-pause", "for=1h, target=node:1", LATE_MS, "until replaced")
+      : makeTrial("redis-pause", `for=${time(awayMs)}`, awayMs, "amid");
   const isPausable = topology !== "external" && topology !== "cluster";
   const isManaged = !announcesAddresses(topology);
   return [
-    hasPostgres && trialOf("postgres-restart", `for=${time(POSTGRES_RESTART_MS)}`, POSTGRES_RESTART_MS, "amid"),
+    hasPostgres && makeTrial("postgres-restart", `for=${time(POSTGRES_RESTART_MS)}`, POSTGRES_RESTART_MS, "amid"),
     isPausable ? away : { ...away, text: `partition(for=${time(awayMs)}, ${target})` },
-    isManaged && trialOf("managed-failover(old=closed)", `old=closed, ${target}`, 0, "idle"),
-    isManaged && { ...trialOf("managed-failover", target, GRACE_MS, "idle"), tolerated: true },
-    topology === "cluster" && trialOf("redis-reshard", "slots=16", 2_000, "amid"),
-    !isManaged && { ...trialOf("redis-failover", "for=5s", 5_000, "amid"), losesWrites: true },
-    topology !== "external" && { ...trialOf("redis-kill", "for=500ms, target=node:1", 6_000, "amid"), tolerated: true },
+    isManaged && makeTrial("managed-failover(old=closed)", `old=closed, ${target}`, 0, "idle"),
+    isManaged && { ...makeTrial("managed-failover", target, GRACE_MS, "idle"), tolerated: true },
+    topology === "cluster" && makeTrial("redis-reshard", "slots=16", 2_000, "amid"),
+    !isManaged && { ...makeTrial("redis-failover", "for=5s", 5_000, "amid"), losesWrites: true },
+    topology !== "external" && {
+      ...makeTrial("redis-kill", "for=500ms, target=node:1", 6_000, "amid"),
+      tolerated: true,
+    },
   ].filter((trial) => trial !== false);
 }
 
@@ -182,7 +190,7 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circu
   return [
     {
       ...(getsWorkUnasked
-        ? { ...trialOf("worker-terminate", `${stop}:${workers[0]}`, 0, "idle"), role }
+        ? { ...makeTrial("worker-terminate", `${stop}:${workers[0]}`, 0, "idle"), role }
         : { ...aimed("worker-terminate", stop, { at: "in the job" }), lastsMs: 2 * paceMs }),
       graceful: true,
     },
@@ -210,7 +218,7 @@ function withWrongClock(
   const { plan, temporaryFolder, environment } = circumstances;
   if (plan.workers === 1) return "it needs two workers";
   const trialWith = (variables: Record<string, string>) => ({
-    ...trialOf("worker-clock", `offset=${time(CLOCK_OFFSET_MS)}, for=4s, target=worker:${first}`, 4_000),
+    ...makeTrial("worker-clock", `offset=${time(CLOCK_OFFSET_MS)}, for=4s, target=worker:${first}`, 4_000),
     role,
     environmentOf: (worker: number) => (worker === first ? variables : {}),
   });

@@ -1,6 +1,5 @@
 import { join } from "node:path";
 import { makeFolders, writing } from "../../core/storage-error.ts";
-import { duration } from "../../core/words.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { freePort } from "../../redis/server.ts";
@@ -15,11 +14,12 @@ import { readRecord } from "../record/read-record.ts";
 import { parseRounds } from "../record/read-round.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import { baselineStep } from "./baseline.ts";
-import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
+import { describeTimeouts, planDefaultTrials, takesJob } from "./default-faults.ts";
+import { describeLongRun, FAILED_RUN_MS, forecastEnd } from "./forecast.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
 import { type AppServerOptions, openAppServers } from "./servers.ts";
 import type { Step } from "./stage.ts";
-import { givenStep, type PlannedTrial, trialStep } from "./steps.ts";
+import { givenStep, trialStep } from "./steps.ts";
 
 export interface ExperimentOptions
   extends Omit<AppServerOptions, "workers" | "seed">,
@@ -49,36 +49,14 @@ export interface ExperimentOptions
 const BASELINE_JOBS = 20;
 /** A step whose faults missed their jobs is played at most this often. */
 const MAX_TRIES = 3;
-/** About how long new workers take to start, in ms. */
-const START_MS = 2_000;
-/** A trial adds a batch before its fault, with it, as its probe, and to confirm the probe. */
-const BATCHES_PER_TRIAL = 4;
-/** A run that will take longer says so, and begins with the trials that most often fail. */
-const LONG_RUN_MS = 600_000;
-/** If such a run has a violation after this time, it starts no further trial. */
-const FAILED_RUN_MS = 210_000;
 
-const takesJobs = (trials: readonly PlannedTrial[]): boolean => trials.some(({ aims, graceful }) => aims && !graceful);
+/** What the rounds of a run have in common. */
+type Common = Omit<RoundOptions, "round" | "study" | "profile" | "onPhase">;
+type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
 
-function describeLongRun(totalMs: number, { batchMs }: Profile): string {
-  const isOfBatch = BATCHES_PER_TRIAL * batchMs > 10 * START_MS;
-  const cause = isOfBatch
-    ? `, because --start takes ${duration(batchMs * 1e6)}, and each trial runs it up to four times`
-    : "";
-  const smaller = isOfBatch ? "let --start add fewer jobs, or one job with {id}, or " : "";
-  return (
-    `This run will take about ${Math.round(totalMs / 60_000)} minutes${cause}. To shorten it, ${smaller}choose trials with --only-faults. ` +
-    `If it finds a violation, it starts no trial after the first ${duration(FAILED_RUN_MS * 1e6)}.`
-  );
-}
-
-/**
- * Plays a round without faults, which shows how the program works, and then rounds with faults. The journals have what happened.
- */
-export async function runAppExperiment(
-  options: ExperimentOptions,
-): Promise<Pick<AppResult, "faultsReason" | "leftOut">> {
-  const { plan, folder, given, tell, signal } = options;
+/** Plays a round without faults, which shows how the program works, and then rounds with faults. The journals have what happened. */
+export async function runAppExperiment(options: ExperimentOptions): Promise<Outcome> {
+  const { plan, folder } = options;
   const startedMs = performance.now();
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   const servers = await openAppServers({ ...options, workers: plan.workers, seed: plan.seed });
@@ -87,91 +65,115 @@ export async function runAppExperiment(
     else if (options.listen > 0) await servers.serveAt(options.listen);
     const freePorts = new Set<number>();
     while (plan.http && freePorts.size < plan.workers) freePorts.add(await freePort("127.0.0.1"));
-    let [lastId, round, violations] = [0, 1, 0];
+    let lastId = 0;
     let scripts: ReadonlyMap<string, string> | undefined;
-    let steps: Step[] = [];
-    let current: { step: Step; endsAtMs: number } | undefined;
-    let batchesMs = 0;
-    const msOf = (all: readonly Step[]) => all.reduce((sum, { lastsMs }) => sum + lastsMs + START_MS + batchesMs, 0);
-    const common = {
+    const common: Common = {
       ...options,
       servers,
       freePorts: [...freePorts],
       nextId: () => ++lastId,
-      nameOfScript(hash: string) {
+      nameOfScript(hash) {
         scripts ??= scriptNames(options.cwd);
         return scripts.get(hash);
       },
-      onPhase(phase: RoundPhase) {
-        const { step } = phase;
-        if (current?.step !== step) current = { step, endsAtMs: performance.now() + msOf([step]) };
-        const [{ endsAtMs }, later] = [current, steps.slice(steps.indexOf(step) + 1)];
-        options.onPhase(
-          phase,
-          steps.length === 0 ? undefined : () => Math.max(endsAtMs, performance.now() + START_MS) + msOf(later),
-          violations,
-        );
-      },
     };
-    async function judgeRound() {
-      const { armRounds } = await readStoredHistory(folder);
-      const rounds = parseRounds(
-        plan,
-        armRounds.filter((one) => one.round === 1 || one.round === round),
-      );
-      const judgement = judgeApp(readRecord(plan, rounds));
-      const harms = judgement.harms.filter(({ excuse }) => !excuse);
-      const fresh = harms.filter(({ property, kind, trial: { fault } }) => {
-        const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
-        return !options.known?.some((known) => covers(known, found));
-      });
-      violations += fresh.length;
-      return { ...judgement, isAllKnown: harms.length > 0 && fresh.length === 0, events: rounds[0]?.events ?? [] };
-    }
-
-    const isBaselineOnly = given?.faults.length === 0;
-    const jobs = isBaselineOnly ? jobsOf(plan.work) : Math.min(jobsOf(plan.work), BASELINE_JOBS);
-    const study = createStudy();
-    const { facts } = await playRound(
-      { ...common, round, study, profile: undefined },
-      baselineStep(jobs, !isBaselineOnly),
-    );
-    if (!signal.aborted) options.afterBaseline?.();
-    if (signal.aborted || isBaselineOnly)
-      return { faultsReason: null, leftOut: isBaselineOnly ? ["recovery (--faults none)"] : [] };
-    const baseline = await judgeRound();
-    if (baseline.isWrongWhenCalm && !baseline.isAllKnown)
-      return { faultsReason: null, leftOut: ["all faults, as it went wrong without them"] };
-
-    const profile = study.profileOf(plan, baseline.events, facts);
-    const faultsReason = describeTimeouts(profile, recoveryBoundMs(plan, profile));
-    tell(`Nothing went wrong without faults. ${faultsReason}`);
-    const { rounds, leftOut } = given
-      ? { rounds: [], leftOut: [] as string[] }
-      : planDefaultTrials({ ...options, profile, hasPostgres: servers.postgres !== undefined });
-    batchesMs = BATCHES_PER_TRIAL * profile.batchMs;
-    steps = given ? [givenStep(given.faults, given.lastsMs)] : rounds.map(trialStep);
-    const isLong = steps.length > 1 && msOf(steps) > LONG_RUN_MS;
-    if (isLong) {
-      tell(describeLongRun(msOf(steps), profile));
-      steps = rounds.toSorted((a, b) => Number(takesJobs(b)) - Number(takesJobs(a))).map(trialStep);
-    }
-    const isOverdue = () => isLong && performance.now() - startedMs > FAILED_RUN_MS;
-    for (let tries = 1; steps.length > 0 && !signal.aborted && !(violations > 0 && (options.bail || isOverdue())); ) {
-      round += 1;
-      const { again } = await playRound({ ...common, round, study: undefined, profile }, steps[0]!);
-      await judgeRound();
-      const isAimedAgain = again !== undefined && tries < MAX_TRIES;
-      if (isAimedAgain) tell("Faults that must hit a job found none. So they are aimed again.");
-      tries = isAimedAgain ? tries + 1 : 1;
-      steps = [...(isAimedAgain ? [again] : []), ...steps.slice(1)];
-    }
-    if (steps.length > 0 && !signal.aborted) {
-      const why = options.bail ? "--bail" : "the run was long and had failed; --only-faults runs them";
-      leftOut.push(`${steps.map(({ name }) => name).join(", ")} (${why})`);
-    }
-    return { faultsReason, leftOut };
+    const baseline = await playBaseline(options, common);
+    if ("leftOut" in baseline) return { faultsReason: null, leftOut: baseline.leftOut };
+    return await playFaults(options, common, baseline.profile, startedMs);
   } finally {
     await servers.close();
   }
+}
+
+/** Resolves with what the baseline shows of the program, or with the reason why no faults follow. */
+async function playBaseline(
+  options: ExperimentOptions,
+  common: Common,
+): Promise<{ profile: Profile } | { leftOut: string[] }> {
+  const { plan, given, signal } = options;
+  const isLastRound = given?.faults.length === 0;
+  const jobs = isLastRound ? jobsOf(plan.work) : Math.min(jobsOf(plan.work), BASELINE_JOBS);
+  const study = createStudy();
+  const onPhase = (phase: RoundPhase) => options.onPhase(phase, undefined, 0);
+  const { facts } = await playRound(
+    { ...common, round: 1, study, profile: undefined, onPhase },
+    baselineStep(jobs, !isLastRound),
+  );
+  if (!signal.aborted) options.afterBaseline?.();
+  if (isLastRound) return { leftOut: ["recovery (--faults none)"] };
+  if (signal.aborted) return { leftOut: [] };
+  const { hasBaselineFailed, violations, newViolations, baselineEvents } = await judgeRound(options, 1);
+  const isAllKnown = violations > 0 && newViolations === 0;
+  if (hasBaselineFailed && !isAllKnown) return { leftOut: ["all faults, as it went wrong without them"] };
+  return { profile: study.profileOf(plan, baselineEvents, facts) };
+}
+
+async function playFaults(
+  options: ExperimentOptions,
+  common: Common,
+  profile: Profile,
+  startedMs: number,
+): Promise<Outcome> {
+  const { plan, bail, tell, signal } = options;
+  const faultsReason = describeTimeouts(profile, recoveryBoundMs(plan, profile));
+  tell(`Nothing went wrong without faults. ${faultsReason}`);
+  const { steps, leftOut, isLong } = planSteps(options, profile, common.servers.postgres !== undefined);
+  let violations = 0;
+  let tries = 1;
+  const isOverdue = () => isLong && performance.now() - startedMs > FAILED_RUN_MS;
+  const endsEarly = () => violations > 0 && (bail || isOverdue());
+  for (let round = 2; steps.length > 0 && !signal.aborted && !endsEarly(); round++) {
+    const endsAtMs = forecastEnd(steps, profile.batchMs);
+    const onPhase = (phase: RoundPhase) => options.onPhase(phase, endsAtMs, violations);
+    const { again } = await playRound({ ...common, round, study: undefined, profile, onPhase }, steps.shift()!);
+    violations += (await judgeRound(options, round)).newViolations;
+    if (again !== undefined && tries < MAX_TRIES) {
+      tell("Faults that must hit a job found none. So they are aimed again.");
+      steps.unshift(again);
+      tries += 1;
+    } else tries = 1;
+  }
+  if (steps.length > 0 && !signal.aborted) {
+    const why = bail ? "--bail" : "the run was long and had failed; --only-faults runs them";
+    leftOut.push(`${steps.map(({ name }) => name).join(", ")} (${why})`);
+  }
+  return { faultsReason, leftOut };
+}
+
+/** The steps with faults, in their order. A long run is announced, and begins with the trials that most often fail. */
+function planSteps(
+  options: ExperimentOptions,
+  profile: Profile,
+  hasPostgres: boolean,
+): { steps: Step[]; leftOut: string[]; isLong: boolean } {
+  const { given, tell } = options;
+  if (given) return { steps: [givenStep(given.faults, given.lastsMs)], leftOut: [], isLong: false };
+  const { rounds, leftOut } = planDefaultTrials({ ...options, profile, hasPostgres });
+  const steps = rounds.map(trialStep);
+  const notice = describeLongRun(steps, profile.batchMs);
+  if (notice === undefined) return { steps, leftOut, isLong: false };
+  tell(notice);
+  const likeliestFirst = rounds.toSorted((a, b) => Number(b.some(takesJob)) - Number(a.some(takesJob)));
+  return { steps: likeliestFirst.map(trialStep), leftOut, isLong: true };
+}
+
+/** Judges one round together with the baseline. A violation is new unless the file of known findings has it. */
+async function judgeRound({ plan, folder, known = [] }: ExperimentOptions, round: number) {
+  const { armRounds } = await readStoredHistory(folder);
+  const rounds = parseRounds(
+    plan,
+    armRounds.filter((stored) => stored.round === 1 || stored.round === round),
+  );
+  const { harms, hasBaselineFailed } = judgeApp(readRecord(plan, rounds));
+  const violations = harms.filter(({ excuse }) => !excuse);
+  const fresh = violations.filter(({ property, kind, trial: { fault } }) => {
+    const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
+    return !known.some((finding) => covers(finding, found));
+  });
+  return {
+    hasBaselineFailed,
+    violations: violations.length,
+    newViolations: fresh.length,
+    baselineEvents: rounds[0]?.events ?? [],
+  };
 }

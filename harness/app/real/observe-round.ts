@@ -1,4 +1,5 @@
 import { UsageError } from "../../core/errors.ts";
+import { createFailureChannel } from "../../core/waiting.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import type { Journal } from "../../history/journal.ts";
 import { crossSlot } from "../../redis/cluster-slots.ts";
@@ -96,11 +97,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   let hasWarned = false;
   let lastError: string | undefined;
   let otherTopology: NodeJS.Timeout | undefined;
-  let breakWith: (error: Error) => void = () => {};
-  const broken = new Promise<never>((_, reject) => {
-    breakWith = reject;
-  });
-  broken.catch(() => {});
+  const { broken, breakWith } = createFailureChannel();
 
   /** What may happen very often is recorded at most twice a second for each worker. */
   function sample<Name extends WorkerEventName>(worker: number, name: Name, detail: () => WorkerDetail<Name>): void {

@@ -12,7 +12,7 @@ import { chooseJobOptions } from "../infer/job-options.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
 import { measureSlowdown } from "../infer/timeouts.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
-import { roleOf, servesHttp } from "../plan.ts";
+import { listWorkers, roleOf, servesHttp } from "../plan.ts";
 import { connectToServers } from "../program/bullmq-queue.ts";
 import { makeEnvironment } from "../program/environment.ts";
 import { type Balancer, connectTo, startBalancer } from "../program/http.ts";
@@ -22,6 +22,7 @@ import { readLedger } from "../record/ledger.ts";
 import { DIAGNOSED } from "../record/read-record.ts";
 import { ARM, Recorder } from "../record/recorder.ts";
 import { Activity } from "../trial/activity.ts";
+import { RESTART_GRACE_MS } from "../trial/testbed.ts";
 import { makeExpectations } from "./expectations.ts";
 import { watchMachine } from "./machine.ts";
 import { createMoments } from "./moments.ts";
@@ -65,14 +66,24 @@ interface PlayedRound {
 
 /** How long a worker has to end its jobs after SIGTERM at the end of a round, ms. */
 const END_GRACE_MS = 10_000;
-/** And when the run tries new workers. */
-const RESTART_GRACE_MS = 2_000;
 const CHECK_LIMIT_MS = 300_000;
-/** A request of the run waits this long for its answer, or three times as long as the slowest job, ms. */
+/** So many names of jobs without an effect are recorded. */
+const MAX_UNDONE = 1_000;
 const REQUEST_TIMEOUT_MS = { baseline: 60_000, least: 5_000 };
 
+/** How long a request of the run waits for its answer. After the baseline, that is long enough for the slowest job, and to see a late answer. */
+function chooseRequestTimeoutMs({ plan, profile }: RoundOptions): number {
+  if (!profile) return REQUEST_TIMEOUT_MS.baseline;
+  return Math.max(3 * profile.paceMs, 2 * (plan.answerWithinMs ?? 0), REQUEST_TIMEOUT_MS.least);
+}
+
 /**
- * Starts new workers on an empty Redis, and plays a step. Then runs the user's check, and ends the workers. The journal has what happened.
+ * Plays one round. The journal has what happened.
+ *
+ * 1. New workers start on an empty Redis.
+ * 2. The step is played, and the user's check runs.
+ * 3. The workers are ended, and the commands of the jobs that went wrong are recorded.
+ *
  * @throws UsageError if the program cannot be tested. The message says why.
  */
 export async function playRound(options: RoundOptions, step: Step): Promise<PlayedRound> {
@@ -91,8 +102,11 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
   const nameOf = (worker: number) => `${roleOf(plan, worker).name ?? "worker"}-${worker}`;
   const producerOutput = "command" in plan.work ? outputFile(join(folder, logOf("start"))) : undefined;
   const machine = watchMachine(journal, recorder);
-  let [workers, observation, balancer, load]: [Workers?, Observation?, Balancer?, Load?] = [];
-
+  // Each of these is closed at the end, if the round came far enough to open it.
+  let workers: Workers | undefined;
+  let observation: Observation | undefined;
+  let balancer: Balancer | undefined;
+  let load: Load | undefined;
   let stopWatchingSentinels: (() => void) | undefined;
 
   const variablesOf = (worker: number) => ({
@@ -111,7 +125,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       return programOf(0).env;
     },
   };
-  const ports = Array.from({ length: plan.workers }, (_, index) => Number(programOf(index + 1).env.PORT));
+  const ports = listWorkers(plan).map((worker) => Number(programOf(worker).env.PORT));
   const moments = createMoments({
     workers: () => workers?.all ?? [],
     async workInHand(worker) {
@@ -148,7 +162,6 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       },
     });
     workers = running;
-    const slowestMs = Math.max(3 * (profile?.paceMs ?? 0), 2 * (plan.answerWithinMs ?? 0), REQUEST_TIMEOUT_MS.least);
     load = createLoad({
       nextId: options.nextId,
       seed: plan.seed,
@@ -161,7 +174,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       bullmq: { cwd, jobOptions: chooseJobOptions(plan), connect: (ioredis) => connectToServers(ioredis, servers) },
       work: "data" in plan.work ? { ...plan.work, data: programOf(0).fill(plan.work.data) } : plan.work,
       runProducer: (command, signal) => runCommand(command, shell, { signal, onLine: producerOutput?.write }),
-      http: balancer && { balancer, timeoutMs: profile ? slowestMs : REQUEST_TIMEOUT_MS.baseline },
+      http: balancer && { balancer, timeoutMs: chooseRequestTimeoutMs(options) },
       producedNs: seen.producedNs,
     });
     const expected = makeExpectations(plan, profile, servers);
@@ -207,7 +220,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       seen.startAdding();
       stage.loadStartNs = journal.now();
       const commands = [...(producerOutput ? ["start"] : []), ...(plan.check ? ["check"] : [])];
-      recorder.mark("load-start", { output: [...ports.map((_, index) => nameOf(index + 1)), ...commands].map(logOf) });
+      recorder.mark("load-start", { output: [...listWorkers(plan).map(nameOf), ...commands].map(logOf) });
       recorder.mark("step", { name: step.name });
       stage.show("working");
       played = await step.play(stage);
@@ -225,17 +238,9 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
 
     stage.show("ending");
     over.abort();
-    const graceMs = options.signal.aborted || !played.isWell ? 1_000 : END_GRACE_MS;
-    for (const worker of await workers.end(graceMs)) {
-      if (graceMs === END_GRACE_MS) recorder.noteWorker(worker, "killed", { ignoredSigterm: true });
-    }
-    await seen.caughtUp();
+    await endWorkers(stage, played.isWell && !options.signal.aborted);
     const producerUsesRedis = seen.producedNs() > 0;
-    const { units } = readLedger(plan, beforeSecondBatch(recorder.events), { names: profile?.names });
-    const wrong = units.filter((unit) => isUndone(unit) || isRepeated(unit));
-    const undone = (wrong.some(({ name }) => name === undefined) ? seen.undone() : baselineUndone).slice(0, 1_000);
-    recorder.mark("copies-ended", { undone });
-    seen.recordJobs([...wrong.flatMap(({ name }) => name ?? []).slice(0, DIAGNOSED), ...undone.slice(0, DIAGNOSED)]);
+    recordWrongJobs(stage, baselineUndone);
     const facts = {
       ...started,
       idleKinds: seen.idleKinds,
@@ -255,6 +260,27 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     endForeign(supervisor);
     journal.close();
   }
+}
+
+/** Only workers that did well get their time to end, and are blamed if they do not. */
+async function endWorkers({ workers, recorder, observation }: Stage, areWell: boolean): Promise<void> {
+  const killed = await workers.end(areWell ? END_GRACE_MS : 1_000);
+  if (areWell) for (const worker of killed) recorder.noteWorker(worker, "killed", { ignoredSigterm: true });
+  await observation.caughtUp();
+}
+
+/**
+ * Records the commands of the jobs that were done twice or never. Where effects are only counted, a lost job has no name in the ledger, and
+ * only its traces in Redis give one.
+ * @param baselineUndone the jobs of the baseline's first batch that had no effect, which no ledger can show
+ */
+function recordWrongJobs({ plan, profile, recorder, observation }: Stage, baselineUndone: string[]): void {
+  const { units } = readLedger(plan, beforeSecondBatch(recorder.events), { names: profile?.names });
+  const wrong = units.filter((unit) => isUndone(unit) || isRepeated(unit));
+  const named = wrong.flatMap(({ name }) => name ?? []);
+  const undone = (named.length < wrong.length ? observation.undone() : baselineUndone).slice(0, MAX_UNDONE);
+  recorder.mark("copies-ended", { undone });
+  observation.recordJobs([...named.slice(0, DIAGNOSED), ...undone.slice(0, DIAGNOSED)]);
 }
 
 /** Sentinels also promote a replica when a busy machine lets the primary wait. Such a failover loses writes, too. */

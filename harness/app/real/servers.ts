@@ -3,6 +3,7 @@ import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { createFailureChannel } from "../../core/waiting.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { sourceEnvironment } from "../../faults/proxy/owners.ts";
@@ -115,13 +116,11 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     owners.set(address, Math.max(0, worker));
     if (worker >= 0) connected.add(worker);
   });
-  const died = new Promise<never>((_, reject) => {
-    proxy.once("died", (cause) => {
-      const message = `${messageOf(cause)}. Something outside of the run ended the fault proxy. Start the run again.`;
-      reject(new UnavailableError(message, { code: "PROXY_DIED", cause }));
-    });
+  const { broken: died, breakWith } = createFailureChannel();
+  proxy.once("died", (cause) => {
+    const message = `${messageOf(cause)}. Something outside of the run ended the fault proxy. Start the run again.`;
+    breakWith(new UnavailableError(message, { code: "PROXY_DIED", cause }));
   });
-  died.catch(() => {});
   let isUsualPortTaken = false;
   /** Resolves with false if something else listens at the port. */
   const listenAt = async (port: number): Promise<boolean> => {

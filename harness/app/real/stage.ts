@@ -82,7 +82,7 @@ const DAY_MS = 86_400_000;
 export function planned({ plan, topology, servers }: Stage, text: string): PlannedFault {
   if (text.startsWith(RECEIVER_HANG)) {
     const trigger = { kind: "at", atMs: 0 } as const;
-    return { id: "", name: RECEIVER_HANG, targets: ["receiver"], parameters: {}, trigger, forMs: RECEIVER_HANG_MS };
+    return { id: "", name: RECEIVER_HANG, targets: ["receiver"], parameters: {}, trigger, forMs: LATE_MS };
   }
   // The program got its wrong clock when it started, so this one fault inside a worker needs no worker of Holdfast.
   const context = {
@@ -147,7 +147,7 @@ export function inject(stage: Stage, fault: PlannedFault, trial: number, early?:
 
 export const RECEIVER_HANG = "receiver-hang";
 /** Longer than the 10 s after which many clients give up. */
-const RECEIVER_HANG_MS = 11_000;
+export const LATE_MS = 11_000;
 
 /** Only this kind of run has a receiver, so the fault language does not know this fault. */
 const receiverHang = ({ effects }: Observation): FaultDefinition => ({

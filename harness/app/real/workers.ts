@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { createFailureChannel } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import { type Program, type ProgramExit, type ProgramOptions, startProgram } from "../program/program.ts";
 import { keepLine, outputFile, quotedLines } from "../program/shell.ts";
@@ -63,11 +64,7 @@ export function startWorkers(options: WorkersOptions): Workers {
   const files = Array.from({ length: count }, (_, index) => outputFile(logOf(index + 1)));
   let isOver = false;
   let restartAfterMs = RESTART_AFTER_MS;
-  let breakWith: (error: Error) => void = () => {};
-  const broken = new Promise<never>((_, reject) => {
-    breakWith = reject;
-  });
-  broken.catch(() => {});
+  const { broken, breakWith } = createFailureChannel();
 
   function start(worker: number, incarnation: number): void {
     const lines: string[] = [];

@@ -3,7 +3,7 @@ import { type FaultWindow, faultWindows, intersects, reachesWorker } from "../..
 import { indexRound } from "../../history/round-index.ts";
 import { beforeSecondBatch } from "../infer/job-names.ts";
 import { commandsByJob, keyPattern, type SeenHold, type SeenLock, seenHolds, seenLocks } from "../infer/locks.ts";
-import { type AppPlan, roleOf } from "../plan.ts";
+import { type AppPlan, roleOf, seesLines } from "../plan.ts";
 import {
   type AppEvent,
   type CommandEvent,
@@ -113,7 +113,7 @@ function indexOne(plan: AppPlan, { round, events, ...parsed }: ParsedRound, jobL
     faults,
     holds: seenHolds(events).filter(({ key }) => jobLocks.has(keyPattern(key))),
     commands: commandsByJob(events),
-    seesLines: plan.effects?.in === "output" || plan.effects?.in === "file",
+    seesLines: seesLines(plan),
     marks: (name) => listMarks(marks, name),
     ofWorkers: (name) => listWorkerEvents(ofWorkers, name),
     endOf: (process) => ends.find((event) => processOf(event) === process),

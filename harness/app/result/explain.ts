@@ -6,7 +6,7 @@ import { isUndone } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { Healing } from "../judge/record.ts";
 import { measureRecovery, unitsOfProbe } from "../judge/recovery.ts";
-import { isWork, listAnswers, processOf } from "../record/events.ts";
+import { type AppEvent, isWork, listAnswers, listMarks, processOf } from "../record/events.ts";
 import { eventsOfFault, eventsOfHold, whatHappenedIn, whichJobs, who } from "../record/evidence.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { DIAGNOSED, type ReadRecord, type ReadTrial } from "../record/read-record.ts";
@@ -75,7 +75,9 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: ReadTr
   };
 }
 
-const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
+/** What the attempt with new workers has shown. */
+export const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
+  "stuck process": "New workers went on, so the processes were stuck.",
   "stuck data": "New workers did not go on either.",
   "keeps losing": "New workers lost jobs too.",
 };
@@ -134,7 +136,7 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
   const error = round.ofWorkers("refused").findLast((one) => said.includes(one))?.detail.text;
   const [name, why] =
     kind === "stuck process"
-      ? [ofProcess, "New workers went on, so the processes were stuck."]
+      ? [ofProcess, OF_NEW_WORKERS[kind]]
       : endless
         ? ["locked for ever", `${capital(who(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`]
         : [kind, OF_NEW_WORKERS[kind]];
@@ -170,7 +172,6 @@ function classifyErrors(errors: string): string {
 export function describeLimit(harms: readonly Harm[], record: ReadRecord): string {
   const [harm] = harms as [Harm];
   const { kind, excuse, trial, property } = harm;
-  const { marks } = record.trials[trial.id]!.events;
   const times = harms.reduce((sum, { units, incidents }) => sum + (incidents ?? units).length, 0);
   const jobs = `${count(times, "job")} ${kind === "twice" ? "ran again" : "had no effect"}`;
   if (excuse === "guarantee") return `${jobs} after a fault, as ${record.guarantee} delivery allows.`;
@@ -179,7 +180,7 @@ export function describeLimit(harms: readonly Harm[], record: ReadRecord): strin
   if (excuse === "lost writes")
     return `${kind === "incident" ? "The check failed" : jobs} after Redis had lost writes in a failover.`;
   if (excuse === "long timeout")
-    return `A job waits for longer than ${duration(trial.healing!.boundMs * 1e6)}, in ${marks("hour-passed")[0]?.detail.kept.join(", ")}. It was done when the run let an hour pass in Redis.`;
+    return describeLongWait(trial.healing!.boundMs * 1e6, record.trials[trial.id]!.events.events);
   const explained = explain(harm, record);
   const wentOn = typeof measureRecovery(trial.healing ?? NO_HEALING, record.ledger) === "number";
   const what =
@@ -188,6 +189,12 @@ export function describeLimit(harms: readonly Harm[], record: ReadRecord): strin
   return [`With ${trial.fault}:`, what, fix, `If your Redis can do this, test it with --only-faults ${trial.fault}.`]
     .filter(Boolean)
     .join(" ");
+}
+
+/** The sentence for a job that came back only after the run had let an hour pass. */
+export function describeLongWait(waitedNs: number, events: readonly AppEvent[]): string {
+  const kept = listMarks(events, "hour-passed")[0]?.detail.kept.join(", ");
+  return `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was done when the run let an hour pass in Redis.`;
 }
 
 /** The fix for a class of findings. It names an option only of the client library that the program has told Redis it uses. */

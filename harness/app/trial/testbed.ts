@@ -7,6 +7,9 @@ import type { Allowance } from "../record/events.ts";
 import type { Recorder } from "../record/recorder.ts";
 import type { Activity } from "./activity.ts";
 
+/** How long workers have to end after SIGTERM when a trial tries new ones. */
+export const RESTART_GRACE_MS = 2_000;
+
 export interface Clock {
   nowMs(): number;
   /** Rejects if the run is interrupted. */

@@ -5,10 +5,12 @@ import { realEffects } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { unitsOfProbe } from "../judge/recovery.ts";
+import { seesLines } from "../plan.ts";
 import { describeAnswer } from "../program/http.ts";
 import { type AnswerEvent, listAnswers, listEffects, listWorkerEvents } from "../record/events.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { describeSharedKey } from "../result/diagnosis.ts";
+import { OF_NEW_WORKERS } from "../result/explain.ts";
 import type { Service } from "./service.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
@@ -22,12 +24,6 @@ const SHOWN = 4;
 const LOADS: Record<string, string> = {
   cold: "The workers had just been started again, after a quiet hour.",
   burst: "More jobs came at once than a default pool has connections.",
-};
-
-const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
-  "stuck process": "New workers went on, so the processes were stuck.",
-  "stuck data": "New workers did not go on either.",
-  "keeps losing": "New workers lost jobs too.",
 };
 
 export function describeHarm(service: Service, record: AppRecord, harm: Harm): string {
@@ -115,8 +111,7 @@ function describeLoss(service: Service, record: AppRecord, harm: Harm): string[]
   if (ignored) return [lost, describeSharedKey(ignored, nameWorker(ignored.worker))];
   const keys = harm.trial.healing?.attempts[0]?.waiting ?? [];
   if (keys.length > 0) return [`${lost} Work still waits in ${keys.join(", ")}.`];
-  const seesLines = plan.effects?.in === "output" || plan.effects?.in === "file";
-  return seesLines && harm.trial.startNs !== undefined ? [lost, ONLY_THE_LINE] : [lost];
+  return seesLines(plan) && harm.trial.startNs !== undefined ? [lost, ONLY_THE_LINE] : [lost];
 }
 
 function describeRepeat(service: Service, record: AppRecord, harm: Harm): string[] {

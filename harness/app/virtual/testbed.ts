@@ -4,16 +4,14 @@ import type { JobNames } from "../infer/job-names.ts";
 import { type StoredWork, storedWork } from "../infer/stored-work.ts";
 import { guessLease } from "../infer/timeouts.ts";
 import type { Unit } from "../judge/record.ts";
-import { listRoles } from "../plan.ts";
+import { listRoles, listWorkers } from "../plan.ts";
 import { readLedger } from "../record/ledger.ts";
-import { type Expectations, type Testbed, waitUntil } from "../trial/testbed.ts";
+import { type Expectations, RESTART_GRACE_MS, type Testbed, waitUntil } from "../trial/testbed.ts";
 import type { Inventory } from "./residue.ts";
 import type { Service } from "./service.ts";
 
 /** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
 export const PATIENCE_MS = 300_000;
-/** As in the real run. */
-const RESTART_GRACE_MS = 2_000;
 /** The run looks into Redis by this name, so that its commands stay out of the timeline. */
 const ADMIN_HOST = "holdfast-admin";
 
@@ -92,8 +90,7 @@ export function makeTestbed(service: Service, stored: StoredWork, baseline: Base
     catchUp: () => service.effects.caughtUp(),
     isRunning: ({ worker, incarnation }) => incarnation === recorder.incarnationOf(worker),
     async restartWorkers(meanwhile) {
-      const all = workers.map((_, index) => index + 1);
-      await endWorkers(all, "so that a new process can try", RESTART_GRACE_MS);
+      await endWorkers(listWorkers(plan), "so that a new process can try", RESTART_GRACE_MS);
       if (meanwhile) scene.note(TEST, "life", "lets an hour pass in Redis");
       await meanwhile?.();
       for (const actor of workers) {

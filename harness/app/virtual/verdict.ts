@@ -1,5 +1,4 @@
 // Gives a schedule to the judge of `harness app`, and the judge's properties to the search.
-import { duration } from "../../core/words.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import type { Violation } from "../../simulation/scene/properties.ts";
 import { judgeApp } from "../judge/judge.ts";
@@ -11,6 +10,7 @@ import { readLedger } from "../record/ledger.ts";
 import { readHealing } from "../record/read-record.ts";
 import type { WatchedRound } from "../record/read-round.ts";
 import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
+import { describeLongWait } from "../result/explain.ts";
 import { describeStrayUnlock } from "./inventory.ts";
 import { describeCalmDoubt, describeCalmRefusals, describeHarm, listJobWords } from "./messages.ts";
 import type { Service } from "./service.ts";
@@ -36,8 +36,8 @@ const RANKS: Record<Harm["kind"], number> = {
 export function concludeBaseline(service: Service, baseline: Baseline): "over" | "goes on" {
   // The check runs only at the end of the trial.
   const readRecord = (plan: AppPlan) => makeRecord(service, { ...plan, check: undefined }, baseline, undefined);
-  const { isWrongWhenCalm, harms } = judgeApp(readRecord(service.plan));
-  if (!isWrongWhenCalm) return "goes on";
+  const { hasBaselineFailed, harms } = judgeApp(readRecord(service.plan));
+  if (!hasBaselineFailed) return "goes on";
   report(service, readRecord);
   // Known findings alone do not end it.
   return service.place.scene.isOver || harms.every(({ excuse }) => excuse) ? "over" : "goes on";
@@ -128,10 +128,8 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   const violations = harms.filter((harm) => !harm.excuse && isJudged(service, harm));
   scene.remarks.assumptions.push(...findAssumptions(plan, record, readRecord));
   for (const { property, trial } of harms.filter(({ excuse }) => excuse === "long timeout")) {
-    const kept = listMarks(recorder.events, "hour-passed")[0]?.detail.kept.join(", ");
     const waitedNs = listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs;
-    const message = `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was done when the run let an hour pass in Redis.`;
-    scene.remarks.limits.push({ property, message });
+    scene.remarks.limits.push({ property, message: describeLongWait(waitedNs, recorder.events) });
   }
   const violate = (property: string, kind: Harm["kind"], message: string, jobs?: Violation["jobs"]) => {
     const { nowMs: atMs } = service.sim;

@@ -6,7 +6,7 @@ import { untilProcess } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { withinTime } from "../../core/waiting.ts";
+import { createFailureChannel, withinTime } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
@@ -355,11 +355,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
   let crashes = 0;
   /** Processes that a fault has ended. */
   const endedByFault = new Set<WorkerProcess>();
-  let breakWith: (error: Error) => void = () => {};
-  const broken = new Promise<never>((_, reject) => {
-    breakWith = reject;
-  });
-  broken.catch(() => {});
+  const { broken, breakWith } = createFailureChannel();
 
   function start(assignment: WorkerAssignment): WorkerProcess {
     const process = startProcess({

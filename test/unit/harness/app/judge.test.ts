@@ -67,7 +67,7 @@ function judge({ units = [], trial = {}, ofCalm = {}, ...record } = {}) {
 }
 
 test("a run that recorded nothing has no properties, and one without faults has no recovery", () => {
-  expect(judge({ trials: [] })).toMatchObject({ properties: [], harms: [], isWrongWhenCalm: false });
+  expect(judge({ trials: [] })).toMatchObject({ properties: [], harms: [], hasBaselineFailed: false });
   expect(judge({ trials: [calm] }).properties.map(({ name }) => name)).toEqual(["exactly once"]);
   expect(judge({ guarantee: undefined }).properties.map(({ name }) => name)).toEqual(["recovery"]);
 });
@@ -80,7 +80,7 @@ test("a good run says how much it tested", () => {
     { name: "recovery", state: "held", tested: { probes: 1 } },
     { name: "check", state: "held", tested: { checks: 2 } },
   ]);
-  expect(judgement).toMatchObject({ harms: [], isWrongWhenCalm: false });
+  expect(judgement).toMatchObject({ harms: [], hasBaselineFailed: false });
   expect(judge().guarantee.tested["faults in a job"]).toBe(0);
 });
 
@@ -162,9 +162,9 @@ describe("the guarantee", () => {
   test("accepted work without an effect fails without faults, too, and then faults would show nothing", () => {
     expect(judge({ guarantee: "at-most-once", units: [calmUnit([])] })).toMatchObject({
       guarantee: { state: "violated", message: "Violated with no fault." },
-      isWrongWhenCalm: true,
+      hasBaselineFailed: true,
     });
-    expect(judge({ units: [lost] }).isWrongWhenCalm).toBe(false);
+    expect(judge({ units: [lost] }).hasBaselineFailed).toBe(false);
   });
 
   test("no effect at all, or more effects than jobs, is never a pass", () => {
@@ -217,12 +217,12 @@ describe("the guarantee", () => {
     ["one number for different lines", [[by(1, "a"), by(2, "b")]], "mail7", "violated"],
   ])("without faults, a pattern is to blame or not: %s", ([, jobs, name, state]) => {
     const ledger = jobs.map((effects) => calmUnit(effects, { name, owesEffect: false }));
-    expect(judge({ ledger })).toMatchObject({ guarantee: { state }, isWrongWhenCalm: true });
+    expect(judge({ ledger })).toMatchObject({ guarantee: { state }, hasBaselineFailed: true });
     expect(judge({ ledger: ledger.map((one) => ({ ...one, trial: 1 })) }).guarantee.state).toBe("violated");
   });
 
   test("a harmless repeat without faults is nothing wrong", () => {
-    expect(judge({ units: [calmUnit([2, effect(3, { harmless: true })])] }).isWrongWhenCalm).toBe(false);
+    expect(judge({ units: [calmUnit([2, effect(3, { harmless: true })])] }).hasBaselineFailed).toBe(false);
   });
 });
 
@@ -260,9 +260,9 @@ describe("refusals without any fault", () => {
       ...Array.from({ length: 100 }, () => calmUnit([2], { accepted: undefined })),
       ...Array.from({ length: 10 }, () => unit(50, [], refused)),
     ];
-    const { properties, isWrongWhenCalm } = judge({ ledger, watched: [{ name: "no crash", tested: {} }] });
+    const { properties, hasBaselineFailed } = judge({ ledger, watched: [{ name: "no crash", tested: {} }] });
     expect(properties.map((one) => one.state)).toEqual([state, state, state]);
-    expect(isWrongWhenCalm).toBe(state !== "held");
+    expect(hasBaselineFailed).toBe(state !== "held");
     if (state !== "held") expect(properties[0].message).toContain(`${refusals} of ${offered} requests were refused`);
   });
 });
@@ -434,7 +434,7 @@ describe("the other properties", () => {
     });
     expect(judge({ watched: doubtful, incidents: [incident("check", 1, { trial: 0 })] })).toMatchObject({
       properties: [{ state: "held" }, { state: "held" }, { state: "violated" }],
-      isWrongWhenCalm: true,
+      hasBaselineFailed: true,
     });
   });
 
