@@ -12,6 +12,8 @@ afterAll(() => rmSync(home, { recursive: true, force: true }));
 export const fixture = (name: string) => resolve("test/fixtures/app", name);
 export const enqueue = `node ${fixture("enqueue.mjs")}`;
 export const sent = ["--effect", "sent invoice (\\S+)"];
+/** For a program that is stuck on any machine. Otherwise an overloaded one makes the verdict UNKNOWN. */
+export const blamesProgram = ["--assume", "no-machine-stalls"];
 
 /** Runs `harness app` on a program and reads its result. It leaves port 6379 alone. */
 export async function runApp(options: readonly string[], program: readonly string[]) {

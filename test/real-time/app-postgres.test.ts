@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa, execaSync } from "execa";
 import { afterAll, beforeAll, describe, test, vi } from "vitest";
-import { fixture, runApp } from "../e2e/run-app.ts";
+import { blamesProgram, fixture, runApp } from "../e2e/run-app.ts";
 
 /** Where Debian and Ubuntu install the server. */
 const VERSIONS = "/usr/lib/postgresql";
@@ -97,7 +97,7 @@ describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { tim
       "--recover-within",
       "5s",
     ];
-    const { result, classes, why } = await runApp([...orders, ...options], service);
+    const { result, classes, why } = await runApp([...orders, ...options, ...blamesProgram], service);
     expect(classes, why).toEqual(["stuck process"]);
     expect(result?.leftOut).toContainEqual(expect.stringContaining("the faults of Redis"));
   });

@@ -8,7 +8,7 @@ import { findRedis } from "../../harness/redis/find.ts";
 import { freePort } from "../../harness/redis/server.ts";
 import { appResultSchema } from "../../harness/results/app-schema.ts";
 import { canBeAlone, harnessAlone } from "../e2e/one-loopback-address.ts";
-import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
+import { blamesProgram, enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
 import { startHarness } from "../e2e/run-harness.ts";
 
 // The longest test waits for three minutes, and takes several times as long on a loaded machine.
@@ -59,7 +59,7 @@ test.concurrent("a client that stays with a hung primary is stuck, and one that 
 }) => {
   const options = ["--request", "POST /orders/{id}", "--workers", "1", "--topology", "sentinel"];
   const hung = [...options, "--only-faults", "redis-pause", "--recover-within", "15s"];
-  const stays = await runApp(hung, service);
+  const stays = await runApp([...hung, ...blamesProgram], service);
   expect(stays.classes, stays.why).toEqual(["stays on the hung primary"]);
   const follows = await runApp([...hung, "--env", "LISTENS=1"], service);
   expect(follows.exitCode, follows.why).toBe(0);
@@ -82,7 +82,7 @@ test.concurrent("a subscriber that does not subscribe again is stuck, and `harne
   const program = ["node", fixture("listener.mjs")];
   const work = ["--effect", "heard (\\S+)", "--start", `${program.join(" ")} publish`, "--guarantee", "at-most-once"];
   const faults = ["--only-faults", "reset-handshake,worker-terminate", "--bail", "--recover-within", "5s"];
-  const deaf = await runApp([...work, ...faults, "--workers", "1", "--env", "DEAF=1"], program);
+  const deaf = await runApp([...work, ...faults, "--workers", "1", "--env", "DEAF=1", ...blamesProgram], program);
   expect(deaf.classes, deaf.why).toEqual(["stuck process"]);
   expect(deaf.result?.leftOut).toContain("worker-terminate (--bail)");
   const again = await startHarness(["replay", `harness-results/${deaf.result?.id}`, "--json", "--quiet"], home);
@@ -117,7 +117,7 @@ test.concurrent("a kill comes before the acknowledgement, also if the effect doe
 });
 
 test.concurrent("a kill between SETNX and EXPIRE stops periodic work for ever", async ({ expect }) => {
-  const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s"];
+  const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s", ...blamesProgram];
   expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);
 });
 
@@ -164,7 +164,7 @@ test.concurrent("workers that wait in BRPOP are not stuck because a killed one h
 });
 
 test.concurrent("a write that the demoted server refuses is the cause, also outside a script", async ({ expect }) => {
-  const options = ["--never", "impossible", "--workers", "1", "--recover-within", "4s"];
+  const options = ["--never", "impossible", "--workers", "1", "--recover-within", "4s", ...blamesProgram];
   const program = `const redis = new (require("${resolve("node_modules/ioredis")}"))(process.env.REDIS_URL);
     setInterval(() => redis.incr("beats").catch(() => {}), 200);`;
   const { classes, why } = await runApp([...options, ...given("managed-failover(at=1s)")], ["node", "-e", program]);
@@ -193,7 +193,7 @@ test.concurrent("a worker that deletes the lock of another fails", async ({ expe
 test.concurrent("a job whose worker gave up the command that took it is stuck", async ({ expect }) => {
   const faults = given("pause-between(command=LMOVE, key=waiting, on=effect#5, for=3s)");
   const options = [...sent, "--start", enqueue, "--workers", "1", ...faults, "--recover-within", "5s"];
-  const { states, why } = await runApp(options, ["node", fixture("gives-up.mjs")]);
+  const { states, why } = await runApp([...options, ...blamesProgram], ["node", fixture("gives-up.mjs")]);
   expect(states.recovery, why).toBe("violated");
   expect(why).toMatch(/stuck in active:\d+/);
 });

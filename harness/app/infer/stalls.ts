@@ -1,12 +1,14 @@
-// Guesses whether a stall of the machine can have ended a lease, or made an answer late.
+// Guesses whether a stall of the machine can have ended a lease, made an answer late, or kept a program from recovering.
 import { duration } from "../../core/words.ts";
 import type { Trial } from "../judge/record.ts";
-import { type AnswerEvent, type AppEvent, listAnswers, sentNs, WAITS_EVERY_MS } from "../record/events.ts";
+import { type AnswerEvent, type AppEvent, listAnswers, listMarks, sentNs, WAITS_EVERY_MS } from "../record/events.ts";
 import type { Guess, Stated } from "./guess.ts";
 import type { SeenHold } from "./locks.ts";
 
 /** Libraries renew a lease at a third to a half of its length. A stall that is longer than this part can make the renewal late. */
 const PART_OF_LEASE = 1 / 3;
+/** A program that had to wait for a processor for more than this part of its time has had no fair chance to recover. */
+const PART_OF_RECOVERY = 2 / 3;
 
 const GUESS = "machine-stalls";
 
@@ -28,6 +30,20 @@ export function findStalls(
     stalls: long.map(({ atNs, forNs }) => ({ startNs: atNs - forNs, endNs: atNs + leaseNs })),
     guess: { name: GUESS, isAssumed: true, evidence },
   };
+}
+
+/** Undefined: from the healing to the end of their probe, the old processes were in time, or had enough processor time. */
+export function guessStarvedRecovery(events: readonly AppEvent[], stated: Stated): Guess | undefined {
+  const [healing] = listMarks(events, "healing");
+  const [attempt] = listMarks(events, "attempt");
+  if (!healing || !attempt || stated?.[GUESS] === false) return undefined;
+  const waits = listMarks(events, "waited").filter(({ atNs }) => atNs > healing.atNs && atNs <= attempt.atNs);
+  const waitedNs = waits.reduce((totalNs, { detail }) => totalNs + detail.waitedMs * 1e6, 0);
+  const wholeNs = attempt.atNs - healing.atNs;
+  const wasInTime = wholeNs <= healing.detail.boundMs * 1e6;
+  if (wasInTime || waitedNs <= wholeNs * PART_OF_RECOVERY) return undefined;
+  const evidence = `For ${duration(waitedNs)} of the ${duration(wholeNs)} after a fault, a process of the run waited for a processor. That was taken to be why work did not resume.`;
+  return { name: GUESS, isAssumed: true, evidence };
 }
 
 /**

@@ -86,6 +86,8 @@ export interface Trial extends TrialKind {
   healing?: Healing | undefined;
   /** False: the run was interrupted in it. */
   isComplete: boolean;
+  /** True: while the program should have recovered, the machine gave the run little processor time. */
+  wasStarved?: boolean | undefined;
   /** When the machine stalled for long enough to end a lease. */
   stalls: { startNs: number; endNs: number }[];
 }

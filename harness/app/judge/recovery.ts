@@ -33,13 +33,17 @@ export function judgeRecovery(record: AppRecord): Ruling {
     if (trial.fault !== null && trial.missed && !trial.tolerated && !(trial.aimed && guarantee))
       doubts.push(trial.missed);
     const found = trial.healing && judgeHealing(record, trial, trial.healing);
-    if (typeof found === "object") harms.push(found);
-    else if (found && !trial.tolerated) doubts.push(found);
+    if (found === undefined) continue;
+    if (typeof found === "object" && !trial.wasStarved) harms.push(found);
+    else if (!trial.tolerated) doubts.push(typeof found === "string" ? found : describeStarved(trial));
   }
   const probes = trials.filter(({ healing }) => healing?.attempts[0]?.probe).length;
   if (probes === 0) doubts.push("No work came after a fault. Give the jobs new names each time that they are added.");
   return { name: "recovery", harms, doubts, tested: { probes } };
 }
+
+const describeStarved = ({ fault }: Trial): string =>
+  `Work did not resume in time after ${fault}, while this machine was overloaded. Run it on a quieter machine.`;
 
 /** All old workers worked and lost some jobs, and the new ones lost some too. Then neither the processes nor the data are stuck. */
 function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly Unit[]): boolean {

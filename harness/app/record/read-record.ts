@@ -4,7 +4,7 @@ import type { Guess } from "../infer/guess.ts";
 import { type JobNames, learnJobNames } from "../infer/job-names.ts";
 import { describeLockGuess, keyPattern, seenHolds } from "../infer/locks.ts";
 import { describePeriodicGuess, isDeniedPeriodic } from "../infer/periodic-locks.ts";
-import { findStalls } from "../infer/stalls.ts";
+import { findStalls, guessStarvedRecovery } from "../infer/stalls.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
 import type { AppRecord, Attempt, Healing, Trial, Unit } from "../judge/record.ts";
 import { type AppPlan, GIVEN_STEP } from "../plan.ts";
@@ -113,6 +113,7 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
   const planned = round.marks("trials")[0]?.detail.trials ?? [];
   const isGiven = isGivenRound(round);
   const { common, stallGuess } = describeRound(plan, round);
+  const starved = guessStarvedRecovery(round.events, plan.assume);
   const lead = Math.max(
     0,
     planned.findIndex(({ graceful }) => !graceful),
@@ -139,6 +140,7 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
       ...kind,
       ...common,
       id: firstId + index,
+      wasStarved: starved !== undefined,
       faults,
       // Sentinels also promote a replica by themselves.
       losesWrites:
@@ -153,7 +155,7 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
   for (const [index, unit] of wrong.entries())
     unit.trial = findTrial(unit, trials, index < DIAGNOSED)?.id ?? unit.trial;
   const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
-  return { trials, units, guesses: [guess, stallGuess, ...silentLocks.map(describePeriodicGuess)] };
+  return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(describePeriodicGuess)] };
 }
 
 const isGivenLoss = (round: ReadRound): boolean =>

@@ -336,6 +336,18 @@ describe("trials", () => {
     expect(judge(`${story};; ${attempt(40_000, "new workers", true)}`).trials[1].recoveredAfterMs).toBe(null);
   });
 
+  test("a program that does not recover while it waits for a processor for most of the time has no verdict", () => {
+    const judgeStuck = (waitedMs: number) =>
+      judge(`${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 4000;; ${mark(40_000, "waited", { waitedMs })}
+        ${attempt(41_000, "healing", false)};; ${attempt(50_000, "new workers", true)}`);
+    expect(judgeStuck(24_000)).toMatchObject({ verdict: "failed", assumptions: undefined });
+    expect(judgeStuck(24_001)).toMatchObject({
+      verdict: "unknown",
+      statusReason: expect.stringContaining("after refuse, while this machine was overloaded"),
+      assumptions: [{ message: expect.stringContaining("24 s of the 36 s"), override: "--assume no-machine-stalls" }],
+    });
+  });
+
   test("the harm of a tolerated fault is a limit, whose fix fits the client library", () => {
     const story = `${trials({ fault: "managed-failover", tolerated: true })};; 100 0 fault managed-failover client:1
       30000 1 is refused {"command":"SET","text":"READONLY replica"}
