@@ -103,6 +103,12 @@ test("a renewal that counts a server without the key for its majority is found, 
   ]);
 });
 
+test("a lease that is counted from before the wait is found without any fault, and the lock gets no margins", async () => {
+  const { defects, margins } = await exploreFixture("counts-before-it-waits.mjs", "--seed", "1", "--schedules", "1");
+  expect(defects).toContainEqual(expect.objectContaining({ tag: "validity: used-up lease", steps: [] }));
+  expect(margins).toEqual([]);
+});
+
 test("a WATCH that two jobs of one worker share is found by an aimed schedule", async () => {
   expect(await aimedDefects("shares-its-watch.mjs")).toContainEqual(
     expect.objectContaining({ tag: "ownership: deleted" }),

@@ -47,6 +47,7 @@ export const mutualExclusion: Checker = {
         "validity: short lease",
         "validity: long promise",
         "validity: dead grant",
+        "validity: used-up lease",
         "renewal: shortened lease",
         "renewal: ran out",
       ],

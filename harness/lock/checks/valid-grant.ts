@@ -4,7 +4,7 @@ import { keyChangeOf } from "../../history/key-changes.ts";
 import { type Change, type Entry, expiryNsOf, lastChangeOf, lastLeaseOf } from "../../history/keys.ts";
 import { containsWord, isCommand } from "../../history/trace-events.ts";
 import { isTimeKnown } from "../../history/trace-times.ts";
-import { readExpiry } from "../../redis/commands.ts";
+import { readExpiry, readTtlMs } from "../../redis/commands.ts";
 import {
   type Case,
   type Checker,
@@ -44,8 +44,14 @@ export const validGrant: Checker = {
       title: "The lock was granted after its lease had already ended",
       why: "It took longer than the TTL until acquire returned, and the lock was granted anyway.",
       fix: "Measure with a monotonic clock how long acquire takes. Refuse the lock if too little of its lease is left.",
+      followsFrom: ["validity: used-up lease"],
       harmlessWhenFenced: true,
       timed: true,
+    },
+    "validity: used-up lease": {
+      title: "The lease was counted from before the wait for the lock",
+      why: "The lock worked out when its lease ends, and then waited for its turn for longer than that.",
+      fix: "Give Redis a relative TTL (PX), and work out any deadline anew for each try.",
     },
     "validity: short lease": {
       title: "Redis got a shorter lease than the caller was promised",
@@ -65,7 +71,7 @@ export const validGrant: Checker = {
   cases(round) {
     if (!round.isFollowed && !round.trace.some(({ detail }) => detail.kind === "watching")) return [];
     return round.holds.flatMap((hold) =>
-      [missingKey, lateGrant, shortLease].flatMap((find) => find(round, hold) ?? []),
+      [missingKey, usedUpLease, lateGrant, shortLease].flatMap((find) => find(round, hold) ?? []),
     );
   },
 };
@@ -176,6 +182,36 @@ function lateGrant(round: LockRound, hold: Hold): Case | undefined {
     },
     [lastLeaseOf(key).event, `the lease on node ${key.node} counts from here`],
     [hold.acquire.end, "the grant returns after the end of the lease"],
+  );
+}
+
+/**
+ * The acquire waited for longer than the TTL, and its last try named an end of the lease that was already over. A delay or a step of a clock
+ * would look the same, and only virtual time can rule out both.
+ */
+function usedUpLease(round: LockRound, hold: Hold): Case | undefined {
+  const { key, acquire, execution, startNs } = hold;
+  const askedNs = acquire.invoke?.atNs ?? startNs;
+  if (!round.capabilities.isSimulated || startNs - askedNs <= round.ttlMs * 1e6) return undefined;
+  if (faultWindows(round.index).some((fault) => fault.startNs <= startNs)) return undefined;
+  const tries = round
+    .commandsOn(key, { startNs: askedNs, endNs: startNs })
+    .filter(({ detail }) => detail.worker === execution.worker);
+  const last = tries.at(-1);
+  if (!last || round.timeOf(last) - askedNs <= round.ttlMs * 1e6) return undefined;
+  const { command, args, serverMs } = last.detail;
+  const isKeyOver = (readTtlMs(command, args, serverMs) ?? 1) <= 0;
+  const { basis, endNs } = round.promiseOf(hold, startNs);
+  if (!isKeyOver && (basis !== "validUntil" || endNs > round.timeOf(last))) return undefined;
+  const what = isKeyOver
+    ? `${commandOf(last)} named a time that was over`
+    : "the lock returned a deadline that was over";
+  const message = () => `${worker(execution)} waited ${duration(startNs - askedNs)} for ${key}, and then ${what}.`;
+  return caseOf(
+    hold,
+    { tag: "validity: used-up lease", weight: startNs - askedNs, message },
+    [last, "its last try"],
+    [acquire.end, "it is granted the lock, with nothing left of the lease"],
   );
 }
 

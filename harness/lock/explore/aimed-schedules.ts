@@ -76,12 +76,12 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
 }
 
 /**
- * Four jobs ask for the key at once, and each ends within its lease. If the lock waits for its turn, the third one waits for longer than
- * the TTL. Its lease must begin with the grant, and not with the call: the fourth is asking meanwhile.
+ * Three workers ask for the key at once, and each job ends within its lease. If the lock waits for its turn, one of them waits for longer than
+ * the TTL. Its lease must begin with the grant, and not with the call: a fourth job is asking meanwhile.
  */
 function withLongWait(schedule: Schedule): Schedule {
   const jobs = [0, 10, 20, 30].map((atMs) => jobAt(atMs, 0.6 * TTL_MS));
-  return { ...schedule, workers: MAX_WORKERS, concurrency: 3, jobs };
+  return { ...schedule, workers: MAX_WORKERS, jobs };
 }
 
 /** A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job. */

@@ -192,3 +192,31 @@ describe("a lease that is shorter than promised", () => {
   test("the stories", () =>
     expect([story(given(500)), story(given(1_000, until(1_300)))].join("\n\n")).toMatchSnapshot());
 });
+
+describe("a lease that was counted from before the wait", () => {
+  const USED_UP = "used-up lease";
+  const isUsedUp = (history, setting?) => said(history, setting).includes(USED_UP);
+  const waited = (untilMs, validUntilMs) =>
+    hold(1, untilMs, untilMs + 100, { asked: 0, written: untilMs, grant: { validUntilMs, wallMs: untilMs } });
+  rule(
+    "is a deadline that was over at the last try, after a wait of more than the TTL",
+    ([untilMs, validUntilMs]) => isUsedUp(waited(untilMs, validUntilMs)),
+    [[1_500, 1_000], true],
+    [[1_500, 1_501], false],
+    [[900, 800], false],
+  );
+  rule(
+    "or a time of day for Redis that was over",
+    (expiryMs) =>
+      isUsedUp([hold(1, 1_500, 1_600, { asked: 0, nodes: [] }), sent(1, 1_500, `SET k1 t1 NX PXAT ${expiryMs}`)]),
+    [1_000, true],
+    [2_500, false],
+  );
+  rule(
+    "unless a fault or the machine may have delayed the call",
+    ([more, setting]) => isUsedUp([waited(1_500, 1_000), more], setting),
+    [[during("worker-stop", "worker:1", 10, 1_400)], false],
+    [[during("worker-stop", "worker:1", 1_550, 1_560)], true],
+    [[false, real], false],
+  );
+});
