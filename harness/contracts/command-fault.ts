@@ -153,6 +153,14 @@ const table = {
     written: {},
     differs: ONLY_IN_SEARCH,
   },
+  "close-handshake": {
+    isOptional: true,
+    needs: "redis",
+    command: "lost",
+    effect: () => "its connections broke before the command arrived, and the next ones were closed in their handshake",
+    written: {},
+    differs: `${ONLY_IN_SEARCH} It is \`reset-handshake\` with an orderly close, as of a server that shuts down.`,
+  },
 } satisfies Record<string, SearchFault>;
 
 export type CommandFaultName = keyof typeof table;

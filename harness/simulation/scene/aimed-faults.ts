@@ -70,7 +70,8 @@ export class AimedFaults {
       "redis-read-only": () => trouble("redis-read-only"),
       "redis-loading": () => trouble("redis-loading", this.takeRedisDown(server)),
       "redis-script-flush": () => void stage.flushScripts(server).then(link.up.hold(), this.fail),
-      "reset-handshake": () => this.resetHandshakes(link, actor),
+      "reset-handshake": () => this.breakHandshakes(link, actor, "reset"),
+      "close-handshake": () => this.breakHandshakes(link, actor, "closed"),
       "postgres-restart": () => {
         if (closesPort) this.until(ms / 2, this.closePostgresPort());
         lasting(this.takePostgresDown());
@@ -114,16 +115,18 @@ export class AimedFaults {
     }, this.fail);
   }
 
-  /** Breaks the connections of a process to a server. As many new ones are reset when the client sends its first bytes. */
-  private resetHandshakes(struck: Link, actor: Actor): void {
+  /** Breaks the connections of a process to a server. As many new ones end when the client sends its first bytes. */
+  private breakHandshakes(struck: Link, actor: Actor, how: "reset" | "closed"): void {
     const isHit = (link: Link) => link.actor === actor && link.isToRedis && link.redisServer === struck.redisServer;
     const open = [...this.switchboard.links].filter(isHit);
     let left = open.length;
     const reset = (link: Link) => {
       if (!isHit(link) || left-- <= 0) return;
       link.onFirstBytes = () => {
-        this.note(actor, "a new connection was reset in its handshake");
-        link.cut();
+        this.note(actor, `a new connection was ${how} in its handshake`);
+        // A client hears of a reset by an error, and of an orderly close only by the end of the stream.
+        if (how === "reset") link.cut();
+        else link.hangUp();
       };
     };
     for (const link of open) link.cut();

@@ -9,6 +9,7 @@ const PARTS: Partial<Record<CommandFaultName, readonly CommandFaultName[]>> = {
   "redis-loading": ["reset", "delay-request", "redis-kill"],
   "redis-failover": ["redis-restart"],
   "reset-handshake": ["reset"],
+  "close-handshake": ["reset"],
 };
 
 /**

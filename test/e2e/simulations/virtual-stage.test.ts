@@ -662,17 +662,20 @@ describe("faults", () => {
     };
     const play = (first, faults) => run(`sim.spawn("./a.mjs"); ${first}; await sim.run("14s");`, probe, faults);
 
-    // `sim.inject` cannot reach the link of a replica, and in virtual time its `redis-loading` has no restart.
-    test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading|postgres/.test(name)))("%s", async (name) => {
-      const fault = { name, ...(SEARCH_FAULTS[name].written.ms && { ms: 2_000 }) };
-      const place = places[name] ?? afterCommand;
-      const written = writeFault(fault);
-      const placed = written.endsWith(")") ? `${written.slice(0, -1)}, ${place})` : `${written}(${place})`;
-      const searched = await play("", [{ ...fault, at: { ...at, nth: 2 } }]);
-      const injected = await play(`await sim.inject("${placed}")`, []);
-      expect([searched.struck.length, injected.gap, injected.lines]).toEqual([1, undefined, searched.lines]);
-      for (const [index, atS] of searched.times.entries()) expect(injected.times[index]).toBeCloseTo(atS, 0);
-    });
+    // `sim.inject` cannot reach the link of a replica, and in virtual time its `redis-loading` has no restart. It has no `close-handshake`.
+    test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading|postgres|close/.test(name)))(
+      "%s",
+      async (name) => {
+        const fault = { name, ...(SEARCH_FAULTS[name].written.ms && { ms: 2_000 }) };
+        const place = places[name] ?? afterCommand;
+        const written = writeFault(fault);
+        const placed = written.endsWith(")") ? `${written.slice(0, -1)}, ${place})` : `${written}(${place})`;
+        const searched = await play("", [{ ...fault, at: { ...at, nth: 2 } }]);
+        const injected = await play(`await sim.inject("${placed}")`, []);
+        expect([searched.struck.length, injected.gap, injected.lines]).toEqual([1, undefined, searched.lines]);
+        for (const [index, atS] of searched.times.entries()) expect(injected.times[index]).toBeCloseTo(atS, 0);
+      },
+    );
   });
 
   test("a fault strikes only during sim.run", async () => {
@@ -818,6 +821,12 @@ describe("error replies", () => {
     const events = `for (const name of ["connect", "ready"]) redis.on(name, () => console.log(name)); await redis.get("a").catch(() => {});`;
     const { lines } = await runProgram(events, { faults: faultAt("GET a", "reset-handshake") });
     expect(String(lines)).toBe("connect,ready,connect,connect,ready");
+  });
+
+  test("close-handshake ends the next connection without an error", async () => {
+    const events = `for (const name of ["error", "close"]) redis.on(name, () => console.log(name)); await redis.get("a").catch(() => {});`;
+    const { lines } = await runProgram(events, { faults: faultAt("GET a", "close-handshake") });
+    expect(String(lines)).toBe("error,close,close");
   });
 });
 
