@@ -7,6 +7,8 @@ export const findingKeySchema = z.object({
   kind: z.string().optional(),
   /** The names of the faults that it needs. Empty: it needs none. Absent: the run cannot tell, as its faults overlap. */
   faults: z.array(z.string()).optional(),
+  /** Only a search's own findings have it. It tells apart mistakes that break a property in one way, as by the server that failed. */
+  causes: z.array(z.string()).optional(),
 });
 
 export type FindingKey = z.infer<typeof findingKeySchema>;
@@ -25,7 +27,8 @@ export type KnownFinding = z.infer<typeof knownFindingSchema>;
 export const covers = (known: FindingKey, found: FindingKey): boolean =>
   known.property === found.property &&
   (known.kind === undefined || known.kind === found.kind) &&
-  (known.faults ?? []).every((name) => found.faults?.includes(name));
+  (known.faults ?? []).every((name) => found.faults?.includes(name)) &&
+  (known.causes ?? []).every((cause) => found.causes?.includes(cause));
 
 /** Each name once, in one order. */
 export const nameFaults = (faults: readonly { name: string }[]): string[] =>

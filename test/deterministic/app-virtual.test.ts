@@ -82,6 +82,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
       "no crash",
       "exactly once",
     ]);
+    expect(result.counterexample.message).toContain("A promise was rejected with this");
     expect(result.warnings.join()).toMatch(/The key hits:\S+ has no TTL.*EXPIRE .* at three\.mjs:7/);
     const again = await harness(["replay", join(latestRun(cwd), "finding-2/counterexample.json"), "--json"]);
     expect(again.violated).toContain("exactly once");

@@ -21,11 +21,15 @@ export function takeInventory({ stage, switchboard, traffic }: Scene): Inventory
   };
 }
 
-/** PostgreSQL has told a process that it does not own a lock which another session of the same process has. */
-export function describeStrayUnlock({ stage }: Scene): string | undefined {
-  const stray = stage.postgres?.findStrayUnlock?.();
-  return (
-    stray &&
-    `An advisory lock stayed, because the unlock went to another session: ${stray.process} sent ${showStatement(stray.sql)} on a connection that did not have the lock. Lock and unlock on one client, or use pg_advisory_xact_lock in a transaction.`
-  );
+/** The statements that went to the wrong session of a pool, as sentences. */
+export function describeStrays({ stage }: Scene): { unlock?: string; begin?: string } {
+  const { unlock, begin } = stage.postgres?.findStrays?.() ?? {};
+  return {
+    ...(unlock && {
+      unlock: `An advisory lock stayed, because the unlock went to another session: ${unlock.process} sent ${showStatement(unlock.sql)} on a connection that did not have the lock. Lock and unlock on one client, or use pg_advisory_xact_lock in a transaction.`,
+    }),
+    ...(begin && {
+      begin: `${begin.process} sent BEGIN on a connection that was in a transaction already, so two pieces of work commit or roll back together. Take one client from the pool for a whole transaction, and end the transaction before you give it back.`,
+    }),
+  };
 }

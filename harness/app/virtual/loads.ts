@@ -47,6 +47,7 @@ async function startCold(service: Service, bed: Testbed, stored: StoredWork): Pr
   await bed.restartWorkers(async () => {
     await stored.letAnHourPass([]);
     place.scene.traffic.forgetCommands();
+    service.startedMs = service.clock.nowMs();
     for (const actor of workers) actor.hasReachedRedis = false;
   });
   await service.awaitStart();

@@ -1,16 +1,19 @@
 // Puts a harm of a schedule into words. The first line says what broke, and later lines are its evidence.
 import { count, duration } from "../../core/words.ts";
 import type { Violation } from "../../simulation/scene/properties.ts";
+import type { Crash } from "../../simulation/scene/scene.ts";
 import { realEffects } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { unitsOfProbe } from "../judge/recovery.ts";
 import { seesLines } from "../plan.ts";
 import { describeAnswer } from "../program/http.ts";
-import { type AnswerEvent, listAnswers, listEffects, listWorkerEvents } from "../record/events.ts";
+import { type AnswerEvent, listAnswers, listEffects, listMarks, listWorkerEvents } from "../record/events.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { describeSharedKey } from "../result/diagnosis.ts";
 import { OF_NEW_WORKERS } from "../result/explain.ts";
+import { listStruckServers } from "./causes.ts";
+import { describeSilences } from "./residue.ts";
 import type { Service } from "./service.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
@@ -35,10 +38,19 @@ export function describeHarm(service: Service, record: AppRecord, harm: Harm): s
 
 function describeKind(service: Service, record: AppRecord, harm: Harm): string[] {
   const [incident] = harm.incidents ?? [];
-  if (incident) return [`${incident.text.replace(/^the /, "The ")}.`, ...incident.lines];
+  const origin = harm.property === "no crash" ? describeOrigin(service.place.scene.firstCrash) : [];
+  if (incident) return [`${incident.text.replace(/^the /, "The ")}.`, ...origin, ...incident.lines];
   if (harm.kind === "lost") return describeLoss(service, record, harm);
   if (harm.kind === "twice") return describeRepeat(service, record, harm);
   return describeRecovery(service, record, harm);
+}
+
+function describeOrigin(crash: Crash | undefined): string[] {
+  // Node marks an error that it throws for want of a listener, so that it can print where the error was emitted.
+  const marks = Object.getOwnPropertySymbols(Object(crash?.error)).map(({ description }) => description);
+  if (marks.includes("kEnhanceStackBeforeInspector"))
+    return ['A client or a pool emitted this as an "error" event, and nobody listens to that. Add .on("error", …).'];
+  return crash?.isRejection ? ["A promise was rejected with this, and nothing awaits or catches it."] : [];
 }
 
 /** The words by which commands may name the job of a harm, and those of the other jobs. */
@@ -129,9 +141,14 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
   const { kind, units, trial } = harm;
   const { healedNs, boundMs, attempts } = trial.healing!;
   const { probe, waiting } = attempts[0]!;
+  const listRefusals = (fromNs: number, untilNs: number) =>
+    listAnswers(recorder.events).filter(({ phase, atNs }) => phase === "fail" && atNs > fromNs && atNs <= untilNs);
   if (kind === "slow") {
     const resumed = duration(probe!.resumedNs! - healedNs);
-    return [`Work resumed only ${resumed} after the faults were healed. The bound is ${duration(boundMs * 1e6)}.`];
+    return [
+      `Work resumed only ${resumed} after the faults were healed. The bound is ${duration(boundMs * 1e6)}.`,
+      ...quoteRefusals(service, listRefusals(healedNs, probe!.offeredNs).slice(-2)),
+    ];
   }
   function sayWhatFailed(): string {
     if (probe && units.length > 0)
@@ -141,13 +158,24 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
     return `${probe.silentWorkers.map(nameWorker).join(" and ")} did not work again`;
   }
   const endNs = probe?.endNs ?? recorder.now();
-  const refusals = listAnswers(recorder.events).filter(
-    ({ phase, atNs }) => phase === "fail" && probe && atNs > probe.offeredNs && atNs <= endNs,
-  );
+  const refusals = probe ? listRefusals(probe.offeredNs, endNs) : [];
   return [
     `${duration(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}, ${sayWhatFailed()}.`,
     ...quoteRefusals(service, refusals),
+    kind === "stuck process" && probe ? listSilences(service, probe.offeredNs, refusals) : [],
     OF_NEW_WORKERS[kind] ?? [],
     kind === "stuck process" && service.place.scene.traffic.struck.some(({ times }) => times) ? USED_UP : [],
   ].flat();
+}
+
+/** The workers that failed the probe without asking the server that the fault had met. */
+function listSilences(service: Service, probeNs: number, refusals: readonly AnswerEvent[]): string[] {
+  const { recorder, workers, nameWorker, afterProbe } = service;
+  const retired = listMarks(recorder.events, "retired")[0]?.detail.workers ?? [];
+  const remaining = workers.map((_, index) => index + 1).filter((worker) => !retired.includes(worker));
+  const names = (refusals.length > 0 ? refusals.map(({ worker }) => worker) : remaining).map(nameWorker);
+  const servers = listStruckServers(service);
+  const isMeant = (process: string, server: string) =>
+    names.includes(process) && (servers.length === 0 || servers.includes(server));
+  return afterProbe ? describeSilences(afterProbe, probeNs / 1e6, isMeant).slice(0, SHOWN) : [];
 }

@@ -1,9 +1,9 @@
 // A probe shows that the service works now, and not that it is as it was. So the servers' state after a trial is compared with that after the baseline.
 import { groupBy } from "../../core/collections.ts";
-import { count } from "../../core/words.ts";
+import { count, duration } from "../../core/words.ts";
 import { showStatement } from "../../simulation/postgres/statement-log.ts";
 import type { SessionState, StoredKey } from "../../simulation/scene/stage.ts";
-import { cut, withoutIds } from "../../simulation/scene/timeline.ts";
+import { cut, withoutIds, withTitles } from "../../simulation/scene/timeline.ts";
 
 /** An open connection of a worker. Times are ms since the start. */
 export interface Connection {
@@ -100,3 +100,21 @@ function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leftover[] {
 /** One sentence for each subject. */
 export const describeResidue = (leftovers: readonly Leftover[]): Record<string, string> =>
   Object.fromEntries(leftovers.toReversed().map(({ subject, text }) => [subject, text]));
+
+/** A process that fails without sending anything has given up on its server, or waits for something that never comes. */
+export function describeSilences(
+  { opened, connections }: Inventory,
+  sinceMs: number,
+  isMeant: (process: string, server: string) => boolean,
+): string[] {
+  const used = opened.filter(({ process, server, last }) => last && isMeant(process, server));
+  return [...groupBy(used, ({ process, server }) => `${process} ${server}`).values()].flatMap((same) => {
+    const { process, server, last, activeMs } = same.reduce((one, other) =>
+      other.activeMs > one.activeMs ? other : one,
+    );
+    if (activeMs >= sinceMs) return [];
+    const isOpen = connections.some((one) => one.process === process && one.server === server);
+    const connection = isOpen ? ", though it has an open connection" : "";
+    return `${process} has asked ${server} for nothing since ${duration(activeMs * 1e6)}${connection}. Its last command was ${withTitles(nameKind(last!.kind))}.`;
+  });
+}

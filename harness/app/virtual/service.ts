@@ -25,6 +25,7 @@ import { Recorder } from "../record/recorder.ts";
 import { Activity } from "../trial/activity.ts";
 import { type Clock, waitUntil } from "../trial/testbed.ts";
 import { type NodeCommand, readNodeCommand } from "./node-command.ts";
+import type { Inventory } from "./residue.ts";
 
 /** As in the real run, and in Kubernetes. */
 const GRACE_MS = 30_000;
@@ -55,6 +56,10 @@ export class Service {
   paceMs = 0;
   /** True: a fault struck while the workers started, before there was work. */
   wasStartStruck = false;
+  /** When the present workers began to start, apart from restarts after a fault. */
+  startedMs = 0;
+  /** The servers' state after the first probe, while the old processes were still there. */
+  afterProbe: Inventory | undefined;
   private readonly producers: Actor[] = [];
   private balancer: Balancer | undefined;
 

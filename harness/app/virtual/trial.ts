@@ -47,7 +47,8 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
     },
     // New workers would take the connections of the old ones with them.
     async afterFirstAttempt() {
-      left = findResidue(baseline.inventory, takeInventory(place.scene));
+      service.afterProbe = takeInventory(place.scene);
+      left = findResidue(baseline.inventory, service.afterProbe);
     },
   });
   const { check: command } = narrowPlan(service, plan);

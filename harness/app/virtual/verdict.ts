@@ -11,7 +11,8 @@ import { readHealing } from "../record/read-record.ts";
 import type { WatchedRound } from "../record/read-round.ts";
 import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
 import { describeLongWait } from "../result/explain.ts";
-import { describeStrayUnlock } from "./inventory.ts";
+import { findCauses, findSpan } from "./causes.ts";
+import { describeStrays } from "./inventory.ts";
 import { describeCalmDoubt, describeCalmRefusals, describeHarm, listJobWords } from "./messages.ts";
 import type { Service } from "./service.ts";
 import type { Baseline } from "./testbed.ts";
@@ -131,23 +132,31 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
     const waitedNs = listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs;
     scene.remarks.limits.push({ property, message: describeLongWait(waitedNs, recorder.events) });
   }
-  const violate = (property: string, kind: Harm["kind"], message: string, jobs?: Violation["jobs"]) => {
+  const violate = (property: string, kind: Harm["kind"], message: string, more: Partial<Violation>) => {
     const { nowMs: atMs } = service.sim;
-    scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs, rank: RANKS[kind], jobs });
+    scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs, rank: RANKS[kind], ...more });
   };
   const refusals = listAnswers(recorder.events).filter(({ phase }) => phase === "fail");
   // A status below 500 may be a rate limit or a missing header, and so no fault of the service.
   const hasErrors = refusals.some(({ detail }) => detail.status === 0 || detail.status >= 500);
-  const stray = describeStrayUnlock(scene);
-  if (stray) scene.remarks.warnings["stray unlock"] = stray;
+  const strays = describeStrays(scene);
+  for (const [name, text] of Object.entries(strays)) scene.remarks.warnings[`stray ${name}`] = text;
+  const stray = strays.unlock;
   const isLockedOut = stray !== undefined && hasErrors && !wasStruck && !service.loadName;
-  if (isLockedOut) violate("recovery", "stuck", describeCalmRefusals(service, refusals, stray));
+  if (isLockedOut) {
+    const span = { fromMs: 0, untilMs: refusals[0]!.atNs / 1e6 };
+    violate("recovery", "stuck", describeCalmRefusals(service, refusals, stray), { span });
+  }
   let reason = isLockedOut ? undefined : doubt;
   for (const harm of violations) {
     if (scene.isOver) break;
     const { property, kind } = harm;
     if (property !== "recovery" || wasStruck || (hasErrors && RANKS[kind] === 0))
-      violate(property, kind, describeHarm(service, record, harm), listJobWords(service, record, harm));
+      violate(property, kind, describeHarm(service, record, harm), {
+        jobs: listJobWords(service, record, harm),
+        span: findSpan(service, harm),
+        causes: findCauses(service, harm),
+      });
     else reason ??= "Even without a fault, fresh work was refused or not done.";
   }
   // What a known harm leaves open in its schedule, the other schedules test. So does the usual load for the others.

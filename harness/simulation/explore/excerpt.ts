@@ -1,5 +1,6 @@
 import { exists, hasFlag } from "@ioredis/commands";
-import { findPackage } from "../places.ts";
+import { groupBy } from "../../core/collections.ts";
+import { findPackage, parseFrames } from "../places.ts";
 import type { Violation } from "../scene/properties.ts";
 import { type RecordedEntry, withoutIds } from "../scene/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
@@ -13,6 +14,9 @@ const REACTION_ROWS = 4;
 const SOURCE_ROWS = 2;
 /** A command that finds nothing this often is a poll. */
 const LEAST_POLLS = 3;
+/** A fault that is repeated, and a complaint of the program, are shown at most this often for each process. */
+const MOST_ALIKE = { faults: 3, lines: 2 };
+const COMPLAINT = /error|fail|cannot|refused/i;
 
 /** These can change something, though Redis gives them no `write` flag or does not know them. */
 const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|update|merge|commit|rollback)$/;
@@ -89,11 +93,25 @@ function findIdlePolls(entries: readonly RecordedEntry[]): Set<RecordedEntry> {
   const empty = entries.filter(({ kind, text, reply }) =>
     reply === undefined ? kind === "command" && BLOCKING.test(text) : NOTHING.test(reply),
   );
-  const countAlike = countBy(empty, ({ text }) => text);
+  // A poll may name the time of day.
+  const countAlike = countBy(empty, ({ text }) => text.replace(/\d{10,}/g, ""));
   return new Set([
     ...empty.filter((entry) => countAlike(entry) >= LEAST_POLLS || isOfLibrary(entry)),
     ...entries.filter(({ text }) => waitsOfLibraries.has(text)),
   ]);
+}
+
+const shapeOf = ({ text }: RecordedEntry): string => text.replace(/\S*\d\S*/g, "");
+
+/** A printed frame of Node, of a library or of Holdfast. */
+const isForeignFrame = ({ kind, text }: RecordedEntry): boolean =>
+  kind === "output" && /^ +at .*:\d+/.test(text) && parseFrames(text).every(({ file }) => findPackage(file));
+
+/** The entries that come after so many of their process with the same shape. */
+function findSurplus(entries: readonly RecordedEntry[], most: number): RecordedEntry[] {
+  return [...groupBy(entries, (entry) => `${entry.process} ${shapeOf(entry)}`).values()].flatMap((same) =>
+    same.slice(most),
+  );
 }
 
 /** The points for an entry that names the job, and for a line of output unlike any before the first fault. */
@@ -124,7 +142,21 @@ function sortByJob(entries: readonly RecordedEntry[], jobs: Violation["jobs"]): 
  * Writes go before reads, the user's calls before those of a library, and what is rare or near a fault before the rest.
  * If the violation is that of one job, the entries that name it come first, and those that name only other jobs are left out.
  */
-export function excerptOf(entries: readonly RecordedEntry[], jobs?: Violation["jobs"]): RecordedEntry[] {
+export function excerptOf(
+  all: readonly RecordedEntry[],
+  { jobs, span }: Pick<Violation, "jobs" | "span"> = {},
+): RecordedEntry[] {
+  const isWithin = ({ atMs, kind }: RecordedEntry) =>
+    !span || kind === "violation" || (atMs >= span.fromMs && atMs <= span.untilMs);
+  const shown = chooseEntries(all.filter(isWithin), jobs);
+  const indexes = all.flatMap((entry, index) => (shown.has(entry) ? [index] : []));
+  return indexes.map((index, at) => {
+    const skipped = index - (indexes[at - 1] ?? -1) - 1;
+    return skipped > 0 ? { ...all[index]!, skipped } : all[index]!;
+  });
+}
+
+function chooseEntries(entries: readonly RecordedEntry[], jobs: Violation["jobs"]): Set<RecordedEntry> {
   const ofJob = sortByJob(entries, jobs);
   const countAlike = countBy(entries, ({ kind, text, reply = "" }) =>
     withoutIds(`${kind}:${text}:${reply}`.replaceAll(" ", ":")),
@@ -136,7 +168,14 @@ export function excerptOf(entries: readonly RecordedEntry[], jobs?: Violation["j
   const struck = new Set(entries.filter(isFault).map(({ text }) => text));
   const setUpRows = entries.findIndex(({ process }) => process !== TEST);
   const firstFault = entries.findIndex(isFault);
-  const shapeOf = ({ text }: RecordedEntry) => text.replace(/\S*\d\S*/g, "");
+  const isComplaint = (entry: RecordedEntry) =>
+    entry.kind === "output" && COMPLAINT.test(entry.text) && !ofJob.has(entry);
+  const reactingPolls = entries.filter((entry) => idle.has(entry) && decisive.has(entry));
+  const surplus = new Set([
+    ...findSurplus(entries.filter(isFault), MOST_ALIKE.faults),
+    ...findSurplus(entries.filter(isComplaint), MOST_ALIKE.lines),
+    ...findSurplus(reactingPolls, 1),
+  ]);
   const usualLines = new Set(
     entries
       .slice(0, firstFault)
@@ -144,6 +183,7 @@ export function excerptOf(entries: readonly RecordedEntry[], jobs?: Violation["j
       .map(shapeOf),
   );
   const score = (entry: RecordedEntry, index: number) => {
+    if (surplus.has(entry) || isForeignFrame(entry)) return undefined;
     if (isFault(entry) || entry.isSentAgain) return WEIGHT.fault;
     if (ofJob.get(entry) === "other") return undefined;
     const isOnSubject = entry.touches?.some((key) => subjects.has(key)) && !isOfLibrary(entry);
@@ -172,10 +212,6 @@ export function excerptOf(entries: readonly RecordedEntry[], jobs?: Violation["j
     })
     .sort((a, b) => b.points - a.points || b.index - a.index)
     .slice(0, MOST_ROWS)
-    .map(({ index }) => index)
-    .sort((a, b) => a - b);
-  return shown.map((index, at) => {
-    const skipped = index - (shown[at - 1] ?? -1) - 1;
-    return skipped > 0 ? { ...entries[index]!, skipped } : entries[index]!;
-  });
+    .map(({ index }) => entries[index]!);
+  return new Set(shown);
 }

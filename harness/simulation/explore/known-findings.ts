@@ -4,6 +4,9 @@ import type { Violation } from "../scene/properties.ts";
 import { shrink } from "../search/shrink.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
 
+/** A search reports at most this many findings of one property and kind. */
+const MOST_CAUSES = 3;
+
 /** A known finding that has occurred. */
 export interface PassedOver extends FindingKey {
   message: string;
@@ -23,7 +26,7 @@ export interface Played<Run> {
  */
 export class KnownFindings<Run extends Observed> {
   readonly keys: FindingKey[];
-  /** Those of `keys` that this search has found and reports itself. Each stands for its violation under any faults. */
+  /** Those of `keys` that this search has found and reports itself. Each stands for its causes under any faults. */
   private readonly reported = new Set<FindingKey>();
   private readonly occurred = new Map<FindingKey, PassedOver>();
   private readonly play: (schedule: FaultSchedule) => Promise<Run>;
@@ -76,9 +79,11 @@ export class KnownFindings<Run extends Observed> {
     this.calm = undefined;
   }
 
-  /** From now on, runs pass over violations of this property and kind, whatever their faults. */
-  noteReported({ property, kind }: Violation): void {
-    const key = { property, kind };
+  /** From now on, runs pass over violations of this property and kind that have its causes, whatever their faults. */
+  noteReported(violation: Violation): void {
+    const { property, kind, causes } = violation;
+    const isLast = [...this.reported].filter((key) => isSame(key, violation)).length + 1 >= MOST_CAUSES;
+    const key = { property, kind, ...(causes && !isLast && { causes }) };
     this.keys.push(key);
     this.reported.add(key);
     this.calm = undefined;
@@ -99,5 +104,5 @@ export class KnownFindings<Run extends Observed> {
   }
 }
 
-const isSame = (one: Violation, other: Violation): boolean =>
+const isSame = (one: FindingKey, other: FindingKey): boolean =>
   one.property === other.property && one.kind === other.kind;

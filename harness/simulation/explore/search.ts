@@ -57,7 +57,7 @@ export interface SearchOptions extends ProcessOwner {
   known?: readonly FindingKey[] | undefined;
   /** True: each violation becomes a known one. */
   collects?: boolean | undefined;
-  /** True: the search goes on for its time after a violation, and reports one for each property and kind. */
+  /** True: the search goes on for its time after a violation, and reports one for each property, kind and cause. */
   goesOn?: boolean | undefined;
   /** Warnings name lines of code from here. */
   cwd?: string | undefined;
@@ -184,6 +184,7 @@ class Search {
     const hasGoneOn = this.options.goesOn === true && !plain.violation;
     if (!this.hasFound && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
     tally.noteKnown(this.known.passedOver);
+    const hasCrashed = hasGoneOn && this.findings.some(({ violation }) => violation.property === "no crash");
     const explored: Explored = {
       properties: tally
         .properties(confirmed?.violation, this.options.goesOn ? further.map(({ violation }) => violation) : undefined)
@@ -191,7 +192,7 @@ class Search {
       leftOut: confirmed && !hasGoneOn ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
       limits: [...this.limits, ...tally.limits],
       ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
-      warnings: [...(await this.describeResidues()), ...tally.warnings()],
+      warnings: [...(await this.describeResidues()), ...tally.warnings(hasCrashed)],
       schedules: tally.schedules,
       schedulesByFaults: tally.schedulesByFaults,
       covered: this.strategy?.covered,
@@ -364,7 +365,7 @@ class Search {
       if (confirmed && this.options.goesOn) this.leftOut.push(`the schedules after number ${this.tally.schedules}`);
       return true;
     }
-    this.known.noteReported(found.violation);
+    this.known.noteReported(confirmed.violation);
     // The same schedule may have a further violation.
     return await this.reportAll(struck, (await this.known.replay(struck)).run, hasLimits);
   }
@@ -486,7 +487,7 @@ class Search {
       if (run.hasWaitedForStart) stored.waitsForStarts = true;
       if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
       const passed = this.known.keys.filter((key) => run.passedOver?.some((one) => covers(key, one)));
-      if (passed.length > 0) stored.passesOver = passed.map(pickKey);
+      if (passed.length > 0) stored.passesOver = passed.map((key) => ({ ...pickKey(key), causes: key.causes }));
       return {
         schedule: stored,
         violation,

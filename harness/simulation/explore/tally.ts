@@ -104,14 +104,15 @@ export class Tally {
     return [`the other properties${listed}, because the first violation ends the run`];
   }
 
-  warnings(): string[] {
+  /** @param areCrashesFindings true: the report has them already */
+  warnings(areCrashesFindings = false): string[] {
     const assertsNothing = this.held.has(ENDS) && [...this.held.keys()].every(isBuiltIn);
     return [
       ...(assertsNothing
         ? ["The simulation used neither sim.always nor node:assert, so only an error that it throws can fail it."]
         : []),
       ...this.remarked.values(),
-      ...[...this.crashes].map((crash) => `After a fault, ${crash}`),
+      ...(areCrashesFindings ? [] : [...this.crashes]).map((crash) => `After a fault, ${crash}`),
     ];
   }
 }

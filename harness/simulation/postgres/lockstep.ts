@@ -1,6 +1,6 @@
 import { UnavailableError } from "../../core/errors.ts";
 import type { Side, VirtualNetwork } from "../network.ts";
-import type { SessionState } from "../scene/stage.ts";
+import type { SessionState, StrayStatements } from "../scene/stage.ts";
 import type { VirtualProcess } from "../virtual-time.ts";
 import { PATIENCE_MS } from "./backend.ts";
 import { type Batch, watchForEnd } from "./batches.ts";
@@ -37,6 +37,8 @@ const FUNCTIONS_WITH_TIMEOUT = `select proname, prorettype = 'trigger'::regtype,
 const listsTables = (sql: string, reply: readonly Buffer[]): boolean =>
   READS_TABLES.test(sql) && reply.filter((message) => wire.readType(message) === "D").length > 1;
 
+const BEGIN = /^\s*(begin|start\s+transaction)\b[^;]*;?\s*$/i;
+
 export interface LockstepOptions {
   cluster: Cluster;
   network: VirtualNetwork;
@@ -54,8 +56,7 @@ export interface LockstepOptions {
  * for a lock is stopped by a signal. Otherwise two of them would race for a row when a transaction ends.
  */
 export class Lockstep {
-  /** The first unlock of an advisory lock that failed while another session of its process had one. */
-  strayUnlock: { process: string; sql: string } | undefined;
+  readonly strays: StrayStatements = {};
   private readonly sessions: Session[] = [];
   /** In the order in which they began to wait. */
   private readonly waiting: Session[] = [];
@@ -165,6 +166,7 @@ export class Lockstep {
   private async run(session: Session, batch: Batch): Promise<void> {
     const { messages, sql = "", bind } = batch;
     const refuse = (what: string) => this.refuse(session, what);
+    if (session.status !== "I" && BEGIN.test(sql)) this.strays.begin ??= { process: session.name, sql };
     session.begin(sql, this.nowNs);
     if (OUTLIVES_A_SCHEDULE.test(sql)) refuse("ALTER SYSTEM, which would outlive the schedule. Use ALTER DATABASE");
     const values = bind ? wire.readBoundValues(bind) : [];
@@ -379,7 +381,7 @@ export class Lockstep {
       wire.readType(message) === "N" && wire.readField(message, "M").startsWith("you don't own a lock");
     const isOfSibling = (other: Session) => other.name === name && other.backend && other.advisoryLockSql;
     if (reply.some(isRefusal) && this.sessions.some((other) => other !== session && isOfSibling(other)))
-      this.strayUnlock ??= { process: name, sql };
+      this.strays.unlock ??= { process: name, sql };
     // Within a transaction, its own locks would count, too.
     if (!session.isIdle) return;
     session.uncheckedLockSql = undefined;

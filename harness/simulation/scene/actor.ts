@@ -10,7 +10,7 @@ export interface ActorEvents {
   printed(actor: Actor, text: string): void;
   sent(actor: Actor, data: unknown): void;
   listens(actor: Actor): void;
-  ended(actor: Actor, exit: ProcessExit, error: unknown): void;
+  ended(actor: Actor, exit: ProcessExit, error: unknown, isRejection?: boolean): void;
 }
 
 export interface ActorOptions {
@@ -105,9 +105,9 @@ export class Actor implements InjectedWorker {
           else this.ports.delete(port);
           this.events.listens(this);
         },
-        ended: (how, error) => {
+        ended: (how, error, isRejection) => {
           if (unfinished !== "") this.events.printed(this, unfinished);
-          if (isCurrent()) this.ended(how, error);
+          if (isCurrent()) this.ended(how, error, isRejection);
         },
       },
     );
@@ -115,14 +115,14 @@ export class Actor implements InjectedWorker {
     this.events.started(this);
   }
 
-  private ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown): void {
+  private ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown, isRejection?: boolean): void {
     this.process = undefined;
     this.isStarting = false;
     this.ports.clear();
     // As under a supervisor: only a process that has finished its work stays down.
     if (this.restarts && (how.code !== 0 || this.wasSignalled))
       this.cancelRestart = this.stage.after(RESTART_MS, () => this.start());
-    this.events.ended(this, { process: this.name, atMs: this.stage.nowMs(), ...how }, error);
+    this.events.ended(this, { process: this.name, atMs: this.stage.nowMs(), ...how }, error, isRejection);
   }
 
   /** Does not wait for the rest of the delay before a restart. */

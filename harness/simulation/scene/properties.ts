@@ -21,6 +21,10 @@ export interface Violation {
   rank?: number | undefined;
   /** The words that name the job to which it happened, and those of all other jobs. They choose the excerpt. */
   jobs?: { own: string[]; others: string[] } | undefined;
+  /** The part of the run that led to it. The excerpt has no entries from outside. Default: all. */
+  span?: { fromMs: number; untilMs: number } | undefined;
+  /** Where its mistake may be. It is a case of an earlier finding if it has all causes of that one. */
+  causes?: string[] | undefined;
 }
 
 const assertions = new Map<string, string>();

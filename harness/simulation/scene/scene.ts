@@ -30,6 +30,14 @@ interface Invariant {
   isBroken?: boolean;
 }
 
+export interface Crash {
+  /** The user's line in its stack, as `server.mjs:7`. */
+  line: string | undefined;
+  /** Undefined: the process called `process.exit`. */
+  error: unknown;
+  isRejection: boolean;
+}
+
 /** One run of a simulation: its processes, faults and properties. `sim.ts` gives the user a handle on it. */
 export class Scene {
   readonly stage: Stage;
@@ -64,6 +72,8 @@ export class Scene {
   loads: Observed["loads"];
   residue: Observed["residue"];
   outcome: unknown;
+  /** The first crash after a fault. */
+  firstCrash: Crash | undefined;
   readonly remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
@@ -123,11 +133,12 @@ export class Scene {
       if (this.timeline) this.note(name, "output", inspect(data, { breakLength: Number.POSITIVE_INFINITY }));
     },
     listens: () => this.tellListening(),
-    ended: (actor, exit, error) => {
+    ended: (actor, exit, error, isRejection) => {
       this.exits.push(exit);
       actor.onEnd?.(exit);
       if (exit.signal !== "SIGKILL" && !actor.isSpared) this.note(actor.name, "life", endOf(exit), error);
-      if (exit.code && (!actor.isSpared || error instanceof HarnessError)) this.crashed(actor, exit, error);
+      if (exit.code && (!actor.isSpared || error instanceof HarnessError))
+        this.crashed(actor, exit, error, isRejection);
       this.tellListening();
     },
   };
@@ -136,11 +147,12 @@ export class Scene {
     for (const listener of [...this.onListening]) listener();
   }
 
-  private crashed({ name, group }: Actor, exit: ProcessExit, error: unknown): void {
+  private crashed({ name, group }: Actor, exit: ProcessExit, error: unknown, isRejection = false): void {
     const hasHadFaults = this.injections > 0 || this.traffic.struck.length > 0;
     if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
     else if (hasHadFaults) {
       const place = findOwnPlace(readStack(error));
+      this.firstCrash ??= { line: place && basename(place), error, isRejection };
       this.crashes.add(`${group} ${endOf(exit)}${place ? ` (${basename(place)})` : ""}`);
     } else {
       const isTelling = ({ process, text }: OutputLine) => process === name && !/^\s*(at .*|\W*)$/.test(text);

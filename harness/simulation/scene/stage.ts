@@ -29,7 +29,7 @@ export interface ProcessEvents {
   sent(data: unknown): void;
   /** Without `accept`, it has stopped listening. */
   listens(port: number, accept?: Accept): void;
-  ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown): void;
+  ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown, isRejection?: boolean): void;
 }
 
 export interface StagedProcess {
@@ -57,6 +57,14 @@ export interface SessionState {
   advisoryLockSql: string | undefined;
 }
 
+/** The first statement of each kind that went to the wrong session. */
+export interface StrayStatements {
+  /** An unlock of an advisory lock that failed while another session of its process had one. */
+  unlock?: { process: string; sql: string };
+  /** A BEGIN within a transaction. */
+  begin?: { process: string; sql: string };
+}
+
 /** The PostgreSQL of a stage. */
 export interface StagedPostgres {
   /**
@@ -68,8 +76,7 @@ export interface StagedPostgres {
   shutDown(isHit: (process: string) => boolean): void;
   /** Only virtual time has these two. */
   listSessions?(): SessionState[];
-  /** The first unlock of an advisory lock that failed while another session of its process had one. */
-  findStrayUnlock?(): { process: string; sql: string } | undefined;
+  findStrays?(): StrayStatements;
 }
 
 /** Where a simulation takes place: in virtual time, or on real processes and a real Redis. Everything in this folder works on both. */

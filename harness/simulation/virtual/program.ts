@@ -63,7 +63,7 @@ export class Program extends VirtualProcess implements StagedProcess {
     } catch (second) {
       uncaught = second;
     }
-    this.finish({ code: 1, error: messageOf(uncaught) }, uncaught);
+    this.finish({ code: 1, error: messageOf(uncaught) }, uncaught, rejected !== undefined && uncaught === error);
   }
 
   exit(code = this.exitCode ?? 0): void {

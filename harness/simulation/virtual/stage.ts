@@ -160,7 +160,7 @@ export class VirtualStage implements Stage {
       accept: (client, name, from) => this.dialPostgres(client, name, from),
       shutDown: (isHit) => void this.after(0, () => lockstep.shutDown(isHit)),
       listSessions: () => lockstep.describeSessions(),
-      findStrayUnlock: () => lockstep.strayUnlock,
+      findStrays: () => lockstep.strays,
     };
     this.test = new Program({ name: TEST, file, args: [], env: listVariables(this), seed }, this.inherited, time, {
       printed: (text) => scene.note(TEST, "output", text.trimEnd()),

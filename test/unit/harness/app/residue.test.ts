@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findResidue } from "../../../../harness/app/virtual/residue.ts";
+import { describeSilences, findResidue } from "../../../../harness/app/virtual/residue.ts";
 
 const inventory = (more = {}) => ({
   keys: [],
@@ -33,4 +33,14 @@ test("a transaction or an advisory lock is residue unless the baseline left as m
   const sessions = [{ ...session, advisoryLockSql: "SELECT pg_advisory_lock(1)" }];
   expect(subjects({}, { sessions })).toEqual(["transaction", "advisory lock"]);
   expect(subjects({ sessions }, { sessions })).toEqual([]);
+});
+
+test("a process is silent if none of its connections to a server has carried anything since the probe", () => {
+  const used = (process, activeMs) => ({ process, server: "Redis", activeMs, last: { kind: "GET user:*" } });
+  const opened = [used("a-1", 500), used("a-1", 700), used("a-2", 500), used("a-2", 9_000), used("a-3", 600)];
+  expect(describeSilences({ opened, connections: [opened[4]] }, 9_000, () => true)).toEqual([
+    "a-1 has asked Redis for nothing since 700 ms. Its last command was GET user:*.",
+    "a-3 has asked Redis for nothing since 600 ms, though it has an open connection. Its last command was GET user:*.",
+  ]);
+  expect(describeSilences({ opened, connections: [] }, 9_000, (process) => process === "a-2")).toEqual([]);
 });

@@ -113,3 +113,29 @@ test("idle polls are left out, also if there is room", () => {
   const polls = [100, 200, 300].flatMap((atMs) => on("jobs", asked(atMs, "RPOP jobs", "nil")));
   expect(shown([...polls, ...asked(400, "RPOP jobs", "7"), violation])).toEqual(["RPOP jobs → 7", "✗ it counts once"]);
 });
+
+test("of the polls after a fault on their key, only the first is shown", () => {
+  const polls = [100, 200, 300, 400].flatMap((atMs) => on("jobs", asked(atMs, "RPOP jobs", "nil")));
+  const killed = { ...entry(1, "a-1", "fault", "was killed"), touches: ["jobs"] };
+  expect(shown([killed, ...polls, violation])).toEqual(["! was killed", "RPOP jobs → nil", "✗ it counts once"]);
+});
+
+test("nothing from outside the span of the violation is shown", () => {
+  const [before, after] = [1, 500].map((atMs) => entry(atMs, "a-1", "life", "is told to end"));
+  const entries = joinEntries([before, ...asked(100, "INCR n", "2"), after, violation]);
+  const excerpt = excerptOf(entries, { span: { fromMs: 50, untilMs: 499 } });
+  expect(linesOf(excerpt)).toEqual(["INCR n → 2", "✗ it counts once"]);
+  expect(excerpt.map(({ skipped }) => skipped)).toEqual([1, 1]);
+});
+
+test("a complaint that comes again and again is shown twice, and of a printed stack only the user's frames", () => {
+  const complaints = [1, 2, 3, 4].map((n) => entry(n, "a-1", "output", `/orders/${n} failed: timeout`));
+  const frames = ["/app/a.mjs:3:1", "/app/node_modules/pg/client.js:9:1", "node:internal/timers:483:21"].map((place) =>
+    entry(5, "a-1", "output", `    at run (${place})`),
+  );
+  expect(shown([...complaints, ...frames])).toEqual([
+    "» /orders/1 failed: timeout",
+    "» /orders/2 failed: timeout",
+    "»     at run (/app/a.mjs:3:1)",
+  ]);
+});

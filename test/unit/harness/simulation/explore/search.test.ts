@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { searchSimulation } from "../../../../../harness/simulation/explore/search.ts";
+import { covers } from "../../../../../harness/verdict/finding-key.ts";
 import { verdictOf } from "../../../../../harness/verdict/verdict.ts";
 import { commandsNamed, observed } from "../search/fake-runs.ts";
 
@@ -353,4 +354,29 @@ test.each([{ timeMs: 3 }, { schedules: 4 }])("the progress is told against the b
   const told = [];
   await searched(undefined, { ...budget, onProgress: (progress) => told.push(progress) });
   expect(told.at(-1)).toEqual({ phase: "searching", schedules: 4, cpuMs: 3, budget });
+});
+
+describe("a search that goes on", () => {
+  /** Each fault breaks the same property in the same way. */
+  async function listCauses(causeOf) {
+    const behave = ({ faults, passesOver = [] }) => {
+      if (faults.length === 0) return {};
+      const violation = { ...broken().violation, kind: "stuck", causes: faults.map(causeOf) };
+      return passesOver.some((key) => covers(key, violation)) ? { passedOver: [violation] } : { violation };
+    };
+    const { confirmed, further = [] } = await searched(behave, { goesOn: true, faults: ["reset", "lose-reply"] });
+    return [confirmed, ...further].map(({ violation }) => violation.causes.join());
+  }
+
+  test("lists one finding for each cause, whatever its faults", async () => {
+    expect(await listCauses(() => "Redis")).toEqual(["Redis"]);
+    expect(await listCauses(({ at }) => (at.command === "DEL" ? "PostgreSQL" : "Redis"))).toEqual([
+      "Redis",
+      "PostgreSQL",
+    ]);
+  });
+
+  test("and at most three for one property and kind", async () => {
+    expect(await listCauses(({ name, at }) => `${name} ${at.command}`)).toHaveLength(3);
+  });
 });

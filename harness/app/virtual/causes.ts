@@ -1,0 +1,50 @@
+// Where the mistake behind a harm may be, and in which part of the schedule it showed.
+import type { Violation } from "../../simulation/scene/properties.ts";
+import { realEffects } from "../judge/guarantee.ts";
+import type { JudgedHarm } from "../judge/judge.ts";
+import { listMarks } from "../record/events.ts";
+import type { SeenIncident } from "../record/incidents.ts";
+import { nsToMs } from "../trial/testbed.ts";
+import { takeInventory } from "./inventory.ts";
+import type { Service } from "./service.ts";
+
+type Harm = JudgedHarm<SeenIncident>;
+
+/** An event's time is rounded to whole ns, and that of its entry in the timeline is not. */
+const ROUNDING_MS = 0.001;
+
+/**
+ * One mistake shows under many faults, so the faults do not tell two mistakes apart. These facts do: the line of a crash, whether a job
+ * was harmed by a mere SIGTERM, and otherwise the server at whose command the fault struck.
+ */
+export function findCauses(service: Service, { kind, property }: Harm): string[] {
+  const { scene } = service.place;
+  const { struck } = scene.traffic;
+  if (property === "no crash" && scene.firstCrash?.line) return [scene.firstCrash.line];
+  if (kind === "lost" || kind === "twice")
+    return [...new Set(struck.map(({ name }) => (name === "worker-terminate" ? "SIGTERM" : "failure")))];
+  return listStruckServers(service);
+}
+
+export function listStruckServers({ place: { scene } }: Service): string[] {
+  const { opened } = takeInventory(scene);
+  const findServer = (command: string) => opened.find(({ kinds }) => kinds.has(command))?.server ?? "HTTP";
+  return [...new Set(scene.traffic.struck.map(({ at }) => findServer(at.command)))];
+}
+
+/** It ends when the harm is certain. What the run does to the workers after that only tells stuck processes from stuck data. */
+export const findSpan = (service: Service, harm: Harm): Violation["span"] => ({
+  fromMs: service.startedMs,
+  untilMs: findEndMs(service, harm),
+});
+
+function findEndMs({ recorder: { events }, clock }: Service, { kind, units, incidents }: Harm): number {
+  const [incident] = incidents ?? [];
+  // The message has the output of a check, which runs last.
+  if (incident && incident.class !== "check failed") return nsToMs(incident.atNs) + ROUNDING_MS;
+  if (kind === "twice") return nsToMs(realEffects(units[0]!).at(-1)!.atNs) + ROUNDING_MS;
+  const [attempt, retired] = [listMarks(events, "attempt")[0], listMarks(events, "retired")[0]];
+  const end = kind === "lost" && retired && units[0]!.offeredNs < retired.atNs ? retired : attempt;
+  // Workers are told to end at the instant of these marks.
+  return end ? nsToMs(end.atNs) - ROUNDING_MS : clock.nowMs();
+}
