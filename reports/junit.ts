@@ -6,7 +6,7 @@ import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { groupsOf, ratioText } from "./documents/bench.ts";
 import { documentOf } from "./documents/registry.ts";
-import { describeDepth } from "./documents/simulation.ts";
+import { describeDepth } from "./summary/coverage.ts";
 import { causesOf } from "./evidence/describe.ts";
 import { escapeXml, formatFigure, visible } from "./format.ts";
 import { effectText, metricsToShow } from "./summary/compare.ts";

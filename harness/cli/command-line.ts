@@ -107,10 +107,10 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
 
 /** The help, the version, or the completion of a word. Undefined: the command line asks for none of them. */
 async function informationFor([name = "", ...rest]: readonly string[], width: number): Promise<string | undefined> {
-  if (name === "" || name === "--help" || name === "-h" || name === "help") {
+  if (["", "--help", "--help-all", "-h", "help"].includes(name)) {
     const topic = name === "help" ? rest[0] : undefined;
     const { formatStartPage } = await import("./help.ts");
-    return topic === undefined ? formatStartPage(width) : await helpOf(topic, width);
+    return topic === undefined ? formatStartPage(width) : await helpOf(topic, width, rest.includes("--help-all"));
   }
   if (name === "--version" || name === "-V") {
     const { version } = await import("../api/version.ts");
@@ -123,7 +123,8 @@ async function informationFor([name = "", ...rest]: readonly string[], width: nu
   }
   // What follows -- belongs to another program.
   const own = rest.includes("--") ? rest.slice(0, rest.indexOf("--")) : rest;
-  return own.includes("--help") || own.includes("-h") ? await helpOf(name, width) : undefined;
+  const isFull = own.includes("--help-all");
+  return isFull || own.includes("--help") || own.includes("-h") ? await helpOf(name, width, isFull) : undefined;
 }
 
 function entryNamed(name: string): (typeof commandIndex)[number] {
@@ -136,10 +137,10 @@ function entryNamed(name: string): (typeof commandIndex)[number] {
   throw new UsageError(`${what}${didYouMean(name, names)}`, { code: "UNKNOWN_COMMAND" });
 }
 
-async function helpOf(name: string, width: number): Promise<string> {
+async function helpOf(name: string, width: number, isFull: boolean): Promise<string> {
   const { summary, load } = entryNamed(name);
   const [{ formatHelp }, command] = await Promise.all([import("./help.ts"), load()]);
-  return formatHelp(command, summary, width);
+  return formatHelp(command, summary, width, isFull);
 }
 
 interface ResolvedCommand extends CommandInput<OptionTable> {
@@ -276,7 +277,7 @@ function refuseUnknown(command: Command, words: readonly string[]): void {
   const known = Object.keys(command.options).map((key) => `--${flagName(key)}`);
   const nearest = nearestName(unknown.replace(/^--?(no-)?/, "--"), known);
   const hint =
-    nearest === undefined ? `\`harness ${command.name} --help\` lists the options.` : `Did you mean "${nearest}"?`;
+    nearest === undefined ? `\`harness ${command.name} --help-all\` lists the options.` : `Did you mean "${nearest}"?`;
   throw new UsageError(`There is no option ${unknown} for harness ${command.name}. ${hint}`, {
     code: "UNKNOWN_OPTION",
   });

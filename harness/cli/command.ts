@@ -25,6 +25,8 @@ export interface Command<Table extends OptionTable = OptionTable> {
   positionals?: readonly Positional[];
   /** A command with the option `config` reads the configuration file. */
   options: Table;
+  /** The options that `--help` shows, of a command that has many. `--help-all` shows the rest. */
+  firstOptions?: readonly (keyof Table & string)[];
   examples: readonly CommandExample[];
   /** True: a signal is the normal way to end the command. */
   untilSignal?: boolean;

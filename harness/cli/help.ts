@@ -6,6 +6,7 @@ import { commandIndex } from "./commands/index.ts";
 /** The text of `harness` and `harness --help`. */
 export function formatStartPage(width: number): string {
   const tries: Row[] = [
+    ["harness app --help", "shows how to test your service"],
     ["harness lock", "tests a lock; starts its own Redis, and takes about a minute"],
     ["harness lock --dry-run", "prints the plan, and starts nothing"],
     ["harness lock --lock ./my-lock.ts", "tests your own lock"],
@@ -19,7 +20,7 @@ export function formatStartPage(width: number): string {
   }
   const column = columnOf(sections.flatMap(({ rows }) => rows));
   const lines = [
-    "Tests Redis locks, services on Redis, and replicas (CRDTs) under faults.",
+    "Tests services on Redis and PostgreSQL, Redis locks, and replicas (CRDTs) under faults.",
     ...sections.flatMap(({ title, rows }) => ["", `${title}:`, ...table(rows, width, column)]),
     "",
     "If Holdfast is installed in your project, the command is `npx harness`.",
@@ -28,23 +29,29 @@ export function formatStartPage(width: number): string {
   return `${lines.join("\n")}\n`;
 }
 
-/** The help of one command. */
-export function formatHelp(command: Command, summary: string, width: number): string {
-  const { positionals = [], examples, note } = command;
-  const sections = [{ title: "Arguments", rows: positionals.map(positionalRow) }, ...optionSections(command)];
+/** The help of one command. `isFull` shows all options, also of a command that names its first ones. */
+export function formatHelp(command: Command, summary: string, width: number, isFull: boolean): string {
+  const { name, positionals = [], examples, note, options } = command;
+  const firstOptions = isFull ? undefined : command.firstOptions;
+  const sections = [
+    { title: "Arguments", rows: positionals.map(positionalRow) },
+    ...(firstOptions
+      ? [{ title: "Options of a first run", rows: firstOptions.map((key) => optionRow(key, options[key]!)) }]
+      : optionSections(command)),
+  ];
   const column = columnOf(sections.flatMap(({ rows }) => rows));
   const lines = [
     ...wrap(`${summary}.`, width),
     ...(note === undefined ? [] : ["", ...wrap(note, width)]),
     "",
-    `Usage: harness ${[command.name, ...positionals.map(positionalText)].join(" ")} [options]`,
-    ...sections.flatMap(({ title, rows }) =>
-      rows.length === 0 ? [] : ["", `${title}:`, ...table(rows, width, column)],
-    ),
+    `Usage: harness ${[name, ...positionals.map(positionalText)].join(" ")} [options]`,
     "",
     "Examples:",
     ...examples.flatMap(({ command: example, does }) => [`  harness ${example}`, `      ${does}`]),
-    ...configurationHint(command, width),
+    ...sections.flatMap(({ title, rows }) =>
+      rows.length === 0 ? [] : ["", `${title}:`, ...table(rows, width, column)],
+    ),
+    ...(firstOptions ? ["", `\`harness ${name} --help-all\` shows all options.`] : configurationHint(command, width)),
   ];
   return `${lines.join("\n")}\n`;
 }
@@ -52,10 +59,12 @@ export function formatHelp(command: Command, summary: string, width: number): st
 function optionSections(command: Command): { title: string; rows: Row[] }[] {
   const sections = new Map<string, Row[]>();
   for (const [key, option] of Object.entries(command.options)) {
-    sections.set(option.group, [...(sections.get(option.group) ?? []), [optionText(key, option), explanation(option)]]);
+    sections.set(option.group, [...(sections.get(option.group) ?? []), optionRow(key, option)]);
   }
   return [...sections].map(([title, rows]) => ({ title, rows }));
 }
+
+const optionRow = (key: string, option: OptionData): Row => [optionText(key, option), explanation(option)];
 
 const optionText = (key: string, option: OptionData): string =>
   option.boolean ? flagText(key, option) : `${flagText(key, option)} ${option.argument ?? "VALUE"}`;
@@ -118,7 +127,7 @@ async function candidates(words: readonly string[], current: string): Promise<st
   const values = await valuesOf(command, rest.at(-1));
   if (values) return values;
   if (current.startsWith("-"))
-    return [...Object.entries(command.options).map(([key, data]) => flagText(key, data)), "--help"];
+    return [...Object.entries(command.options).map(([key, data]) => flagText(key, data)), "--help", "--help-all"];
   const place = rest.filter((word) => !word.startsWith("-")).length;
   const positional = command.positionals?.[Math.min(place, command.positionals.length - 1)];
   return [...(positional?.choices ?? [])];

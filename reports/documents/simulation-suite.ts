@@ -1,7 +1,8 @@
 import type { SimulationResult, SuiteMember } from "../../harness/results/simulation-schema.ts";
 import type { Block, Cell, ReportDocument, Tone } from "../document.ts";
 import { formatNumber, visible } from "../format.ts";
-import { simulationDocument, simulationVerdict } from "./simulation.ts";
+import { coverageSection, describeCoverage } from "../summary/coverage.ts";
+import { simulationDocument } from "./simulation.ts";
 
 const TONES: Record<SuiteMember["status"], Tone> = {
   passed: "good",
@@ -18,22 +19,15 @@ export function suiteDocument(result: SimulationResult, members: readonly SuiteM
     formatNumber(schedules),
   ]);
   const covered = members.flatMap((member) => {
-    const { reason } = simulationVerdict(member);
-    return member.counterexample || !reason ? [] : [`${member.simulation}: ${reason}`];
+    const sentences = describeCoverage(member);
+    return sentences.length === 0 ? [] : [`${member.simulation}: ${sentences.join(" ")}`];
   });
   return {
     ...simulationDocument(result),
     figures: { head: ["simulation", "verdict", "schedules"], align: "llr", rows },
     evidence: members.flatMap(showCounterexample),
     sources: members.flatMap(({ counterexample }) => counterexample?.sources ?? []),
-    sections: [
-      {
-        id: "covered",
-        title: "What each search tried",
-        notInTerminal: true,
-        blocks: covered.length > 0 ? [{ list: covered }] : [],
-      },
-    ],
+    sections: [coverageSection(covered)],
   };
 }
 

@@ -1,10 +1,4 @@
-import {
-  COMMAND_FAULTS,
-  NO_BUSY_LOOP,
-  nameFault,
-  SEARCH_FAULTS,
-  writeFault,
-} from "../../harness/contracts/command-fault.ts";
+import { NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
 import { shardText } from "../../harness/results/shards.ts";
 import type {
   SimulationCounterexample,
@@ -13,9 +7,10 @@ import type {
 } from "../../harness/results/simulation-schema.ts";
 import type { Block, ReportDocument, SpokenVerdict, Table, Tone } from "../document.ts";
 import { formatFrame, showPlace } from "../evidence/source.ts";
-import { enumerate, formatLength, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
+import { formatLength, formatNumber, interruptedHeadline, visible } from "../format.ts";
 import { drawSources } from "../html/source.ts";
 import { whoRan } from "../summary/converge.ts";
+import { coverageSection, describeCoverage, describeShallowSearch } from "../summary/coverage.ts";
 
 /** The report on a simulation: its counterexample, or what the search covered. */
 export function simulationDocument(result: SimulationResult): ReportDocument {
@@ -26,7 +21,7 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
     setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${describeShards(result)}${formatLength(durationMs)}.`,
     evidence: counterexample ? showFindings([counterexample, ...further], result.isApp) : [],
     sources: counterexample?.sources,
-    sections: [],
+    sections: [coverageSection(describeCoverage(result))],
   };
 }
 
@@ -58,28 +53,10 @@ function describeShards({ shard, shards }: SimulationResult): string {
 export function simulationVerdict(result: SimulationResult): SpokenVerdict {
   const { status, statusReason, counterexample, mode } = result;
   if (status === "interrupted") return { word: undefined, headline: interruptedHeadline, reason: statusReason };
-  const sentences = counterexample
-    ? [mode !== "real" && foundSentences(counterexample, result.shards !== undefined), describeDepth(result)]
-    : [describeShortSearch(result), describeDepth(result), coveredSentence(result)];
-  const reason = sentences.filter(Boolean).join(" ") || undefined;
+  const found = counterexample && mode !== "real" && foundSentences(counterexample, result.shards !== undefined);
+  const reason = (status === "passed" ? describeShallowSearch(result) : found) || undefined;
   const inAll = result.further ? ` The search has ${result.further.length + 1} findings in all.` : "";
   return { word: undefined, headline: visible(statusReason, 400) + inAll, reason };
-}
-
-/** How deep a search looked. It also names a depth that no schedule had. */
-export function describeDepth({ schedulesByFaults = [] }: SimulationResult): string | undefined {
-  if (schedulesByFaults.length < 2) return undefined;
-  const [none = 0, one = 0, two = 0, three = 0, ...deeper] = schedulesByFaults;
-  const more = deeper.reduce((all, count) => all + count, 0);
-  const counts = [
-    `${plural(one, "schedule")} had one fault`,
-    `${formatNumber(two)} had two`,
-    `${formatNumber(three)} had three`,
-  ];
-  if (more > 0) counts.push(`${formatNumber(more)} had more`);
-  // The first schedule never has a fault. Further ones vary the start and the random numbers.
-  if (none > 1) counts.push(`${formatNumber(none)} had none`);
-  return `${enumerate(counts)}.`;
 }
 
 export function counterexampleBlocks(
@@ -123,41 +100,6 @@ function foundSentences(
   ]
     .filter(Boolean)
     .join(" ");
-}
-
-/** Says how much was tried. Without this, "nothing found" has no meaning. */
-/** With few `--schedules`, a search passes before any kind of command has had each fault. */
-function describeShortSearch({ status, covered, shard }: SimulationResult): string | undefined {
-  if (status !== "passed" || shard || covered?.kindsCovered !== 0) return undefined;
-  const { variants, kinds } = covered;
-  const whole = `up to ${plural(variants, "fault")} at each kind of command, of which the program has ${formatNumber(kinds)}`;
-  return `That says little: a whole search tries ${whole}, and this one finished none. Give it more --schedules.`;
-}
-
-function coveredSentence({ covered, isApp, shards }: SimulationResult): string | undefined {
-  if (!covered || covered.kindsCovered === 0) return undefined;
-  const { faults, variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
-  const ofKinds =
-    kindsCovered === kinds
-      ? "left out no kind of command"
-      : `did not finish ${plural(kinds - kindsCovered, "kind")} of command`;
-  const some = commandsCovered === 1 ? "one of them" : `each of ${plural(commandsCovered, "command")}`;
-  const isAimed = COMMAND_FAULTS.some((name) => faults?.includes(name) && SEARCH_FAULTS[name].needs);
-  const all = commands === 1 ? "it" : "each of them";
-  return [
-    `Without faults, the processes send ${plural(commands, "command")} ${isApp ? "while they work" : "during sim.run"}.`,
-    `The search tried ${isAimed ? "up to " : ""}${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
-    `${shards ? "The shard that got furthest" : "It"} reached ${plural(branches, "different pair")} of successive commands.`,
-    ...(faults ? [`The kinds of faults: ${faults.map((name) => nameKind(name, isApp)).join(", ")}.`] : []),
-  ].join(" ");
-}
-
-/** A stored result may have a name that this version does not know. */
-function nameKind(stored: string, isApp = false): string {
-  // The grace period of `harness app` is longer than that of a simulation.
-  if (isApp && stored === "worker-terminate") return stored;
-  const name = COMMAND_FAULTS.find((known) => known === stored);
-  return name ? nameFault({ name }) : visible(stored, 40);
 }
 
 const MARKS: Record<TimelineEntry["kind"], { sign: string; tone: Tone }> = {

@@ -32,8 +32,9 @@ export async function surfaceOf(root: string): Promise<string[]> {
   try {
     linkPackage(root, cwd);
     lines.push(...(await exportsOf(root, cwd)), ...variablesOf(root));
+    // A release without --help-all shows all options for --help.
     for (const command of (await completions("")).filter((word) => !word.startsWith("-")))
-      lines.push(`command ${command}`, ...flagsIn(await harness(command, "--help"), command));
+      lines.push(`command ${command}`, ...flagsIn(await harness(command, "--help", "--help-all"), command));
     for (const { name: list } of JSON.parse(await harness("list", "--json")) as Entry[])
       for (const entry of JSON.parse(await harness("list", list, "--json")) as Entry[])
         lines.push(...namesOf(entry).map((name) => `name ${list} ${name}`));

@@ -45,6 +45,13 @@ describe("first contact", () => {
     expect(stdout).toContain("--job-time DISTRIBUTION");
     expect((await harness(["help", "lock"])).stdout).toBe(stdout);
   });
+
+  test("the help of app has ten options, and --help-all the rest", async () => {
+    const short = (await harness(["app", "--help"])).stdout;
+    expect(short.match(/^ {2}--/gm)).toHaveLength(10);
+    expect(short).toContain("harness app --help-all");
+    expect((await harness(["app", "--help-all"])).stdout).toContain("--sentinel-name");
+  });
 });
 
 describe("what is wrong is said, with 64, and nothing is started", () => {

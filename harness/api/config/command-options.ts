@@ -136,7 +136,7 @@ export const exploreOptions = {
     group: "Search",
     type: { ...oneOf("none", ...COMMAND_FAULTS), argument: "NAME" },
     whenAbsent: "those that the simulation names, or all",
-    summary: "For a simulation: the faults to aim at its commands",
+    summary: "For a simulation: the faults to inject at its commands",
   }),
   skipFaults: listOption({
     group: "Search",

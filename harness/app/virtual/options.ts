@@ -6,7 +6,7 @@ const group = "Virtual time";
 export const virtualOptions = {
   virtual: flag({
     group,
-    summary: "Run a Node program in virtual time, and aim the faults at each of its commands. Needs no Redis",
+    summary: "Run a Node program in virtual time, and inject faults at each of its commands. Needs no Redis",
   }),
   time: option({
     group,

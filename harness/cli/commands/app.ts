@@ -5,7 +5,7 @@ import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "app",
-  note: "The program really does its jobs. Use test accounts, so that no customer gets what it sends. Addresses of Redis, and with --postgres of PostgreSQL, are redirected in the environment and in .env files. An address in the code or in another file is not.",
+  note: "Without --virtual, the program really does its jobs, so use test accounts. The run replaces addresses of Redis, and with --postgres of PostgreSQL, in the environment and in .env files. It cannot replace an address in your code or in another file.",
   positionals: [
     {
       name: "COMMAND",
@@ -14,27 +14,23 @@ export const command = defineCommand({
     },
   ],
   options: appTable,
+  firstOptions: ["virtual", "request", "data", "bullmq", "start", "effect", "postgres", "scenario", "guarantee", "env"],
   examples: [
     {
-      command: "app --virtual --request 'POST /orders/{id}' -- node server.js",
-      does: "tests a Node service in virtual time",
+      command: "app --virtual --request 'POST /orders/{id}' --effect 'charged (\\S+)' -- node server.js",
+      does: "checks that a Node service carries out each request once",
     },
     {
-      command: "app --effect 'sent invoice (\\S+)' --start 'node enqueue.js' -- node worker.js",
-      does: "tests three processes of a worker, with the jobs that your script adds",
+      command: `app --virtual --bullmq invoices --data '{"invoice":"{id}"}' --effect 'sent (\\S+)' -- node worker.js`,
+      does: "checks that a BullMQ worker does each job once",
     },
     {
-      command: `app --effect 'sent invoice (\\S+)' --bullmq invoices --data '{"invoice":"{id}"}' -- node worker.js`,
-      does: "adds the jobs to a BullMQ queue itself",
+      command: "app --start 'python enqueue.py' --effect 'sent (\\S+)' -- python worker.py",
+      does: "tests real processes in any language, with the jobs that your script adds",
     },
     {
-      command: "app --request 'POST /orders/{id}' --answer-within 2s --check 'node check.js' -- node server.js",
-      does: "sends requests to an HTTP service, and lets your script check the data",
-    },
-    {
-      command:
-        "app --role 'api=node api.js' --role 'worker:3=node worker.js' --request 'POST /orders/{id}' --only-faults worker-kill",
-      does: "kills a process of each role of a service",
+      command: "app --role 'api=node api.js' --role 'worker:3=node worker.js' --request 'POST /orders/{id}'",
+      does: "starts an API and three workers together",
     },
   ],
   async run({ options, file, positionals }, io) {

@@ -67,7 +67,7 @@ test("what is given twice is handed on twice, for the option to refuse", async (
 
 test.each([
   [["locks", "--wrokers", "4"], 'There is no option --wrokers for harness try. Did you mean "--workers"?'],
-  [["locks", "--zzzzzz"], "There is no option --zzzzzz for harness try. `harness try --help` lists the options."],
+  [["locks", "--zzzzzz"], "There is no option --zzzzzz for harness try. `harness try --help-all` lists the options."],
   [["locks", "--jobTime", "3s"], 'Did you mean "--job-time"?'],
   [["locks", "-w", "4"], "There is no option -w for harness try."],
   [["locks", "--no-workers"], "There is no option --no-workers for harness try."],

@@ -1,7 +1,12 @@
 import { expect, test } from "vitest";
 import { counterexampleBlocks, simulationVerdict } from "../../../../reports/documents/simulation.ts";
 import { junit } from "../../../../reports/junit.ts";
+import { describeCoverage } from "../../../../reports/summary/coverage.ts";
+import { terminal } from "../../../../reports/terminal/reporter.ts";
+import { markdown } from "../../../../reports/markdown.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
+
+const context = { width: 100, colour: false, folder: "/results/run", cwd: "/results", env: {} };
 
 test.each([
   [10, 4, "Without faults, the processes send 10 commands during sim.run. The search tried 29 faults at each of them."],
@@ -17,15 +22,16 @@ test.each([
   ],
 ])("a search that covered %i commands of %i kinds says so", (commandsCovered, kindsCovered, sentences) => {
   const covered = { variants: 29, commands: 10, commandsCovered, kinds: 4, kindsCovered, branches: 15 };
-  const { reason } = simulationVerdict({ ...simulationResult(), status: "passed", counterexample: undefined, covered });
-  expect(reason).toBe(`${sentences} It reached 15 different pairs of successive commands.`);
+  expect(describeCoverage({ ...simulationResult(), status: "passed", counterexample: undefined, covered })).toEqual([
+    `${sentences} It reached 15 different pairs of successive commands.`,
+  ]);
 });
 
 test("a search that passed after a few schedules says how little it has tried", () => {
   const covered = { variants: 29, commands: 10, commandsCovered: 0, kinds: 4, kindsCovered: 0, branches: 2 };
   const result = { ...simulationResult(), status: "passed", counterexample: undefined, covered };
   expect(simulationVerdict(result).reason).toBe(
-    "That says little: a whole search tries up to 29 faults at each kind of command, of which the program has 4, and this one finished none. Give it more --schedules.",
+    "That says little: it tried every fault at 0 of 4 kinds of command. Give it more --schedules.",
   );
   expect(simulationVerdict({ ...result, status: "unknown" }).reason).toBeUndefined();
 });
@@ -33,19 +39,29 @@ test("a search that passed after a few schedules says how little it has tried", 
 test.each([
   [[1, 1], "1 schedule had one fault, 0 had two and 0 had three."],
   [[9, 1_200, 30, 20, 4, 1], "1,200 schedules had one fault, 30 had two, 20 had three, 5 had more and 9 had none."],
-])("a verdict says how deep the search looked: %j", (schedulesByFaults, sentence) => {
+])("a report says how deep the search looked: %j", (schedulesByFaults, sentence) => {
   const failed = { ...simulationResult(), schedulesByFaults };
   for (const result of [failed, { ...failed, status: "passed", counterexample: undefined }]) {
-    expect(simulationVerdict(result).reason).toContain(sentence);
+    expect(markdown.onResult(result, context).files["report.md"]).toContain(sentence);
+    expect(terminal.onResult(result, context).stdout).not.toContain("had two");
     expect(junit.onResult(result).files["junit.xml"]).toContain(sentence);
   }
+});
+
+test.each([
+  [[1, 4], "No schedule had more than one fault."],
+  [[1, 4, 1], undefined],
+  [[1], undefined],
+])("a pass says whether the search was shallow: %j", (schedulesByFaults, reason) => {
+  const passed = { ...simulationResult(), status: "passed", counterexample: undefined, schedulesByFaults };
+  expect(simulationVerdict(passed).reason).toBe(reason);
 });
 
 test("the kinds of faults and a counterexample are given in the fault language", () => {
   const { counterexample, ...result } = simulationResult();
   const counts = { variants: 3, commands: 1, commandsCovered: 1, kinds: 1, kindsCovered: 1, branches: 1 };
   const covered = { ...counts, faults: ["redis-kill", "lose-reply", "of-tomorrow"] };
-  expect(simulationVerdict({ ...result, status: "passed", covered }).reason).toContain(
+  expect(describeCoverage({ ...result, status: "passed", covered }).join(" ")).toContain(
     "The kinds of faults: redis-kill(emptied=no), lose-reply as reset-after-apply, of-tomorrow.",
   );
   const faults = [{ name: "redis-kill", ms: 30, at: counterexample.schedule.faults[0].at }];

@@ -1,0 +1,71 @@
+// How much the search of a simulation has tried. Without this, "nothing found" has no meaning.
+import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS } from "../../harness/contracts/command-fault.ts";
+import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
+import type { Section } from "../document.ts";
+import { enumerate, formatNumber, plural, visible } from "../format.ts";
+
+/** The terminal leaves these counts out, so that a verdict stays short. */
+export const coverageSection = (sentences: readonly string[]): Section => ({
+  id: "covered",
+  title: "What the search tried",
+  notInTerminal: true,
+  blocks: sentences.length > 0 ? [{ list: sentences }] : [],
+});
+
+export function describeCoverage(result: SimulationResult): string[] {
+  return [describeDepth(result), describeCommands(result)].filter((sentence) => sentence !== undefined);
+}
+
+/** What a pass must say on the terminal, too: the search ended within its first pass, or before faults that come together. */
+export function describeShallowSearch({ schedulesByFaults = [], covered, shard }: SimulationResult): string | undefined {
+  // A shard has only its part of the first pass.
+  if (covered && !shard && covered.kindsCovered < covered.kinds) {
+    const share = `${formatNumber(covered.kindsCovered)} of ${plural(covered.kinds, "kind")} of command`;
+    return `That says little: it tried every fault at ${share}. Give it more --schedules.`;
+  }
+  const [, one = 0, ...deeper] = schedulesByFaults;
+  if (one === 0 || deeper.some((count) => count > 0)) return undefined;
+  return "No schedule had more than one fault.";
+}
+
+/** How deep a search looked. It also names a depth that no schedule had. */
+export function describeDepth({ schedulesByFaults = [] }: SimulationResult): string | undefined {
+  if (schedulesByFaults.length < 2) return undefined;
+  const [none = 0, one = 0, two = 0, three = 0, ...deeper] = schedulesByFaults;
+  const more = deeper.reduce((all, count) => all + count, 0);
+  const counts = [
+    `${plural(one, "schedule")} had one fault`,
+    `${formatNumber(two)} had two`,
+    `${formatNumber(three)} had three`,
+  ];
+  if (more > 0) counts.push(`${formatNumber(more)} had more`);
+  // The first schedule never has a fault. Further ones vary the start and the random numbers.
+  if (none > 1) counts.push(`${formatNumber(none)} had none`);
+  return `${enumerate(counts)}.`;
+}
+
+function describeCommands({ covered, isApp, shards }: SimulationResult): string | undefined {
+  if (!covered || covered.kindsCovered === 0) return undefined;
+  const { faults, variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
+  const ofKinds =
+    kindsCovered === kinds
+      ? "left out no kind of command"
+      : `did not finish ${plural(kinds - kindsCovered, "kind")} of command`;
+  const some = commandsCovered === 1 ? "one of them" : `each of ${plural(commandsCovered, "command")}`;
+  const isAimed = COMMAND_FAULTS.some((name) => faults?.includes(name) && SEARCH_FAULTS[name].needs);
+  const all = commands === 1 ? "it" : "each of them";
+  return [
+    `Without faults, the processes send ${plural(commands, "command")} ${isApp ? "while they work" : "during sim.run"}.`,
+    `The search tried ${isAimed ? "up to " : ""}${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
+    `${shards ? "The shard that got furthest" : "It"} reached ${plural(branches, "different pair")} of successive commands.`,
+    ...(faults ? [`The kinds of faults: ${faults.map((name) => nameKind(name, isApp)).join(", ")}.`] : []),
+  ].join(" ");
+}
+
+/** A stored result may have a name that this version does not know. */
+function nameKind(stored: string, isApp = false): string {
+  // The grace period of `harness app` is longer than that of a simulation.
+  if (isApp && stored === "worker-terminate") return stored;
+  const name = COMMAND_FAULTS.find((known) => known === stored);
+  return name ? nameFault({ name }) : visible(stored, 40);
+}
