@@ -14,7 +14,7 @@ export async function commandsPage(): Promise<string> {
     "The arguments and options of each command. `harness COMMAND --help-all` shows the same on the terminal. Every option has three " +
       "names: a flag, a variable, and a key in the configuration file (`--job-time`, `HARNESS_JOB_TIME`, `jobTime`). If it is set in " +
       "several places, the flag counts first, then the variable, then the file. " +
-      "[Configuration](../configuration.md) says more.",
+      "[Configuration](configuration.md) says more.",
     [...sections, common()],
   );
 }

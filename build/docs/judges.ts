@@ -9,7 +9,7 @@ import { code, page, sentence, table } from "./markdown.ts";
 export function checksPage(): string {
   return page(
     "Checks",
-    "Every kind of finding, below its property. A kind with a fix is a cause. The others get their cause from the events, if these show one. [verdicts.md](../verdicts.md) says how a verdict is reached.",
+    "Every kind of finding, below its property. A kind with a fix is a cause. The others get their cause from the events, if these show one. [Verdicts](verdicts.md) says how a verdict is reached.",
     checkers.flatMap(({ property, violatedWhen, classes }) => [
       `## ${property}`,
       `Violated when: ${sentence(violatedWhen)}`,
@@ -33,7 +33,7 @@ export function oraclesPage(): string {
     Object.entries(zoo).flatMap(([name, [, , ...oracles]]) => (oracles.some((one) => one === oracle) ? [name] : []));
   return page(
     "Oracles",
-    "What judges replicas, in the order in which they are asked: the first that speaks gives a failure its name. [Replicas](../replicas.md#properties) says what they compare with.",
+    "What judges replicas, in the order in which they are asked: the first that speaks gives a failure its name. [Replicas](replicas.md#properties) says what they compare with.",
     [
       table(
         ["oracle", "it speaks when", "property", "asked", "in the zoo it catches"],

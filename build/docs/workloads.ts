@@ -55,19 +55,23 @@ export function crdtsPage(): string {
         needsPackage ? code(needsPackage) : (cost ?? ""),
       ]);
   const three = (family: string) => rows(family).map((row) => row.slice(0, 3));
-  return page("Replicated data types", "Names for `--crdt`. [Replicas](../replicas.md) says how they are tested.", [
-    `## Reference types\n\n${table(["name", "what it is", "result of a long run"], three("reference"))}`,
-    `## What databases do\n\nThe policies of real databases, in the same schedules.\n\n${table(["name", "what it is", "result of a long run", "a write waits for"], rows("policy"))}`,
-    `## Libraries\n\n${table(["name", "what it is", "result of a long run", "package"], rows("library"))}`,
-    `## The zoo\n\nThese types are broken on purpose. Each has one typical mistake. \`harness converge --zoo\` runs them all.\n\n${table(
-      ["name", "the wrong assumption", "found by"],
-      Object.entries(zoo).map(([name, [, thought, ...oracles]]) => [
-        code(`broken/${name}`),
-        thought,
-        oracles.map((oracle) => code(String(oracle))).join(", "),
-      ]),
-    )}`,
-  ]);
+  return page(
+    "Replicated data types",
+    "Names for `--crdt`. [Replicas](../guides/replicas.md) says how they are tested.",
+    [
+      `## Reference types\n\n${table(["name", "what it is", "result of a long run"], three("reference"))}`,
+      `## What databases do\n\nThe policies of real databases, in the same schedules.\n\n${table(["name", "what it is", "result of a long run", "a write waits for"], rows("policy"))}`,
+      `## Libraries\n\n${table(["name", "what it is", "result of a long run", "package"], rows("library"))}`,
+      `## The zoo\n\nThese types are broken on purpose. Each has one typical mistake. \`harness converge --zoo\` runs them all.\n\n${table(
+        ["name", "the wrong assumption", "found by"],
+        Object.entries(zoo).map(([name, [, thought, ...oracles]]) => [
+          code(`broken/${name}`),
+          thought,
+          oracles.map((oracle) => code(String(oracle))).join(", "),
+        ]),
+      )}`,
+    ],
+  );
 }
 
 export function queuesPage(): string {

@@ -44,6 +44,6 @@ export async function findChecks(files: readonly string[], folder: string): Prom
 
 const badCheck = (path: string, problem: string): UsageError =>
   new UsageError(
-    `${path} exports no usable check: ${problem}. Export { name, summary, check(run) } as the default, or a list of them as \`checks\` (docs/verdicts.md).`,
+    `${path} exports no usable check: ${problem}. Export { name, summary, check(run) } as the default, or a list of them as \`checks\` (docs/reference/verdicts.md).`,
     { code: "BAD_CHECK" },
   );

@@ -4,13 +4,12 @@ import type { Benchmark, Figure } from "./figure.ts";
 interface Entry {
   rows: string[];
   method: string;
-  /** Date and machine. */
-  measuredOn: string;
+  machine: string;
 }
 
 export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
   figures: readonly Figure[];
-  measuredOn: string;
+  machine: string;
 }
 
 const head = `# Benchmarks
@@ -35,21 +34,21 @@ export function pageText(old: string, result: BenchmarkFigures, names: readonly 
   const shown = result.figures.filter(({ detail }) => !detail);
   known.set(result.name, { ...result, rows: rowsOf(result.name, shown) });
   const entries = names.flatMap((name) => (known.has(name) ? [{ ...known.get(name)!, name }] : []));
-  const countOf = (measuredOn: string) => entries.filter((entry) => entry.measuredOn === measuredOn).length;
-  const [usual] = entries.map(({ measuredOn }) => measuredOn).sort((a, b) => countOf(b) - countOf(a));
+  const countOf = (machine: string) => entries.filter((entry) => entry.machine === machine).length;
+  const [usual] = entries.map(({ machine }) => machine).sort((a, b) => countOf(b) - countOf(a));
   const methods = entries.map(
-    ({ name, method, measuredOn }) =>
-      `- **${name}**: ${method}.${measuredOn === usual ? "" : ` Measured on ${measuredOn}.`}`,
+    ({ name, method, machine }) =>
+      `- **${name}**: ${method}.${machine === usual ? "" : ` Machine: ${machine}.`}`,
   );
   const table = [tableHead, ...entries.flatMap(({ rows }) => rows)].join("\n");
-  return `${[head, table, `Measured on ${usual}.`, "## Methods", methods.join("\n")].join("\n\n")}\n`;
+  return `${[head, table, `Machine, unless a method names another: ${usual}.`, "## Methods", methods.join("\n")].join("\n\n")}\n`;
 }
 
 function entriesOf(page: string): Map<string, Entry> {
-  const usual = /^Measured on (.*)\.$/m.exec(page)?.[1] ?? "";
+  const usual = /^Machine, unless a method names another: (.*)\.$/m.exec(page)?.[1] ?? "";
   const entries = new Map<string, Entry>();
-  for (const [, name, method, measuredOn] of page.matchAll(/^- \*\*(.*?)\*\*: (.*?)\.(?: Measured on (.*)\.)?$/gm))
-    entries.set(name!, { rows: [], method: method!, measuredOn: measuredOn ?? usual });
+  for (const [, name, method, machine] of page.matchAll(/^- \*\*(.*?)\*\*: (.*?)\.(?: Machine: (.*)\.)?$/gm))
+    entries.set(name!, { rows: [], method: method!, machine: machine ?? usual });
   let entry: Entry | undefined;
   for (const [row, name] of page.matchAll(/^\| (.*?) ?\|.*$/gm)) {
     if (name !== "") entry = entries.get(name!);

@@ -26,8 +26,8 @@ if (isShort && words.includes("--write")) {
   process.exit(64);
 }
 
-const measuredOn = `${new Date().toISOString().slice(0, 10)}: ${machine()}`;
-console.log(`${measuredOn}\n\n| benchmark | figure | peer | ratio | goal |\n| --- | --- | --- | --- | --- |`);
+const machine = describeMachine();
+console.log(`${machine}, load ${os.loadavg()[0]?.toFixed(1)}\n\n| benchmark | figure | peer | ratio | goal |\n| --- | --- | --- | --- | --- |`);
 const failed: string[] = [];
 for (const benchmark of chosen) {
   try {
@@ -47,11 +47,11 @@ async function measure(benchmark: Benchmark): Promise<void> {
   for (const [index, row] of rowsOf(benchmark.name, figures).entries())
     console.log(`${row} ${isShort ? "" : describeGoal(figures[index]!)} |`);
   if (words.includes("--write"))
-    writeFileSync(PAGE, pageText(readFileSync(PAGE, "utf8"), { ...benchmark, figures, measuredOn }, names));
+    writeFileSync(PAGE, pageText(readFileSync(PAGE, "utf8"), { ...benchmark, figures, machine }, names));
 }
 
 /** The machine, with its load before the first benchmark, because figures from a busy machine are worse. */
-function machine(): string {
+function describeMachine(): string {
   const cpu = os.cpus()[0]?.model.trim() ?? "unknown CPU";
-  return `${cpu}, ${os.availableParallelism()} cores, Node ${process.version}, load ${os.loadavg()[0]?.toFixed(1)}`;
+  return `${cpu}, ${os.availableParallelism()} cores, Node ${process.version}`;
 }

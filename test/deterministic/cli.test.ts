@@ -116,7 +116,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
   test.each([
     ["throws.ts", "throw new Error('no database');", "no database"],
     ["nothing.ts", "export {};", "must export a function `createLock`"],
-    ["with-lock.cjs", "module.exports = () => {};", "`defineLock({ using })` (docs/your-lock.md)"],
+    ["with-lock.cjs", "module.exports = () => {};", "`defineLock({ using })` (docs/guides/your-lock.md)"],
     ["other.mjs", "export const create = () => {};", "It exports create"],
     [
       "null.cjs",

@@ -5,14 +5,14 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
-/** A user's folder with the files of docs/other-languages.md, as they stand there. */
+/** A user's folder with the files of docs/reference/other-languages.md, as they stand there. */
 let folder: string;
 
 beforeAll(() => {
   folder = mkdtempSync(join(tmpdir(), "holdfast-languages-"));
   mkdirSync(join(folder, "node_modules"));
   symlinkSync(resolve("."), join(folder, "node_modules", "holdfast"));
-  const text = readFileSync("docs/other-languages.md", "utf8");
+  const text = readFileSync("docs/reference/other-languages.md", "utf8");
   for (const [, block, name] of text.matchAll(/```\w+\n((?:#|\/\/) (\S+)\n[\s\S]*?)```/g)) {
     writeFileSync(join(folder, name!), block!);
   }

@@ -2,8 +2,8 @@ import { stripVTControlCharacters } from "node:util";
 
 /** A page of the documentation as a test sees it: files to write down, and commands to run, in the order of the page. */
 export interface Page {
-  /** Blocks of code whose first line is a comment with a file name. */
-  files: readonly { name: string; contents: string }[];
+  /** Blocks of code whose first line is a comment with a file name. A later block with the same name replaces the file from its line on. */
+  files: readonly { name: string; contents: string; line: number }[];
   commands: readonly DocumentedCommand[];
 }
 
@@ -36,7 +36,7 @@ export interface Directives {
 
 const fence = /^(?:<!-- test: (?<directives>.*?) -->\n+)?```(?<language>[\w-]*)\n(?<body>[\s\S]*?)^```$/gm;
 const pageDirective = /^<!-- test page: (.*?) -->$/m;
-const fileName = /^(?:\/\/|#) (?<name>[\w./-]+\.(?:ts|mts|js|mjs|cjs|json|ya?ml|py|txt))\s*$/;
+const fileName = /^(?:\/\/|#|--) (?<name>[\w./-]+\.(?:ts|mts|js|mjs|cjs|json|ya?ml|py|sql|txt))\s*$/;
 
 /** Throws for a directive that nobody understands. */
 export function readPage(markdown: string): Page {
@@ -46,7 +46,8 @@ export function readPage(markdown: string): Page {
   for (const match of markdown.matchAll(fence)) {
     const { directives, language = "", body = "" } = match.groups as Record<string, string | undefined>;
     const name = fileName.exec(body.split("\n", 1)[0] ?? "")?.groups?.name;
-    if (language !== "sh" && name !== undefined) files.push({ name, contents: body });
+    const line = markdown.slice(0, match.index).split("\n").length;
+    if (language !== "sh" && name !== undefined) files.push({ name, contents: body, line });
     if (language === "console") {
       const last = commands.at(-1);
       if (!last || last.sample !== undefined) throw new Error(`this sample output follows no command:\n${body}`);
@@ -54,7 +55,6 @@ export function readPage(markdown: string): Page {
     }
     if (language !== "sh") continue;
     const parsed = parseDirectives([ofPage, directives].filter((text) => text !== undefined).join("; "));
-    const line = markdown.slice(0, match.index).split("\n").length;
     const { before: _before, ...rest } = parsed;
     for (const [index, written] of linesOf(body).entries()) {
       commands.push({ written, line, directives: index === 0 ? parsed : rest });

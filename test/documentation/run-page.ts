@@ -45,15 +45,22 @@ exec "${real}" "$@"
 
 /** Writes the files of a page down and runs its commands one after the other, each in the folder that the last one left. */
 export async function runPage(page: Page, folder: string, { full }: { full: boolean }): Promise<CommandOutcome[]> {
-  for (const { name, contents } of page.files) {
-    mkdirSync(dirname(join(folder, name)), { recursive: true });
-    writeFileSync(join(folder, name), contents);
-  }
   const outcomes: CommandOutcome[] = [];
   for (const command of page.commands) {
+    writeFiles(page, command.line, folder);
     if (command.directives.skip === undefined) outcomes.push(await runCommand(command, folder, full));
   }
   return outcomes;
+}
+
+/** A guide shows a command before its files. So each file is there from the start, in the version that the reader has at this line. */
+function writeFiles({ files }: Page, line: number, folder: string): void {
+  for (const [index, file] of files.entries()) {
+    const isFirstVersion = files.findIndex(({ name }) => name === file.name) === index;
+    if (!isFirstVersion && file.line > line) continue;
+    mkdirSync(dirname(join(folder, file.name)), { recursive: true });
+    writeFileSync(join(folder, file.name), file.contents);
+  }
 }
 
 async function runCommand(documented: DocumentedCommand, folder: string, full: boolean): Promise<CommandOutcome> {
@@ -81,11 +88,14 @@ const shell = (command: string, folder: string, env: Readonly<Record<string, str
     },
   });
 
+export const isGenerated = (path: string): boolean =>
+  readFileSync(path, "utf8").includes("<!-- Made from the registries");
+
 export const pagePaths = (): string[] => [
   "README.md",
   ...readdirSync("docs", { recursive: true })
     .map((name) => `docs/${name}`)
-    .filter((path) => path.endsWith(".md") && !path.startsWith("docs/reference/"))
+    .filter((path) => path.endsWith(".md") && !isGenerated(path))
     .sort(),
 ];
 

@@ -156,7 +156,7 @@ describe("on a server of somebody else", () => {
     mkdirSync(join(cwd, "node_modules"));
     symlinkSync(resolve("."), join(cwd, "node_modules", "holdfast"));
     symlinkSync(resolve("node_modules/ioredis"), join(cwd, "node_modules", "ioredis"));
-    const { files } = readPage(readFileSync("docs/your-lock.md", "utf8"));
+    const { files } = readPage(readFileSync("docs/reference/lock-adapters.md", "utf8"));
     const { name: file, contents } = files.find(({ name }) => name.startsWith("my-lock."))!;
     writeFileSync(join(cwd, file), contents);
     // The names of its keys are its own.

@@ -265,7 +265,7 @@ function refuseUnreachable({ redis }: LockValues, locks: readonly FoundWorkload[
   const lock = locks.find(({ options }) => callIn(options) !== undefined);
   if (lock === undefined || !redis.some(({ password, tls, db }) => password || tls || db)) return;
   throw impossible(
-    `--call cannot give the client of ${lock.ref.path} the login, TLS or database of --redis. Leave out --redis, or write an adapter (docs/your-lock.md).`,
+    `--call cannot give the client of ${lock.ref.path} the login, TLS or database of --redis. Leave out --redis, or write an adapter (docs/reference/lock-adapters.md).`,
   );
 }
 

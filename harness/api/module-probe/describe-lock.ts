@@ -12,7 +12,8 @@ export interface LockDescription extends Omit<LockModule, "createLock"> {
   refusal?: string;
 }
 
-const OR_AN_ADAPTER = "or write a small adapter: a file that exports `defineLock({ using })` (docs/your-lock.md).";
+const OR_AN_ADAPTER =
+  "or write a small adapter: a file that exports `defineLock({ using })` (docs/guides/your-lock.md).";
 
 export function describeLock(module: Record<string, unknown>, path: string, call?: string): LockDescription {
   if (call !== undefined) return describeCall(module, path, call);

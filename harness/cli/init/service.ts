@@ -104,7 +104,8 @@ exit "$status"
     ]),
     nightly: makeJob("nightly", "github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'", 60, [
       runApp("A long search with a new seed", "--virtual --time 20m"),
-      runApp("The service on a real Redis", ""),
+      // A scenario runs only in virtual time.
+      ...(options.scenario ? [] : [runApp("The service on a real Redis", "")]),
     ]),
   };
   const workflow = {
@@ -116,7 +117,7 @@ exit "$status"
   };
   return {
     path: ".github/workflows/holdfast.yml",
-    does: "tests the service in virtual time for each pull request, and longer and for real each night",
+    does: `tests the service in virtual time for each pull request, and longer${options.scenario ? "" : " and for real"} each night`,
     contents: stringify(workflow, { lineWidth: 0, aliasDuplicateObjects: false }),
   };
 }

@@ -25,7 +25,7 @@ export function watchOwnAddresses(
     if (seen.has(address) || seen.add(address).size !== 2) return;
     refuse(
       `${file} connects to several addresses of its own (${[...seen].join(", ")}), and only one can lead to the Redis of the run. ` +
-        "Write an adapter that makes its clients from `nodes` (docs/your-lock.md)",
+        "Write an adapter that makes its clients from `nodes` (docs/reference/lock-adapters.md)",
     );
   };
 }

@@ -125,7 +125,7 @@ function refuseServerLinks({ rounds, topology }: RunNetworkOptions["plan"]): voi
   if (!fault) return;
   throw new UnavailableError(
     `This system has only one loopback address (127.0.0.1, as on macOS), so that the proxy cannot tell the connections of ` +
-      `replicas and sentinels from those of others: ${fault.name} (${fault.id}) cannot be made here. Leave it out, or run it on Linux or in the image (docs/configuration.md).`,
+      `replicas and sentinels from those of others: ${fault.name} (${fault.id}) cannot be made here. Leave it out, or run it on Linux or in the image (docs/reference/many-machines.md).`,
     { code: "ONE_LOOPBACK_ADDRESS" },
   );
 }

@@ -204,7 +204,7 @@ function journalOf({ journalFile: file, startedAtMonotonicNs, round, arm, worker
 /** How long a first acquire may take, and a first release, ms. The servers answer, so a client without an answer uses another address. */
 const TRY_LIMIT_MS = 12_000;
 
-const AS_IOREDIS_DOES = "as `new Redis(ioredisOptions(node))` does (docs/your-lock.md)";
+const AS_IOREDIS_DOES = "as `new Redis(ioredisOptions(node))` does (docs/reference/lock-adapters.md)";
 
 /** Errors of a client that is set up wrongly, and what the user has to do. */
 const ADVICE: readonly (readonly [RegExp, string])[] = [

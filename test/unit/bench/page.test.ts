@@ -12,27 +12,27 @@ const figure = (value, more) => ({
   goal: { atMost: 2 },
   ...more,
 });
-const write = (page, name, figures, measuredOn = "Monday") =>
-  pageText(page, { name, method: `How ${name} is measured. Twice`, figures, measuredOn }, names);
+const write = (page, name, figures, machine = "a laptop") =>
+  pageText(page, { name, method: `How ${name} is measured. Twice`, figures, machine }, names);
 
 test("writing one benchmark keeps the rows, methods and machines of the others", () => {
   const first = write(write("", "proxy", [figure(3)]), "start-up", [figure(1.5), figure(0.5)]);
   expect(first).toContain("| proxy | P50: 3 ms | bare 1 ms | 3.00 |\n");
-  expect(first.match(/Monday/g)).toHaveLength(1);
+  expect(first.match(/a laptop/g)).toHaveLength(1);
   const memory = { name: "memory", measured: "5 MB" };
-  const second = write(write(first, "checks", [memory], "Tuesday"), "proxy", [figure(1)]);
+  const second = write(write(first, "checks", [memory], "a server"), "proxy", [figure(1)]);
   expect(second.slice(second.indexOf("| start-up"))).toBe(`\
 | start-up | P50: 1.5 ms | bare 1 ms | 1.50 |
 | | P50: 0.5 ms | bare 1 ms | 0.50 |
 | checks | memory: 5 MB | | |
 | proxy | P50: 1 ms | bare 1 ms | 1.00 |
 
-Measured on Monday.
+Machine, unless a method names another: a laptop.
 
 ## Methods
 
 - **start-up**: How start-up is measured. Twice.
-- **checks**: How checks is measured. Twice. Measured on Tuesday.
+- **checks**: How checks is measured. Twice. Machine: a server.
 - **proxy**: How proxy is measured. Twice.
 `);
   expect(readPage(second).commands).toHaveLength(1);

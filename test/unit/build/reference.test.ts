@@ -2,6 +2,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { referencePages } from "../../../build/docs/pages.ts";
+import { isGenerated } from "../../documentation/run-page.ts";
 
 test("the pages of the reference are those that the registries give", async () => {
   const pages = await referencePages();
@@ -13,7 +14,7 @@ test("the pages of the reference are those that the registries give", async () =
     "These pages are old. `npm run docs` writes them again",
   ).toEqual([]);
   const there = readdirSync("docs/reference").map((name) => `docs/reference/${name}`);
-  expect(there.sort()).toEqual(Object.keys(pages).sort());
+  expect(there.filter(isGenerated).sort()).toEqual(Object.keys(pages).sort());
 });
 
 test("every link of the documentation leads somewhere", () => {

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { counterexampleBlocks, simulationVerdict } from "../../../../reports/documents/simulation.ts";
 import { junit } from "../../../../reports/junit.ts";
+import { markdown } from "../../../../reports/markdown.ts";
 import { describeCoverage } from "../../../../reports/summary/coverage.ts";
 import { terminal } from "../../../../reports/terminal/reporter.ts";
-import { markdown } from "../../../../reports/markdown.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
 const context = { width: 100, colour: false, folder: "/results/run", cwd: "/results", env: {} };

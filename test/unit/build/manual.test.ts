@@ -1,0 +1,35 @@
+import { readdirSync, readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+
+const pagesIn = (folder) =>
+  readdirSync(folder)
+    .filter((name) => name.endsWith(".md"))
+    .map((name) => `${folder}/${name}`);
+const read = (path) => readFileSync(path, "utf8").replace(/<!--.*?-->/gs, "");
+/** Code counts, too. The rules of a table do not. */
+const countWords = (path) => read(path).match(/\S*[\p{L}\p{N}]\S*/gu).length;
+const sum = (paths, count) => paths.reduce((all, path) => all + count(path), 0);
+
+const guides = pagesIn("docs/guides");
+const forNewcomers = ["README.md", "docs/tutorial.md", ...guides];
+
+test.for(guides)("%s is short, and begins with a command and its output", (path) => {
+  expect(countWords(path)).toBeLessThanOrEqual(800);
+  const [first, second] = [...read(path).matchAll(/^```(\w+)$/gm)].map(([, language]) => language);
+  expect(first).toBe("sh");
+  expect(["console", "text"]).toContain(second);
+});
+
+test("README, tutorial and guides have at most 12,000 words, and an example for every 100", () => {
+  const words = sum(forNewcomers, countWords);
+  expect(words).toBeLessThanOrEqual(12_000);
+  expect(sum(forNewcomers, (path) => read(path).match(/^```/gm).length / 2)).toBeGreaterThanOrEqual(words / 100);
+});
+
+test("all pages outside the reference have at most 25,000 words", () => {
+  expect(sum([...pagesIn("."), ...pagesIn("docs"), ...guides], countWords)).toBeLessThanOrEqual(25_000);
+});
+
+test("the page for coding agents is under 8 KB", () => {
+  expect(readFileSync("docs/agents.md").length).toBeLessThan(8_000);
+});
