@@ -17,7 +17,11 @@ export function describeCoverage(result: SimulationResult): string[] {
 }
 
 /** What a pass must say on the terminal, too: the search ended within its first pass, or before faults that come together. */
-export function describeShallowSearch({ schedulesByFaults = [], covered, shard }: SimulationResult): string | undefined {
+export function describeShallowSearch({
+  schedulesByFaults = [],
+  covered,
+  shard,
+}: SimulationResult): string | undefined {
   // A shard has only its part of the first pass.
   if (covered && !shard && covered.kindsCovered < covered.kinds) {
     const share = `${formatNumber(covered.kindsCovered)} of ${plural(covered.kinds, "kind")} of command`;

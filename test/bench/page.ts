@@ -37,8 +37,7 @@ export function pageText(old: string, result: BenchmarkFigures, names: readonly 
   const countOf = (machine: string) => entries.filter((entry) => entry.machine === machine).length;
   const [usual] = entries.map(({ machine }) => machine).sort((a, b) => countOf(b) - countOf(a));
   const methods = entries.map(
-    ({ name, method, machine }) =>
-      `- **${name}**: ${method}.${machine === usual ? "" : ` Machine: ${machine}.`}`,
+    ({ name, method, machine }) => `- **${name}**: ${method}.${machine === usual ? "" : ` Machine: ${machine}.`}`,
   );
   const table = [tableHead, ...entries.flatMap(({ rows }) => rows)].join("\n");
   return `${[head, table, `Machine, unless a method names another: ${usual}.`, "## Methods", methods.join("\n")].join("\n\n")}\n`;

@@ -27,7 +27,9 @@ if (isShort && words.includes("--write")) {
 }
 
 const machine = describeMachine();
-console.log(`${machine}, load ${os.loadavg()[0]?.toFixed(1)}\n\n| benchmark | figure | peer | ratio | goal |\n| --- | --- | --- | --- | --- |`);
+console.log(
+  `${machine}, load ${os.loadavg()[0]?.toFixed(1)}\n\n| benchmark | figure | peer | ratio | goal |\n| --- | --- | --- | --- | --- |`,
+);
 const failed: string[] = [];
 for (const benchmark of chosen) {
   try {

@@ -6,7 +6,7 @@ describe.each(commandIndex.map((entry) => [entry.name, entry] as const))("the he
   test("names every option, keeps to the width, and has at least two examples", async () => {
     const command = await entry.load();
     expect(command.name).toBe(name);
-    const help = formatHelp(command, entry.summary, 80);
+    const help = formatHelp(command, entry.summary, 80, true);
     for (const [key, { group }] of Object.entries(command.options)) {
       const kebab = key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
       expect(help).toMatch(new RegExp(`--(no-)?${kebab}\\b`));
@@ -15,7 +15,7 @@ describe.each(commandIndex.map((entry) => [entry.name, entry] as const))("the he
     expect(command.examples.length).toBeGreaterThanOrEqual(2);
     // What its last lines speak of is there.
     if (help.includes("--print-config shows")) expect(Object.keys(command.options)).toContain("printConfig");
-    const [body = ""] = help.split("\nExamples:");
+    const body = help.replace(/\nExamples:\n(?: .*\n)+/, "");
     for (const line of body.split("\n")) expect(line.length, line).toBeLessThanOrEqual(80);
   });
 });

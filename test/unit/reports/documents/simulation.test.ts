@@ -6,7 +6,7 @@ import { describeCoverage } from "../../../../reports/summary/coverage.ts";
 import { terminal } from "../../../../reports/terminal/reporter.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
-const context = { width: 100, colour: false, folder: "/results/run", cwd: "/results", env: {} };
+const context = { width: 100, colour: false, folder: "/results/run", cwd: "/results", environment: {} };
 
 test.each([
   [10, 4, "Without faults, the processes send 10 commands during sim.run. The search tried 29 faults at each of them."],
