@@ -201,7 +201,10 @@ export const appOptions = {
     examples: ["worker-kill"],
     summary: "Run only these default faults. Harm that would be a limit in a full run is then a violation",
   }),
-  bail: flag({ group: trouble, summary: "End the run after the first trial with a violation" }),
+  bail: flag({
+    group: trouble,
+    summary: "Stop at the first violation. Otherwise the run goes on, and lists each finding",
+  }),
   duration: option({
     group: trouble,
     type: duration(),

@@ -97,6 +97,9 @@ test.for([
   [{ effectSql: "SELECT 1" }, "--effect-sql reads the private PostgreSQL"],
   [{ never: ["a"], assume: ["job-lock="] }, "--assume job-lock=: write job-names"],
   [{ never: ["a"], bullmq: "q", jobOptions: "3" }, "--job-options 3: write an object"],
+  [{ schedules: 3 }, "--schedules belongs to a run in virtual time"],
+  // A real run has --bail, too, so it comes to the next mistake.
+  [{ bail: true }, "Or say what else must hold"],
   [{}, "Or say what else must hold"],
 ] as const)("%j is refused", async ([options, message], { expect }) => {
   await expect(runFromCode({ ...options, command: worker, cwd: home })).rejects.toThrow(message);

@@ -20,7 +20,6 @@ export const virtualOptions = {
     whenAbsent: "as many as fit into --time",
     summary: "Number of schedules. With the same seed, the findings are the same on any machine",
   }),
-  bail: flag({ group, summary: "Stop at the first violation. Otherwise the search goes on, and lists each finding" }),
   cores: option({
     group,
     type: whole({ max: 256 }),
