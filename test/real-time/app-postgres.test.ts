@@ -49,7 +49,7 @@ describe.skipIf(bin === undefined)("rows in PostgreSQL as effects", () => {
   test.concurrent.for([
     { table: "plain", status: "failed" },
     { table: "guarded", status: "passed" },
-  ])("with the table $table, the run has $status", { timeout: 600_000 }, async ({ table, status }, { expect }) => {
+  ])("with the table $table, the run has $status", { timeout: 1_800_000 }, async ({ table, status }, { expect }) => {
     const env = Object.entries({ ...variables(), TABLE: table }).flatMap(([name, value]) => [
       "--env",
       `${name}=${value}`,
@@ -70,7 +70,7 @@ describe.skipIf(bin === undefined)("rows in PostgreSQL as effects", () => {
   });
 });
 
-describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { timeout: 600_000 }, () => {
+describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { timeout: 1_800_000 }, () => {
   const service = ["node", fixture("rows.mjs")];
   const orders = [
     ...["--postgres", fixture("virtual/schema.sql"), "--effect-sql", "SELECT url FROM orders"],

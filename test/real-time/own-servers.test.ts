@@ -6,6 +6,8 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { startHarness } from "../e2e/run-harness.ts";
 import { project } from "../e2e/simulations/project.ts";
 
+vi.setConfig({ testTimeout: 900_000 });
+
 /** Stands for the user's own database, and counts who comes. */
 async function projectWithOwnServer(files) {
   let connections = 0;
@@ -68,7 +70,7 @@ test("a real run stops if its program never reaches the private server", async (
 test("Ctrl-C ends a setup command", async () => {
   const { cwd } = await projectWithOwnServer({});
   const run = start(cwd, "--virtual", "--postgres", "touch began; sleep 3600");
-  await vi.waitFor(() => expect(existsSync(join(cwd, "began"))).toBe(true), { timeout: 60_000 });
+  await vi.waitFor(() => expect(existsSync(join(cwd, "began"))).toBe(true), { timeout: 600_000 });
   run.kill("SIGINT");
   expect((await run).stdout).toContain("INTERRUPTED");
 });

@@ -63,7 +63,7 @@ export async function watchEffects(
     if (identity !== undefined) onEffect(structuredClone({ identity, text: quotable(line.trim()) }), worker);
   };
   if (source.in === "output") return { ...unused, read };
-  if (source.in === "file") return { ...unused, close: await followFile(source.path, (line) => read(0, line)) };
+  if (source.in === "file") return { ...unused, ...(await followFile(source.path, (line) => read(0, line))) };
   const list = source.in === "sql" ? listRows(source.query, database!) : listLines(source.command, shell!);
   return { ...unused, ...(await followList(list, (line) => read(0, line))) };
 }
@@ -98,8 +98,11 @@ function unquoted(quoted: string): string {
 const LOOK_EVERY_MS = 20;
 const READ_BYTES = 1 << 16;
 
-/** Reads the lines that are added to a file from now on. The file need not exist yet. Returns a function that stops this. */
-async function followFile(path: string, onLine: (line: string) => void): Promise<() => Promise<void>> {
+/** Reads the lines that are added to a file from now on. The file need not exist yet. */
+async function followFile(
+  path: string,
+  onLine: (line: string) => void,
+): Promise<Pick<EffectWatch, "caughtUp" | "close">> {
   const sizeOf = () =>
     stat(path).then(
       ({ size }) => size,
@@ -132,17 +135,26 @@ async function followFile(path: string, onLine: (line: string) => void): Promise
     }
   }
 
-  const reading = (async () => {
+  // A reading that is under way may have looked too early, so another one follows it.
+  let lastReading = Promise.resolve();
+  const caughtUp = () => {
+    lastReading = lastReading.then(readOn);
+    return lastReading;
+  };
+  const following = (async () => {
     while (!isOver) {
-      await readOn();
+      await caughtUp();
       await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS));
     }
-    await readOn();
+    await caughtUp();
   })();
-  reading.catch(() => {});
-  return async () => {
-    isOver = true;
-    await reading;
+  following.catch(() => {});
+  return {
+    caughtUp,
+    async close() {
+      isOver = true;
+      await following;
+    },
   };
 }
 

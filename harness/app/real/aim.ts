@@ -176,24 +176,38 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
       held = held.filter(({ atNs }) => atNs > heldSinceNs);
     };
 
+    /**
+     * Lets the held requests of the worker pass, unless its job is done. Resolves with false if it is. The worker stands still meanwhile,
+     * or it might have its effect and acknowledge it between the look and the passing.
+     */
+    async function passUnless(isDone: () => boolean): Promise<boolean> {
+      await target.stop().catch(() => {});
+      try {
+        await Promise.all([observation.effects.caughtUp(), observation.caughtUp()]);
+        if (isDone()) return false;
+        await requests.close();
+        return true;
+      } finally {
+        await target.resume();
+      }
+    }
+
     /** Lets the job run to its effect, but holds back what the worker then tells Redis. */
     async function untilEffect(): Promise<void> {
       const sinceNs = journal.now();
       const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
       // A file or a database names no worker. Then only the name of the job, in the reply that brought it, tells whose effect it is.
       const isNamed = [...profile.dequeueCommands.values()].includes(true) && [...activity.done.keys()].some(isJobName);
-      for (let trips = 0; trips < (isSeen || isNamed ? MAX_ROUND_TRIPS : 1); trips++) {
-        await requests.close();
-        await replies.open();
-        const limitMs = (2 * profile.jobMs + OUTPUT_MS) * stage.clock.slowdown();
-        if (await until(stage.signal, () => activity.workedNs(worker) > sinceNs, limitMs, STEP_MS)) break;
-        // An effect of an unknown worker may be from this worker. One more round trip would then acknowledge its job.
-        if (isSeen && activity.workedNs(0) > sinceNs) break;
-        if (isSeen) continue;
-        const isDone = () => hasEffect(held, sinceNs);
-        await until(stage.signal, isDone, trips === 0 ? STORED_EFFECT_MS * stage.clock.slowdown() : 0, STEP_MS);
-        await observation.effects.caughtUp();
-        if (isDone()) break;
+      // An effect of an unknown worker may be from this worker. One more round trip would then acknowledge its job.
+      const isDone = () =>
+        isSeen ? Math.max(activity.workedNs(worker), activity.workedNs(0)) > sinceNs : hasEffect(held, sinceNs);
+      const tripMs = 2 * profile.jobMs + OUTPUT_MS;
+      await requests.close();
+      await replies.open();
+      for (let trips = 1; ; trips++) {
+        const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : STORED_EFFECT_MS)) * stage.clock.slowdown();
+        if (await until(stage.signal, isDone, limitMs, STEP_MS)) break;
+        if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS : 1) || !(await passUnless(isDone))) break;
       }
       heldSinceNs = journal.now();
     }

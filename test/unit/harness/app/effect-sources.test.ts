@@ -42,6 +42,15 @@ describe("a file", () => {
     expect(seen[1].worker).toBe(0);
   });
 
+  test("is read to its end when the run catches up", async () => {
+    const path = temporaryFile();
+    const { caughtUp, close, names } = await watch({ in: "file", path, pattern });
+    writeFileSync(path, "sent 1\n");
+    await caughtUp();
+    expect(names()).toEqual(["1"]);
+    await close();
+  });
+
   test("need not exist yet, and may be emptied", async () => {
     const path = temporaryFile();
     const { close, names } = await watch({ in: "file", path, pattern });
