@@ -37,6 +37,7 @@ export function explainClosedLoop(result: LockResult): string[] {
     describeCeiling(result),
     ...describeRetries(arms, plan.hotKeys.retryAfterMs),
     ...nameUnfair(arms),
+    ...nameEmptyRounds(arms),
     ...nameBottlenecks(result),
   ];
 }
@@ -82,6 +83,15 @@ function nameUnfair(arms: readonly ArmResult[]): string[] {
   return unfair.map((arm) => {
     const share = `${formatNumber(100 * (arm.hotKeys?.fairness ?? 0))} %`;
     return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
+  });
+}
+
+/** Workers can block each other so that nobody gets the key. The mean of the rounds would hide that. */
+function nameEmptyRounds(arms: readonly ArmResult[]): string[] {
+  return arms.flatMap((arm) => {
+    const empty = arm.rounds.filter(({ cyclesPerSecond }) => cyclesPerSecond === 0).length;
+    if (empty === 0) return [];
+    return `With ${nameColumn(arm)}, no worker finished a hold in ${formatNumber(empty)} of ${plural(arm.rounds.length, "round")}.`;
   });
 }
 

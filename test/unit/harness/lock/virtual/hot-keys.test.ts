@@ -64,6 +64,15 @@ test("a lock whose last holder always wins is unfair, although each grant comes 
   expect(notes).toContain("lock was unfair: as if only 25 % of the workers had got the key");
 });
 
+test("a round in which nobody got the key is named", async () => {
+  const { result, arm, notes } = await compete(lastHolderWins);
+  expect(notes).not.toContain("no worker finished");
+  const rounds = [...arm.rounds.slice(0, 1), { ...arm.rounds[0], cyclesPerSecond: 0 }];
+  expect(lockDocument({ ...result, arms: [{ ...arm, rounds }] }).figureNotes).toContain(
+    "With lock, no worker finished a hold in 1 of 2 rounds.",
+  );
+});
+
 test("a lock that cannot wait is retried by the stated rule, and each retry is one more command", async () => {
   const { result, arm, hotKeys, notes } = await compete(setNx);
   // Three workers wait at any time, and each asks about every 10.5 ms.
