@@ -52,7 +52,7 @@ function findImmortalKeys(baseline: Inventory, now: Inventory): Leftover[] {
     .map(({ key }) => ({
       subject: `key ${withoutIds(key)}`,
       identity: `key ${key}`,
-      text: `The key ${cut(key, 80)} has no TTL, so it stays for ever. Without faults, such keys always expire.`,
+      text: `The key ${cut(key, 80)} has no TTL, so it stays for ever. Without faults, such keys always expire. Write a key and its TTL in one command, transaction or script.`,
     }));
 }
 

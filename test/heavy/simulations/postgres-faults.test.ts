@@ -50,6 +50,30 @@ test("the search aims postgres-restart only at statements, and knows their timeo
   expect(lines).toEqual(["57P01 0", "57P03 1", "paid 2", "1"]);
 });
 
+test("harness app tells two crashes apart by their servers, and warns of a BEGIN within a transaction", async () => {
+  const server = `import { createServer } from "node:http";
+    import { Redis } from "ioredis";
+    import pg from "pg";
+    const redis = new Redis({ maxRetriesPerRequest: 0 }).on("error", () => {});
+    const client = new pg.Client();
+    await client.connect();
+    createServer(async (request, response) => {
+      await client.query("BEGIN").catch(() => {});
+      await redis.ping();
+      response.end();
+    }).listen(process.env.PORT);`;
+  const cwd = project({ "server.mjs": server }, ["pg"]);
+  const search = ["--virtual", "--json", "--seed", "1", "--cores", "1", "--schedules", "8", "--only-faults", "reset"];
+  const service = ["--postgres", "empty", "--request", "POST /o/{id}", "--", "node", "server.mjs"];
+  const { stdout } = await startHarness(["app", ...search, ...service], cwd);
+  const { counterexample, further, warnings } = JSON.parse(stdout);
+  expect([counterexample, ...further].map(({ message }) => message.split("\n").at(-1)).sort()).toEqual([
+    expect.stringContaining('emitted this as an "error" event'),
+    expect.stringContaining("A promise was rejected"),
+  ]);
+  expect(warnings.join()).toContain("sent BEGIN on a connection that was in a transaction already");
+}, 300_000);
+
 describe.runIf(process.platform === "linux")("no process and no folder stays", () => {
   const tryTo = (read) => {
     try {
