@@ -127,12 +127,14 @@ function kneeSeries({ arm, heldPerSecond }: Knee, points: readonly SweepPoint[])
 const GATED_FIGURES = new Set(["cycles", "fairness", "commands", "acquire.p50", "response.p50"]);
 
 function figureSeries(arm: ArmResult | SweepPoint, suffix = ""): MetricSeries[] {
-  return chooseFigures([arm]).map((figure) => {
+  return chooseFigures([arm]).flatMap((figure) => {
     const { metric, unit, better, read } = figure;
     const values = arm.rounds.flatMap((round) => {
       const value = read(round) ?? undefined;
       return value === undefined ? [] : [[round.round, value] as const];
     });
+    // Figures are compared as ratios, and there is none to zero. Only a gated figure that falls to zero must still count.
+    if (!GATED_FIGURES.has(metric) && values.some(([, value]) => value === 0)) return [];
     return {
       group: arm.name,
       metric,

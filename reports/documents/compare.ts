@@ -87,7 +87,7 @@ function changes(result: CompareResult): Block[] {
   return [
     {
       table: {
-        head: ["Change", "What", sideNames(result).join(" → "), `By (${spreadName(result)})`, "Limit"],
+        head: ["Change", "What", sideNames(result).join(" → "), `By (${spreadName(result)})`, "Threshold"],
         align: "lttrr",
         rows: (changed.length > 0 ? changed : all).map(({ word, tone, what, values, change, limit }) => [
           { text: word, tone },
@@ -248,7 +248,7 @@ export function forestPlot(id: string, title: string, metrics: readonly Compared
 
 function drawForest(size: Size, title: string, metrics: readonly ComparedMetric[]): Markup {
   const rowHeight = size.compact ? 44 : 28;
-  const left = size.compact ? 8 : 270;
+  const left = size.compact ? 8 : 340;
   const right = size.width - (size.compact ? 8 : 190);
   const bottom = 10 + metrics.length * rowHeight;
   const harm = (metric: ComparedMetric, ratio: number) => (metric.better === "lower" ? 1 : -1) * Math.log1p(ratio);
@@ -352,7 +352,7 @@ function roundPairs(
 
 function drawRounds(size: Size, metric: ComparedMetric, paired: boolean): Markup {
   const height = 150;
-  const [left, right, top, bottom] = [64, size.width - 12, 12, height - 22];
+  const [left, right, top, bottom] = [88, size.width - 12, 12, height - 22];
   const [base, head] = [metric.baseRounds.slice(0, maxRounds), metric.headRounds.slice(0, maxRounds)];
   const all = [...base, ...head];
   const [low, high] = [Math.min(...all), Math.max(...all)];

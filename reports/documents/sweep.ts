@@ -93,7 +93,7 @@ function kneeTable(sweep: Sweep): Table | undefined {
     const limit = failed === null ? nothing : (findLimitOfKnee(sweep, knee)?.what ?? "lock");
     return [[nameColumn(point!), nameKnee(knee), failed === null ? nothing : nameValue("rate", failed), limit]];
   });
-  return rows.length === 0 ? undefined : { head: ["", "Held", "Not held", "Limit"], align: "lrrl", rows };
+  return rows.length === 0 ? undefined : { head: ["", "Held", "Not held", "Bottleneck"], align: "lrrl", rows };
 }
 
 function nameLimitsOfKnees(sweep: Sweep): string[] {

@@ -122,6 +122,8 @@ test("a sweep has the knee of each round, and the figures of each lock at the ra
   const [first, second, ...rest] = seriesOf(result as never);
   expect([first.overall, second.overall]).toEqual([10, 0]);
   expect(new Set(rest.map(({ group, name }) => group + name.replace(/.* at/, "")))).toEqual(new Set(["a 10/s"]));
+  // The backlog did not grow in two rounds, and a ratio to zero would read as "21,000,000 times".
+  expect(rest.map(({ metric }) => metric)).not.toContain("backlog");
   expect(rest.filter(({ gated }) => gated).map(({ metric, isCount }) => [metric, isCount])).toEqual([
     ["response.p50", false],
     ["commands", true],
