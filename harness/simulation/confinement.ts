@@ -9,6 +9,8 @@ export interface Confinement {
   giveUp(error: Error): void;
   /** True: `dns.lookup` finds this name on this machine. */
   isLocalName(host: string): boolean;
+  /** True: the run answers for this outside host. */
+  isStandIn(host: string): boolean;
   /** Gives the result of work on another thread, at a moment that does not depend on how long the work takes. */
   awaitRealWork<Value>(work: Promise<Value>): Promise<Value>;
 }
@@ -18,6 +20,7 @@ export const confinement: Confinement = {
   isHarness: () => currentSimulation().time.current.name === ORCHESTRATOR,
   giveUp: (error) => currentSimulation().time.fail(error),
   isLocalName: (host) => currentSimulation().localNames?.has(host) ?? false,
+  isStandIn: (host) => currentSimulation().standInHosts?.has(host) ?? false,
   awaitRealWork: (work) => currentSimulation().time.awaitRealWork(work),
 };
 

@@ -11,6 +11,8 @@ export interface Simulation {
   randomForBytes?(): number;
   /** The names that `dns.lookup` finds on this machine, beside `localhost`. */
   localNames?: ReadonlySet<string>;
+  /** The outside hosts that it finds, because they have a stand-in. */
+  standInHosts?: ReadonlySet<string>;
 }
 
 let current: Simulation | undefined;

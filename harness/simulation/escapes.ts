@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 import zlib from "node:zlib";
 import { UnavailableError } from "../core/errors.ts";
 import { confinement } from "./confinement.ts";
+import { findAddress } from "./names.ts";
 import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "./native-work.ts";
 import { makeKeyPair, makeSecretKey, makeWebKey } from "./seeded-keys.ts";
 import { digest, sign, signsAlike, verify } from "./web-crypto.ts";
@@ -39,7 +40,7 @@ export interface EscapeOptions {
 
 let usualAdvice = "Run it on real processes: without --virtual";
 
-const DNS_QUERIES = /^(lookup|resolve|reverse|Resolver)/;
+const DNS_QUERIES = /^(lookup|resolve|reverse)/;
 
 /**
  * The functions that cannot be simulated, by their module. New primes come from a source of randomness that cannot be
@@ -59,6 +60,8 @@ const REFUSED: Readonly<Record<string, RegExp>> = {
   http2: /^(connect|create.*Server)$/,
   dns: DNS_QUERIES,
   "dns.promises": DNS_QUERIES,
+  "dns.Resolver.prototype": DNS_QUERIES,
+  "dns.promises.Resolver.prototype": DNS_QUERIES,
   fs: /^(watch|watchFile|opendir|openAsBlob)$/,
   "fs.promises": /^(watch|opendir|glob)$/,
   crypto: /^generate/,
@@ -240,13 +243,12 @@ function useSeededKeys(): void {
   );
 }
 
-/** Local names and addresses need no name server. Other names stay refused. */
+/** Addresses, local names and the hosts of stand-ins need no name server. Other names stay refused. */
 function lookUpLocalNames(): void {
   const lookUp = ([host, options]: unknown[]) => {
-    const isLocal = host === "localhost" || confinement.isLocalName(String(host));
-    const address = isLocal ? "127.0.0.1" : String(host);
+    const address = findAddress(String(host));
+    if (address === undefined) return undefined;
     const found = { address, family: isIP(address) };
-    if (found.family === 0) return undefined;
     return (options as dns.LookupOptions | undefined)?.all ? [found] : found;
   };
   replace(dns.promises, "lookup", async (args, refused) => lookUp(args) ?? refused());
@@ -254,4 +256,17 @@ function lookUpLocalNames(): void {
     const found = lookUp(args);
     return found ? callBack(args, () => (Array.isArray(found) ? [found] : [found.address, found.family])) : refused();
   });
+  // Nodemailer asks a resolver first, and `lookup` if that has no record.
+  for (const name of ["resolve4", "resolve6"])
+    replace(dns.Resolver.prototype, name, (args) => {
+      const host = String(args[0]);
+      if (findAddress(host) === undefined)
+        refuseCall(`dns.Resolver.${name} for ${host}`, `${adviseMailServer(host)} ${usualAdvice}`);
+      callBack(args, () => {
+        throw Object.assign(new Error(`${name} ENODATA ${host}`), { code: dns.NODATA, hostname: host });
+      });
+    });
 }
+
+const adviseMailServer = (host: string): string =>
+  `A scenario can stand in for a mail server: services: { "${host}": "smtp" }.`;

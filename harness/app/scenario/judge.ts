@@ -93,3 +93,17 @@ export function explainComparison({ order, differences }: Comparison): string[] 
       : []),
   ];
 }
+
+/** A counter of tries differs after each fault. So does a sum that was added twice, and only the user can tell them apart. */
+export function adviseOnCounter(seen: Outcome, reference: Outcome, masks: Masks): string[] {
+  const [first] = findDifferences(seen, reference, masks);
+  if (first?.source !== "rows") return [];
+  const { table } = first;
+  const sum = ({ tables }: Outcome, column: string) =>
+    (tables[table]?.rows ?? []).reduce((total, row) => total + Number(row[column]), 0);
+  return Object.keys(seen.tables[table]?.rows[0] ?? {})
+    .filter((column) => [1, 2].includes(sum(seen, column) - sum(reference, column)))
+    .map((column) => `${table}.${column}`)
+    .filter((field) => findDifferences(seen, reference, { ...masks, ignored: [...masks.ignored, field] }).length === 0)
+    .map((field) => `Only ${field} differs. If it counts tries, add to the scenario: ignore: ["${field}"]`);
+}

@@ -1,5 +1,5 @@
 import { dirname } from "node:path";
-import type { ReceivedCall, ScenarioTools } from "../../contracts/app-scenario.ts";
+import type { ScenarioTools } from "../../contracts/app-scenario.ts";
 import type { Sim } from "../../contracts/simulation.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
@@ -14,7 +14,7 @@ import { readTables, skipIds } from "./database.ts";
 import { refuseScenario } from "./file.ts";
 import { explainMistake, type Scenario } from "./load.ts";
 import { type Answer, type Outcome, parseBody, type Table } from "./outcome.ts";
-import { startStandIns } from "./stand-ins.ts";
+import { type StandIns, startStandIns } from "./stand-ins.ts";
 
 const START_WITHIN_MS = 30_000;
 const ANSWER_WITHIN_MS = 60_000;
@@ -26,11 +26,11 @@ const BUSY_STATUSES = [409, 423, 429];
 export class Player {
   /** The requests of the setup that got an error, each with its answer. */
   readonly refusals: string[] = [];
+  readonly standIns: StandIns;
   private readonly scenario: Scenario;
   private readonly sim: Sim;
   private readonly scene: Scene;
   private readonly cwd: string;
-  private readonly received: ReceivedCall[];
   /** The errors of requests that got no answer. Any other error of an action is a mistake in the scenario. */
   private readonly networkErrors = new Set<unknown>();
   private workers: readonly Actor[] = [];
@@ -45,7 +45,7 @@ export class Player {
     this.sim = sim;
     this.scene = scene;
     this.cwd = dirname(file);
-    this.received = startStandIns(scenario, sim, scene);
+    this.standIns = startStandIns(scenario, sim, scene);
   }
 
   async start(plan: AppPlan, place: AppPlace): Promise<void> {
@@ -68,7 +68,10 @@ export class Player {
 
   /** @param variant runs with different numbers get other ids from the database, and begin at another process */
   async setUp(variant: number): Promise<void> {
-    const tools: ScenarioTools = { client: (defaults) => createClient(this.send, defaults), received: this.received };
+    const tools: ScenarioTools = {
+      client: (defaults) => createClient(this.send, defaults),
+      received: this.standIns.received,
+    };
     try {
       this.state = this.scenario.setup ? await this.scenario.setup(tools) : tools;
     } catch (error) {
@@ -77,7 +80,7 @@ export class Player {
     await this.awaitQuiet(QUIET_MS);
     if (variant > 0) await skipIds(this.scene, 7 * variant);
     this.turn = variant;
-    this.callsOfSetup = this.received.length;
+    this.callsOfSetup = this.standIns.received.length;
     this.scene.timeline?.clear();
   }
 
@@ -150,7 +153,7 @@ export class Player {
   private listCalls(): Record<string, Table> {
     const tables: Record<string, Table> = {};
     const keys = new Set<string>();
-    for (const [index, { url, method, headers, body }] of this.received.entries()) {
+    for (const [index, { url, method, headers, body }] of this.standIns.received.entries()) {
       const { host, pathname, search } = new URL(url);
       const key = headers["idempotency-key"] && `${host} ${headers["idempotency-key"]}`;
       const isRepeated = key && keys.has(key);

@@ -4,32 +4,47 @@ import type { Sim } from "../../contracts/simulation.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
 import type { Scenario } from "./load.ts";
 
-/** Starts the outside services of a scenario. Returns the list to which they add what they get. */
-export function startStandIns({ services = {} }: Scenario, sim: Sim, { switchboard }: Scene): ReceivedCall[] {
+export interface StandIns {
+  /** What they have carried out. */
+  received: ReceivedCall[];
+  /** The stand-in for this host answers its next call with an error, and does not carry it out. */
+  failing?: string | undefined;
+  hasFailed: boolean;
+}
+
+/** Starts the outside services of a scenario. */
+export function startStandIns({ services = {} }: Scenario, sim: Sim, { switchboard }: Scene): StandIns {
   const received: ReceivedCall[] = [];
+  const standIns: StandIns = { received, hasFailed: false };
+  const failsNow = (host: string): boolean => {
+    if (standIns.failing !== host || standIns.hasFailed) return false;
+    standIns.hasFailed = true;
+    return true;
+  };
   switchboard.adviseStandIn = (host, speaksHttp) =>
     speaksHttp
       ? `Add to the scenario: services: { "${host}": () => Response.json({}) }.`
       : `If it is a mail server, add to the scenario: services: { "${host}": "smtp" }. Other protocols are not simulated.`;
   for (const [host, answer] of Object.entries(services)) {
     if (answer === "smtp") {
-      const server = createServer((socket) => takeMails(socket, received)).listen(0);
-      switchboard.services.set(host, (client) =>
+      const server = createServer((socket) => takeMails(socket, received, () => failsNow(host))).listen(0);
+      switchboard.addStandIn(host, (client) =>
         switchboard.ownPorts.get((server.address() as AddressInfo).port)!(client),
       );
       continue;
     }
     sim.service(host, async (request) => {
+      if (failsNow(host)) return Response.json({ error: "Service Unavailable" }, { status: 503 });
       const { url, method, headers } = request;
       received.push({ url, method, headers: Object.fromEntries(headers), body: await request.clone().text() });
       return await answer(request);
     });
   }
-  return received;
+  return standIns;
 }
 
 /** The part of SMTP that a client needs to hand over a mail. Any login is right. */
-function takeMails(socket: Socket, received: ReceivedCall[]): void {
+function takeMails(socket: Socket, received: ReceivedCall[], failsNow: () => boolean): void {
   let rest = "";
   let recipients: string[] = [];
   /** Undefined: the client sends commands. */
@@ -39,6 +54,7 @@ function takeMails(socket: Socket, received: ReceivedCall[]): void {
     if (lines) received.push(readMail(recipients, lines.join("\n")));
     lines = undefined;
     const verb = line.slice(0, 4).toUpperCase();
+    if (verb === "MAIL" && failsNow()) return "451 try again later";
     if (verb === "MAIL") recipients = [];
     if (verb === "RCPT") recipients.push(/<([^>]*)>/.exec(line)?.[1] ?? "");
     if (verb === "DATA") lines = [];

@@ -13,6 +13,7 @@ import { findDifferences, learnNoise, type Masks } from "./compare.ts";
 import { refuseScenario } from "./file.ts";
 import {
   ATOMIC,
+  adviseOnCounter,
   type Comparison,
   compareBodies,
   compareWith,
@@ -34,14 +35,18 @@ import { Player } from "./player.ts";
  * - `together`: two actions start at once.
  * - `during`: the second starts when a command of the first is held.
  * - `retried`: one action meets a fault, and its client tries again.
+ * - `refused`: the same, and the fault is an error of an outside service. Its host follows the action.
  * - `twice`: an idempotent action is called twice.
  * - `serial`: a reference. `serial-patient` waits as long as `retried` does.
  */
-type Way = "together" | "during" | "retried" | "twice" | "serial" | "serial-patient";
+type Way = "together" | "during" | "retried" | "refused" | "twice" | "serial" | "serial-patient";
 
 /** How long a service that never falls quiet, such as one with a queue, may work on. */
 const BACKGROUND_MS = 12_000;
-/** The same after a fault. A queue gives the job of a dead worker to another within about a minute. */
+/**
+ * The time to recover from a fault. A queue gives the job of a dead worker to another within about a minute.
+ * Silence does not end it, because a timer that finishes half-done work may run only once a minute.
+ */
 const BACKGROUND_AFTER_FAULT_MS = 78_000;
 /** The client waits this long before each further try. */
 const RETRY_AFTER_MS = [1_000, 10_000];
@@ -56,6 +61,7 @@ export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace)
   const offers = [...scenarios].flatMap(([name, scenario]) => listTrials(name, scenario));
   if (!scene.order.schedule.trial) scene.trials = offers;
   const [name = "", way, ...actions] = scene.order.schedule.trial ?? offers[0]!.trial;
+  const failingHost = way === "refused" ? actions.pop() : undefined;
   const scenario = scenarios.get(name);
   if (!scenario || actions.some((action) => !Object.hasOwn(scenario.actions, action)))
     throw refuseScenario(
@@ -63,10 +69,10 @@ export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace)
     );
   const player = new Player(scenario, sim, place);
   await player.start(plan, place);
-  await new ScenarioTrial({ name, scenario, player, sim, scene, plan }).play(way as Way, actions);
+  await new ScenarioTrial({ name, scenario, player, sim, scene, plan }).play(way as Way, actions, failingHost);
 }
 
-function listTrials(name: string, { actions, idempotent = [] }: Scenario): TrialOffer[] {
+function listTrials(name: string, { actions, idempotent = [], services = {} }: Scenario): TrialOffer[] {
   const names = Object.keys(actions);
   const pairs = names.flatMap((one) => names.map((other) => [one, other]));
   // Two different actions are what the scenario is about, so they come first.
@@ -80,6 +86,9 @@ function listTrials(name: string, { actions, idempotent = [] }: Scenario): Trial
     ...idempotent.map((action) => [action]).map(offer("twice", "nothing")),
     ...pairs.map(offer("during", "holds")),
     ...names.map((action) => [action]).map(offer("retried", "faults")),
+    ...names
+      .flatMap((action) => Object.keys(services).map((host) => [action, host]))
+      .map(offer("refused", "own fault")),
   ];
 }
 
@@ -101,24 +110,33 @@ class ScenarioTrial {
     this.parts = parts;
   }
 
-  async play(way: Way, actions: readonly string[]): Promise<void> {
+  async play(way: Way, actions: readonly string[], failingHost: string | undefined): Promise<void> {
     const { player, sim, scene } = this.parts;
     this.way = way;
     this.actions = actions;
     const [first = "", second = ""] = actions;
     const isReference = way.startsWith("serial");
     await player.setUp(isReference ? STARTS_MS.indexOf(scene.order.schedule.startMs!) : 0);
+    player.standIns.failing = failingHost;
     let answers: Answer[];
-    if (way === "retried") answers = await this.tryUntilAnswered(first);
+    if (this.isRetried) answers = await this.tryUntilAnswered(first);
     else if (way === "together") answers = await Promise.all([player.act(first), player.act(second)]);
     else if (way === "during") answers = await this.overlap(first, second);
     else answers = await this.playSerially(way === "twice" ? [first, first] : actions);
-    if (way !== "retried")
-      await player.awaitQuiet(way === "serial-patient" ? BACKGROUND_AFTER_FAULT_MS : BACKGROUND_MS);
+    if (way === "serial-patient") await sim.sleep(BACKGROUND_AFTER_FAULT_MS);
+    else if (!this.isRetried) await player.awaitQuiet(BACKGROUND_MS);
     await sim.settle();
     const outcome = await player.readOutcome(answers);
     if (isReference) scene.outcome = outcome;
     else if (this.hasAnyEffect()) this.judge(outcome);
+  }
+
+  private get isRetried(): boolean {
+    return this.way === "retried" || this.way === "refused";
+  }
+
+  private get isStruck(): boolean {
+    return this.parts.scene.traffic.struck.length > 0 || this.parts.player.standIns.hasFailed;
   }
 
   private async playSerially(actions: readonly string[]): Promise<Answer[]> {
@@ -150,18 +168,18 @@ class ScenarioTrial {
   }
 
   private async tryUntilAnswered(action: string): Promise<Answer[]> {
-    const { player, sim, scene } = this.parts;
+    const { player, sim } = this.parts;
     const tries: Answer[] = [];
     await sim.run(async () => {
       tries.push(await player.act(action));
       for (const pauseMs of RETRY_AFTER_MS) {
         const { status, isBusy } = tries.at(-1)!;
         const hasFailed = status === 0 || status >= 500 || isBusy;
-        if (!hasFailed || scene.traffic.struck.length === 0) break;
+        if (!hasFailed || !this.isStruck) break;
         await sim.sleep(pauseMs);
         tries.push(await player.act(action));
       }
-      await player.awaitQuiet(BACKGROUND_AFTER_FAULT_MS);
+      await sim.sleep(BACKGROUND_AFTER_FAULT_MS);
     });
     return tries;
   }
@@ -184,7 +202,7 @@ class ScenarioTrial {
   /** Gives up if no action changes anything, because then every comparison would hold. */
   private hasAnyEffect(): boolean {
     const { name, scenario, player, scene } = this.parts;
-    if (scene.traffic.struck.length > 0) return true;
+    if (this.isStruck) return true;
     const groups = this.findReferences([[], ...Object.keys(scenario.actions).map((action) => [action])], 2);
     if (!groups) return false;
     const masks = { noise: learnNoise(groups), ignored: scenario.ignore ?? [] };
@@ -208,8 +226,8 @@ class ScenarioTrial {
 
   private judge(seen: Outcome): void {
     const { name, scene, plan } = this.parts;
-    const { way, actions } = this;
-    const property = way === "retried" || way === "twice" ? ATOMIC : SERIALIZABLE;
+    const { way, actions, isRetried, isStruck } = this;
+    const property = isRetried || way === "twice" ? ATOMIC : SERIALIZABLE;
     // Two references may agree by chance, so a third one comes before an alarm.
     const quick = this.compare(seen, 2);
     const compared = quick?.comparisons.every(({ differences }) => differences.length > 0)
@@ -218,11 +236,10 @@ class ScenarioTrial {
     if (!compared) return;
     const { comparisons, masks } = compared;
     const nearest = comparisons[0]!;
-    const isStruck = scene.traffic.struck.length > 0;
-    if (way !== "retried" || isStruck) scene.checked.add(property);
+    if (!isRetried || isStruck) scene.checked.add(property);
     scene.remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ")).sort();
     if (nearest.differences.length === 0) return void this.warnOfBodies(comparisons, masks);
-    const repeated = way === "retried" && isStruck ? comparisons.find(hasOnlyRepeatedCalls) : undefined;
+    const repeated = isRetried && isStruck ? comparisons.find(hasOnlyRepeatedCalls) : undefined;
     if (repeated && plan.guarantee === "at-least-once") {
       const message = `After a fault, ${actions[0]} repeats ${repeated.differences[0]!.table}, as --guarantee at-least-once allows.`;
       return void scene.remarks.limits.push({ property, message });
@@ -230,6 +247,7 @@ class ScenarioTrial {
     const lines = [
       this.summarize(seen),
       ...explainComparison(nearest),
+      ...(isRetried ? adviseOnCounter(seen, nearest.reference, masks) : []),
       ...(repeated
         ? ["If the outside service may get a call twice, add --guarantee at-least-once. Or send an Idempotency-Key."]
         : []),
@@ -237,7 +255,9 @@ class ScenarioTrial {
         ? [`Not compared, as ids, times or tokens: ${scene.remarks.masked.join(", ")}.`]
         : []),
     ];
-    const played = way === "twice" ? `${actions[0]} twice` : actions.toSorted().join(" and ");
+    const names = actions.toSorted().join(" and ");
+    const { failing } = this.parts.player.standIns;
+    const played = way === "twice" ? `${names} twice` : failing ? `${names} with an error of ${failing}` : names;
     const kind = name === "default" ? played : `${name}: ${played}`;
     scene.violateUnlessKnown({ property, kind, message: lines.join("\n"), atMs: scene.stage.nowMs() });
   }
@@ -246,13 +266,13 @@ class ScenarioTrial {
   private compare(seen: Outcome, seeds: number): { comparisons: Comparison[]; masks: Masks } | undefined {
     const { way, actions } = this;
     let orders: Order[];
-    if (way === "retried") orders = listOrdersOfTries(seen.answers);
+    if (this.isRetried) orders = listOrdersOfTries(seen.answers);
     else if (way === "twice") orders = [{ actions: [...actions] }];
     else orders = listOrdersOfPair(seen.answers);
     const groups = this.findReferences(
       orders.map((order) => order.actions),
       seeds,
-      way === "retried" ? "serial-patient" : "serial",
+      this.isRetried ? "serial-patient" : "serial",
     );
     if (!groups) return undefined;
     const masks = { noise: learnNoise(groups), ignored: this.parts.scenario.ignore ?? [] };
@@ -266,7 +286,9 @@ class ScenarioTrial {
     const { way, actions } = this;
     const statuses = answers.map(describeStatus).join(", ");
     if (way === "twice") return `${actions[0]} is called idempotent, but a second call changes something.`;
-    if (way === "retried") return `${actions[0]} has not happened a whole number of times. Its tries: ${statuses}.`;
+    const { failing, hasFailed } = this.parts.player.standIns;
+    const cause = hasFailed ? ` after ${failing} has answered one call with an error` : "";
+    if (this.isRetried) return `${actions[0]} is half done, or done too often${cause}. Its tries: ${statuses}.`;
     return `${actions.join(" and ")} at once end as in neither of their orders (${statuses}).`;
   }
 

@@ -36,7 +36,7 @@ import { describeMissed, describeTooFew, FIRST_PASS } from "./first-pass.ts";
 import { FollowUps, weigh } from "./follow-ups.ts";
 import { KnownFindings, type PassedOver } from "./known-findings.ts";
 import { asShard } from "./shard.ts";
-import { Tally } from "./tally.ts";
+import { isBuiltIn, Tally } from "./tally.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
 export interface SearchOptions extends ProcessOwner {
@@ -177,18 +177,20 @@ class Search {
     this.budget = makeBudget(plain);
     tally.add(plain);
     await this.known.lookBehind({ schedule: calm, run: plain }, 1);
-    if (plain.violation) await this.reportAll(calm, plain, false);
-    else await this.search(plain);
+    // What fails without a fault is not searched. But the first trial of several says nothing about the others.
+    const isEnded = plain.violation !== undefined && (await this.reportAll(calm, plain, false));
+    const isSearched =
+      !plain.violation || (!isEnded && plain.trials !== undefined && !isBuiltIn(plain.violation.property));
+    if (isSearched) await this.search(plain);
     const [confirmed, ...further] = this.findings.sort(compareGravity);
-    // What fails without a fault is not searched.
-    const hasGoneOn = this.options.goesOn === true && !plain.violation;
+    const hasGoneOn = this.options.goesOn === true && isSearched;
     if (!this.hasFound && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
     tally.noteKnown(this.known.passedOver);
     const hasCrashed = hasGoneOn && this.findings.some(({ violation }) => violation.property === "no crash");
     const explored: Explored = {
       properties: tally
         .properties(confirmed?.violation, this.options.goesOn ? further.map(({ violation }) => violation) : undefined)
-        .filter(({ state }) => !(plain.violation && confirmed && state === "held")),
+        .filter(({ state }) => !(!isSearched && confirmed && state === "held")),
       leftOut: confirmed && !hasGoneOn ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
       limits: [...this.limits, ...tally.limits],
       ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
@@ -291,7 +293,9 @@ class Search {
     const budget = isCounted ? { schedules } : { timeMs };
     const { runners, addCores } = this.runners({ seed, faults: [] });
     const offerOf = new Map(offers.map((offer) => [offer.trial, offer]));
-    let pass: FaultSchedule[] = offers.map(({ trial }) => ({ seed, trial, faults: [] }));
+    // A call that an outside service refuses does not arrive, as with `reset`.
+    const chosen = offers.filter(({ tries }) => tries !== "own fault" || names.includes("reset"));
+    let pass: FaultSchedule[] = chosen.map(({ trial }) => ({ seed, trial, faults: [] }));
     let cpuMs = 0;
     let isEnded = false;
     for (let depth = 0; pass.length > 0; depth++) {
@@ -319,7 +323,8 @@ class Search {
       });
       if (isEnded) return;
       const missed = `${left} of ${pass.length} schedules with ${["no fault", "one hold or fault", "two holds"][depth]}`;
-      if (left > 0 && (depth === 2 || tally.schedules >= schedules)) this.leftOut.push(missed);
+      if (left > 0 && tally.schedules >= schedules) this.leftOut.push(missed);
+      else if (left > 0 && depth === 2) this.leftOut.push(`${missed}, which need more --time`);
       else if (left > 0) tally.doubt(FIRST_PASS, `The time was over before ${missed}. Give the search more --time.`);
       pass = left > 0 ? [] : next;
     }

@@ -129,6 +129,6 @@ function makeViolated(name: string, text: string): Extract<Property, { state: "v
 
 const ALL_CUT_SHORT =
   "Every schedule ended at a known finding, so nothing after it was tested. Fix it, or state it with sim.always, after which a schedule goes on.";
-const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
+export const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
 export const NOT_REACHED =
   "No schedule reached this situation. Give the search more --time, or let the simulation bring it about.";

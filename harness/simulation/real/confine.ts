@@ -17,7 +17,8 @@ export function confineProcess(
   addons: readonly string[],
   files?: FileCalls,
 ): void {
-  confine({ ...own, isLocalName: (host) => dialledHosts.has(host) });
+  // Only the gateway knows the stand-ins. Each connection leads there, and it refuses all other hosts.
+  confine({ ...own, isLocalName: (host) => dialledHosts.has(host), isStandIn: () => true });
   const { kill } = process;
   closeEscapes(PROGRAM_ESCAPES);
   closeProgramEscapes();

@@ -76,7 +76,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
         throw mistake(`sim.service takes a host such as "pay.example", not "${host}".`);
       const server = createServer(answerWith(handler, (error) => scene.threw(error))).listen(0);
       const accept = () => switchboard.ownPorts.get((server.address() as AddressInfo).port)!;
-      switchboard.services.set(host, (client) => accept()(client));
+      switchboard.addStandIn(host, (client) => accept()(client));
     },
     always(name, check) {
       scene.invariants.push({ name: nameOf("always", name, check), check });

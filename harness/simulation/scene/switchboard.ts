@@ -1,4 +1,5 @@
 import { LOCAL, nameAddress } from "../../core/host-names.ts";
+import { makeStandInAddress } from "../names.ts";
 import { POSTGRES_PORT } from "../postgres/address.ts";
 import { refuseLogin } from "../postgres/faults.ts";
 import { isPostgres } from "../postgres/protocol.ts";
@@ -20,6 +21,8 @@ export class Switchboard {
   readonly receiverPorts = new Set<number>();
   /** The stand-ins for other services, by their host. */
   readonly services = new Map<string, Accept>();
+  /** The names of these hosts, without ports. */
+  readonly standInHosts = new Set<string>();
   /** The hosts that were dialled, and can only mean Redis. */
   readonly redisHosts = new Set<string>();
   /** The open connections of processes. */
@@ -50,6 +53,14 @@ export class Switchboard {
     this.stage = stage;
     this.watcher = watcher;
     this.escaped = escaped;
+  }
+
+  /** A client reaches the stand-in by its name, or by the address that it has looked up. @param place `HOST` or `HOST:PORT` */
+  addStandIn(place: string, accept: Accept): void {
+    const host = place.split(":", 1)[0]!;
+    this.standInHosts.add(host);
+    this.services.set(place, accept);
+    this.services.set(place.replace(host, makeStandInAddress(host)), accept);
   }
 
   /**

@@ -5,8 +5,8 @@ import { canStrike, type FaultSchedule, type SeenCommand, SHORT_MS, type Times }
 export interface TrialOffer {
   /** The value for `FaultSchedule.trial`. */
   trial: string[];
-  /** What the search does at its commands. A hold only changes their order. */
-  tries: "nothing" | "holds" | "faults";
+  /** What the search does at its commands. A hold only changes their order. A trial with its own fault needs none of the search. */
+  tries: "nothing" | "holds" | "faults" | "own fault";
 }
 
 /** Long enough for another request to pass, and far below a sensible timeout. */
@@ -32,7 +32,7 @@ export function listSingleFaults(
   { commands, times }: { commands: readonly SeenCommand[]; times?: Times | undefined },
   allowed: readonly CommandFaultName[],
 ): CommandFault[] {
-  if (tries === "nothing") return [];
+  if (tries === "nothing" || tries === "own fault") return [];
   const targets = keepFirstOfKind(commands);
   if (tries === "holds") {
     // Two holds in a row must not outlast a lease.

@@ -131,6 +131,7 @@ export class VirtualStage implements Stage {
     this.counter = new EventCounter(scene, time);
     // In its handshake, node-redis looks up the host that it has connected to.
     simulation.localNames = scene.switchboard.redisHosts;
+    simulation.standInHosts = scene.switchboard.standInHosts;
     this.servers = redis.servers.map((_, index) => {
       const port = index === 0 ? 6379 : this.network.freePort();
       const options = { port, remembers: injects, takesAnyLogin: true };

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { createClient } from "../../../../harness/app/scenario/client.ts";
 import { findDifferences, learnNoise } from "../../../../harness/app/scenario/compare.ts";
 import {
+  adviseOnCounter,
   explainComparison,
   hasOnlyRepeatedCalls,
   listOrdersOfPair,
@@ -97,4 +98,11 @@ test("a client keeps its cookies until they expire", async () => {
   });
   for (const path of ["/1", "/2", "/3"]) await client(path);
   expect(sent).toEqual([null, "a=1; b=2", "b=2"]);
+});
+
+test("a column that has only counted the further tries is proposed for ignore", () => {
+  const run = (attempts, state = "done") => outcome({ refunds: [{ state, attempts }] });
+  const advise = (seen) => adviseOnCounter(seen, run(1), { noise: new Set(), ignored: [] });
+  expect(advise(run(2))).toEqual([expect.stringContaining('ignore: ["refunds.attempts"]')]);
+  expect([run(0), run(31), run(2, "pending")].flatMap(advise)).toEqual([]);
 });

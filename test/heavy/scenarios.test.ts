@@ -1,0 +1,114 @@
+import { expect, test } from "vitest";
+import { startHarness } from "../e2e/run-harness.ts";
+import { project } from "../e2e/simulations/project.ts";
+
+const serverWith = (handler, top = "") => `import { createServer } from "node:http";
+import { Redis } from "ioredis";
+const redis = new Redis(process.env.REDIS_URL, { maxRetriesPerRequest: null }).on("error", () => {});
+const charge = (key) => fetch("https://pay.example/charges", { method: "POST", headers: key ? { "Idempotency-Key": key } : {}, signal: AbortSignal.timeout(5000) });
+${top}
+async function handle() {
+${handler}
+}
+createServer(async (request, response) => {
+  if (request.method === "GET") return response.end(await redis.get(request.url.slice(1)));
+  response.statusCode = (await handle().catch(() => 500)) ?? 200;
+  response.end();
+}).listen(process.env.PORT);`;
+
+const scenarioWith = (more) => `{ actions: { act: ({ client }) => client()("/", { method: "POST" }) }, ${more} }`;
+const PAYS = `export default ${scenarioWith('services: { "pay.example": () => Response.json({}) }')};`;
+const MAILS = `export default ${scenarioWith('services: { "smtp.example": "smtp" }')};`;
+
+async function run(files, options = [], command = ["--", "node", "server.mjs"]) {
+  const cwd = project(files, ["nodemailer", "bullmq"]);
+  const usual = ["app", "--virtual", "--seed", "1", "--cores", "1", "--scenario", "s.mjs"];
+  const { stdout, stderr, exitCode } = await startHarness([...usual, ...options, ...command], cwd);
+  return { text: (stdout + stderr).replace(/\s+/g, " "), exitCode, cwd };
+}
+
+const ONCE = `if (await redis.get("paid")) return;
+if (!(await charge()).ok) return 502;
+await redis.set("paid", 1);`;
+
+test("a race in the first trial does not hide a half-done request", async () => {
+  const { text } = await run({ "server.mjs": serverWith(ONCE), "s.mjs": PAYS });
+  expect(text).toContain("✗ serializable");
+  expect(text).toContain("✗ atomic");
+});
+
+test("an error of an outside service that nobody reads is found, but not with --faults none", async () => {
+  const files = { "server.mjs": serverWith('await charge("order-1");'), "s.mjs": PAYS };
+  const { text, exitCode } = await run(files);
+  expect(text).toContain("after pay.example has answered one call with an error");
+  expect(exitCode).toBe(1);
+  const calm = await run(files, ["--faults", "none"]);
+  expect(calm.text).toContain("✓ serializable");
+  expect(calm.text).not.toContain("✓ atomic");
+  expect(calm.exitCode).toBe(0);
+});
+
+test("a late answer repeats a call, which --guarantee at-least-once allows", async () => {
+  const handler = `while (!(await charge().catch((error) => (error.name === "TimeoutError" ? {} : Promise.reject(error)))).ok);`;
+  const files = { "server.mjs": serverWith(handler), "s.mjs": PAYS };
+  const { text, exitCode } = await run(files);
+  expect(text).toMatch(/came \d+ s late.*\+ POST pay\.example\/charges/);
+  expect(exitCode).toBe(1);
+  const allowed = await run(files, ["--guarantee", "at-least-once"]);
+  expect(allowed.text).toContain("act repeats POST pay.example/charges");
+  expect(allowed.exitCode).toBe(0);
+});
+
+test("a timer that finishes half-done work once a minute is waited for", async () => {
+  const top = `const finish = async () => (await redis.get("due")) && (await charge("order-1")).ok && (await redis.del("due"));
+setInterval(() => finish().catch(() => {}), 60_000);`;
+  const handler = 'await redis.set("due", 1);\nawait finish().catch(() => {});';
+  const { text, exitCode } = await run({ "server.mjs": serverWith(handler, top), "s.mjs": PAYS });
+  expect(text).toContain("✓ atomic");
+  expect(exitCode).toBe(0);
+});
+
+test.each([587, 465])("Nodemailer reaches the stand-in by its name at port %i", async (port) => {
+  const top = `import nodemailer from "nodemailer";
+const mail = nodemailer.createTransport({ host: "smtp.example", port: ${port}, auth: { user: "u", pass: "p" } });`;
+  const handler = `if (await redis.get("sent")) return;
+await mail.sendMail({ from: "shop@example.com", to: "ann@example.com", subject: "Welcome", text: "Grüße, Ann" });
+await redis.set("sent", 1);`;
+  const { text } = await run({ "server.mjs": serverWith(handler, top), "s.mjs": MAILS }, ["--bail"]);
+  expect(text).toContain('+ mail: to="ann@example.com" subject="Welcome" body="Grüße, Ann"');
+});
+
+test("a mail server without a stand-in gives UNKNOWN, with the line to add", async () => {
+  const top = 'import nodemailer from "nodemailer";';
+  const handler = 'await nodemailer.createTransport({ host: "smtp.example" }).sendMail({ to: "ann@example.com" });';
+  const { text, exitCode } = await run({ "server.mjs": serverWith(handler, top), "s.mjs": PAYS });
+  expect(text).toContain('services: { "smtp.example": "smtp" }');
+  expect(exitCode).toBe(2);
+});
+
+test("all exports run, and the work of a queue's worker counts", async () => {
+  const connection = "const connection = { url: process.env.REDIS_URL };";
+  const files = {
+    "server.mjs": serverWith(
+      'await queue.add("count", {});',
+      `import { Queue } from "bullmq";\n${connection}\nconst queue = new Queue("q", { connection });`,
+    ),
+    "worker.mjs": `import { Worker } from "bullmq";
+import { Redis } from "ioredis";
+${connection}
+const redis = new Redis(process.env.REDIS_URL);
+new Worker("q", async () => {
+  const count = Number(await redis.get("count"));
+  await new Promise((resolve) => setTimeout(resolve, 20));
+  await redis.set("count", count + 1);
+}, { connection, concurrency: 2 });`,
+    "s.mjs": ["one", "other"]
+      .map((name) => `export const ${name} = ${scenarioWith('observe: ({ client }) => client()("/count")')};`)
+      .join("\n"),
+  };
+  const roles = ["--role", "api=node server.mjs", "--role", "worker=node worker.mjs"];
+  const { text, exitCode } = await run(files, ["--faults", "none", "--schedules", "6"], roles);
+  expect(text).toContain("+ observe: read1={body: 1, status: 200}");
+  expect(text).toContain("2 findings");
+  expect(exitCode).toBe(1);
+});
