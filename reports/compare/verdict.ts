@@ -53,7 +53,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "inconclusive",
       strictly(unknown, options),
-      "A finding is fixed only if its fault struck on the other side without harm.",
+      "A finding is fixed only if its fault was injected on the other side, and broke nothing.",
     );
   if (betterMargins.length > 0)
     return outcome(

@@ -128,7 +128,7 @@ async function playFaults(
     const { again } = await playRound({ ...common, round, study: undefined, profile, onPhase }, steps.shift()!);
     violations += (await judgeRound(options, round)).newViolations;
     if (again !== undefined && tries < MAX_TRIES) {
-      tell("Faults that must hit a job found none. So they are aimed again.");
+      tell("Some faults need a job that is under way, and found none. So they are tried again.");
       steps.unshift(again);
       tries += 1;
     } else tries = 1;

@@ -156,7 +156,7 @@ function describePass({ trials, guarantee }: ReadRecord, { harmless, expected }:
   return [
     faults.length === 0
       ? "There were no faults. So this run does not show what happens when things go wrong."
-      : `These faults happened: ${faults.join(", ")}.`,
+      : describeFaults(faults),
     harmless > 0 && `${count(harmless, "effect")} came again, with a key by which the receiver knew it.`,
     guarantee &&
       expected === null &&
@@ -165,6 +165,10 @@ function describePass({ trials, guarantee }: ReadRecord, { harmless, expected }:
     .filter(Boolean)
     .join(" ");
 }
+
+/** The table of trials names every fault, so the verdict names them only if they fit on a line. */
+const describeFaults = (faults: readonly string[]): string =>
+  faults.length <= 3 ? `These faults happened: ${faults.join(", ")}.` : "Each trial of the report names its fault.";
 
 const STEPS = 60;
 const NO_LATENCIES = { acquireP50Ms: null, acquireP90Ms: null, acquireP99Ms: null, acquireMaxMs: null };

@@ -21,7 +21,7 @@ type Harm = JudgedHarm<SeenIncident>;
 const ONLY_THE_LINE =
   "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http see effects where they arrive.";
 const USED_UP =
-  "The fault had to strike several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
+  "The fault had to happen several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
 const SHOWN = 4;
 
 const LOADS: Record<string, string> = {
