@@ -131,6 +131,6 @@ function replaceListen(): void {
     if (this._handle || typeof fd === "number") refuseCall("listen of a real socket");
     const address = given ?? "::";
     this._handle = new ServerHandle(address, port);
-    listenOnHandle.call(this, address, port, family, backlog);
+    listenOnHandle.call(this, address, port, given ? family : 6, backlog);
   };
 }

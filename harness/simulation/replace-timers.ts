@@ -1,6 +1,7 @@
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
+import { replace } from "./escapes.ts";
 import { type Callback, Immediate, Timeout, timersById } from "./timers.ts";
 
 /** Puts the timers of this thread on virtual time, in all their forms. */
@@ -94,6 +95,7 @@ export function replaceTimers(): void {
   Object.defineProperty(replaced.setImmediate, promisify.custom, { value: soon });
   Object.assign(globalThis, replaced);
   Object.assign(timers, replaced);
+  replaceEnrolledTimers();
   Object.assign(timersPromises, {
     setTimeout: sleep,
     setImmediate: soon,
@@ -110,6 +112,44 @@ export function replaceTimers(): void {
     new Timeout(() => controller.abort(reason()), delayMs, [], false).unref();
     return controller.signal;
   };
+}
+
+/** An object that `timers.enroll` has made a timer. */
+interface Enrolled {
+  _idleTimeout: number;
+  _onTimeout?(): void;
+}
+
+/** Up to Node 22, any object can be a timer. Old libraries do that, such as `mysql`. */
+function replaceEnrolledTimers(): void {
+  if (!("enroll" in timers)) return;
+  const running = new WeakMap<Enrolled, Timeout>();
+  const stop = (item: Enrolled) => (item instanceof Timeout ? item : running.get(item))?.close();
+  const start = (item: Enrolled): Timeout | undefined => {
+    if (item instanceof Timeout) return item.refresh();
+    stop(item);
+    if (!(item._idleTimeout >= 0)) return undefined;
+    const timer = new Timeout(() => item._onTimeout?.(), item._idleTimeout, [], false);
+    running.set(item, timer);
+    // By these members, `unenroll` and libraries see that it runs. In Node, no timer starts at the time 0.
+    const startMs = Math.max(1, Math.trunc(performance.now()));
+    Object.assign(item, { _idleStart: startMs, _idleNext: item, _idlePrev: item, _destroyed: false });
+    return timer;
+  };
+  for (const name of ["enroll", "unenroll"]) {
+    replace(timers, name, ([item], real) => {
+      stop(item as Enrolled);
+      return real();
+    });
+  }
+  for (const name of ["active", "_unrefActive"]) {
+    const real = Reflect.get(timers, name) as (item: object) => void;
+    replace(timers, name, ([item]) => {
+      // For an object without a time, Node only warns that the function is deprecated.
+      real({});
+      start(item as Enrolled)?.[name === "active" ? "ref" : "unref"]();
+    });
+  }
 }
 
 interface TimerOptions {

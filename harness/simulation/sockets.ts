@@ -34,6 +34,9 @@ export const findErrno = (code: string): number => errnos.get(code)!;
 /** About what the system buffers for one connection. Beyond this, a write is done only when its bytes have arrived. */
 const SEND_BUFFER_BYTES = 2 ** 21;
 
+/** How much Node asks for in one read. */
+const READ_BYTES = 2 ** 16;
+
 /** What Node gives to `connect` of a handle. */
 interface ConnectRequest {
   address: string;
@@ -155,12 +158,22 @@ export class SocketHandle extends Handle implements Side {
   private readonly passUnread = (): void => {
     const { socket, unread } = this;
     while (unread.length > 0 && this.reading && !this.isClosed) {
-      const bytes = unread.shift();
+      const bytes = this.readUnread();
       socket._unrefTimer();
       if (!bytes) this.passEnd();
       else if (!this.passData(bytes)) this.readStop();
     }
   };
+
+  /** As from the system, one read gives the packets that have piled up. Null is the end of the data. */
+  private readUnread(): Buffer | null {
+    const { unread } = this;
+    if (!unread[0] || !unread[1]) return unread.shift() ?? null;
+    const packets: Buffer[] = [];
+    for (let length = 0; unread[0] && length < READ_BYTES; length += packets.at(-1)!.length)
+      packets.push(unread.shift()!);
+    return Buffer.concat(packets);
+  }
 
   /** False: the socket wants no more for now. */
   private passData(bytes: Buffer): boolean {

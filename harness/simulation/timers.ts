@@ -57,13 +57,20 @@ export class Timeout {
   private readonly fire = (): void => {
     const callback = this._onTimeout;
     this.disarm();
-    if (this._repeat && this._idleTimeout >= 0 && callback) this.arm();
+    if (this.repeats) this.arm();
     try {
       if (callback) this.context.runInAsyncScope(callback, this, ...this.args);
     } finally {
+      // Node decides after the callback whether a timer repeats, and old libraries tell it by these members.
+      if (this.repeats && !this.event) this.arm();
+      if (this._repeat && !this.repeats) this.disarm();
       this._destroyed = !this.event;
     }
   };
+
+  private get repeats(): boolean {
+    return Boolean(this._repeat && this._idleTimeout >= 0 && this._onTimeout);
+  }
 
   private disarm(): void {
     if (!this.event) return;
@@ -94,20 +101,20 @@ export class Timeout {
   }
 
   ref(): this {
-    return this.setRef(true);
+    return this.holdsOpen ? this : this.toggleRef();
   }
 
   unref(): this {
-    return this.setRef(false);
+    return this.holdsOpen ? this.toggleRef() : this;
   }
 
   hasRef(): boolean {
     return this.holdsOpen;
   }
 
-  private setRef(holdsOpen: boolean): this {
-    if (this.event && holdsOpen !== this.holdsOpen) this.process.open.Timeout += holdsOpen ? 1 : -1;
-    this.holdsOpen = holdsOpen;
+  private toggleRef(): this {
+    this.holdsOpen = !this.holdsOpen;
+    if (this.event) this.process.open.Timeout += this.holdsOpen ? 1 : -1;
     this.noteOrigin();
     return this;
   }
@@ -131,31 +138,42 @@ export class Immediate {
   _destroyed = false;
   private readonly process = currentSimulation().time.current;
   private readonly event: VirtualEvent;
-  private isReferenced = true;
+  private isReferenced = false;
 
   constructor(callback: Callback, args: unknown[]) {
+    const { process } = this;
     const context = new AsyncResource("Immediate");
-    this.event = this.process.time.inNextTurn(() => {
-      this._destroyed = true;
-      context.runInAsyncScope(callback, this, ...args);
+    const followsAnother = process.immediates > 0;
+    this.event = process.time.inNextTurn(() => {
+      // After `unref`, it runs only in a turn of the event loop that happens for another reason.
+      const hasTurn = followsAnother || process.immediates > 0 || !process.isAboutToExit;
+      this[Symbol.dispose]();
+      if (hasTurn) context.runInAsyncScope(callback, this, ...args);
     });
+    this.ref();
   }
 
   ref(): this {
-    this.isReferenced = true;
+    if (!this.isReferenced && !this._destroyed) this.toggleRef();
     return this;
   }
 
   unref(): this {
-    this.isReferenced = false;
+    if (this.isReferenced) this.toggleRef();
     return this;
   }
 
   hasRef(): boolean {
-    return this.isReferenced && !this._destroyed;
+    return this.isReferenced;
+  }
+
+  private toggleRef(): void {
+    this.isReferenced = !this.isReferenced;
+    this.process.immediates += this.isReferenced ? 1 : -1;
   }
 
   [Symbol.dispose](): void {
+    this.unref();
     this._destroyed = true;
     this.process.time.cancel(this.event);
   }

@@ -283,6 +283,8 @@ export class VirtualProcess extends Opaque {
   readonly open = { Timeout: 0, TCPSocketWrap: 0 };
   /** How many of its servers keep it alive. */
   servers = 0;
+  /** How many of its immediates ask for another turn of the event loop. */
+  immediates = 0;
   /** The callers of the long timers that are open. To find one is slow, so only the first `originsToNote` timers have one. */
   readonly timerOrigins = new Set<Caller>();
   originsToNote = 0;
@@ -308,6 +310,11 @@ export class VirtualProcess extends Opaque {
 
   /** Called before code of this process runs. */
   enter(): void {}
+
+  /** True: no timer and no socket keeps it alive. */
+  get isAboutToExit(): boolean {
+    return false;
+  }
 
   /** Its wall clock, ms since the epoch. */
   wallMs(): number {

@@ -339,7 +339,9 @@ export class Loader {
     const file = this.find(name, from, "require");
     if (isBuiltin(file)) return this.withoutFile(file);
     if (this.isNodes(file)) return this.fromNode(file);
-    return (this.modules.get(file) ?? this.evaluate(file, false, [], this.modules.get(from))).exports;
+    const { exports, isEsm } = this.modules.get(file) ?? this.evaluate(file, false, [], this.modules.get(from));
+    // With an export of this name, an ES module chooses what `require` gives.
+    return isEsm && "module.exports" in Object(exports) ? Object(exports)["module.exports"] : exports;
   }
 
   /** @param chain the files that wait for this import */
@@ -386,8 +388,11 @@ export class Loader {
     const bare = name.replace(/^node:/, "");
     if (Object.hasOwn(this.host.provided, bare)) return this.host.provided[bare];
     if (bare !== "module") return isBuiltin(name) ? process.getBuiltinModule(name) : undefined;
-    const ownRequire = (path: string | URL) =>
-      this.requireOf(/^file:/.test(`${path}`) ? fileURLToPath(path) : `${path}`);
+    const ownRequire = (path: string | URL) => {
+      // This throws Node's error for a wrong path.
+      createRequire(path);
+      return this.requireOf(/^file:/.test(`${path}`) ? fileURLToPath(path) : `${path}`);
+    };
     return new Proxy(Module, {
       get: (target, key) => (key === "createRequire" ? ownRequire : Reflect.get(target, key)),
     });

@@ -19,14 +19,37 @@ const beginsMs = new WeakMap<Parser, number>();
 
 /** Puts Node's own server on the virtual clock. */
 export function simulateHttpServers(): void {
-  // The header `Date` comes from a true clock inside Node.
-  Object.defineProperty(http.ServerResponse.prototype, "sendDate", { get: () => false, set() {} });
+  sendVirtualDates();
   Object.assign(http.Server.prototype, {
     listen(this: http.Server, ...args: unknown[]) {
       this.off("connection", timeRequests).on("connection", timeRequests).once("listening", expireInVirtualTime);
       return Reflect.apply(net.Server.prototype.listen, this, args);
     },
   });
+}
+
+/** An object, a list of pairs, or a list in which names and values take turns. */
+type GivenHeaders = object | unknown[] | null;
+
+interface ResponseInternals extends http.ServerResponse {
+  _header: string;
+  _storeHeader(firstLine: string, headers: GivenHeaders): void;
+}
+
+/** Node takes the header `Date` from a true clock. */
+function sendVirtualDates(): void {
+  const prototype = http.ServerResponse.prototype as ResponseInternals;
+  const { _storeHeader: storeHeader } = prototype;
+  prototype._storeHeader = function (firstLine, headers) {
+    storeHeader.call(this, firstLine, headers);
+    if (listNames(headers).some((name) => /^date$/i.test(String(name)))) return;
+    this._header = this._header.replace(/\r\nDate: .*/, `\r\nDate: ${new Date().toUTCString()}`);
+  };
+}
+
+function listNames(headers: GivenHeaders): unknown[] {
+  if (!Array.isArray(headers)) return Object.keys(headers ?? {});
+  return Array.isArray(headers[0]) ? headers.map(([name]) => name) : headers.filter((_, at) => at % 2 === 0);
 }
 
 function timeRequests({ parser }: { parser?: Parser }): void {

@@ -121,6 +121,10 @@ export class Program extends VirtualProcess implements StagedProcess {
     this.time.at(this.time.nowNs + IDLE_NS, look, this);
   }
 
+  override get isAboutToExit(): boolean {
+    return this.isWatched && this.isIdle;
+  }
+
   private get isIdle(): boolean {
     return this.open.Timeout + this.open.TCPSocketWrap + this.servers + this.listeners.listenerCount("message") === 0;
   }

@@ -1,5 +1,5 @@
 // Node's own tests of net, http, timers and module, each as a process of a simulation. They measure how well virtual time imitates Node.
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
@@ -38,6 +38,8 @@ export default defineSimulation(async (sim) => {
 async function fetchTests(): Promise<string> {
   const folder = resolve(RESULTS, `node-${process.version}`);
   if (existsSync(join(folder, "test/parallel"))) return folder;
+  // An interrupted fetch may have left the folder, and git would refuse it.
+  rmSync(folder, { recursive: true, force: true });
   const options = ["--depth=1", "--filter=blob:none", "--sparse", `--branch=${process.version}`];
   await execa("git", ["clone", ...options, "https://github.com/nodejs/node", folder]);
   await execa("git", ["sparse-checkout", "set", "test/common", "test/fixtures", "test/parallel"], { cwd: folder });
