@@ -4,6 +4,7 @@ import { HarnessError } from "../../core/errors.ts";
 import { findInstalledRedis } from "../../redis/find.ts";
 import type { TryOut } from "../real/try-out.ts";
 import type { SimulationRef } from "../scene/definition.ts";
+import type { Observed } from "../scene/observed.ts";
 import { ENDS, NO_CRASH } from "../scene/properties.ts";
 import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
@@ -30,8 +31,8 @@ export async function askRealityBeforeAccusing(search: Promise<Explored>, questi
     explored = await search;
   } catch (error) {
     const isRefusal = error instanceof HarnessError && error.code === "NO_EFFECT";
-    if (isRefusal && (await worksForReal(question, () => ({ shows: "work" }))))
-      return blameSimulation(ENDS, error.message);
+    if (isRefusal && (await tryForReal(question, () => ({ shows: "work" }))).works)
+      return blameSimulation(ENDS, AT_FAULT, error.message);
     throw error;
   }
   const { violation, foundAfter, timeline } = explored.confirmed ?? {};
@@ -42,49 +43,48 @@ export async function askRealityBeforeAccusing(search: Promise<Explored>, questi
     crashMs,
     commands: virtual.timeline!.order.length,
   });
-  const works = crashMs > LATEST_CRASH_MS ? undefined : await worksForReal(question, describe);
+  const { works, gap }: Answer = crashMs > LATEST_CRASH_MS ? {} : await tryForReal(question, describe);
+  const crash = place ? `${message} (${relative(question.cwd, place)})` : message;
+  if (gap !== undefined) return { timeline, ...blameSimulation(NO_CRASH, describeRefusal(gap), crash) };
   if (works === undefined) return { ...explored, warnings: [...explored.warnings, NOT_TRIED] };
-  if (!works) return explored;
-  const where = place ? ` (${relative(question.cwd, place)})` : "";
-  return { timeline, ...blameSimulation(NO_CRASH, message + where) };
+  return works ? { timeline, ...blameSimulation(NO_CRASH, AT_FAULT, crash) } : explored;
 }
 
 const NOT_TRIED =
   "The crash was not tried on real processes, so it may be a flaw of the simulation. Try it with harness replay --real.";
 
-const blameSimulation = (name: string, what: string): Explored => ({
-  properties: [{ name, state: "not tested", message: `${AT_FAULT} In virtual time: ${what}` }],
+const describeRefusal = (gap: string): string =>
+  `The simulation may be at fault, because the program does not crash when it is started for real, until this stops it: ${gap}`;
+
+const blameSimulation = (name: string, why: string, what: string): Explored => ({
+  properties: [{ name, state: "not tested", message: `${why} In virtual time: ${what}` }],
   leftOut: [],
   limits: [],
   warnings: [],
   schedules: 1,
 });
 
-/** Runs the schedule without faults under the guards of `replay --real`. Undefined: it could not be run. */
-async function worksForReal(
-  question: Question,
-  describe: (virtual: VirtualRun) => TryOut,
-): Promise<boolean | undefined> {
+/** Both are undefined if the program could not be run. */
+type Answer = Pick<Observed, "works" | "gap">;
+
+/** Runs the schedule without faults under the guards of `replay --real`. */
+async function tryForReal(question: Question, describe: (virtual: VirtualRun) => TryOut): Promise<Answer> {
   const { simulation, seed, supervisor, signal } = question;
   const schedule = { seed, faults: [] };
   const process = startSimulationProcess(simulation, question);
   try {
     // Virtual time needs no Redis, so none is fetched for this question.
     const redis = await findInstalledRedis({ supervisor });
-    if (!redis) return undefined;
+    if (!redis) return {};
     question.tell(
       "The program fails without any fault. Starting it once for real, to see whether the simulation is at fault.",
     );
     const virtual = await process.run({ schedule, isFresh: true, keeps: "timeline", ignoresError: true });
     process.end();
-    const { works } = await runOnRealStage(
-      { simulation, schedule, virtual, redis, tryOut: describe(virtual) },
-      question,
-    );
-    return works;
+    return await runOnRealStage({ simulation, schedule, virtual, redis, tryOut: describe(virtual) }, question);
   } catch {
     signal.throwIfAborted();
-    return undefined;
+    return {};
   } finally {
     process.end();
   }

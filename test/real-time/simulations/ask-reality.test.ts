@@ -22,6 +22,16 @@ test("a crash that only virtual time has is blamed on the simulation", async () 
   ]);
 });
 
+test("so is a crash that a real process gets past, until it calls what is refused", async () => {
+  const code = `const since = performance.now(); Buffer.alloc(1e7, 1); if (performance.now() === since) throw new Error("no time");
+    process.getBuiltinModule("child_process").execSync("true");`;
+  const { status, properties } = await crashing(code);
+  expect([status, properties[0].message]).toEqual([
+    "unknown",
+    expect.stringMatching(/simulation may be at fault.*child_process\.execSync.*crashed: no time/),
+  ]);
+});
+
 test("a crash that a real process has, too, is the program's", async () => {
   expect(await crashing('throw new Error("always");')).toMatchObject({ status: "failed", warnings: [] });
 });
