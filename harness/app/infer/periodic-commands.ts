@@ -7,7 +7,7 @@ export interface StoppedCommand {
   kind: string;
 }
 
-/** When each process sent each kind of command. A probe does not reach a timer or a standby, but their commands show that they activity. */
+/** When each process sent each kind of command. A probe does not reach a timer or a standby, but their commands show that they are alive. */
 export interface PeriodicCommands {
   note(request: Pick<Request, "worker" | "commands">): void;
   /** The kinds that one process sent again and again, each with the longest time between two of them, in ms. */

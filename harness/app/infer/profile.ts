@@ -195,6 +195,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     ...readSecondBatch(plan, effects, listEffects(all).slice(effects.length), facts),
     ...readTimeouts(jobLocks, allHolds, notes),
     ...measurePace(events, holds, taken),
+    periodicCommands: dropLockCommands(facts.periodicCommands, jobLocks),
     names: learnJobNames(plan, all),
     batchMs: measureBatchMs(events),
     jobLocks,
@@ -253,6 +254,12 @@ function measurePace(
   const effects = listEffects(events);
   const gapsMs = effects.slice(1).map(({ atNs }, index) => (atNs - effects[index]!.atNs) / 1e6);
   return { jobMs: durationsMs[durationsMs.length >> 1] ?? 0, paceMs: largest([...durationsMs, ...gapsMs]) };
+}
+
+/** A command on the lock of one job, such as its renewal, comes regularly only while jobs do. So its absence shows no timer that has ended. */
+function dropLockCommands(periodsMs: ReadonlyMap<string, number>, jobLocks: readonly SeenLock[]): Map<string, number> {
+  const patterns = jobLocks.map(({ name }) => name).filter((name) => name.includes("*"));
+  return new Map([...periodsMs].filter(([kind]) => !patterns.some((pattern) => kind.endsWith(` ${pattern}`))));
 }
 
 function findLateWrite(writes: readonly Command[]): Profile["lateWrite"] {

@@ -13,7 +13,7 @@ import { roundOf } from "./story.ts";
 vi.mock("../../../../harness/redis/faketime.ts", () => ({ installedFaketime: () => undefined }));
 
 /** The profile of a baseline in which each of two workers does two jobs like this one. `J` is the job, `W` its worker, and times start at 0. */
-function profileOf(job: string) {
+function profileOf(job: string, periodicCommands = new Map()) {
   const story = [1, 2, 3, 4].flatMap((n) =>
     job.split(";;").map((line) =>
       line
@@ -27,8 +27,15 @@ function profileOf(job: string) {
   const { events } = roundOf(1, story.join(";;"), { study });
   return study.profileOf({ ...plan, workers: 2, work: { from: "program" } }, parseEvents(events), {
     idleKinds: new Set(),
+    periodicCommands,
   });
 }
+
+test("the renewal of a job's lock is no periodic command, because it ends with the jobs", () => {
+  const periodsMs = new Map(["EVAL lock:*", "INCR ticks"].map((kind) => [kind, 500]));
+  const { periodicCommands } = profileOf("0 locks lock:J 1000;; 1 does J;; 2 unlocks lock:J", periodsMs);
+  expect([...periodicCommands.keys()]).toEqual(["INCR ticks"]);
+});
 
 test("the bound of recovery follows from the lease and the search for stalled jobs", () => {
   const profile = profileOf(
@@ -176,5 +183,7 @@ test.for([
 ])("after the jobs a and b, a second run of the command gives %j (%j)", ([names, stated, expected]) => {
   const second = names.split(" ").flatMap((name) => (name ? `9 1 does ${name}` : []));
   const { events } = roundOf(1, ["1 1 does a", "2 1 does b", "5 0 mark again", ...second].join(";;"));
-  expect(createStudy().profileOf({ ...plan, ...stated }, events, { idleKinds: new Set() })).toMatchObject(expected);
+  expect(
+    createStudy().profileOf({ ...plan, ...stated }, events, { idleKinds: new Set(), periodicCommands: new Map() }),
+  ).toMatchObject(expected);
 });
