@@ -16,13 +16,20 @@ function lstatIn(files: typeof fs, path: string): fs.Stats | undefined {
   }
 }
 
+function makeMemory(): typeof fs {
+  const memory: typeof fs = createRequire(import.meta.url)("memfs").memfs({}, process.cwd()).fs;
+  // Libraries such as `etag` ask whether a value is an instance of `fs.Stats`.
+  Object.setPrototypeOf(memory.Stats.prototype, fs.Stats.prototype);
+  return memory;
+}
+
 const canCopy = (stats: fs.Stats): boolean =>
   stats.isDirectory() || stats.isSymbolicLink() || (stats.isFile() && stats.size <= MOST_COPIED_BYTES);
 
 /** Files in memory that lie over those of the disk. An entry is copied before it is changed. Use it within `onDisk`. */
 export class Overlay {
   /** memfs is loaded only here, because most simulations write nothing. */
-  readonly memory: typeof fs = createRequire(import.meta.url)("memfs").memfs({}, process.cwd()).fs;
+  readonly memory = makeMemory();
   /** What the disk has at these paths no longer counts, even if the copy is removed. */
   private readonly copied = new Set<string>();
 
