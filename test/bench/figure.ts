@@ -18,6 +18,8 @@ export interface Benchmark {
   name: string;
   /** What runs, and how often. One line, without the last full stop. */
   method: string;
+  /** True: it needs packages from the registry, so `--short` leaves it out. */
+  installsPackages?: boolean;
   run(): Promise<Figure[]>;
 }
 

@@ -9,6 +9,7 @@ import {
 } from "./converge/campaigns.ts";
 import { convergeLibraries, convergeRunner } from "./converge/runner.ts";
 import type { Benchmark } from "./figure.ts";
+import { largeService } from "./large-service.ts";
 import { lateness, observerEffect, saturation } from "./lock.ts";
 import { modelScripts } from "./model.ts";
 import { postgres } from "./postgres.ts";
@@ -33,6 +34,7 @@ export const benchmarks: readonly Benchmark[] = [
   simulations,
   postgres,
   app,
+  largeService,
   modelScripts,
   convergeRunner,
   convergeLibraries,

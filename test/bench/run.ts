@@ -14,8 +14,10 @@ const PAGE = "docs/benchmarks.md";
 const names = benchmarks.map(({ name }) => name);
 const words = process.argv.slice(2);
 const wanted = words.filter((word) => word !== "--write" && word !== "--short");
-const chosen = benchmarks.filter(
-  ({ name }) => wanted.length === 0 || wanted.some((word) => name.toLowerCase().startsWith(word.toLowerCase())),
+const chosen = benchmarks.filter(({ name, installsPackages }) =>
+  wanted.length === 0
+    ? !(isShort && installsPackages)
+    : wanted.some((word) => name.toLowerCase().startsWith(word.toLowerCase())),
 );
 if (chosen.length === 0) {
   console.error(`No benchmark is named ${wanted.join(" or ")}. There are: ${names.join(", ")}.`);

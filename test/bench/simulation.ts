@@ -117,11 +117,11 @@ async function passing(...args: string[]) {
 }
 
 /** Runs a command with seed 1. Processor time and memory include its child processes. One that reaches `limitS` has no result. */
-export async function harness(cwd: string, [command, ...args]: string[], limitS = 0) {
+export async function harness(cwd: string, [command, ...args]: string[], limitS = 0, clone = ".") {
   const out = await mkdtemp(join(tmpdir(), "holdfast-bench-"));
   const options = ["--seed", "1", "--json", "--out", out];
   const beforeMs = childrenMs();
-  const running = execa(process.execPath, [resolve("dist/harness/cli/bin.js"), command!, ...options, ...args], {
+  const running = execa(process.execPath, [resolve(clone, "dist/harness/cli/bin.js"), command!, ...options, ...args], {
     cwd,
     reject: false,
     timeout: Math.ceil(limitS * 1e3),
