@@ -65,6 +65,8 @@ function startAgent(name: string, { cwd = machine(), halt }: { cwd?: string; hal
     cwd,
     reject: false,
     cleanup: true,
+    // On a busy machine, an agent needs more than the default 5 s to end after SIGTERM.
+    forceKillAfterDelay: false,
     env: halt === undefined ? {} : { HALT: halt },
   });
   onTestFinished(() => void agent.kill("SIGKILL"));

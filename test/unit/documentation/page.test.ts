@@ -30,7 +30,9 @@ kubectl apply -f job.yaml
 
 test("files and commands are found, with what is said about them", () => {
   const { files, commands } = readPage(page);
-  expect(files).toEqual([{ name: "my-lock.ts", contents: "// my-lock.ts\nexport const createLock = () => {};\n" }]);
+  expect(files).toEqual([
+    { name: "my-lock.ts", contents: "// my-lock.ts\nexport const createLock = () => {};\n", line: 4 },
+  ]);
   expect(commands.map(({ written }) => written)).toEqual([
     "npx harness converge --time 10m    --crdt document",
     "npx harness list locks   # all of them",

@@ -154,11 +154,12 @@ test("waits for release: granted when the holder tells, and never when it has di
   );
   expect(await a.release("k", first.token)).toEqual({ outcome: "released" });
   const second = granted(await waiting);
+  const countGets = async () => Number(/cmdstat_get:calls=(\d+)/.exec(await redis.client.info("commandstats"))![1]);
+  const getsBefore = await countGets();
   const stranded = c.acquire("k", 60_000, unaborted);
-  await until(
-    () => redis.client.call("PUBSUB", "NUMSUB", `test:released:${second.token}`),
-    (reply) => (reply as unknown[])[1] === 1,
-  );
+  // The lock reads the holder before and after it subscribes, and only then waits.
+  await until(countGets, (gets) => gets === getsBefore + 2);
+  expect(await redis.client.call("PUBSUB", "NUMSUB", `test:released:${second.token}`)).toContain(1);
   // As its expiry would: without a word.
   await redis.client.del("test:lock:k");
   const outcome = await Promise.race([stranded, new Promise((resolve) => setTimeout(resolve, 300, "still waiting"))]);
