@@ -95,7 +95,7 @@ function foundSentences(
       `Found by schedule ${formatNumber(foundAfter)}${isMerged ? " of a shard" : ""}, and confirmed in a fresh process.`,
     needsExactTiming
       ? "It needs exact timing, so a replay with --real may miss it."
-      : property !== NO_BUSY_LOOP && "Add --real to replay it on a real Redis.",
+      : property !== NO_BUSY_LOOP && "Add --real to replay it on real servers.",
     test && `The run's folder has a regression test, ${test}.`,
   ]
     .filter(Boolean)
