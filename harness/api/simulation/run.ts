@@ -40,6 +40,7 @@ export function recordSimulationRun(
       if (observed.violation) return judgeReplay(schedule, observed, property);
     }
     const startedMs = performance.now();
+    let violations = 0;
     const searched = searchSimulation(simulation, {
       ...search,
       ...owner,
@@ -49,6 +50,7 @@ export function recordSimulationRun(
       ]).map(pickKey),
       onFound({ property }) {
         soFar.found = property;
+        violations += 1;
         io.progress.announce(`Found: "${property}" is violated. Shrinking the schedule.`);
       },
       onProgress(progress) {
@@ -56,7 +58,7 @@ export function recordSimulationRun(
         run.showAndSave({
           ...searchLine(progress, performance.now() - startedMs),
           schedules: progress.schedules,
-          violations: 0,
+          violations,
         });
       },
     });
