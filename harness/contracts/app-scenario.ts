@@ -41,3 +41,7 @@ export interface AppScenario<State = ScenarioTools> {
 export function defineScenario<State = ScenarioTools>(scenario: AppScenario<State>): AppScenario<State> {
   return scenario;
 }
+
+/** The two properties of a scenario. */
+export const SERIALIZABLE = "serializable";
+export const ATOMIC = "atomic";

@@ -3,9 +3,6 @@ import { cut } from "../../simulation/scene/timeline.ts";
 import { type Difference, describeValue, findDifferences, type Masks, nameAnswer, subtract } from "./compare.ts";
 import type { Answer, Outcome } from "./outcome.ts";
 
-export const SERIALIZABLE = "serializable";
-export const ATOMIC = "atomic";
-
 /** Actions one after the other, and the answers that they must give. Without `answers`, only their effects count. */
 export interface Order {
   actions: string[];
@@ -19,6 +16,7 @@ export interface Comparison {
 }
 
 const MOST_LINES = 8;
+const TIMES = ["not at all", "once", "twice", "three times"];
 
 /** Two requests at once may end as in either order. One that was told to come again may count as never sent. */
 export function listOrdersOfPair([one, other]: readonly Answer[]): Order[] {
@@ -42,6 +40,14 @@ export function listOrdersOfTries(tries: readonly Answer[]): Order[] {
   return Array.from({ length: tries.length - successes + 1 }, (_, more) => ({
     actions: actions.slice(0, successes + more),
   }));
+}
+
+/** Example: `pay got no answer, then 200. So it must have happened once or twice, but its result differs from that.` */
+export function describeTries(tries: readonly Answer[]): string {
+  const counts = listOrdersOfTries(tries).map(({ actions }) => TIMES[actions.length]);
+  const statuses = tries.map(({ status }) => status || "no answer").join(", then ");
+  const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts as string[]);
+  return `${tries[0]!.action} got ${statuses}. So it must have happened ${allowed}, but its result differs from that.`;
 }
 
 export function compareWith(seen: Outcome, order: Order, reference: Outcome, masks: Masks): Comparison {
@@ -86,10 +92,12 @@ export function explainComparison({ order, differences }: Comparison): string[] 
   const [{ table, source }] = differences as [Difference];
   const mayBeLog = source === "rows" && differences.every((row) => row.table === table && row.isExtra);
   return [
-    `The nearest serial run is ${describeOrder(order)}. It has the lines with -, and this run those with +.`,
+    `Lines with + are from this run, and lines with - from the nearest serial run: ${describeOrder(order)}.`,
     ...describeDifferences(differences),
     ...(mayBeLog
-      ? [`Only ${table} differs, and it has only grown. If it is a log, add to the scenario: ignore: ["${table}"]`]
+      ? [
+          `${table} has rows too many. That is a bug, unless the table is a mere log. For a log, add: ignore: ["${table}"]`,
+        ]
       : []),
   ];
 }
@@ -105,5 +113,8 @@ export function adviseOnCounter(seen: Outcome, reference: Outcome, masks: Masks)
     .filter((column) => [1, 2].includes(sum(seen, column) - sum(reference, column)))
     .map((column) => `${table}.${column}`)
     .filter((field) => findDifferences(seen, reference, { ...masks, ignored: [...masks.ignored, field] }).length === 0)
-    .map((field) => `Only ${field} differs. If it counts tries, add to the scenario: ignore: ["${field}"]`);
+    .map(
+      (field) =>
+        `${field} is too high. That is a bug, unless it counts tries. For such a counter, add: ignore: ["${field}"]`,
+    );
 }

@@ -3,6 +3,7 @@
 // 1. The schedule names a trial: a scenario, a way to play, and actions. The first run also tells the search which trials there are.
 // 2. The service starts, the setup runs, and the actions are played.
 // 3. The outcome is compared with references. These are runs of the same simulation in which the actions come one at a time.
+import { ATOMIC, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import type { Sim } from "../../contracts/simulation.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
@@ -12,7 +13,6 @@ import type { AppPlan } from "../plan.ts";
 import { findDifferences, learnNoise, type Masks } from "./compare.ts";
 import { refuseScenario } from "./file.ts";
 import {
-  ATOMIC,
   adviseOnCounter,
   type Comparison,
   compareBodies,
@@ -20,12 +20,12 @@ import {
   describeDifferences,
   describeOrder,
   describeStatus,
+  describeTries,
   explainComparison,
   hasOnlyRepeatedCalls,
   listOrdersOfPair,
   listOrdersOfTries,
   type Order,
-  SERIALIZABLE,
 } from "./judge.ts";
 import { loadScenarios, type Scenario } from "./load.ts";
 import type { Answer, Outcome } from "./outcome.ts";
@@ -249,7 +249,9 @@ class ScenarioTrial {
       ...explainComparison(nearest),
       ...(isRetried ? adviseOnCounter(seen, nearest.reference, masks) : []),
       ...(repeated
-        ? ["If the outside service may get a call twice, add --guarantee at-least-once. Or send an Idempotency-Key."]
+        ? [
+            "If the outside service may get a call twice, add --guarantee at-least-once. Or send the same Idempotency-Key with each try.",
+          ]
         : []),
       ...(scene.remarks.masked.length > 0
         ? [`Not compared, as ids, times or tokens: ${scene.remarks.masked.join(", ")}.`]
@@ -287,9 +289,10 @@ class ScenarioTrial {
     const statuses = answers.map(describeStatus).join(", ");
     if (way === "twice") return `${actions[0]} is called idempotent, but a second call changes something.`;
     const { failing, hasFailed } = this.parts.player.standIns;
-    const cause = hasFailed ? ` after ${failing} has answered one call with an error` : "";
-    if (this.isRetried) return `${actions[0]} is half done, or done too often${cause}. Its tries: ${statuses}.`;
-    return `${actions.join(" and ")} at once end as in neither of their orders (${statuses}).`;
+    const cause = hasFailed ? `After ${failing} answered one call with an error, ` : "";
+    if (this.isRetried) return cause + describeTries(answers);
+    const pair = actions[0] === actions[1] ? `Two calls of ${actions[0]}` : actions.join(" and ");
+    return `${pair} overlapped, and their result differs from running them one after the other (${statuses}).`;
   }
 
   private warnOfBodies(comparisons: readonly Comparison[], masks: Masks): void {
@@ -299,6 +302,6 @@ class ScenarioTrial {
     if (bodies.some((differences) => differences.length === 0)) return;
     const played = this.actions.toSorted().join(" and ");
     scene.remarks.warnings[`${name} ${played}`] =
-      `${played} at once leave the right state, but answer otherwise than ${describeOrder(equal[0]!.order)}: ${describeDifferences(bodies[0]!).join("  ")}`;
+      `${played} overlapped, and left the right state. But their answers differ from those of ${describeOrder(equal[0]!.order)}: ${describeDifferences(bodies[0]!).join("  ")}`;
   }
 }

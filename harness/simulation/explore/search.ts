@@ -196,7 +196,8 @@ class Search {
       ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
       warnings: [...(await this.describeResidues()), ...tally.warnings(hasCrashed)],
       schedules: tally.schedules,
-      schedulesByFaults: tally.schedulesByFaults,
+      // The holds of a scenario would count as faults.
+      schedulesByFaults: plain.trials ? undefined : tally.schedulesByFaults,
       covered: this.strategy?.covered,
       struck: tally.struck,
       passedOver: this.known.passedOver,

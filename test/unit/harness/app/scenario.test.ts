@@ -3,6 +3,7 @@ import { createClient } from "../../../../harness/app/scenario/client.ts";
 import { findDifferences, learnNoise } from "../../../../harness/app/scenario/compare.ts";
 import {
   adviseOnCounter,
+  describeTries,
   explainComparison,
   hasOnlyRepeatedCalls,
   listOrdersOfPair,
@@ -72,6 +73,14 @@ test.each([
   expect(listOrdersOfTries(statuses.map((status) => answer("a", status))).map(({ actions }) => actions.length)).toEqual(
     counts,
   );
+});
+
+test.each([
+  [[201], "a got 201. So it must have happened once, but"],
+  [[0, 200], "a got no answer, then 200. So it must have happened once or twice, but"],
+  [[500, 409], "a got 500, then 409. So it must have happened not at all, once or twice, but"],
+])("a finding says how often an action with the statuses %j may have happened", (statuses, start) => {
+  expect(describeTries(statuses.map((status) => answer("a", status)))).toContain(start);
 });
 
 test("a table that has only grown may be a log, and only an extra call is a repeated one", () => {
