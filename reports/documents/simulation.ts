@@ -1,3 +1,4 @@
+import { SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
 import { NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
 import { shardText } from "../../harness/results/shards.ts";
 import type {
@@ -25,24 +26,37 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
   };
 }
 
-/** Several findings get numbers. One schedule may break several properties, and its timeline is shown once. */
+/** Several findings get numbers. A timeline is shown once, also if it breaks several properties or comes again with other requests. */
 function showFindings(findings: readonly SimulationCounterexample[], isApp?: boolean): Block[] {
   if (findings.length === 1) return counterexampleBlocks(findings[0]!, isApp);
-  const nameSchedule = ({ schedule: { faults, trial, startMs } }: SimulationCounterexample) =>
-    JSON.stringify([faults, trial, startMs]);
   return findings.flatMap((finding, index): Block[] => {
     const { property, message, replay } = finding;
-    const first = findings.findIndex((other) => nameSchedule(other) === nameSchedule(finding));
-    const isInTable = findings.findIndex((other) => other.property === property) === index;
-    const lines = message.split("\n").slice(0, isInTable ? 1 : undefined);
+    const findFirst = (name: (one: SimulationCounterexample) => string) =>
+      findings.findIndex((other) => name(other) === name(finding));
+    const [summary, ...evidence] = message.split("\n");
+    const isInTable = findFirst((one) => one.property) === index;
+    const [sameSchedule, sameCode] = [findFirst(nameSchedule), property === SERIALIZABLE ? findFirst(nameRace) : index];
+    function showTimeline(): Block[] {
+      if (sameSchedule < index) return [{ list: [`It has the schedule of finding ${sameSchedule + 1}.`] }];
+      if (sameCode < index) return [{ list: [`It passes the same lines of code as finding ${sameCode + 1}.`] }];
+      return counterexampleBlocks(finding, isApp);
+    }
     return [
-      visible(`Finding ${index + 1} of ${findings.length}, "${property}": ${lines.join(" ")}`, 1_000),
-      ...(first === index
-        ? counterexampleBlocks(finding, isApp)
-        : [{ list: [`It has the schedule of finding ${first + 1}.`] }]),
+      visible(`Finding ${index + 1} of ${findings.length}, "${property}": ${summary}`, 1_000),
+      ...(isInTable || evidence.length === 0 ? [] : [{ list: evidence.map((line) => visible(line, 400)) }]),
+      ...showTimeline(),
       ...(index === 0 ? [] : [{ list: [`Again: ${replay}`] }]),
     ];
   });
+}
+
+const nameSchedule = ({ schedule: { faults, trial, startMs } }: SimulationCounterexample): string =>
+  JSON.stringify([faults, trial, startMs]);
+
+/** The lines of the service that a finding passes. If it has none, it is like no other finding. */
+function nameRace(finding: SimulationCounterexample): string {
+  const places = finding.timeline.flatMap(({ process, place }) => (process === "test" ? [] : (place ?? [])));
+  return places.length === 0 ? nameSchedule(finding) : [finding.property, ...new Set(places.sort())].join();
 }
 
 function describeShards({ shard, shards }: SimulationResult): string {
@@ -60,10 +74,10 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
 }
 
 export function counterexampleBlocks(
-  { schedule, steps, timeline, place, sources }: SimulationCounterexample,
+  { property, schedule, steps, timeline, place, sources }: SimulationCounterexample,
   isApp = false,
 ): Block[] {
-  const faults = steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
+  const faults = describeSteps(steps, isApp && property === SERIALIZABLE);
   if (schedule.startMs !== undefined)
     faults.push(`Start: the clocks began at ${new Date(schedule.startMs).toISOString()}.`);
   if (!isApp && schedule.faults.some((fault) => writeFault(fault) !== fault.name))
@@ -74,6 +88,12 @@ export function counterexampleBlocks(
     ...showStacks(timeline),
     { picture: () => drawSources(sources) },
   ];
+}
+
+/** @param isRace true: the steps only hold commands back, so that two requests come in a certain order */
+function describeSteps(steps: readonly string[], isRace: boolean): string[] {
+  if (isRace) return ["This needs no fault, only two requests at once.", ...steps.map((step) => `Order: ${step}`)];
+  return steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
 }
 
 /** A process that crashes at each start has one stack. */

@@ -57,6 +57,24 @@ test.each([
   expect(simulationVerdict(passed).reason).toBe(reason);
 });
 
+test("a race is shown with its order, and further races through the same lines only with their differences", () => {
+  const { counterexample, ...result } = simulationResult();
+  const race = (action, place) => ({
+    ...counterexample,
+    property: "serializable",
+    message: `${action} differs.\n- a: 1\n+ a: 2`,
+    schedule: { seed: 1, faults: [], trial: [action] },
+    steps: ["api-1 was held."],
+    timeline: [{ atMs: 1, process: "api-1", kind: "command", text: `GET ${action}`, place }],
+  });
+  const further = [race("second", "api.js:3"), race("third", "api.js:9")];
+  const found = { ...result, isApp: true, counterexample: race("first", "api.js:3"), further };
+  const { stdout } = terminal.onResult(found, context);
+  expect(stdout).toContain("This needs no fault, only two requests at once.\nOrder: api-1 was held.");
+  expect(stdout).toContain("second differs.\n\n- a: 1\n+ a: 2\n\nIt passes the same lines of code as finding 1.");
+  expect(stdout.match(/GET \w+/g)).toEqual(["GET first", "GET third"]);
+});
+
 test("the kinds of faults and a counterexample are given in the fault language", () => {
   const { counterexample, ...result } = simulationResult();
   const counts = { variants: 3, commands: 1, commandsCovered: 1, kinds: 1, kindsCovered: 1, branches: 1 };
