@@ -41,8 +41,8 @@ export interface SentRequest {
   name: string;
   /** The start of its bytes. */
   text: string;
-  /** Each of them gets the place. */
-  shownBy: { place?: string | undefined }[];
+  /** Each of them gets the place and its caller. */
+  shownBy: { place?: string | undefined; caller?: string | undefined }[];
   origin?: Origin | undefined;
 }
 
@@ -72,7 +72,8 @@ export function matchRequests(requests: readonly SentRequest[], waiters: readonl
     const isPlain = write.origin.isDirect && write.requests === 1;
     const origin = isPlain ? write.origin : (matched.get(request)?.origin ?? write.origin);
     request.origin = origin;
-    for (const shown of request.shownBy) shown.place = origin.call ?? origin.library;
+    for (const shown of request.shownBy)
+      Object.assign(shown, { place: origin.call ?? origin.library, caller: origin.caller });
   }
 }
 

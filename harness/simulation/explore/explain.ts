@@ -6,12 +6,13 @@ import type { RecordedTimeline } from "../scene/observed.ts";
 import type { Violation } from "../scene/properties.ts";
 import type { RecordedEntry } from "../scene/timeline.ts";
 import { excerptOf } from "./excerpt.ts";
+import { lookPastHelpers } from "./helper-lines.ts";
 import { joinEntries } from "./join-entries.ts";
 import { findOvertakers } from "./meanwhile.ts";
 
 /** A whole timeline, as a reader gets it. */
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
-  joinEntries(entries).map((entry) => toStored(entry, cwd));
+  lookPastHelpers(joinEntries(entries)).map((entry) => toStored(entry, cwd));
 
 /** What a report says about the run of a violation: its faults, an excerpt of its timeline, and the code of both. */
 export function explainViolation(
@@ -19,7 +20,7 @@ export function explainViolation(
   timeline: RecordedTimeline,
   cwd: string,
 ): Pick<SimulationCounterexample, "steps" | "timeline" | "sources"> {
-  const excerpt = excerptOf(joinEntries(timeline.entries), { jobs, span });
+  const excerpt = excerptOf(lookPastHelpers(joinEntries(timeline.entries)), { jobs, span });
   const faults = timeline.faults.map((struck) => ({ ...struck, overtakers: findOvertakers(struck, timeline.entries) }));
   const mentions = [
     ...faults.flatMap(({ fault, overtakers, ...where }) => [
@@ -50,7 +51,10 @@ function describeOvertakers(entries: readonly RecordedEntry[], cwd: string): str
   return sent.length === 0 ? "" : ` Meanwhile, ${sent.join(", and ")}.`;
 }
 
-const toStored = ({ touches: _, isUnread: __, place, stack, ...entry }: RecordedEntry, cwd: string): TimelineEntry => ({
+const toStored = (
+  { touches: _, isUnread: __, caller: ___, place, stack, ...entry }: RecordedEntry,
+  cwd: string,
+): TimelineEntry => ({
   ...entry,
   ...(place && { place: relative(cwd, place) }),
   ...(stack && { stack: stack.map((frame) => ({ ...frame, place: relative(cwd, frame.place) })) }),

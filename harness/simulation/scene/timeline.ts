@@ -82,6 +82,8 @@ export function cut(whole: string, most: number): string {
 export interface RecordedEntry extends TimelineEntry {
   /** The keys, channels, tables or hosts of its command. */
   touches?: readonly string[] | undefined;
+  /** The line that called the function of `place`. */
+  caller?: string | undefined;
   /** True: this fault stands in the entry of its command. */
   isWithCommand?: boolean | undefined;
   /** True: it is a line of output that no property reads. So it may differ between two runs. */
