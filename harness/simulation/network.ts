@@ -7,6 +7,8 @@ export interface Side {
   /** Of a client's end. With the address of its process, it names the connection. */
   readonly localPort?: number | undefined;
   receive(bytes: Buffer): void;
+  /** Calls back when this end has read all that it has received. Absent: it reads at once. */
+  whenRead?: ((callback: () => void) => void) | undefined;
   /** The other end sends nothing more: a FIN has arrived. */
   finished(): void;
   /** The other end is gone: a RST has arrived. */

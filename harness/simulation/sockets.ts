@@ -31,7 +31,7 @@ const errnos = new Map([...getSystemErrorMap()].map(([errno, [code]]) => [code, 
 /** The number by which a handle reports an error such as `ECONNREFUSED`. */
 export const findErrno = (code: string): number => errnos.get(code)!;
 
-/** About what the system buffers for one connection. Beyond this, a write is done only when its bytes have arrived. */
+/** About what the system buffers for one connection. Beyond this, a write is done only when the other end has read its bytes. */
 const SEND_BUFFER_BYTES = 2 ** 21;
 
 /** How much Node asks for in one read. */
@@ -75,13 +75,16 @@ export class SocketHandle extends Handle implements Side {
   private readonly way: Way = { lastNs: 0 };
   /** What has come while the socket did not read. Null is the end of the data. */
   private readonly unread: (Buffer | null)[] = [];
+  private readonly waitingForRead: (() => void)[] = [];
   /** Its events see the values that each `AsyncLocalStorage` had when the connection was made. */
   private context = new AsyncResource("TCPWRAP");
   private localAddress: string;
   private remote: AddressInfo | undefined;
   private request: ConnectRequest | undefined;
   private peer: Side | undefined;
+  /** What it has written, and the other end may not have read. A part of that has arrived. */
   private bytesUnderWay = 0;
+  private bytesArrived = 0;
   private isConnecting = false;
   private hasSentEnd = false;
   private hasReadEnd = false;
@@ -140,6 +143,16 @@ export class SocketHandle extends Handle implements Side {
     this.take(bytes);
   }
 
+  whenRead(callback: () => void): void {
+    if (this.isClosed || !this.unread[0]) callback();
+    else this.waitingForRead.push(callback);
+  }
+
+  private releaseWriter(): void {
+    if (this.waitingForRead.length === 0 || (!this.isClosed && this.unread[0])) return;
+    for (const callback of this.waitingForRead.splice(0)) callback();
+  }
+
   finished(): void {
     this.take(null);
   }
@@ -163,11 +176,18 @@ export class SocketHandle extends Handle implements Side {
       if (!bytes) this.passEnd();
       else if (!this.passData(bytes)) this.readStop();
     }
+    this.releaseWriter();
   };
 
   /** As from the system, one read gives the packets that have piled up. Null is the end of the data. */
   private readUnread(): Buffer | null {
     const { unread } = this;
+    const [first] = unread;
+    // A reader that has paused must not take a write of any size into its stream.
+    if (first && first.length > SEND_BUFFER_BYTES) {
+      unread[0] = first.subarray(READ_BYTES);
+      return first.subarray(0, READ_BYTES);
+    }
     if (!unread[0] || !unread[1]) return unread.shift() ?? null;
     const packets: Buffer[] = [];
     for (let length = 0; unread[0] && length < READ_BYTES; length += packets.at(-1)!.length)
@@ -208,11 +228,24 @@ export class SocketHandle extends Handle implements Side {
     this.network.watcher?.sending(this.socket, bytes);
     const mustWait = this.bytesUnderWay > SEND_BUFFER_BYTES;
     this.send((peer) => {
-      this.bytesUnderWay -= bytes.length;
-      if (mustWait) this.soon(done);
+      this.bytesArrived += bytes.length;
+      const finish = () => mustWait && this.soon(done);
+      if (!peer.whenRead) this.takeArrived(finish)();
       peer.receive(bytes);
+      // The question costs events, so it waits until the buffer is half full.
+      if (mustWait || this.bytesArrived > SEND_BUFFER_BYTES / 2) peer.whenRead?.(this.takeArrived(finish));
     });
     if (!mustWait) done();
+  }
+
+  /** Returns the function that frees the room of the bytes that have arrived so far. */
+  private takeArrived(afterwards: () => void): () => void {
+    const { bytesArrived } = this;
+    this.bytesArrived = 0;
+    return () => {
+      this.bytesUnderWay -= bytesArrived;
+      afterwards();
+    };
   }
 
   private send(arrive: (peer: Side) => void): void {
@@ -285,6 +318,7 @@ export class SocketHandle extends Handle implements Side {
   close(done?: () => void): void {
     if (!this.hasSentEnd && !this.isClosed) this.shutdown();
     this.isClosed = true;
+    this.releaseWriter();
     this.process.onEnd.delete(this.processEnded);
     this.noteActivity();
     // The stream emits its error in the next tick, and `close` must come after that.

@@ -85,6 +85,7 @@ export class Link implements Wire {
   readonly isToReceiver: boolean;
   /** Called once, in place of passing on what the client sends next. */
   onFirstBytes: (() => void) | undefined;
+  readonly whenRead: Wire["whenRead"];
   readonly up = new Gate();
   readonly down = new Gate();
   /** Called once, when the next reply has passed. */
@@ -121,9 +122,12 @@ export class Link implements Wire {
     this.watcher = watcher;
     this.server = accept({
       receive: (bytes) => this.down.pass(() => this.reply(bytes)),
+      whenRead: client.whenRead && ((callback) => this.down.pass(() => client.whenRead!(callback))),
       finished: () => this.down.pass(() => this.isCut || client.finished()),
       lost: () => this.down.pass(() => this.cut()),
     });
+    const { server, incoming, up } = this;
+    this.whenRead = server.whenRead && ((callback) => incoming.pass(() => up.pass(() => server.whenRead!(callback))));
   }
 
   get isToRedis(): boolean {

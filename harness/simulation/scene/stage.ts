@@ -6,6 +6,8 @@ import type { RedisLayout } from "./redis-layout.ts";
 /** One end of a connection. The other end calls these functions. */
 export interface Wire {
   receive(bytes: Buffer): void;
+  /** Calls back when this end has read all that it has received. Absent: it reads at once. */
+  whenRead?: ((callback: () => void) => void) | undefined;
   finished(): void;
   lost(): void;
 }

@@ -332,6 +332,7 @@ export class VirtualStage implements Stage {
     };
     return {
       receive: (bytes) => pass(() => side.receive(bytes)),
+      whenRead: side.whenRead && ((callback) => pass(() => side.whenRead!(callback))),
       finished: () => pass(() => side.finished()),
       lost: () => pass(() => side.lost()),
     };
@@ -382,6 +383,7 @@ const WITHOUT_SENTINEL: CommandTable = {
 const sideOf = (wire: Wire, process: VirtualProcess): Side => ({
   process,
   receive: (bytes) => wire.receive(bytes),
+  whenRead: wire.whenRead && ((callback) => wire.whenRead!(callback)),
   finished: () => wire.finished(),
   lost: () => wire.lost(),
 });
