@@ -33,6 +33,8 @@ const comparedMetricSchema = z.object({
   name: z.string(),
   /** The lock, data type or benchmark. */
   group: z.string(),
+  /** The step of a sweep, such as `8 keys`. */
+  step: z.string().optional(),
   /** `acquire.p50`, `response.p99`, `achieved`, `schedules`, ... */
   metric: z.string(),
   unit: z.string(),

@@ -185,6 +185,8 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   for (const key of new Set([...Object.keys(base.config), ...Object.keys(head.config)])) {
     const [ours, theirs] = [base.config[key], head.config[key]];
     if (notCompared.has(key) || sameOption(base.kind, key, ours, theirs)) continue;
+    // A sweep does not use the value of its option, and the sweeps themselves are compared.
+    if ([base, head].some((result) => result.kind === "lock" && result.sweep?.of === key)) continue;
     // Another part of a campaign has other schedules, just as another seed has.
     const isOfSchedules = key === "shard" && base.kind === "converge";
     const isOldDefault =

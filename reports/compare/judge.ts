@@ -154,7 +154,7 @@ function judge(
   options: CompareOptions,
 ): ComparedMetric {
   const { pair, by, base, head, threshold, shift, range, p } = one;
-  const { group, metric, name, unit, better } = pair.base;
+  const { group, step, metric, name, unit, better } = pair.base;
   const isFar = isFarWorse(one, options);
   const { verdict, note } = isFar ? FAR_WORSE : judgeByMethod(one, pAdjusted ?? 1, testedMetrics, options);
   // A machine drifts between two stored runs. An interval from their rounds alone would be too narrow to be called 95 %.
@@ -165,6 +165,7 @@ function judge(
   return {
     name: pair.base.group === pair.head.group ? `${group}: ${name}` : `${group} → ${pair.head.group}: ${name}`,
     group,
+    ...(step && { step }),
     metric,
     unit,
     better,

@@ -25,6 +25,8 @@ export interface MetricSeries {
   group: string;
   metric: string;
   name: string;
+  /** The step of a sweep, such as `8 keys`. */
+  step?: string | undefined;
   unit: string;
   better: "lower" | "higher";
   /** False: shown, but never a reason to fail. */
@@ -36,7 +38,7 @@ export interface MetricSeries {
   /** True: a count, which does not depend on the speed of the machine. */
   isCount?: boolean;
   /** The figure that the run's own report gives, where it is not the median of the rounds. */
-  overall?: number;
+  overall?: number | undefined;
   /** Round -> value. */
   rounds: Map<number, number>;
 }
@@ -97,7 +99,7 @@ function sweepSeries({ of, points, knees = [] }: Sweep): MetricSeries[] {
     ),
     ...locks
       .filter((point) => !hasGrowingBacklog(point))
-      .flatMap((point) => figureSeries(point, ` at ${nameValue(of, point.value)}`)),
+      .flatMap((point) => figureSeries(point, nameValue(of, point.value))),
   ];
 }
 
@@ -126,7 +128,7 @@ function kneeSeries({ arm, heldPerSecond }: Knee, points: readonly SweepPoint[])
 /** The figures of a benchmark that can fail a comparison. The others follow from these, or hang on one event. */
 const GATED_FIGURES = new Set(["cycles", "fairness", "commands", "acquire.p50", "response.p50"]);
 
-function figureSeries(arm: ArmResult | SweepPoint, suffix = ""): MetricSeries[] {
+function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[] {
   return chooseFigures([arm]).flatMap((figure) => {
     const { metric, unit, better, read } = figure;
     const values = arm.rounds.flatMap((round) => {
@@ -138,13 +140,15 @@ function figureSeries(arm: ArmResult | SweepPoint, suffix = ""): MetricSeries[] 
     return {
       group: arm.name,
       metric,
-      name: `${labelFigure(figure)}${suffix}`,
+      name: step ? `${labelFigure(figure)} at ${step}` : labelFigure(figure),
+      step,
       unit: unit === "ms" ? "ms" : "",
       better,
       gated: GATED_FIGURES.has(metric),
       // Under contention, the number of commands depends on how long workers wait.
       isCount: metric === "commands" && !arm.hotKeys,
       floor: unit === "ms" ? latencyFloorMs : 0,
+      overall: read(arm) ?? undefined,
       rounds: new Map(values),
     };
   });

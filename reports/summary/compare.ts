@@ -214,8 +214,10 @@ function groupSlowdowns(metrics: readonly ComparedMetric[]): [ComparedMetric, ..
   const isRegressed = ({ verdict }: ComparedMetric) => verdict === "regressed";
   const ordered = metrics.toSorted((a, b) => Number(isRegressed(b)) - Number(isRegressed(a)) || largestFirst(a, b));
   const rows = groupBy<ComparedMetric, unknown>(ordered, (metric) =>
-    // The benchmarks of a group are different things.
-    (isRegressed(metric) || metric.looksWorse) && metric.metric !== "benchmark" ? metric.group : metric,
+    // The benchmarks of a group are different things, and so are the steps of a sweep.
+    (isRegressed(metric) || metric.looksWorse) && metric.metric !== "benchmark"
+      ? [metric.group, metric.step].join()
+      : metric,
   );
   return [...rows.values()] as [ComparedMetric, ...ComparedMetric[]][];
 }

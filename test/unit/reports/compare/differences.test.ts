@@ -149,6 +149,11 @@ test("the comparison carries the evidence of new findings only, and of at most 4
   }
 });
 
+test("the value of a swept option is no difference", () => {
+  const sweep = (workers) => ({ ...lock, config: { ...lock.config, workers }, sweep: { of: "workers", points: [] } });
+  expect(compared(sweep(4), sweep(2), stored).differences).toEqual([]);
+});
+
 test("sweeps of one option are shown side by side, whatever the length of their rounds", () => {
   const sweep = (of, roundMs) => ({ ...lock, plan: { ...lock.plan, roundMs }, sweep: { of, points: [] } });
   const [base, head] = [sweep("keys", 1), sweep("keys", 2)];

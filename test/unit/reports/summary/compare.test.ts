@@ -81,6 +81,12 @@ describe("the changes of a comparison", () => {
     expect(changeRows(brokenComparison())[0]).toMatchObject({ word: "New failure", limit: "none" });
   });
 
+  it("of a sweep have a row for each step", () => {
+    const { metrics, ...result } = regressedComparison();
+    const steps = ["1 key", "8 keys"].flatMap((step) => metrics.map((metric) => ({ ...metric, step })));
+    expect(changeRows({ ...result, metrics: steps }).filter(({ word }) => word === "Worse")).toHaveLength(2);
+  });
+
   it("that are unclear say how many pairs would settle them", () => {
     const comparison = regressedComparison();
     const metrics = comparison.metrics.map((metric) => ({
