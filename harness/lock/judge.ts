@@ -126,14 +126,14 @@ function tableOf(
   checks: readonly Check[],
   isScenario: boolean,
 ): { rows: Property[]; leftOut: string[] } {
-  const leftOut = new Set<string>();
+  const leftOut: { arm: string; name: string; why: string }[] = [];
   const rows = [...groupBy(rounds, ({ index }) => index.armRound.arm)].flatMap(([arm, own]) => [
     ...checkers.flatMap(({ property: name, unit, tested, whyNotTested }): Property[] => {
       const answers = own.map(tested);
       const counts = answers.filter((answer) => typeof answer === "number");
       const total = counts.reduce((sum, count) => sum + count, 0);
       if (total > 0) return [{ arm, name, state: "held", tested: { [unit]: total } }];
-      if (counts.length === 0) leftOut.add(`${name}: ${answers[0]}`);
+      if (counts.length === 0) leftOut.push({ arm, name, why: `${answers[0]}` });
       const hasNoOccasion = isScenario && (unit !== "grants" || own.every(({ holds }) => holds.length === 0));
       return counts.length === 0 || hasNoOccasion
         ? []
@@ -141,7 +141,11 @@ function tableOf(
     }),
     ...checks.map(({ name }): Property => ({ arm, name, state: "held", tested: { rounds: own.length } })),
   ]);
-  return { rows, leftOut: [...leftOut] };
+  const lines = leftOut.map(({ arm, name, why }) => {
+    const hasOtherReason = leftOut.some((other) => other.name === name && other.why !== why);
+    return `${name}: ${why}${hasOtherReason ? ` (${arm})` : ""}`;
+  });
+  return { rows, leftOut: [...new Set(lines)] };
 }
 
 function withViolations(rows: readonly Property[], findings: readonly Finding[]): Property[] {

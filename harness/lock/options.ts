@@ -350,9 +350,11 @@ const rules: readonly Rule[] = [
   },
   ({ sweep, remoteWorkers }) =>
     sweep && remoteWorkers > 0 ? "--sweep starts new workers for each step: leave out --remote-workers." : undefined,
-  ({ sweep, rate, keys }) =>
-    sweep?.of === "rate" && (rate === "max" || keys !== "per-job")
-      ? "--sweep rate sends jobs at a rate, each with a key of its own: leave out --rate max and --keys. For shared keys, use --sweep keys=1,8,64."
+  ({ sweep, rate }) =>
+    sweep?.of === "rate" && rate === "max" ? "--sweep rate sends jobs at a rate: leave out --rate max." : undefined,
+  ({ sweep, keys }) =>
+    sweep?.of === "rate" && keys !== "per-job"
+      ? "--sweep rate sends jobs at a rate, each with a key of its own: leave out --keys. For a hot key, use --sweep workers=1,2,4,8 --keys 1."
       : undefined,
   ({ rate, duration }) =>
     rate !== "max" && rate.perMinute * duration < 60_000

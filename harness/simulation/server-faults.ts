@@ -163,8 +163,10 @@ export function notSimulated({ rounds, topology, load }: LockPlan): string | und
   if (topology === "external" || topology === "cluster") return `The topology ${topology}`;
   // Code takes no virtual time. So a loop of acquire and release has a meaning only if it waits for keys, or has a number of cycles.
   const measuresCode = load.kind === "max" && load.cycles === undefined && load.hotKeys === undefined;
-  return measuresCode ? "Without --keys, the speed that --rate max measures" : undefined;
+  return measuresCode ? SPEED_OF_CODE : undefined;
 }
+
+export const SPEED_OF_CODE = "Without --keys, the speed that --rate max measures";
 
 /** The note that every result of a simulation has. */
 export const SIMULATED =

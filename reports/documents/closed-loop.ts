@@ -82,7 +82,7 @@ function nameUnfair(arms: readonly ArmResult[]): string[] {
   if (unfair.length > 3) return [`Unfair, with an index below ${UNFAIR}: ${enumerate(unfair.map(nameColumn))}.`];
   return unfair.map((arm) => {
     const share = `${formatNumber(100 * (arm.hotKeys?.fairness ?? 0))} %`;
-    return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
+    return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for at least ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
   });
 }
 

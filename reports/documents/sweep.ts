@@ -27,6 +27,7 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
     figures: kneeTable(sweep),
     figureNotes: [
       ...(isClosedLoop(result) && !plan.hotKeys ? describeTerms(result) : retries),
+      ...describeRedelivery(result, sweep),
       ...(sweep.knees ? nameLimitsOfKnees(sweep) : nameLimitedPoints(result, sweep)),
     ],
     evidence: status === "failed" ? usual.evidence : [],
@@ -94,6 +95,15 @@ function kneeTable(sweep: Sweep): Table | undefined {
     return [[nameColumn(point!), nameKnee(knee), failed === null ? nothing : nameValue("rate", failed), limit]];
   });
   return rows.length === 0 ? undefined : { head: ["", "Held", "Not held", "Bottleneck"], align: "lrrl", rows };
+}
+
+/** At a given rate, workers do not wait for a key. The wait of a job is then that of the queue, and the lock must not be blamed for it. */
+function describeRedelivery({ config }: LockResult, { points }: Sweep): string[] {
+  const isRedelivered = ({ jobs }: SweepPoint) => jobs.offered > 0 && jobs.skipped > jobs.dropped;
+  if (!points.some(isRedelivered)) return [];
+  return [
+    `A job whose key is taken waits until the queue delivers it again, after ${visible(String(config.visibility))} (--visibility). The times and the backlog have this wait. With --rate max, workers wait as the lock does.`,
+  ];
 }
 
 function nameLimitsOfKnees(sweep: Sweep): string[] {

@@ -142,10 +142,16 @@ test("a sweep has a table for each lock, keeps one step, and cannot pass by that
   expect(checked.stdout).toContain("Only one step of the sweep is stored");
 });
 
+test("a sweep at a given rate says that a job waits for the queue when its key is taken", async () => {
+  const args = "lock --virtual --sweep keys=1,2 --rate 50/s --duration 400ms --rounds 1 --seed 1".split(" ");
+  const { stdout } = await startHarness([...args, "--job-time", "constant(50ms)"], folderForTest());
+  expect(stdout).toContain("A job whose key is taken waits until the queue delivers it again, after 2s");
+});
+
 test("what cannot be simulated is refused before anything starts", async () => {
   const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--rate", "max"], folderForTest());
   expect(exitCode).toBe(64);
-  expect(stderr).toContain("--rate max measures cannot be simulated");
+  expect(stderr).toContain("--rate max measures cannot be simulated: add --keys 1");
 });
 
 test("what a lock prints in virtual time stays out of the output of the command", async () => {

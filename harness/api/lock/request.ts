@@ -31,7 +31,7 @@ import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-pla
 import type { WrittenSweep } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import { notSimulated } from "../../simulation/server-faults.ts";
+import { notSimulated, SPEED_OF_CODE } from "../../simulation/server-faults.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
@@ -414,5 +414,7 @@ function refuseOnToxiproxy(
 /** @throws UsageError that names the part of the plan that cannot be simulated */
 export function refuseNotSimulated(plan: LockPlan): void {
   const what = notSimulated(plan);
-  if (what !== undefined) throw impossible(`${what} cannot be simulated: leave it out, or run without --virtual.`);
+  if (what === undefined) return;
+  const advice = what === SPEED_OF_CODE ? "add --keys 1" : "leave it out";
+  throw impossible(`${what} cannot be simulated: ${advice}, or run without --virtual.`);
 }

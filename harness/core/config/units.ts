@@ -165,9 +165,9 @@ export function parseNumber(text: string): number {
 
 export function parseInteger(text: string): number {
   const value = Number(text);
-  if (!/^[+-]?\d+$/.test(text.trim()) || !Number.isSafeInteger(value)) {
+  if (!/^[+-]?\d+$/.test(text.trim())) throw new UnitError(`"${text}" is no whole number.`);
+  if (!Number.isSafeInteger(value))
     throw new UnitError(`"${text}" is no whole number up to ${Number.MAX_SAFE_INTEGER}.`);
-  }
   return value;
 }
 

@@ -37,9 +37,9 @@ export const sweep: ValueType<WrittenSweep> = {
     if (of === undefined) throw new UnitError(`"${name}" cannot be swept.${didYouMean(name, SWEPT_OPTIONS)}`);
     if (list === undefined && of === "rate") return { of, values: undefined };
     const texts = list?.split(",") ?? [];
-    if (texts.length < 2 || texts.some((text) => text.trim() === ""))
+    const values = texts.filter((text) => text.trim() !== "").map((text) => parsers[of](text));
+    if (values.length < Math.max(2, texts.length))
       throw new UnitError(`it needs two or more values with one comma between them, such as ${EXAMPLES[of]}.`);
-    const values = texts.map((text) => parsers[of](text));
     const twice = texts.find((_, index) => values.indexOf(values[index]!) !== index);
     if (twice !== undefined) throw new UnitError(`${twice.trim()} is in the list twice. Leave one out.`);
     return { of, values: values.sort((a, b) => a - b) };

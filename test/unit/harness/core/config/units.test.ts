@@ -133,7 +133,8 @@ describe("sizes, data rates, probabilities, whole numbers", () => {
 
   test("whole numbers", () => {
     expect(parseInteger("42")).toBe(42);
-    expect(() => parseInteger("4.2")).toThrow('"4.2" is no whole number up to 9007199254740991.');
+    expect(() => parseInteger("4.2")).toThrow('"4.2" is no whole number.');
+    expect(() => parseInteger("9007199254740993")).toThrow("is no whole number up to 9007199254740991.");
     expect(() => parseInteger("1e3")).toThrow(UnitError);
   });
 });
