@@ -67,7 +67,7 @@ export async function runSetupCommand(command: string, options: CommandOptions):
       throw signal.aborted ? signal.reason : error;
     });
     const refuse = (what: string) =>
-      new UsageError(`The option postgres of ${file}: \`${command}\` ${what}`, { code: "BAD_SIMULATION" });
+      new UsageError(`The setup of PostgreSQL, \`${command}\` in ${cwd}, ${what}`, { code: "BAD_SIMULATION" });
     const lastOutput = blankSecrets(output).slice(-KEPT_CHARACTERS).trim();
     if (code !== 0) throw refuse(`ended with ${endedBy ?? `exit code ${code}`}:\n${lastOutput}`);
     if (!gateway.wasUsed())

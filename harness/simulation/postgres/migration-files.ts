@@ -65,6 +65,10 @@ export function chooseMigrations(all: readonly string[]): { names: string[]; und
   return { names: sorted.filter((name) => !undoing.includes(name) && !unused.includes(name)), undoing, unused };
 }
 
+/** Migrations that are programs, as node-pg-migrate allows them beside SQL files. */
+export const listPrograms = (all: readonly string[]): string[] =>
+  all.filter((name) => /^V?\d.*(?<!\.d)\.([cm]?[jt]s|go|py|rb|java)$/.test(basename(name))).sort(compareNames);
+
 /** The text of a file without the part that undoes it. Its lines keep their numbers. */
 export function cutDownPart(text: string): string {
   const [up, down] = [text.search(UP_MIGRATION), text.search(DOWN_MIGRATION)];

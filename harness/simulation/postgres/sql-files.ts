@@ -5,7 +5,7 @@ import { readTextFile } from "../../core/text-file.ts";
 import { remembered } from "../remembered.ts";
 import { MAIN_DATABASE } from "./address.ts";
 import type { Backend } from "./backend.ts";
-import { chooseMigrations, cutDownPart } from "./migration-files.ts";
+import { chooseMigrations, cutDownPart, listPrograms } from "./migration-files.ts";
 import { encode, isReady, readField, readType } from "./protocol.ts";
 import { COMMENT, findEndOfStatement } from "./sql-text.ts";
 
@@ -43,7 +43,10 @@ function listFiles(path: string, leftOut: LeftOut): string[] {
     );
   if (!existsSync(path)) throw refuse(`there is no file ${path}. For a command, write { command: "..." }.`);
   if (!statSync(path).isDirectory()) return [path];
-  const { names, undoing, unused } = chooseMigrations(readdirSync(path, { recursive: true, encoding: "utf8" }));
+  const all = readdirSync(path, { recursive: true, encoding: "utf8" });
+  const { names, undoing, unused } = chooseMigrations(all);
+  for (const name of listPrograms(all))
+    leftOut.add("migrations that are not SQL, which need your tool's command in place of the folder", name);
   for (const name of undoing) leftOut.add("files that undo or verify a migration", name);
   for (const name of unused) leftOut.add("files that Flyway would not run on an empty database", name);
   if (names.length === 0) throw refuse(`the folder ${path} has no .sql file.`);

@@ -1,5 +1,9 @@
 import { expect, test } from "vitest";
-import { chooseMigrations, cutDownPart } from "../../../../../harness/simulation/postgres/migration-files.ts";
+import {
+  chooseMigrations,
+  cutDownPart,
+  listPrograms,
+} from "../../../../../harness/simulation/postgres/migration-files.ts";
 import { loadSqlParser } from "../../../../../harness/simulation/postgres/parser.ts";
 import { rewriteForVirtualTime } from "../../../../../harness/simulation/postgres/rewrite.ts";
 import { findEndOfStatement } from "../../../../../harness/simulation/postgres/sql-text.ts";
@@ -50,6 +54,11 @@ test.each([
   [["deploy/a.sql"], ["revert/a.sql", "verify/a.sql"]],
 ])("%j run in this order, and %j do not", (names, undoing) => {
   expect(chooseMigrations([...names, ...undoing].reverse())).toEqual({ names, undoing, unused: [] });
+});
+
+test("migrations that are programs are named, and other files of their folder are not", () => {
+  const others = ["1_orders.sql", "index.js", "meta/0001_snapshot.json", "2_unique.d.ts", "README.md"];
+  expect(listPrograms(["10_more.ts", "2_unique.js", ...others])).toEqual(["2_unique.js", "10_more.ts"]);
 });
 
 test("Flyway begins at its latest baseline, and runs only the callbacks of a migration", () => {
