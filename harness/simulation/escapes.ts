@@ -222,7 +222,11 @@ function useSynchronousWebCrypto(): void {
   const { subtle } = crypto.webcrypto;
   replace(subtle, "digest", (args) => (digest as Call)(...args));
   replace(subtle, "verify", (args) => (verify as Call)(...args));
-  replace(subtle, "sign", (args, refused) => (signsAlike(args[0] as string) ? (sign as Call)(...args) : refused()));
+  replace(subtle, "sign", (args, real) =>
+    signsAlike(args[0] as string)
+      ? (sign as Call)(...args)
+      : onlyForHarness(`crypto.subtle.sign with ${Object(args[0]).name ?? args[0]}`, real),
+  );
 }
 
 function useSeededKeys(): void {

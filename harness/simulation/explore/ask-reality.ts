@@ -47,7 +47,9 @@ export async function askRealityBeforeAccusing(search: Promise<Explored>, questi
   const crash = place ? `${message} (${relative(question.cwd, place)})` : message;
   if (gap !== undefined) return { timeline, ...blameSimulation(NO_CRASH, describeRefusal(gap), crash) };
   if (works === undefined) return { ...explored, warnings: [...explored.warnings, NOT_TRIED] };
-  return works ? { timeline, ...blameSimulation(NO_CRASH, AT_FAULT, crash) } : explored;
+  if (works) return { timeline, ...blameSimulation(NO_CRASH, AT_FAULT, crash) };
+  question.tell("It fails on real processes, too. They kept the files that they wrote in memory.");
+  return explored;
 }
 
 const NOT_TRIED =

@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
-import { resolve } from "node:path";
+import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { confinement } from "../confinement.ts";
 import { isOnDisk, offDisk, onDisk } from "../disk.ts";
@@ -54,8 +54,20 @@ export function simulateFiles(call: FileCalls = callInOverlay): void {
   route(fs.realpathSync, "native", "realpath");
   for (const [key, value] of Object.entries(fs))
     if (key.endsWith("Sync") && value && key !== "statfsSync") route(fs, key, key.slice(0, -"Sync".length));
+  simulateStatfs();
   refuseOtherWriters();
   syncBuiltinESMExports();
+}
+
+/** A path that is only in memory lies on the file system of its nearest folder on the disk. */
+function simulateStatfs(): void {
+  const { statfsSync } = fs;
+  replace(fs, "statfsSync", ([path, options], asCalled) => {
+    if (!isSimulated() || !fs.existsSync(path as fs.PathLike)) return asCalled();
+    let nearest = toAbsolute(path)!;
+    while (!onDisk(() => fs.existsSync(nearest))) nearest = dirname(nearest);
+    return statfsSync(nearest, options as fs.StatFsOptions);
+  });
 }
 
 /** These parts of Node write files without `node:fs`. */
