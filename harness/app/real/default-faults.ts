@@ -7,6 +7,7 @@ import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
 import { installedFaketime } from "../../redis/faketime.ts";
 import type { Profile } from "../infer/profile.ts";
 import { type AppPlan, listRoles, listWorkers, type Role, servesHttp } from "../plan.ts";
+import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import type { Aim } from "./aim.ts";
 import { announcesAddresses } from "./servers.ts";
 import { LATE_MS, RECEIVER_HANG } from "./stage.ts";
@@ -203,11 +204,14 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circu
 }
 
 /** Says where the length of the faults comes from. */
-export function describeTimeouts({ jobLocks, leaseMs, timeoutsMs }: Profile, boundMs: number): string {
+export function describeTimeouts(plan: Pick<AppPlan, "recoverWithinMs">, profile: Profile): string {
+  const { jobLocks, leaseMs, timeoutsMs, paceMs } = profile;
   const lock = jobLocks.find((one) => one.leaseMs === leaseMs && leaseMs !== null);
   const lease = lock ? `The lock ${lock.name} ends after ${time(leaseMs ?? 0)}. ` : "";
   const waits = timeoutsMs > (leaseMs ?? 0) ? `The job of a dead worker may wait for ${time(timeoutsMs)}. ` : "";
-  return `${lease}${waits}Work must resume within ${time(boundMs)} after a fault.`;
+  const [soonMs, lateMs] = [recoveryBoundMs(plan, { timeoutsMs: 0, paceMs }), recoveryBoundMs(plan, profile)];
+  const late = lateMs > soonMs ? `, or within ${time(lateMs)} if the fault has left a job waiting` : "";
+  return `${lease}${waits}Work must resume within ${time(soonMs)} after a fault${late} (--recover-within).`;
 }
 
 /** The trial in which the wall clock of one process is ahead from its start, or the reason why there is none. */

@@ -12,7 +12,6 @@ import { judgeApp } from "../judge/judge.ts";
 import { jobsOf } from "../plan.ts";
 import { readRecord } from "../record/read-record.ts";
 import { parseRounds } from "../record/read-round.ts";
-import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import { baselineStep } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials, takesJob } from "./default-faults.ts";
 import { describeLongRun, FAILED_RUN_MS, forecastEnd } from "./forecast.ts";
@@ -115,7 +114,7 @@ async function playFaults(
   startedMs: number,
 ): Promise<Outcome> {
   const { plan, bail, tell, signal } = options;
-  const faultsReason = describeTimeouts(profile, recoveryBoundMs(plan, profile));
+  const faultsReason = describeTimeouts(plan, profile);
   tell(`Nothing went wrong without faults. ${faultsReason}`);
   const { steps, leftOut, isLong } = planSteps(options, profile, common.servers.postgres !== undefined);
   let violations = 0;

@@ -77,7 +77,7 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: ReadTr
 
 /** What the attempt with new workers has shown. */
 export const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
-  "stuck process": "New workers went on, so the processes were stuck.",
+  "stuck process": "New workers went on, so the processes were stuck, or slower than --recover-within allows.",
   "stuck data": "New workers did not go on either.",
   "keeps losing": "New workers lost jobs too.",
 };

@@ -235,7 +235,7 @@ describe("recovery in the history of a release", () => {
       first: {
         class: "stuck process",
         message:
-          "The test closed and refused connections for 9 s. For 30 s afterwards, no new work was done, and work was stuck in waiting. New workers went on, so the processes were stuck.",
+          "The test closed and refused connections for 9 s. For 30 s afterwards, no new work was done, and work was stuck in waiting. New workers went on, so the processes were stuck, or slower than --recover-within allows.",
       },
       outcomes: [{ did: "hung", recoveredAfterMs: null }],
     });

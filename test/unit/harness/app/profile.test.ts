@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createStudy } from "../../../../harness/app/infer/profile.ts";
-import { planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
+import { describeTimeouts, planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
 import { makeExpectations } from "../../../../harness/app/real/expectations.ts";
 import { parseEvents } from "../../../../harness/app/record/events.ts";
 import { recoveryBoundMs } from "../../../../harness/app/trial/recovery-bound.ts";
@@ -186,4 +186,12 @@ test.for([
   expect(
     createStudy().profileOf({ ...plan, ...stated }, events, { idleKinds: new Set(), periodicCommands: new Map() }),
   ).toMatchObject(expected);
+});
+
+test("a run names both bounds of recovery, since a timeout counts only if a job waits for it", () => {
+  const timeouts = { jobLocks: [], leaseMs: null, timeoutsMs: 90_000, paceMs: 100 } as never;
+  expect(describeTimeouts({}, timeouts)).toContain("within 31s after a fault, or within 121s if the fault has left");
+  expect(describeTimeouts({ recoverWithinMs: 5_000 }, timeouts)).toContain(
+    "within 5s after a fault (--recover-within).",
+  );
 });
