@@ -16,7 +16,7 @@ export const appOptions = {
     group: program,
     type: whole({ max: 64 }),
     default: "3",
-    summary: "How many processes of the command after -- run",
+    summary: "How many processes of the command after -- run. With --virtual: 2",
   }),
   role: listOption({
     group: program,

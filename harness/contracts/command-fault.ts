@@ -23,6 +23,8 @@ export interface SearchFault {
   command?: "lost" | "lost if for Redis" | "unanswered";
   /** True: Redis loses a write that it has acknowledged. No code can prevent that, so a violation is only a limit. */
   losesWrite?: true;
+  /** A server is down for a while. */
+  refusesConnections?: true;
   /** True: only `harness app` tries it by default. A simulation must name it, so that its seeds draw what they always drew. */
   isOptional?: true;
   /** What happens to the sender of the command, as the rest of a sentence. */
@@ -70,16 +72,19 @@ const table = {
     written: { ms: "for" },
   },
   "redis-kill": {
+    refusesConnections: true,
     varies: "length",
     command: "lost if for Redis",
     effect: ({ length }) => `Redis went down for ${length} before the command arrived`,
     written: { parameters: ["emptied=no"], ms: "for" },
   },
   "redis-restart": {
+    refusesConnections: true,
     effect: () => "Redis answered, and restarted with its keys",
     written: { name: "redis-kill", parameters: ["emptied=no", `for=${DOWN_MS}ms`] },
   },
   "redis-failover": {
+    refusesConnections: true,
     losesWrite: true,
     effect: () => "Redis answered, and failed over to a replica that lacked this command",
     written: { parameters: ["lag=1ms"] },
@@ -125,6 +130,7 @@ const table = {
     differs: "The search holds back every replica of the server that gets the command.",
   },
   "postgres-restart": {
+    refusesConnections: true,
     varies: "extremes",
     needs: "postgres",
     effect: ({ length }) => `PostgreSQL restarted before the statement arrived, and refused connections for ${length}`,

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { type CommandFault, NO_BUSY_LOOP, SEARCH_FAULTS } from "../../contracts/command-fault.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import type { FindRedisOptions } from "../../redis/find.ts";
@@ -71,7 +71,7 @@ export function simulationReplay({ path, real, debugging, ...output }: ReplayReq
       if (!real || virtual.gap !== undefined) return judgeReplay(schedule, virtual, property);
       const redis = await run.findRedis(real);
       io.progress.note(
-        `Running on real processes. This takes about ${Math.ceil(virtual.endMs / 1_000)} s, as long as the simulation says.`,
+        `Running on real processes. This takes about ${Math.ceil(virtual.endMs / 1_000)} s, as long as the simulation took in virtual time.`,
       );
       const observed = await runOnRealStage({ simulation, schedule, virtual, redis }, owner);
       // Real processes take no stacks, and their faults strike at the same commands.
@@ -80,7 +80,7 @@ export function simulationReplay({ path, real, debugging, ...output }: ReplayReq
         Object.assign(struck, { place: same?.place, caller: same?.caller });
       }
       const why = virtual.violation
-        ? "It happens in virtual time. Real delays vary, so another run may show it. timeline.txt in the run's folder has this one."
+        ? `It happens in virtual time. ${describeDifference(schedule.faults)} timeline.txt in the run's folder has this run.`
         : "It no longer happens in virtual time either.";
       // Another violation in a real run may come from a slow machine, and does not confirm this one.
       const other = observed.violation?.property === property ? undefined : observed.violation;
@@ -94,4 +94,12 @@ export function simulationReplay({ path, real, debugging, ...output }: ReplayReq
       );
     });
   return { request, record, planText: () => counterexampleText(simulation, known) };
+}
+
+/** Why a real run may lack a violation of virtual time. */
+function describeDifference(faults: readonly CommandFault[]): string {
+  const timing = "Real delays vary, so another run may show it.";
+  return faults.some(({ name }) => SEARCH_FAULTS[name].refusesConnections)
+    ? `${timing} But here, a server that is down accepts a connection and closes it. A real one refuses it, and clients may react otherwise to that.`
+    : timing;
 }

@@ -84,7 +84,7 @@ function isOfStall(unit: Unit, trial: Trial): boolean {
 }
 
 const NAME_ADVICE =
-  "Let --effect match one line for each job, and let the parentheses hold exactly what names the job.";
+  "Let --effect match one line for each job, and let the parentheses hold exactly what names the job. The name must stay the same in a retry, as {id} does.";
 
 /** Repeats without faults that come from the pattern: it matches two lines of every job, or it gives all jobs one name. */
 function findPatternMistake(units: readonly Unit[]): string | undefined {

@@ -110,7 +110,7 @@ function describeRest({ guarantee }: AppRecord, { kind, units, trial }: Harm): s
   if (guarantee !== (kind === "lost" ? "at-most-once" : "at-least-once")) return others;
   const allowed = `${guarantee.replaceAll("-", " ")} allows ${kind === "lost" ? "a loss" : "a repeat"} only after a failure`;
   return trial.graceful
-    ? `${others} Nothing had failed: a worker was only told to stop, and ${allowed}. Every deployment sends SIGTERM, so finish the jobs in hand before you exit.`
+    ? `${others} Nothing had failed: a process was only told to stop, and ${allowed}. Every deployment sends SIGTERM, so finish the requests and jobs in hand before you exit.`
     : `${others} Nothing had failed before, and ${allowed}.`;
 }
 

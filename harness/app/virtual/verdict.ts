@@ -132,6 +132,9 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
     const waitedNs = listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs;
     scene.remarks.limits.push({ property, message: describeLongWait(waitedNs, recorder.events) });
   }
+  if (service.wasStartStruck && harms.some(({ property }) => property === "no crash"))
+    scene.remarks.warnings.start =
+      "A process that crashes when a fault meets its start is started again. That is no finding.";
   const violate = (property: string, kind: Harm["kind"], message: string, more: Partial<Violation>) => {
     const { nowMs: atMs } = service.sim;
     scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs, rank: RANKS[kind], ...more });
