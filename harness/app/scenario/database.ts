@@ -6,7 +6,8 @@ import type { Row, Table } from "./outcome.ts";
 /** The run looks into PostgreSQL by this name, so that its statements stay out of the timeline. */
 const ADMIN_HOST = "holdfast-rows";
 
-const LIST_TABLES = `SELECT c.oid::regclass::text AS name,
+// Both statements about the catalog answer with one row. More would count as a program's list of tables, and each reset would copy the database.
+const LIST_TABLES = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tables FROM (SELECT c.oid::regclass::text AS name,
   ARRAY(SELECT attname::text FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
     WHERE attrelid = c.oid AND attnum > 0 AND (attidentity <> '' OR attgenerated = '' AND pg_get_expr(adbin, adrelid) ~* $1)) AS generated,
   (SELECT attname FROM pg_constraint JOIN pg_attribute ON (attrelid, attnum) = (conrelid, conkey[1])
@@ -16,15 +17,22 @@ const LIST_TABLES = `SELECT c.oid::regclass::text AS name,
     JOIN pg_attribute other ON (other.attrelid, other.attnum) = (confrelid, confkey[1])
     WHERE conrelid = c.oid AND contype = 'f' AND cardinality(conkey) = 1) AS links
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-  WHERE relkind IN ('r', 'p') AND NOT relispartition AND nspname !~ '^(pg_|information_schema$|holdfast)' ORDER BY 1`;
+  WHERE relkind IN ('r', 'p') AND NOT relispartition AND nspname !~ '^(pg_|information_schema$|holdfast)') found`;
 const GENERATES = String.raw`(nextval|now|random|_timestamp|uuid\w*)\(|current_(timestamp|date|time)|localtime`;
 
-const SKIP_IDS = `SELECT setval(oid, nextval(oid) + $1) FROM pg_class WHERE relkind = 'S' AND relnamespace::regnamespace::text !~ '^(pg_|holdfast)'`;
+const SKIP_IDS = `SELECT count(setval(oid, nextval(oid) + $1)) FROM pg_class WHERE relkind = 'S' AND relnamespace::regnamespace::text !~ '^(pg_|holdfast)'`;
+
+interface ListedTable {
+  name: string;
+  generated: string[];
+  key: string | null;
+  links: Table["links"] | null;
+}
 
 /** Reads the rows of all tables. Without PostgreSQL there are none. */
 export function readTables(scene: Scene): Promise<Record<string, Table> | undefined> {
   return withDatabase(scene, async (client) => {
-    const { rows: found } = await client.query(LIST_TABLES, [GENERATES]);
+    const found = (await client.query<{ tables: ListedTable[] }>(LIST_TABLES, [GENERATES])).rows[0]!.tables;
     if (found.length === 0) return {};
     const lists = found.map(
       ({ name }, index) => `SELECT ${index} AS index, json_agg("row".*) AS rows FROM ${name} "row"`,
@@ -32,7 +40,7 @@ export function readTables(scene: Scene): Promise<Record<string, Table> | undefi
     const { rows: lines } = await client.query<{ index: number; rows: Row[] | null }>(lists.join(" UNION ALL "));
     return Object.fromEntries(
       lines.map(({ index, rows }): [string, Table] => {
-        const { name, generated, key, links } = found[index];
+        const { name, generated, key, links } = found[index]!;
         return [
           name.replaceAll('"', ""),
           { source: "rows", rows: rows ?? [], generated, key: key ?? undefined, links: links ?? {} },
