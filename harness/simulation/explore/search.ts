@@ -229,7 +229,8 @@ class Search {
     const schedules = ofAll && countShare(ofAll, shard);
     const chosen = options.faults ?? plain.options?.faults;
     const names = chosen === "none" ? [] : (chosen ?? listDefaultFaults(options.defaultFaults, plain));
-    if (plain.trials && plain.gap === undefined) return await this.searchTrials(plain.trials, names, ofAll);
+    if (plain.trials && plain.gap === undefined)
+      return await this.searchTrials(plain.trials, plain.cpuMs, names, ofAll);
     if (ofAll === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (ofAll === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0) return void tally.doubt(FIRST_PASS, NO_COMMANDS);
@@ -285,6 +286,7 @@ class Search {
   /** Plays each trial without faults, then with one hold or fault at each of its commands, and then with two holds while there is time. */
   private async searchTrials(
     offers: readonly TrialOffer[],
+    firstCpuMs: number,
     names: readonly CommandFaultName[],
     schedules = Number.POSITIVE_INFINITY,
   ): Promise<void> {
@@ -311,7 +313,7 @@ class Search {
           tally.add(run);
           left -= 1;
           cpuMs += run.cpuMs;
-          if (cpuMs >= MORE_CORES_FOR_TRIALS_AFTER_MS) addCores();
+          if (firstCpuMs + cpuMs >= MORE_CORES_FOR_TRIALS_AFTER_MS) addCores();
           options.onProgress?.({ phase: "searching", schedules: tally.schedules, cpuMs, budget });
           const offer = offerOf.get(schedule.trial!)!;
           if (depth === 0)

@@ -111,6 +111,8 @@ function runWith(setup: Setup, simulation: SimulationRef, order: RunOrder, watch
         const { outcome, violation, gap } = await runWith(setup, simulation, { schedule, mostCpuMs: order.mostCpuMs });
         references[nameReference(schedule)] = { outcome, violation, gap };
       }
+      // A run asks for its references one by one. With shared packages, each of those tries costs a quarter of the time.
+      if (order.isFresh) await runWith(setup, simulation, { schedule: order.schedule, mostCpuMs: order.mostCpuMs });
       return await runWith(setup, simulation, order, watch);
     }
     if (!(error instanceof SetupNeeded)) throw error;
