@@ -148,6 +148,16 @@ test("a sweep at a given rate says that a job waits for the queue when its key i
   expect(stdout).toContain("A job whose key is taken waits until the queue delivers it again, after 2s");
 });
 
+test("a property that two locks leave out for different reasons names each lock", async () => {
+  const args = "lock --virtual --rate max --keys 1 --duration 600ms --lock set-nx --lock redis-semaphore --json";
+  const { leftOut } = JSON.parse((await startHarness(args.split(" "), folderForTest())).stdout);
+  expect(leftOut.filter((line) => /^(renewal|release):/.test(line))).toEqual([
+    "renewal: the lock is not renewed (set-nx)",
+    "release: no command trace",
+    "renewal: no job is longer than the lease (redis-semaphore)",
+  ]);
+});
+
 test("what cannot be simulated is refused before anything starts", async () => {
   const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--rate", "max"], folderForTest());
   expect(exitCode).toBe(64);
