@@ -1,4 +1,4 @@
-import { SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
+import { ATOMIC, SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
 import { NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
 import { shardText } from "../../harness/results/shards.ts";
 import type {
@@ -77,22 +77,26 @@ export function counterexampleBlocks(
   { property, schedule, steps, timeline, place, sources }: SimulationCounterexample,
   isApp = false,
 ): Block[] {
-  const faults = describeSteps(steps, isApp && property === SERIALIZABLE);
+  const faults = describeSteps(steps, isApp ? property : undefined);
   if (schedule.startMs !== undefined)
     faults.push(`Start: the clocks began at ${new Date(schedule.startMs).toISOString()}.`);
   if (!isApp && schedule.faults.some((fault) => writeFault(fault) !== fault.name))
     faults.push(`The schedule in the fault language: ${schedule.faults.map(writeFault).join(", ")}`);
   return [
-    { list: faults },
+    ...(faults.length > 0 ? [{ list: faults }] : []),
     { table: lanesOf(timeline, place) },
     ...showStacks(timeline),
     { picture: () => drawSources(sources) },
   ];
 }
 
-/** @param isRace true: the steps only hold commands back, so that two requests come in a certain order */
-function describeSteps(steps: readonly string[], isRace: boolean): string[] {
-  if (isRace) return ["This needs no fault, only two requests at once.", ...steps.map((step) => `Order: ${step}`)];
+/** @param property that of `harness app` */
+function describeSteps(steps: readonly string[], property: string | undefined): string[] {
+  // The error of an outside service is a fault that is no step. The finding's message names it.
+  if (property === ATOMIC && steps.length === 0) return [];
+  // The steps of a race only hold commands back, so that two requests come in a certain order.
+  if (property === SERIALIZABLE)
+    return ["This needs no fault, only two requests at once.", ...steps.map((step) => `Order: ${step}`)];
   return steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
 }
 

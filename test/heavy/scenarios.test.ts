@@ -40,7 +40,8 @@ test("a race in the first trial does not hide a half-done request", async () => 
 test("an error of an outside service that nobody reads is found, but not with --faults none", async () => {
   const files = { "server.mjs": serverWith('await charge("order-1");'), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
-  expect(text).toContain("after pay.example has answered one call with an error");
+  expect(text).toContain("After pay.example answered one call with an error");
+  expect(text).not.toContain("needed no fault");
   expect(exitCode).toBe(1);
   const calm = await run(files, ["--faults", "none"]);
   expect(calm.text).toContain("✓ serializable");
