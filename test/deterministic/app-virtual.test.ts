@@ -158,6 +158,14 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(killed.exitCode, killed.stdout).toBe(0);
   });
 
+  test("says why a lost job has no name if its effects have none", async () => {
+    const { cwd, app } = project();
+    const source = readFileSync(join(cwd, "worker.mjs"), "utf8");
+    writeFileSync(join(cwd, "nameless.mjs"), source.replace("sent invoice ", `sent invoice \${crypto.randomUUID()} `));
+    const { result } = await app(...queue, "--only-faults", "worker-kill", "--", "node", "nameless.mjs");
+    expect(result.counterexample.message).toMatch(/^A job was accepted.*\nThe effects were only counted/);
+  });
+
   test("counts the jobs of a batch that repeats its names", async () => {
     const { app } = project();
     const batch = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs", "--only-faults", "worker-kill"];

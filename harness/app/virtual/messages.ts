@@ -20,6 +20,8 @@ type Harm = JudgedHarm<SeenIncident>;
 
 const ONLY_THE_LINE =
   "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http see effects where they arrive.";
+const ONLY_COUNTED =
+  "The effects were only counted, so the job has no name. It gets one if each effect has the {id} or {uuid} of its job.";
 const USED_UP =
   "The fault had to happen several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
 const SHOWN = 4;
@@ -123,7 +125,11 @@ function describeLoss(service: Service, record: AppRecord, harm: Harm): string[]
   if (ignored) return [lost, describeSharedKey(ignored, nameWorker(ignored.worker))];
   const keys = harm.trial.healing?.attempts[0]?.waiting ?? [];
   if (keys.length > 0) return [`${lost} Work still waits in ${keys.join(", ")}.`];
-  return seesLines(plan) && harm.trial.startNs !== undefined ? [lost, ONLY_THE_LINE] : [lost];
+  return [
+    lost,
+    ...(findJobName(service, harm) === undefined ? [ONLY_COUNTED] : []),
+    ...(seesLines(plan) && harm.trial.startNs !== undefined ? [ONLY_THE_LINE] : []),
+  ];
 }
 
 function describeRepeat(service: Service, record: AppRecord, harm: Harm): string[] {
