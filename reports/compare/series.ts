@@ -103,8 +103,11 @@ function sweepSeries({ of, points, knees = [] }: Sweep): MetricSeries[] {
   ];
 }
 
-/** Each round has a knee of its own, from the rates that it held. */
-function kneeSeries({ arm, heldPerSecond }: Knee, points: readonly SweepPoint[]): MetricSeries[] {
+/**
+ * Each round has a knee of its own, from the rates that it held. The knee of the whole run is not shown, because it
+ * moves in steps and can stay the same while the rounds change.
+ */
+function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[] {
   if (points.length === 0) return [];
   const measured = points.flatMap(({ value, rounds }) =>
     rounds.map(({ round, backlog }) => ({ round, value, backlog })),
@@ -114,12 +117,11 @@ function kneeSeries({ arm, heldPerSecond }: Knee, points: readonly SweepPoint[])
     {
       group: arm,
       metric: "knee",
-      name: "highest rate held",
+      name: "highest rate held in a round",
       unit: "jobs/s",
       better: "higher",
       gated: true,
       floor: 0,
-      overall: heldPerSecond ?? 0,
       rounds: new Map(byRound.map(([round, own]) => [round, findKnee(own).heldPerSecond ?? 0])),
     },
   ];

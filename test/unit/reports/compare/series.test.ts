@@ -116,11 +116,12 @@ test("a sweep has the knee of each round, and the figures of each lock at the ra
   const knees = [10, null, 10].map((heldPerSecond, index) => ({ arm: ["a", "b", "none"][index], heldPerSecond }));
   const result = { kind: "lock", sweep: { of: "rate", points, knees } };
   expect(lines(result).slice(0, 2)).toEqual([
-    "a|knee|highest rate held|jobs/s|higher|true|0|1,10 2,20 3,0",
-    "b|knee|highest rate held|jobs/s|higher|true|0|1,0",
+    "a|knee|highest rate held in a round|jobs/s|higher|true|0|1,10 2,20 3,0",
+    "b|knee|highest rate held in a round|jobs/s|higher|true|0|1,0",
   ]);
   const [first, second, ...rest] = seriesOf(result as never);
-  expect([first.overall, second.overall]).toEqual([10, 0]);
+  // With the knees of the whole runs beside the change of the rounds, a row would read "1,830 → 1,830, +9.1 %".
+  expect([first.overall, second.overall]).toEqual([undefined, undefined]);
   expect(new Set(rest.map(({ group, name }) => group + name.replace(/.* at/, "")))).toEqual(new Set(["a 10/s"]));
   // The backlog did not grow in two rounds, and a ratio to zero would read as "21,000,000 times".
   expect(rest.map(({ metric }) => metric)).not.toContain("backlog");
