@@ -2,7 +2,7 @@ import fs from "node:fs";
 import { createRequire } from "node:module";
 import { devNull } from "node:os";
 import { dirname, join, resolve } from "node:path";
-import { refuseCall } from "../escapes.ts";
+import { refuseCall, replace } from "../escapes.ts";
 
 const MOST_COPIED_BYTES = 64 * 2 ** 20;
 const MOST_LINKS = 40;
@@ -17,7 +17,13 @@ function lstatIn(files: typeof fs, path: string): fs.Stats | undefined {
 }
 
 function makeMemory(): typeof fs {
-  const memory: typeof fs = createRequire(import.meta.url)("memfs").memfs({}, process.cwd()).fs;
+  const made = createRequire(import.meta.url)("memfs").memfs({}, process.cwd());
+  const memory: typeof fs = made.fs;
+  // memfs knows no umask, so everyone could write to a new file. Programs check that for their keys and settings.
+  replace(made.vol._core, "createNode", (args, create) => {
+    args[0] = Number(args[0]) & ~process.umask();
+    return create();
+  });
   // Libraries such as `etag` ask whether a value is an instance of `fs.Stats`.
   Object.setPrototypeOf(memory.Stats.prototype, fs.Stats.prototype);
   return memory;
@@ -85,9 +91,10 @@ export class Overlay {
     const mode = stats.mode & 0o777;
     if (stats.isSymbolicLink()) memory.symlinkSync(fs.readlinkSync(path), path);
     else {
+      if (stats.isDirectory()) memory.mkdirSync(path);
+      else memory.writeFileSync(path, fs.readFileSync(path));
       // A folder must take the copies of its entries.
-      if (stats.isDirectory()) memory.mkdirSync(path, mode | 0o700);
-      else memory.writeFileSync(path, fs.readFileSync(path), { mode });
+      memory.chmodSync(path, stats.isDirectory() ? mode | 0o700 : mode);
       memory.utimesSync(path, stats.atime, stats.mtime);
     }
     this.copied.add(path);
