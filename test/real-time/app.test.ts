@@ -112,7 +112,9 @@ test.concurrent("a kill comes before the acknowledgement, also if the effect doe
 }) => {
   const program = ["node", fixture("acknowledges.mjs")];
   const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
-  const { states, why } = await runApp([...options, "--env", "ACK=last", "--env", "WEBHOOK=1"], program);
+  // The effects of the fast worker come first, and must not be taken for that of the worker that is hit.
+  const variables = ["--env", "ACK=last", "--env", "WEBHOOK=1", "--env", "WORKER={worker}"];
+  const { states, why } = await runApp([...options, ...variables], program);
   expect(states["exactly once"], why).toBe("violated");
 });
 

@@ -43,8 +43,8 @@ const AIM_LIMIT_MS = 15_000;
 const MAX_ROUND_TRIPS = 12;
 /** How long the output of an effect may be under way, in ms. */
 const OUTPUT_MS = 300;
-/** The extra wait for an effect in a file or a database, in ms. On a busy machine, a job may take many times its usual time. */
-const STORED_EFFECT_MS = 5_000;
+/** The extra wait for an effect that names no worker, as in a file, in ms. On a busy machine, a job may take many times its usual time. */
+const UNATTRIBUTED_EFFECT_MS = 5_000;
 /** A job that takes this long may have to renew its lock, in ms. */
 const LONG_JOB_MS = 2_000;
 const IDLE_MS = 3_000;
@@ -205,10 +205,14 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
       await requests.close();
       await replies.open();
       for (let trips = 1; ; trips++) {
-        const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : STORED_EFFECT_MS)) * stage.clock.slowdown();
+        const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : UNATTRIBUTED_EFFECT_MS)) * stage.clock.slowdown();
         if (await until(stage.signal, isDone, limitMs, STEP_MS)) break;
         if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS : 1) || !(await passUnless(isDone))) break;
       }
+      // An effect of an unknown worker may also be from another one, while this one is still at work.
+      const isOwn = () => activity.workedNs(worker) > sinceNs || hasEffect(held, sinceNs);
+      if (isSeen && isDone())
+        await until(stage.signal, isOwn, (tripMs + UNATTRIBUTED_EFFECT_MS) * stage.clock.slowdown(), STEP_MS);
       heldSinceNs = journal.now();
     }
 
