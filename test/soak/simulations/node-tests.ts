@@ -1,5 +1,6 @@
 // Node's own tests of net, http, timers and module, each as a process of a simulation. They measure how well virtual time imitates Node.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { getDefaultAutoSelectFamilyAttemptTimeout } from "node:net";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
@@ -26,8 +27,11 @@ const CHANGES_NODE =
 const NEXT = resolve(RESULTS, "next-node-test.txt");
 
 const SIMULATION = `import { readFileSync } from "node:fs";
+import { setDefaultAutoSelectFamilyAttemptTimeout } from "node:net";
 import { defineSimulation } from "holdfast";
 export default defineSimulation(async (sim) => {
+  // Each test multiplies this setting of Node by ten, and the schedules of a process share it.
+  setDefaultAutoSelectFamilyAttemptTimeout(${getDefaultAutoSelectFamilyAttemptTimeout()});
   const env = { NODE_TEST_KNOWN_GLOBALS: "0" };
   sim.spawn(readFileSync(${JSON.stringify(NEXT)}, "utf8"), { name: "test", restart: false, env });
   for (let second = 0; second < 200 && sim.exits.length === 0; second++) await sim.sleep("1s");
