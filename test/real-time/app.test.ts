@@ -118,6 +118,16 @@ test.concurrent("a kill comes before the acknowledgement, also if the effect doe
   expect(states["exactly once"], why).toBe("violated");
 });
 
+test.concurrent("a kill that may have come before the effect is a warning", async ({ expect }) => {
+  const program = ["node", fixture("acknowledges.mjs")];
+  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+  const warnings = async (...variables: string[]) =>
+    (await runApp([...options, "--env", "ACK=last", "--env", "ASKS=1", ...variables], program)).result?.warnings;
+  const unsure = expect.stringMatching(/does not show which worker/);
+  expect(await warnings("--env", "WEBHOOK=1")).toContainEqual(unsure);
+  expect(await warnings()).not.toContainEqual(unsure);
+});
+
 test.concurrent("a kill between SETNX and EXPIRE stops periodic work for ever", async ({ expect }) => {
   const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s", ...blamesProgram];
   expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);

@@ -49,6 +49,9 @@ const UNATTRIBUTED_EFFECT_MS = 5_000;
 const LONG_JOB_MS = 2_000;
 const IDLE_MS = 3_000;
 
+const UNSURE_KILL =
+  "A request to the EFFECTS_URL of the producer does not show which worker sent it. So the kill after an effect may have come too early, and a repeated job may be missed. Let each worker read its own EFFECTS_URL.";
+
 /** Whether this name can be found in a reply. A number cannot, because replies have many other numbers. */
 const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text).length === 1;
 
@@ -209,10 +212,11 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
         if (await until(stage.signal, isDone, limitMs, STEP_MS)) break;
         if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS : 1) || !(await passUnless(isDone))) break;
       }
-      // An effect of an unknown worker may also be from another one, while this one is still at work.
+      // A faster worker may have had the effect that ended the loop. So this worker gets time for its own.
       const isOwn = () => activity.workedNs(worker) > sinceNs || hasEffect(held, sinceNs);
-      if (isSeen && isDone())
-        await until(stage.signal, isOwn, (tripMs + UNATTRIBUTED_EFFECT_MS) * stage.clock.slowdown(), STEP_MS);
+      const waitMs = (tripMs + UNATTRIBUTED_EFFECT_MS) * stage.clock.slowdown();
+      if (isSeen && isDone() && !(await until(stage.signal, isOwn, waitMs, STEP_MS)))
+        stage.recorder.noteWorker(worker, "warning", { text: UNSURE_KILL });
       heldSinceNs = journal.now();
     }
 
