@@ -93,7 +93,7 @@ export class Overlay {
     else {
       if (stats.isDirectory()) memory.mkdirSync(path);
       else memory.writeFileSync(path, fs.readFileSync(path));
-      // A folder must take the copies of its entries.
+      // A folder stays writable, because its entries are copied into it later.
       memory.chmodSync(path, stats.isDirectory() ? mode | 0o700 : mode);
       memory.utimesSync(path, stats.atime, stats.mtime);
     }

@@ -111,7 +111,7 @@ function runWith(setup: Setup, simulation: SimulationRef, order: RunOrder, watch
         const { outcome, violation, gap } = await runWith(setup, simulation, { schedule, mostCpuMs: order.mostCpuMs });
         references[nameReference(schedule)] = { outcome, violation, gap };
       }
-      // A run asks for its references one by one. With shared packages, each of those tries costs a quarter of the time.
+      // A run starts again for each reference that it lacks. So a faster run with shared packages collects them first.
       if (order.isFresh) await runWith(setup, simulation, { schedule: order.schedule, mostCpuMs: order.mostCpuMs });
       return await runWith(setup, simulation, order, watch);
     }
