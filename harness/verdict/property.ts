@@ -33,6 +33,8 @@ export const propertySchema = z.discriminatedUnion("state", [
     state: z.literal("not tested"),
     /** Why the run could not tell, and what to change. */
     message: z.string(),
+    /** The units of evidence that it lacks. Absent: the run itself is in doubt. */
+    missing: z.array(z.string()).optional(),
   }),
 ]);
 

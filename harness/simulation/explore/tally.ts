@@ -1,4 +1,5 @@
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { addEvidence, type Support, weighEvidence } from "../../verdict/evidence.ts";
 import { nameFaults } from "../../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import { isNewViolation } from "../../verdict/verdict.ts";
@@ -18,6 +19,7 @@ export class Tally {
   readonly limits: Limit[] = [];
   readonly assumptions: Assumption[] = [];
   private readonly held = new Map<string, number>();
+  private readonly support = new Map<string, Support>();
   private readonly situations = new Map<string, number>();
   private readonly doubts = new Map<string, string>();
   private readonly crashes = new Set<string>();
@@ -57,11 +59,17 @@ export class Tally {
     for (const name of checked)
       if (name !== violation?.property && (hasEnded || name !== ENDS))
         this.held.set(name, (this.held.get(name) ?? 0) + 1);
+    for (const [name, support] of Object.entries(run.support ?? {})) this.addSupport(name, support);
     const names = nameFaults(struck);
     if (hasEnded && names.length > 0 && names.length <= MOST_TOGETHER) this.together.set(names.join(), names);
     for (const [name, wasReached] of Object.entries(situations))
       this.situations.set(name, (this.situations.get(name) ?? 0) + Number(wasReached));
     for (const crash of crashes) if (this.crashes.size < MOST_CRASHES) this.crashes.add(crash);
+  }
+
+  /** Also for what only the search knows, such as a checklist of all that it has to try. */
+  addSupport(name: string, { claim, evidence }: Support): void {
+    this.support.set(name, { claim, evidence: addEvidence(this.support.get(name)?.evidence ?? {}, evidence) });
   }
 
   noteKnown(violations: readonly Pick<Violation, "property" | "message">[]): void {
@@ -82,6 +90,10 @@ export class Tally {
     for (const [name, schedules] of violation && !further ? [] : [...this.held, ...this.situations]) {
       if (schedules > 0) rows.set(name, { name, state: "held", tested: { schedules } });
       else rows.set(name, { name, state: "not tested", message: NOT_REACHED });
+    }
+    for (const [name, { claim, evidence }] of violation && !further ? [] : this.support) {
+      const schedules = this.held.get(name) ?? 0;
+      rows.set(name, weighEvidence({ name }, { claim, evidence: { schedules, ...evidence } }));
     }
     for (const [name, message] of this.known) rows.set(name, { ...makeViolated(name, message), isKnown: true });
     if (!violation && this.hasBeenCutShort && !this.held.has(ENDS))

@@ -1,4 +1,5 @@
 import type { CommandFault } from "../../contracts/command-fault.ts";
+import type { Support } from "../../verdict/evidence.ts";
 import type { Assumption, Limit } from "../../verdict/property.ts";
 import type { Stop } from "../origins.ts";
 import type { FaultSchedule, SeenCommand, Times } from "../search/strategy.ts";
@@ -82,6 +83,8 @@ export interface Observed {
   struck: CommandFault[];
   /** The properties that were checked. */
   checked: string[];
+  /** By the name of a property, what happened that speaks for it. A search adds up that of all its runs. */
+  support?: Record<string, Support> | undefined;
   /** For each `sim.sometimes`, whether it was reached. */
   situations: Record<string, boolean>;
   /** The errors that ended a process after a fault. */

@@ -6,6 +6,7 @@ import { HarnessError, UsageError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import { looksLikeError } from "../../core/words.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { Support } from "../../verdict/evidence.ts";
 import { covers, nameFaults } from "../../verdict/finding-key.ts";
 import { findOwnPlace, listFrames } from "../places.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
@@ -53,6 +54,8 @@ export class Scene {
   readonly invariants: Invariant[] = [];
   readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
   readonly checked = new Set([ENDS]);
+  /** The evidence of this run, by the name of its property. */
+  readonly support = new Map<string, Support>();
   readonly timeoutsMs = new Set<number>();
   /** Called when a process begins to listen, or ends. */
   readonly onListening = new Set<() => void>();
@@ -283,6 +286,7 @@ export class Scene {
       remarks: blankSecretsIn(this.remarks),
       struck: traffic.struck,
       checked: [...this.checked],
+      support: Object.fromEntries(this.support),
       situations: Object.fromEntries(this.situations.map(({ name, wasReached }) => [name, wasReached])),
       crashes: [...this.crashes],
       commands: traffic.commands(keeps === "commands"),

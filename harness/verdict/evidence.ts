@@ -1,0 +1,73 @@
+import { type Claim, NEEDS, type Needs } from "./needs.ts";
+import type { Property } from "./property.ts";
+
+/** For each thing that must be tried, whether it was: `{ "pay + cancel": true, "pay + pay": false }`. */
+export type Checklist = Readonly<Record<string, boolean>>;
+
+/** What happened in a run, by unit in the plural. It may have more units than a property needs. */
+export type Evidence = Readonly<Record<string, number | Checklist>>;
+
+/** The evidence for one row of the table. */
+export interface Support {
+  claim: Claim;
+  evidence: Evidence;
+}
+
+type Unviolated = Exclude<Property, { state: "violated" }>;
+
+/** Of a checklist, a message names so many open entries. */
+const MOST_NAMED = 5;
+
+/**
+ * Makes the row of a property that nothing violated. Only this function calls a property held.
+ * @param explain a more exact sentence about a missing unit than that of `NEEDS`
+ */
+export function weighEvidence(
+  named: Pick<Property, "name" | "arm">,
+  { claim, evidence }: Support,
+  explain?: (unit: string) => string | undefined,
+): Unviolated {
+  const needs: Needs = NEEDS[claim];
+  const missing = Object.keys(needs).filter((unit) => !isEnough(evidence[unit]));
+  const [first] = missing;
+  if (first === undefined) {
+    const counts = Object.entries(evidence).map(([unit, seen]) => [unit, countSeen(seen)]);
+    return { ...named, state: "held", tested: Object.fromEntries(counts) };
+  }
+  const message = `${explain?.(first) ?? needs[first]}${describeOpen(first, evidence[first])}`;
+  return { ...named, state: "not tested", message, missing };
+}
+
+/** The evidence of two runs together. Counts add up, and an entry of a checklist is done if either run did it. */
+export function addEvidence(one: Evidence, other: Evidence): Evidence {
+  const both = { ...one };
+  for (const [unit, seen] of Object.entries(other)) {
+    const before = both[unit];
+    both[unit] = typeof seen === "number" ? countSeen(before) + seen : uniteChecklists(before, seen);
+  }
+  return both;
+}
+
+type Seen = Evidence[string] | undefined;
+
+function uniteChecklists(before: Seen, added: Checklist): Checklist {
+  const united = new Map(Object.entries(before ?? {}));
+  for (const [name, isDone] of Object.entries(added)) united.set(name, isDone || united.get(name) === true);
+  return Object.fromEntries(united);
+}
+
+const countSeen = (seen: Seen = 0): number =>
+  typeof seen === "number" ? seen : Object.values(seen).filter(Boolean).length;
+
+const listOpen = (seen: Seen): string[] =>
+  typeof seen === "object" ? Object.keys(seen).filter((name) => !seen[name]) : [];
+
+const isEnough = (seen: Seen): boolean => countSeen(seen) > 0 && listOpen(seen).length === 0;
+
+function describeOpen(unit: string, seen: Seen): string {
+  const open = listOpen(seen);
+  if (open.length === 0) return "";
+  const more = open.length > MOST_NAMED ? `, and ${open.length - MOST_NAMED} more` : "";
+  const share = `${open.length} of ${open.length + countSeen(seen)} ${unit}`;
+  return ` Missing: ${share} (${open.slice(0, MOST_NAMED).join(", ")}${more}).`;
+}

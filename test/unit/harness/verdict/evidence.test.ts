@@ -1,0 +1,27 @@
+import { expect, test } from "vitest";
+import { addEvidence, weighEvidence } from "../../../../harness/verdict/evidence.ts";
+import { NEEDS } from "../../../../harness/verdict/needs.ts";
+
+const named = { name: "it" };
+
+test.each(Object.keys(NEEDS))("%s holds with all of its evidence, and with no less", (claim) => {
+  const units = Object.keys(NEEDS[claim]);
+  const all = Object.fromEntries(units.map((unit) => [unit, 1]));
+  expect(weighEvidence(named, { claim, evidence: all })).toEqual({ ...named, state: "held", tested: all });
+  for (const unit of units)
+    expect(weighEvidence(named, { claim, evidence: { ...all, [unit]: 0 } })).toMatchObject({
+      state: "not tested",
+      message: NEEDS[claim][unit],
+      missing: [unit],
+    });
+  expect(weighEvidence(named, { claim, evidence: { schedules: 9999, rounds: 9 } }).state).toBe("not tested");
+});
+
+test("a checklist is evidence only when each entry is done, in whichever run", () => {
+  const claim = "app: guarantee";
+  const first = addEvidence({ jobs: { a: true }, schedules: 1 }, { jobs: { a: false, b: false }, schedules: 2 });
+  expect(weighEvidence(named, { claim, evidence: first }).message).toContain("Missing: 1 of 2 jobs (b).");
+  const evidence = addEvidence(first, { jobs: { b: true } });
+  expect(weighEvidence(named, { claim, evidence }).tested).toEqual({ jobs: 2, schedules: 3 });
+  expect(weighEvidence(named, { claim, evidence: { jobs: {} } }).state).toBe("not tested");
+});
