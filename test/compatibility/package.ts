@@ -23,6 +23,9 @@ export const SIMULATED = "simulated";
 export const KNOWN_FINDINGS = "known/harness.known.yaml";
 export const KNOWN_RUN = "known/arguments.json";
 
+/** The runs whose report.html is also stored alone, in `pages`. */
+export const PAGES = ["lock-virtual", "sweep"];
+
 export const manifestOf = (root: string) => JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
 export const commandOf = (root: string): string => join(root, manifestOf(root).bin.harness);

@@ -2,7 +2,8 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, w
 import { cpus, homedir, hostname, release, tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { execa } from "execa";
-import { commandOf, linkPackage, manifestOf, thisPackage } from "./package.ts";
+import { commandOf, linkPackage, manifestOf, PAGES, thisPackage } from "./package.ts";
+import { recordScenarios } from "./record-scenarios.ts";
 import { recordServices } from "./record-services.ts";
 import { recordSimulations } from "./record-simulations.ts";
 
@@ -14,6 +15,7 @@ const smallApp = ["app", "--workers", "2", "--listen", "0", "--seed", "7", "--ef
 const queue = [...smallApp, "--start", "node apps/enqueue.mjs 6"];
 const service = [...smallApp, "--request", "POST /orders/{id}", "--jobs", "20", "--rate", "10/s"];
 const during = (faults: string) => ["--faults", faults, "--duration", "5s"];
+const sweep = ["lock", "--virtual", "--sweep", "workers=1,2", "--rate", "20/s", "--duration", "2s", "--seed", "7"];
 const programs = ["enqueue.mjs", "pops.mjs", "service.mjs", "worker.mjs"];
 
 /** For each stored folder, the command that makes it. A release that lacks the command has no such folder. */
@@ -77,12 +79,19 @@ export async function recordFiles(root: string, surface: readonly string[], arch
     if (surface.includes("import holdfast defineSimulation function"))
       await recordSimulations({ work, harness, store });
     if (surface.includes("flag app --virtual")) await recordServices({ work, harness, store });
+    if (surface.includes("flag app --scenario")) await recordScenarios({ work, harness, store });
+    if (surface.includes("flag lock --sweep")) await store("sweep", sweep);
     for (const [name, args] of Object.entries(runs))
       if (surface.includes(`command ${args[0]}`)) await store(name, args);
     await harness(["export", "lock", "--format", "binary"]);
     for (const name of ["harness-results", "node_modules", "package.json"])
       rmSync(join(work, name), { recursive: true });
     anonymise(work, root);
+    // A page has its result in a compressed form, so it is made of the anonymous one.
+    for (const name of PAGES.filter(() => surface.includes("flag lock --sweep"))) {
+      await harness(["report", name, "--reporter", "html"]);
+      cpSync(join(work, name, "report.html"), join(work, "pages", name, "report.html"));
+    }
     cpSync(join(root, "dist/types"), join(work, "declarations/dist/types"), { recursive: true });
     const { type, exports } = manifestOf(root);
     writeFileSync(join(work, "declarations/package.json"), JSON.stringify({ type, exports }));

@@ -1,7 +1,7 @@
-import { cpSync } from "node:fs";
+import { cpSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { SIMULATED } from "./package.ts";
+import { SIMULATED, SURFACE } from "./package.ts";
 import type { Recorder } from "./record-files.ts";
 
 /** For each stored folder: an export of symptoms.sim.mjs, and the fault that breaks it. */
@@ -25,7 +25,7 @@ const symptoms: Readonly<Record<string, readonly [member: string, fault: string]
   injected: ["refused", "reset"],
 };
 
-/** Stores a search without a finding, a counterexample for each kind of fault, and two for each shipped simulation: by name, and copied. */
+/** Stores a search without a finding, a counterexample for each kind of fault, and two for each newly shipped simulation: by name, and copied. */
 export async function recordSimulations({ work, harness, store }: Recorder): Promise<void> {
   const explore = async (name: string, ...args: string[]) => {
     const exitCode = await store(join(SIMULATED, name), ["explore", ...args, "--seed", "7", "--schedules", "3000"]);
@@ -38,7 +38,9 @@ export async function recordSimulations({ work, harness, store }: Recorder): Pro
   await store("suite", ["explore", "rate-limiter", "broken/rate-limiter", "--seed", "7", "--schedules", "20"]);
 
   const shipped: { name: string }[] = JSON.parse((await harness(["list", "simulations", "--json"])).stdout);
-  for (const { name } of shipped.filter(({ name }) => !name.startsWith("broken/"))) {
+  const earlier = readFileSync(SURFACE, "utf8");
+  const isNew = (name: string) => !earlier.includes(` broken/${name}\n`);
+  for (const { name } of shipped.filter(({ name }) => !name.startsWith("broken/") && isNew(name))) {
     await harness(["init", name]);
     await explore(`copied-${name}`, `simulations/${name}/${name}.sim.ts#broken`, "--cores", "1");
     await explore(`shipped-${name}`, `broken/${name}`, "--cores", "1");

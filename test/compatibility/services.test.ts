@@ -28,13 +28,15 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, KNOWN_FINDINGS))
     const text = (path: string) => readFileSync(join(cwd, path), "utf8");
     const LATE = "answer within 2 s";
 
-    test("a finding that the release accepted is still known", async () => {
-      const [name, ...args] = JSON.parse(text(KNOWN_RUN));
-      const { stdout, stderr } = await command.run(name, "--json", "--known", KNOWN_FINDINGS, ...args);
+    const folders = [".", "scenario"].filter((folder) => existsSync(join(cwd, folder, KNOWN_RUN)));
+    test.each(folders)("a finding that the release accepted in %s is still known", async (folder) => {
+      const [name, ...args] = JSON.parse(text(join(folder, KNOWN_RUN)));
+      const { stdout, stderr } = await command.run(name, "--json", "--known", join(folder, KNOWN_FINDINGS), ...args);
       const { status, known } = JSON.parse(stdout || JSON.stringify({ status: stderr }));
+      const accepted = text(join(folder, KNOWN_FINDINGS)).match(/reason: The customer/g);
       expect({ status, known }).toMatchObject({
         status: "passed",
-        known: [{ outcome: "occurred", reason: "The customer asks again" }],
+        known: accepted.map(() => ({ outcome: "occurred", reason: "The customer asks again" })),
       });
     });
 

@@ -46,7 +46,7 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
 
     test("the emitted tests run, and fail with the stored message", async () => {
       // Each counterexample was replayed above. One emitted test stands for each way of naming the simulation.
-      const origin = (name: string) => /^(app|copied|shipped)-/.exec(name)?.[1] ?? "own";
+      const origin = (name: string) => /^(app|scenario|copied|shipped)-/.exec(name)?.[1] ?? "own";
       const kinds = [...new Map(runs.map((run) => [origin(run.name), run])).values()];
       const files = kinds.map(({ name, folder, test: emitted }) => {
         const file = `${name}.simulation.test.mjs`;

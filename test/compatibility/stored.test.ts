@@ -2,7 +2,8 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } 
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { commandOf, failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
+import { readEmbeddedResults } from "../../harness/results/in-page.ts";
+import { commandOf, failuresOfTests, openCommand, PAGES, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
 
 /** The interval is left out, because the releases computed one that covered less than its 95 %. */
 const counts = ({ arms }) => arms.map(({ name, jobs: { duplicateRate95: _, ...jobs } }) => ({ name, jobs }));
@@ -37,6 +38,7 @@ describe.each(releases)("the files of %s", (release) => {
       ...stored("lock", "matrix-1", "converge", "converge-1", "bench", "compare", "explore"),
       ...stored(`${SIMULATED}/lose-reply-twice`, `${SIMULATED}/copied-bullmq`, "simulation"),
       ...stored("lock-virtual", "lock-max", "merged", "suite", "known", `${SIMULATED}/app-rows`),
+      ...stored("sweep", "scenario/known", `${SIMULATED}/scenario-half-done`),
       ...apps(),
     ];
     const copy = `export default { onResult: (result) => ({ files: { "read.json": JSON.stringify(result) } }) };`;
@@ -95,14 +97,27 @@ describe.each(releases)("the files of %s", (release) => {
       expect((await resultOf("replay", file, "--virtual")).status).toBe("failed");
   });
 
-  test.runIf(release === "23ceb799")("a plan in virtual time gives the same duplicates", async () => {
-    const replayed = await resultOf("replay", "lock-virtual", "--virtual");
-    expect(counts(replayed)).toMatchObject(counts(json("lock-virtual/result.json")));
-  });
+  test.runIf(["23ceb799", "c265100a"].includes(release))(
+    "a plan in virtual time gives the same duplicates",
+    async () => {
+      const replayed = await resultOf("replay", "lock-virtual", "--virtual");
+      expect(counts(replayed)).toMatchObject(counts(json("lock-virtual/result.json")));
+    },
+  );
 
   test("compare takes stored results", async () => {
     expect((await resultOf("compare", "lock", "lock")).kind).toBe("compare");
   });
+
+  test.runIf(release === "c265100a").each(PAGES)(
+    "a lone report.html of %s compares as its result does",
+    async (name) => {
+      const page = `pages/${name}/report.html`;
+      expect(readEmbeddedResults(text(page), page)).toMatchObject([json(`${name}/result.json`)]);
+      const { status, findings } = await resultOf("compare", name, name);
+      expect(await resultOf("compare", page, name)).toMatchObject({ comparable: true, status, findings });
+    },
+  );
 
   test("a default convergence result compares with one of today, without --force", async () => {
     await harness("converge", "--schedules", "20", "--seed", "7", "--threads", "1", "--reporter", "terminal");
