@@ -65,7 +65,13 @@ module.exports = {
       name: "core-and-results-know-no-engine",
       severity: "error",
       from: { path: "^harness/(core|statistics|results|verdict)/" },
-      to: { path: "^harness/(simulation|faults|redis)/" },
+      to: { path: "^harness/(simulation|faults|redis|postgres)/" },
+    },
+    {
+      name: "real-servers-know-no-simulation",
+      severity: "error",
+      from: { path: "^harness/(postgres|redis)/" },
+      to: { path: "^harness/simulation/" },
     },
     {
       // A contract may be a schema, from which its type is inferred.

@@ -138,6 +138,12 @@ export function blankSecretShapes(text: string): string {
 /** Removes all secrets from a text for a reader, such as the error of a lock. */
 export const blankSecrets = (text: string): string => blankSecretShapes(replaceKnown(text, blank));
 
+/** Shortens a text for a reader. Secrets go first, because a part of one could not be recognised later. */
+export function cut(whole: string, most: number): string {
+  const text = blankSecrets(whole);
+  return text.length > most ? `${text.slice(0, most - 1)}…` : text;
+}
+
 /** Like `blankSecrets`, for every text in a JSON value. */
 export const blankSecretsIn = <Value>(value: Value): Value =>
   mapTexts(value, (text, label) => blankSecretShapes(replaceKnown(text, blank, label)));

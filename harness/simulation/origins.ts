@@ -1,5 +1,5 @@
+import { remembered } from "../core/remembered.ts";
 import { findPackage, findPlace, isHoldfastFile, toPath } from "./places.ts";
-import { remembered } from "./remembered.ts";
 
 /** Deep enough to pass through a library and its client. */
 const MOST_FRAMES = 40;

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { SourceMap } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import { remembered } from "../core/remembered.ts";
 import type { StackFrame } from "../results/common-schema.ts";
 import { onDisk } from "./disk.ts";
-import { remembered } from "./remembered.ts";
 
 // A place is `file:line`. The loader keeps the lines of what it translates, so only files that the user has built need a source map.
 

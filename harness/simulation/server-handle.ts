@@ -1,8 +1,8 @@
 import { AsyncResource } from "node:async_hooks";
+import { remembered } from "../core/remembered.ts";
 import { currentSimulation } from "./current-simulation.ts";
 import { Handle } from "./handle.ts";
 import type { Listener, Side, VirtualNetwork } from "./network.ts";
-import { remembered } from "./remembered.ts";
 import { findErrno, SocketHandle, toAddressInfo } from "./sockets.ts";
 import type { VirtualProcess } from "./virtual-time.ts";
 

@@ -3,12 +3,13 @@ import { join } from "node:path";
 import { findSimulation } from "../../harness/api/simulation/find.ts";
 import { COMMAND_FAULTS } from "../../harness/contracts/command-fault.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { MAIN_DATABASE } from "../../harness/simulation/postgres/address.ts";
-import { Backend } from "../../harness/simulation/postgres/backend.ts";
+import { MAIN_DATABASE } from "../../harness/postgres/address.ts";
+import { Backend } from "../../harness/postgres/backend.ts";
+import { makeRunnable } from "../../harness/postgres/data-folder.ts";
+import { findPostgres } from "../../harness/postgres/find.ts";
+import { startPostgres } from "../../harness/postgres/server.ts";
 import { Cluster } from "../../harness/simulation/postgres/cluster.ts";
-import { makeRunnable } from "../../harness/simulation/postgres/data-folder.ts";
-import { findPostgres } from "../../harness/simulation/postgres/find.ts";
-import { startPostgres } from "../../harness/simulation/postgres/server.ts";
+import { IN_LOCKSTEP } from "../../harness/simulation/postgres/variant.ts";
 import { lengthsOf, Strategy, variantsOf } from "../../harness/simulation/search/strategy.ts";
 import { startWatchedProcess } from "../../harness/simulation/simulation-process.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
@@ -61,7 +62,7 @@ async function compare(name: string, peer: string, steps: Step[], atMost: number
 
 async function startServer({ supervisor, ends }: Bench, schema: string) {
   const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
-  const { folder, end } = await startPostgres({ programs, supervisor, kind: "lockstep" });
+  const { folder, end } = await startPostgres({ programs, supervisor, variant: IN_LOCKSTEP });
   ends.push(end);
   const backend = await Backend.open(folder, MAIN_DATABASE);
   await backend.query(schema).finally(() => backend.close());

@@ -6,7 +6,7 @@ import { virtualOptions } from "../../app/virtual/options.ts";
 import { type Resolved, shellCommand } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { learnSecrets } from "../../core/secrets.ts";
-import { resolvePostgresTarget } from "../../simulation/postgres/faults.ts";
+import { resolvePostgresTarget } from "../../postgres/faults.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";

@@ -15,10 +15,10 @@ import {
 import { openTripwire } from "../../core/own-servers/tripwire.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { keepSecret } from "../../core/secrets.ts";
-import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../simulation/postgres/address.ts";
-import { type Gateway, openGateway } from "../../simulation/postgres/gateway.ts";
-import { postgresSetupSchema } from "../../simulation/postgres/setup.ts";
-import { startAndSetUp } from "../../simulation/postgres/start-plain.ts";
+import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
+import { type Gateway, openGateway } from "../../postgres/gateway.ts";
+import { postgresSetupSchema } from "../../postgres/setup.ts";
+import { startAndSetUp } from "../../postgres/start-plain.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { readPostgresSetup } from "./postgres.ts";

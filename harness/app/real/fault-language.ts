@@ -4,13 +4,8 @@ import { impossible } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
+import { keepFittingTargets, namePostgresNode, POSTGRES_RESTART, sparePostgres } from "../../postgres/faults.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import {
-  keepFittingTargets,
-  namePostgresNode,
-  POSTGRES_RESTART,
-  sparePostgres,
-} from "../../simulation/postgres/faults.ts";
 
 export interface AppFaultContext extends PlanContext {
   /** The name of PostgreSQL, which is the node after those of Redis. Undefined: the run has none. */

@@ -2,13 +2,13 @@
 //
 //   worker ─▶ its port of the gateway ─▶ its listener of the proxy ─▶ the exit of the tunnel ─▶ PostgreSQL
 import net from "node:net";
+import type { Accept } from "../../core/wire.ts";
+import { pipe, wireOf } from "../../core/wire.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
 import type { FaultProxy } from "../../faults/proxy/fault-proxy.ts";
-import { definePostgresRestart, refuseLogin } from "../../simulation/postgres/faults.ts";
-import type { Gateway } from "../../simulation/postgres/gateway.ts";
-import { enterTunnel, leaveTunnel } from "../../simulation/postgres/tunnel.ts";
-import { pipe, wireOf } from "../../simulation/real/socket-wire.ts";
-import type { Accept } from "../../simulation/scene/stage.ts";
+import { definePostgresRestart, refuseLogin } from "../../postgres/faults.ts";
+import type { Gateway } from "../../postgres/gateway.ts";
+import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 
 export interface ProxiedPostgres {
   /** Its name in the fault language. */

@@ -9,6 +9,8 @@ import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy
 import { sourceEnvironment } from "../../faults/proxy/owners.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
 import { commandsOfFaults } from "../../faults/redis/needed-commands.ts";
+import { namePostgresNode } from "../../postgres/faults.ts";
+import type { Gateway } from "../../postgres/gateway.ts";
 import { adminClient, roleOf } from "../../redis/admin-client.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { NodeNetwork, RedisNodeHandle } from "../../redis/node-handle.ts";
@@ -16,8 +18,6 @@ import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
-import { namePostgresNode } from "../../simulation/postgres/faults.ts";
-import type { Gateway } from "../../simulation/postgres/gateway.ts";
 import { type StoredWork, storedWork } from "../infer/stored-work.ts";
 import { type ProxiedPostgres, proxyPostgres } from "./postgres.ts";
 

@@ -1,5 +1,5 @@
 // Compares outcomes without their noise: ids, times and tokens. All of this is pure.
-import { remembered } from "../../simulation/remembered.ts";
+import { remembered } from "../../core/remembered.ts";
 import type { Outcome, Row, Table } from "./outcome.ts";
 
 /** The fields whose values are not compared, as `table.column` or `table.column.field`. Whether they are null still counts. */

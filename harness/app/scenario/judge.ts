@@ -1,5 +1,5 @@
 // Says which serial runs a trial may equal, and words the difference from the nearest one. All of this is pure.
-import { cut } from "../../simulation/scene/timeline.ts";
+import { cut } from "../../core/secrets.ts";
 import { type Difference, describeValue, findDifferences, type Masks, nameAnswer, subtract } from "./compare.ts";
 import type { Answer, Outcome } from "./outcome.ts";
 

@@ -1,11 +1,12 @@
 import { dirname } from "node:path";
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
 import type { Sim } from "../../contracts/simulation.ts";
+import { cut } from "../../core/secrets.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
 import { fetchFrom } from "../../simulation/scene/sim.ts";
-import { cut, withoutIds } from "../../simulation/scene/timeline.ts";
+import { withoutIds } from "../../simulation/scene/timeline.ts";
 import type { AppPlan } from "../plan.ts";
 import { quotedLines } from "../program/shell.ts";
 import { Service } from "../virtual/service.ts";

@@ -1,4 +1,4 @@
-import { showStatement } from "../../simulation/postgres/statement-log.ts";
+import { showStatement } from "../../postgres/statement-log.ts";
 import type { Link } from "../../simulation/scene/link.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
 import type { Connection, Inventory } from "./residue.ts";

@@ -8,12 +8,12 @@ import { flag, listOption, redisUrl, shellQuote, text } from "../../core/config/
 import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
+import { type FindPostgresOptions, findInstalledPostgres, HOW_TO_INSTALL } from "../../postgres/find.ts";
 import { findRedis } from "../../redis/find.ts";
 import { thisMachine } from "../../redis/find-system.ts";
 import { findLeftoverRuns, isRunName, type LeftoverSearch, removeLeftoverRun } from "../../redis/leftover-keys.ts";
 import { hasApt } from "../../redis/private-copy.ts";
 import { withExternalServer } from "../../redis/topologies/external.ts";
-import { type FindPostgresOptions, findInstalledPostgres, HOW_TO_INSTALL } from "../../simulation/postgres/find.ts";
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { defineCommand } from "../command.ts";
 

@@ -1,13 +1,13 @@
 import { isDeepStrictEqual } from "node:util";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
+import { remembered } from "../../core/remembered.ts";
 import { scriptCommands } from "../../faults/proxy/network/command-faults.ts";
 import { isScript } from "../../redis/commands.ts";
 import { Calls, noteRequest } from "../../simulation/calls.ts";
 import type { SentRequest } from "../../simulation/match-requests.ts";
 import type { Call } from "../../simulation/quote-source.ts";
 import { RequestParser } from "../../simulation/redis/resp.ts";
-import { remembered } from "../../simulation/remembered.ts";
 import { findHandle } from "../../simulation/sockets.ts";
 import type { World } from "../../simulation/world.ts";
 

@@ -1,6 +1,6 @@
 import type { Finding } from "../../contracts/check.ts";
+import { remembered } from "../../core/remembered.ts";
 import { tagOf } from "../../results/causes.ts";
-import { remembered } from "../../simulation/remembered.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
 import { checkers } from "../checks/registry.ts";

@@ -1,4 +1,4 @@
-import { real } from "./real.ts";
+import { real } from "../../postgres/real.ts";
 import { CLOCK_FILE } from "./shadows.ts";
 
 /** A moment as SQL takes it, to the microsecond. */

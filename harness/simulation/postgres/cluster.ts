@@ -1,13 +1,13 @@
 import { createHash } from "node:crypto";
 import { UnavailableError } from "../../core/errors.ts";
-import { OWN_DATABASE } from "./address.ts";
-import { Backend, LoginError } from "./backend.ts";
+import { OWN_DATABASE } from "../../postgres/address.ts";
+import { Backend, LoginError } from "../../postgres/backend.ts";
+import { DIRECTORY, type Directory, KEPT_PREFIX, readDirectory } from "../../postgres/logins.ts";
+import { loadSqlParser } from "../../postgres/parser.ts";
+import { readField } from "../../postgres/protocol.ts";
+import { quoteName } from "../../postgres/sql-text.ts";
 import { ClockFile } from "./clock.ts";
-import { DIRECTORY, type Directory, KEPT_PREFIX, readDirectory } from "./logins.ts";
-import { loadSqlParser } from "./parser.ts";
-import { readField } from "./protocol.ts";
 import { AS_KEEPER, KEEP } from "./snapshot.ts";
-import { quoteName } from "./sql-text.ts";
 
 /** TRUNCATE leaves dead rows in the catalog, and empty files until a checkpoint. */
 const TIDY_EVERY = 50;

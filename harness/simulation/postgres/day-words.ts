@@ -1,7 +1,7 @@
 // Where a date is expected, the server reads 'now' and 'today' from the real clock. Elsewhere they are usual texts. Only the server can tell which.
-import type { Backend } from "./backend.ts";
-import { encode, isReady, type Row, readType } from "./protocol.ts";
-import { STRING, withoutComments } from "./sql-text.ts";
+import type { Backend } from "../../postgres/backend.ts";
+import { encode, isReady, type Row, readType } from "../../postgres/protocol.ts";
+import { STRING, withoutComments } from "../../postgres/sql-text.ts";
 
 const NOW = /^now(\(\))?$/i;
 const DAY = /^(today|tomorrow|yesterday)$/i;

@@ -1,10 +1,10 @@
 import { createHash } from "node:crypto";
 import { UnavailableError } from "../../core/errors.ts";
-import { SUPERUSER } from "./address.ts";
-import { LoginError } from "./backend.ts";
+import { SUPERUSER } from "../../postgres/address.ts";
+import { LoginError } from "../../postgres/backend.ts";
+import { type Logins, listGivenSettings, listStoredSettings } from "../../postgres/logins.ts";
+import { encode, int32, readStartup } from "../../postgres/protocol.ts";
 import type { Cluster } from "./cluster.ts";
-import { type Logins, listGivenSettings, listStoredSettings } from "./logins.ts";
-import { encode, int32, readStartup } from "./protocol.ts";
 import type { Session } from "./session.ts";
 import { formatTimeout, isTimeoutName, parseTimeoutMs } from "./timeouts.ts";
 

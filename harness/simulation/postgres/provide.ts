@@ -1,16 +1,18 @@
 // The parent's part: it starts the servers of the processes that simulate, which can start no process themselves.
+
 import { HarnessError } from "../../core/errors.ts";
+import { remembered } from "../../core/remembered.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { remembered } from "../remembered.ts";
+import { makeRunnable, type Runnable } from "../../postgres/data-folder.ts";
+import { findPostgres } from "../../postgres/find.ts";
+import { runSetup } from "../../postgres/run-setup.ts";
+import { type PostgresServer, startPostgres } from "../../postgres/server.ts";
+import { NEEDS_POSTGRES } from "../../postgres/setup.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { ProcessOwner, WatchedProcess } from "../simulation-process.ts";
 import type { virtualRunner } from "../virtual/runner.ts";
 import { Cluster } from "./cluster.ts";
-import { makeRunnable, type Runnable } from "./data-folder.ts";
-import { findPostgres } from "./find.ts";
-import { runSetup } from "./run-setup.ts";
-import { type PostgresServer, startPostgres } from "./server.ts";
-import { NEEDS_POSTGRES } from "./setup.ts";
+import { IN_LOCKSTEP, stopClockForSetup } from "./variant.ts";
 
 type Runner = typeof virtualRunner;
 type Child = WatchedProcess<Runner>;
@@ -37,7 +39,7 @@ export function withPostgres(child: Child, simulation: SimulationRef, owner: Pro
       ofRun.delete(key);
       throw error;
     });
-    server = await startPostgres({ programs, supervisor, kind: "lockstep", data });
+    server = await startPostgres({ programs, supervisor, variant: IN_LOCKSTEP, data });
     if (isEnded) server.end();
     await child.call("usePostgres", server.folder);
   };
@@ -70,12 +72,15 @@ async function prepare(
 ): Promise<Prepared> {
   const onProgress = (line: string) => process.stderr.write(`${line}\n`);
   const programs = await makeRunnable(await findPostgres({ supervisor, onProgress }), supervisor);
-  const server = await startPostgres({ programs, supervisor, kind: "lockstep" });
+  const server = await startPostgres({ programs, supervisor, variant: IN_LOCKSTEP });
   const { folder } = server;
   signal.addEventListener("abort", server.end);
   try {
     const { setup, startMs } = await child.call("setUpPostgres", simulation, folder);
-    if (setup) await runSetup(setup, { file: simulation.file, folder, supervisor, signal, startMs });
+    if (setup) {
+      const rewrite = await stopClockForSetup(folder, startMs, simulation.file);
+      await runSetup(setup, { file: simulation.file, folder, supervisor, signal, rewrite });
+    }
     const cluster = await Cluster.open(folder);
     await cluster.keep().finally(() => cluster.close());
     await server.stop();

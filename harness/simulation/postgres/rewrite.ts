@@ -1,6 +1,6 @@
 import type { ColumnDef } from "libpg-query";
-import { applyEdits, type Edit, parseSql, scanSql, type Token } from "./parser.ts";
-import { quoteString } from "./sql-text.ts";
+import { applyEdits, type Edit, parseSql, scanSql, type Token } from "../../postgres/parser.ts";
+import { quoteString } from "../../postgres/sql-text.ts";
 import { findTimeoutInBody, renameTimeouts } from "./timeout-statements.ts";
 
 /** Other texts need no parser. */

@@ -1,8 +1,8 @@
+import type { Backend } from "../../postgres/backend.ts";
+import { type Batch, Batcher } from "../../postgres/batches.ts";
+import { parseSql } from "../../postgres/parser.ts";
+import { readType } from "../../postgres/protocol.ts";
 import type { Side, Way } from "../network.ts";
-import type { Backend } from "./backend.ts";
-import { type Batch, Batcher } from "./batches.ts";
-import { parseSql } from "./parser.ts";
-import { readType } from "./protocol.ts";
 import { Timeouts } from "./timeouts.ts";
 
 /** After DISCARD ALL, such a setting is empty and no longer unknown. So the next client of that backend would see a difference. */

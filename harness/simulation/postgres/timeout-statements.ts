@@ -1,6 +1,6 @@
 // The statements that set or show a timeout. The server gets each timeout as `holdfast.NAME`, which has no effect there.
 import type { VariableSetStmt } from "libpg-query";
-import { type Edit, parseSql, scanSql, type Token } from "./parser.ts";
+import { type Edit, parseSql, scanSql, type Token } from "../../postgres/parser.ts";
 import { formatTimeout, isTimeoutName, parseTimeoutMs, readSetValue } from "./timeouts.ts";
 
 const BEFORE_A_SETTING = /^(set|reset|show|local|session)$/;

@@ -1,5 +1,5 @@
 import type { TransactionStmt, VariableSetStmt } from "libpg-query";
-import { parseSql } from "./parser.ts";
+import { parseSql } from "../../postgres/parser.ts";
 
 /** The server would count these in real time. So it gets them under another name, and they run as virtual timers. */
 export const TIMEOUT_NAMES = [

@@ -4,9 +4,10 @@ import type { Duplex, Readable } from "node:stream";
 import { UnavailableError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { type Supervisor, spawnForeign } from "../../core/supervisor/parent.ts";
+import type { Accept } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { confinement } from "../confinement.ts";
-import type { Accept, Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
+import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
 import { FILES, NOTICES, type Notice, type Order, type Preparation } from "./program/messages.ts";
 import { serveFiles } from "./shared-files.ts";
 

@@ -1,17 +1,19 @@
 import { once } from "node:events";
 import net from "node:net";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import type { Accept, Wire } from "../../core/wire.ts";
+import { pipe, wireOf } from "../../core/wire.ts";
 import type { ClockChange, ProcessFaultDefinition } from "../../faults/fault.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { installWallClock } from "../../faults/wall-clock.ts";
+import { namePostgresNode } from "../../postgres/faults.ts";
+import { startPlainPostgres } from "../../postgres/start-plain.ts";
+import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { arrangeReplication } from "../../redis/node-handle.ts";
 import { startNodes } from "../../redis/topologies/topology.ts";
-import { namePostgresNode } from "../postgres/faults.ts";
-import { startPlainPostgres } from "../postgres/start-plain.ts";
-import { enterTunnel, leaveTunnel } from "../postgres/tunnel.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import { loadDefinition, type SimulationRef } from "../scene/definition.ts";
 import { type InjectionTarget, injectFaults } from "../scene/injection.ts";
@@ -19,16 +21,7 @@ import type { Observed } from "../scene/observed.ts";
 import { findReplicas, ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { listVariables, perform } from "../scene/sim.ts";
-import type {
-  Accept,
-  InjectedWorker,
-  Launch,
-  ProcessEvents,
-  Stage,
-  StagedPostgres,
-  StagedProcess,
-  Wire,
-} from "../scene/stage.ts";
+import type { InjectedWorker, Launch, ProcessEvents, Stage, StagedPostgres, StagedProcess } from "../scene/stage.ts";
 import { TEST } from "../scene/traffic.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
@@ -37,7 +30,6 @@ import { RealProcess } from "./child.ts";
 import { asSimulation, asStage, confineProcess, isStageWork, withOwnWork } from "./confine.ts";
 import { realHost, warmUp } from "./host.ts";
 import { type Greeting, LOOPBACK, redirectSockets } from "./redirect.ts";
-import { pipe, wireOf } from "./socket-wire.ts";
 import { type TryOut, watchTryOut } from "./try-out.ts";
 
 export interface RealOrder {

@@ -1,7 +1,8 @@
 import { GRACE_MS } from "../../contracts/command-fault.ts";
 import type { ProcessExit } from "../../contracts/simulation.ts";
+import type { Accept } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
-import type { Accept, InjectedWorker, Launch, Stage, StagedProcess } from "./stage.ts";
+import type { InjectedWorker, Launch, Stage, StagedProcess } from "./stage.ts";
 
 const RESTART_MS = 500;
 

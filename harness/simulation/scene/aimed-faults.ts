@@ -1,7 +1,7 @@
 import { type CommandFault, DOWN_MS } from "../../contracts/command-fault.ts";
-import { ERRORS } from "../postgres/errors.ts";
-import { canFail, makeFailingQuery } from "../postgres/faults.ts";
-import { encodeError, type SqlError } from "../postgres/protocol.ts";
+import { ERRORS } from "../../postgres/errors.ts";
+import { canFail, makeFailingQuery } from "../../postgres/faults.ts";
+import { encodeError, type SqlError } from "../../postgres/protocol.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
 import type { Link } from "./link.ts";

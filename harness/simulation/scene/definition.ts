@@ -4,7 +4,7 @@ import { defineScenario } from "../../contracts/app-scenario.ts";
 import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
 import { defineSimulation, type Sim, type SimulationDefinition } from "../../contracts/simulation.ts";
 import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
-import { postgresSetupSchema } from "../postgres/setup.ts";
+import { postgresSetupSchema } from "../../postgres/setup.ts";
 import { type AppInVirtualTime, loadAppDriver } from "./app-driver.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 import { assertionAt, placeIn, watchedAssert } from "./properties.ts";

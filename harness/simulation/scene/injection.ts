@@ -11,7 +11,7 @@ import {
   namePostgresNode,
   resolvePostgresTarget,
   sparePostgres,
-} from "../postgres/faults.ts";
+} from "../../postgres/faults.ts";
 import type { Scene } from "./scene.ts";
 import type { InjectedWorker } from "./stage.ts";
 

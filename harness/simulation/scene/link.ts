@@ -1,15 +1,15 @@
 import { type CommandFault, fateOfCommand } from "../../contracts/command-fault.ts";
-import { blankSecretShapes } from "../../core/secrets.ts";
+import { blankSecretShapes, cut } from "../../core/secrets.ts";
+import type { Accept, Wire } from "../../core/wire.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
+import { type Batch, Batcher } from "../../postgres/batches.ts";
+import { classifyStatement, StatementLog } from "../../postgres/statement-log.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { noteRequest } from "../calls.ts";
 import type { SentRequest } from "../match-requests.ts";
-import { type Batch, Batcher } from "../postgres/batches.ts";
-import { classifyStatement, StatementLog } from "../postgres/statement-log.ts";
 import { RequestParser } from "../redis/resp.ts";
 import type { Actor } from "./actor.ts";
-import type { Accept, Wire } from "./stage.ts";
-import { cut, kindOfCommand, shownCommand, shownReply, withoutIds } from "./timeline.ts";
+import { kindOfCommand, shownCommand, shownReply, withoutIds } from "./timeline.ts";
 
 /** One direction of a link. While it is held, everything waits, and keeps its order. */
 class Gate {

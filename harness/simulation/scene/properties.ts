@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { inspect, stripVTControlCharacters } from "node:util";
+import { remembered } from "../../core/remembered.ts";
+import { cut } from "../../core/secrets.ts";
 import { callerOf } from "../caller.ts";
 import { findOwnPlace, findPackage, parseFrames } from "../places.ts";
-import { remembered } from "../remembered.ts";
-import { cut } from "./timeline.ts";
 
 /** The properties that every simulation has. */
 export const ENDS = "the simulation runs to its end";

@@ -3,7 +3,7 @@ import { inspect, stripVTControlCharacters } from "node:util";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
-import { blankSecretsIn } from "../../core/secrets.ts";
+import { blankSecretsIn, cut } from "../../core/secrets.ts";
 import { looksLikeError } from "../../core/words.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { Support } from "../../verdict/evidence.ts";
@@ -19,7 +19,7 @@ import { nameReference, ReferencesNeeded } from "./references.ts";
 import type { Stage } from "./stage.ts";
 import { Steering } from "./steering.ts";
 import { Switchboard } from "./switchboard.ts";
-import { cut, type RecordedEntry, Timeline, withTitles } from "./timeline.ts";
+import { type RecordedEntry, Timeline, withTitles } from "./timeline.ts";
 import { TEST, Traffic } from "./traffic.ts";
 
 /** The error that ended a process is looked for in so many of its lines. */

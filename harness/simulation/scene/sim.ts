@@ -7,7 +7,7 @@ import type { ProcessGroup, Sim, SimDuration, SimulationDefinition, SpawnOptions
 import { parseDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { learnSecrets } from "../../core/secrets.ts";
-import { POSTGRES_ENVIRONMENT } from "../postgres/address.ts";
+import { POSTGRES_ENVIRONMENT } from "../../postgres/address.ts";
 import { Actor, type ActorOptions } from "./actor.ts";
 import { answerWith } from "./http.ts";
 import { resolveFile } from "./loader.ts";

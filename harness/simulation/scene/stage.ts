@@ -1,19 +1,8 @@
 import type { ProcessExit } from "../../contracts/simulation.ts";
+import type { Accept, Wire } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { RedisLayout } from "./redis-layout.ts";
-
-/** One end of a connection. The other end calls these functions. */
-export interface Wire {
-  receive(bytes: Buffer): void;
-  /** Calls back when this end has read all that it has received. Absent: it reads at once. */
-  whenRead?: ((callback: () => void) => void) | undefined;
-  finished(): void;
-  lost(): void;
-}
-
-/** Accepts a connection, and returns its own end. */
-export type Accept = (client: Wire) => Wire;
 
 export interface Launch {
   name: string;

@@ -1,13 +1,14 @@
 import { LOCAL, nameAddress } from "../../core/host-names.ts";
+import { remembered } from "../../core/remembered.ts";
+import type { Accept, Wire } from "../../core/wire.ts";
+import { POSTGRES_PORT } from "../../postgres/address.ts";
+import { refuseLogin } from "../../postgres/faults.ts";
+import { isPostgres } from "../../postgres/protocol.ts";
 import { makeStandInAddress } from "../names.ts";
-import { POSTGRES_PORT } from "../postgres/address.ts";
-import { refuseLogin } from "../postgres/faults.ts";
-import { isPostgres } from "../postgres/protocol.ts";
-import { remembered } from "../remembered.ts";
 import type { Actor } from "./actor.ts";
 import { isHttp, isResp, Link, type LinkEnds, type LinkWatcher } from "./link.ts";
 import { FIRST_ADDRESS } from "./redis-layout.ts";
-import type { Accept, Stage, Wire } from "./stage.ts";
+import type { Stage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
 
 export const REDIS_PORTS = new Set([6379, 6380]);

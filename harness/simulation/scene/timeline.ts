@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
-import { blankSecrets } from "../../core/secrets.ts";
+import { remembered } from "../../core/remembered.ts";
+import { blankSecrets, cut } from "../../core/secrets.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import { remembered } from "../remembered.ts";
 
 /** Commands by which a client opens and closes its connection. No fault is aimed at them. */
 const HANDSHAKE = new Set(["HELLO", "CLIENT", "INFO", "SELECT", "AUTH", "QUIT"]);
@@ -70,12 +70,6 @@ function shownValue(bytes: string): string {
   const text = blankSecrets(Buffer.from(bytes.slice(0, LONGEST_SECRET), "latin1").toString()).slice(0, 200);
   if (/[\p{Cc}\uFFFD]/u.test(text)) return `(${bytes.length} bytes)`;
   return /^[\da-f-]{24,}$/.test(text) ? `${text.slice(0, 6)}…` : cut(text, 32);
-}
-
-/** Secrets go first, because a part of one could not be recognised later. */
-export function cut(whole: string, most: number): string {
-  const text = blankSecrets(whole);
-  return text.length > most ? `${text.slice(0, most - 1)}…` : text;
 }
 
 /** An entry with what only the choice of the excerpt needs. */

@@ -5,14 +5,14 @@ import {
   effectOf,
   nameFault,
 } from "../../contracts/command-fault.ts";
+import { remembered } from "../../core/remembered.ts";
 import { blankSecretShapes } from "../../core/secrets.ts";
+import type { Batch } from "../../postgres/batches.ts";
+import { canFail } from "../../postgres/faults.ts";
 import { readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import type { Batch } from "../postgres/batches.ts";
-import { canFail } from "../postgres/faults.ts";
 import { commandHasFlag } from "../redis/commands/command.ts";
 import type { CommandLine } from "../redis/model.ts";
-import { remembered } from "../remembered.ts";
 import { canStrike, type SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";

@@ -3,8 +3,8 @@ import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
+import { remembered } from "../../core/remembered.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
-import { remembered } from "../remembered.ts";
 
 const optionsSchema = z.object({
   target: z.string().nullish(),

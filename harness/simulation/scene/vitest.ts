@@ -1,8 +1,8 @@
 import { createRequire } from "node:module";
 import { UsageError } from "../../core/errors.ts";
+import { remembered } from "../../core/remembered.ts";
 import { callerOf } from "../caller.ts";
 import { onDisk } from "../disk.ts";
-import { remembered } from "../remembered.ts";
 import { type LoaderHost, resolveFile } from "./loader.ts";
 import { placeIn } from "./properties.ts";
 

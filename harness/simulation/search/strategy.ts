@@ -8,9 +8,9 @@ import {
   writeFault,
 } from "../../contracts/command-fault.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
+import { remembered } from "../../core/remembered.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { FindingKey } from "../../verdict/finding-key.ts";
-import { remembered } from "../remembered.ts";
 import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
 import { drawOvertaking } from "./overtaking.ts";
 import { Repeats } from "./repeats.ts";

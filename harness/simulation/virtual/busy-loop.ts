@@ -1,7 +1,7 @@
 import { relative } from "node:path";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { remembered } from "../../core/remembered.ts";
 import { findOwnPlace, isHoldfastFile } from "../places.ts";
-import { remembered } from "../remembered.ts";
 import type { Scene } from "../scene/scene.ts";
 import { withTitles } from "../scene/timeline.ts";
 import type { VirtualProcess, VirtualTime } from "../virtual-time.ts";

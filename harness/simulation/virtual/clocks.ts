@@ -1,7 +1,7 @@
 import perfHooks, { type PerformanceEntry } from "node:perf_hooks";
+import { remembered } from "../../core/remembered.ts";
 import { currentSimulation } from "../current-simulation.ts";
 import { replace } from "../escapes.ts";
-import { remembered } from "../remembered.ts";
 import { makeHrtime } from "../replace-globals.ts";
 import type { VirtualTime } from "../virtual-time.ts";
 import { currentProgram } from "./process-globals.ts";

@@ -1,5 +1,5 @@
 // The process in which simulations run in virtual time.
-import "../postgres/real.ts";
+import "../../postgres/real.ts";
 import { learnProjectSecrets } from "../../core/env-files.ts";
 import { PROGRAM_ESCAPES } from "../scene/program-escapes.ts";
 import { serve } from "../serve.ts";

@@ -1,5 +1,5 @@
 import { sourceAddress } from "../../faults/proxy/sources.ts";
-import { namePostgresNode } from "../postgres/faults.ts";
+import { namePostgresNode } from "../../postgres/faults.ts";
 import { SimulatedProxy } from "../proxy.ts";
 import { injectFaults } from "../scene/injection.ts";
 import { simulatedFault } from "../server-faults.ts";

@@ -1,4 +1,4 @@
-import { remembered } from "../remembered.ts";
+import { remembered } from "../../core/remembered.ts";
 import { ReplicatingNode } from "../replication.ts";
 import type { VirtualStage } from "./stage.ts";
 

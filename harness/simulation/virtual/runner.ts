@@ -1,10 +1,10 @@
 import { UnavailableError, UsageError } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
+import { backendCpu } from "../../postgres/backend.ts";
+import { NEEDS_POSTGRES, type PostgresSetup } from "../../postgres/setup.ts";
 import { Calls } from "../calls.ts";
 import { debuggee, stopAt } from "../debugger.ts";
-import { backendCpu } from "../postgres/backend.ts";
 import { Cluster } from "../postgres/cluster.ts";
-import { NEEDS_POSTGRES, type PostgresSetup } from "../postgres/setup.ts";
 import { neededAddons } from "../scene/addons.ts";
 import { type CheckedOptions, loadDefinition, optionsOf, type SimulationRef } from "../scene/definition.ts";
 import { filesLoaded } from "../scene/loader.ts";

@@ -1,11 +1,12 @@
 import { createRequire } from "node:module";
 import { describeFault } from "../../contracts/command-fault.ts";
 import { Random } from "../../core/random-stream.ts";
+import type { Accept, Wire } from "../../core/wire.ts";
+import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
 import type { Cluster } from "../postgres/cluster.ts";
 import { Lockstep } from "../postgres/lockstep.ts";
-import { enterTunnel, leaveTunnel } from "../postgres/tunnel.ts";
 import { NotSimulatedError, type Trouble } from "../redis/commands/server.ts";
 import type { CommandTable } from "../redis/commands/table.ts";
 import type { ReplicatingNode } from "../replication.ts";
@@ -16,16 +17,7 @@ import type { RunOrder } from "../scene/observed.ts";
 import { ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { listVariables } from "../scene/sim.ts";
-import type {
-  Accept,
-  InjectedWorker,
-  Launch,
-  ProcessEvents,
-  Stage,
-  StagedPostgres,
-  StoredKey,
-  Wire,
-} from "../scene/stage.ts";
+import type { InjectedWorker, Launch, ProcessEvents, Stage, StagedPostgres, StoredKey } from "../scene/stage.ts";
 import { withTitles } from "../scene/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { withTransports } from "../scene/transports.ts";

@@ -1,9 +1,9 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { makeRunnable } from "../../../harness/simulation/postgres/data-folder.ts";
-import { findPostgres } from "../../../harness/simulation/postgres/find.ts";
-import { startPostgres } from "../../../harness/simulation/postgres/server.ts";
+import { makeRunnable } from "../../../harness/postgres/data-folder.ts";
+import { findPostgres } from "../../../harness/postgres/find.ts";
+import { startPostgres } from "../../../harness/postgres/server.ts";
 import { readFixture, simulationWith, startOwner, startSimulation } from "../../e2e/simulations/postgres.ts";
 
 const BEHAVIOURS = [
@@ -28,7 +28,7 @@ describe("15 races, waits and timeouts", () => {
   test("on a plain server", async () => {
     const { supervisor } = await startOwner();
     const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
-    const server = await startPostgres({ programs, supervisor, kind: "plain" });
+    const server = await startPostgres({ programs, supervisor });
     onTestFinished(server.end);
     const env = { PGHOST: server.folder, PGUSER: "postgres", PGDATABASE: "app" };
     const args = ["test/fixtures/simulation/postgres/behaviours.mjs", "plain"];

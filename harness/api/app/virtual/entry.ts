@@ -4,7 +4,7 @@ import type { AppPlan } from "../../../app/plan.ts";
 import { runScenarioTrial } from "../../../app/scenario/trial.ts";
 import { runVirtualTrial } from "../../../app/virtual/trial.ts";
 import { fillSecretsIn } from "../../../core/config/secret-variables.ts";
-import { remembered } from "../../../simulation/remembered.ts";
+import { remembered } from "../../../core/remembered.ts";
 import type { AppDriver } from "../../../simulation/scene/app-driver.ts";
 import { readPostgresSetup } from "../postgres.ts";
 import { readVirtualPlan } from "./read-options.ts";

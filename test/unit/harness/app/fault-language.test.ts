@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { expandAppFaults, makeFaultContext } from "../../../../harness/app/real/fault-language.ts";
 import { readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
-import { resolvePostgresTarget } from "../../../../harness/simulation/postgres/faults.ts";
+import { resolvePostgresTarget } from "../../../../harness/postgres/faults.ts";
 
 function listTargets(written: string, hasPostgres = true) {
   const context = makeFaultContext({ workers: 1, topology: "single", hasPostgres, roundMs: 60_000 });

@@ -3,7 +3,7 @@ import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS, writeFault } from "../../../.
 import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../../../harness/faults/registry.ts";
-import { definePostgresRestart } from "../../../../harness/simulation/postgres/faults.ts";
+import { definePostgresRestart } from "../../../../harness/postgres/faults.ts";
 import { variantsOf } from "../../../../harness/simulation/search/strategy.ts";
 
 const context = {

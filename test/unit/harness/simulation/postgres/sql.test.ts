@@ -1,12 +1,8 @@
 import { expect, test } from "vitest";
-import {
-  chooseMigrations,
-  cutDownPart,
-  listPrograms,
-} from "../../../../../harness/simulation/postgres/migration-files.ts";
-import { loadSqlParser } from "../../../../../harness/simulation/postgres/parser.ts";
+import { chooseMigrations, cutDownPart, listPrograms } from "../../../../../harness/postgres/migration-files.ts";
+import { loadSqlParser } from "../../../../../harness/postgres/parser.ts";
+import { findEndOfStatement } from "../../../../../harness/postgres/sql-text.ts";
 import { rewriteForVirtualTime } from "../../../../../harness/simulation/postgres/rewrite.ts";
-import { findEndOfStatement } from "../../../../../harness/simulation/postgres/sql-text.ts";
 import { Timeouts } from "../../../../../harness/simulation/postgres/timeouts.ts";
 
 await loadSqlParser();

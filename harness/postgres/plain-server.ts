@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import type { Wire } from "../scene/stage.ts";
+import type { Wire } from "../core/wire.ts";
 import { OWN_DATABASE, socketIn } from "./address.ts";
 import { Backend } from "./backend.ts";
 import { type Batch, Batcher, ReplyCutter } from "./batches.ts";

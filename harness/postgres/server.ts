@@ -1,10 +1,9 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { UnavailableError } from "../../core/errors.ts";
-import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { copyData, makeServerFolder, type Runnable } from "./data-folder.ts";
-import { DEFAULT_DEADLOCK_MS, formatTimeout, TIMEOUT_NAMES } from "./timeouts.ts";
+import { UnavailableError } from "../core/errors.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
+import { copyData, makeServerFolder, type Runnable, type ServerVariant } from "./data-folder.ts";
 
 /** Debian's server reads the zones of the system. Without them, as in a bare container, it knows only GMT. */
 const TIME_ZONE = existsSync("/usr/share/zoneinfo/UTC") ? "UTC" : "GMT";
@@ -14,15 +13,6 @@ const SETTINGS =
   `listen_addresses= fsync=off synchronous_commit=off full_page_writes=off wal_level=minimal max_wal_senders=0
   max_logical_replication_workers=0 checkpoint_timeout=1d max_wal_size=64MB shared_buffers=16MB max_connections=300 timezone=${TIME_ZONE} jit=off
   update_process_title=off dynamic_shared_memory_type=mmap log_min_messages=log log_checkpoints=off`.split(/\s+/);
-
-/** Nothing happens by itself, or by the real clock. */
-const IN_LOCKSTEP = [
-  ..."autovacuum=off max_parallel_workers_per_gather=0 max_parallel_maintenance_workers=0".split(" "),
-  ..."synchronize_seqscans=off deadlock_timeout=1d".split(" "),
-  ...TIMEOUT_NAMES.map(
-    (name) => `holdfast.${name}=${formatTimeout(name === "deadlock_timeout" ? DEFAULT_DEADLOCK_MS : 0)}`,
-  ),
-];
 
 /**
  * When its input ends, even by `kill -9` of the harness, this shell ends the server and removes the folder. After a line, it keeps the folder.
@@ -52,17 +42,17 @@ export interface PostgresServer {
 export interface ServerOptions {
   programs: Runnable;
   supervisor: Supervisor;
-  /** `lockstep`: for virtual time. `plain`: PostgreSQL as it comes, with the true time. */
-  kind: "lockstep" | "plain";
-  /** The data folder of a stopped server of the same kind. Default: one empty database. */
+  /** Default: PostgreSQL as it comes. */
+  variant?: ServerVariant;
+  /** The data folder of a stopped server of the same variant. Default: one empty database. */
   data?: string | undefined;
 }
 
 /** Starts a private server, which listens only on a socket in a folder of its own. It ends with this process at the latest. */
-export async function startPostgres({ programs, supervisor, kind, data }: ServerOptions): Promise<PostgresServer> {
+export async function startPostgres({ programs, supervisor, variant, data }: ServerOptions): Promise<PostgresServer> {
   const folder = makeServerFolder(programs, supervisor);
-  await copyData(programs, folder, kind, data);
-  const settings = [...SETTINGS, ...(kind === "lockstep" ? IN_LOCKSTEP : [])].flatMap((setting) => ["-c", setting]);
+  await copyData(programs, folder, variant, data);
+  const settings = [...SETTINGS, ...(variant?.settings ?? [])].flatMap((setting) => ["-c", setting]);
   const { user, env, bin } = programs;
   const keeper = spawn("sh", ["-c", KEEPER, "sh", folder, `${bin}/postgres`, ...settings], {
     ...user,

@@ -1,4 +1,4 @@
-import { UnavailableError } from "../../core/errors.ts";
+import { UnavailableError } from "../core/errors.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import type { Backend } from "./backend.ts";
 

@@ -1,5 +1,4 @@
-import type { Supervisor } from "../../core/supervisor/parent.ts";
-import type { StagedPostgres } from "../scene/stage.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
 import { makeRunnable } from "./data-folder.ts";
 import { findPostgres } from "./find.ts";
 import { PlainServer } from "./plain-server.ts";
@@ -13,7 +12,7 @@ export async function startPlainPostgres(
   file: string,
   supervisor: Supervisor,
   fail: (error: Error) => void,
-): Promise<StagedPostgres & { end(): void }> {
+): Promise<PlainServer & { end(): void }> {
   const { folder, end } = await startAndSetUp(setup, file, supervisor);
   return Object.assign(await PlainServer.open(folder, { fail }), { end });
 }
@@ -25,7 +24,7 @@ export async function startAndSetUp(
   signal?: AbortSignal,
 ): Promise<PostgresServer> {
   const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
-  const server = await startPostgres({ programs, supervisor, kind: "plain" });
+  const server = await startPostgres({ programs, supervisor });
   // Without its server, a setup of SQL files ends, too.
   signal?.addEventListener("abort", server.end);
   try {

@@ -1,7 +1,8 @@
 // The fault proxy understands only RESP. So for `sim.inject`, each batch passes it as one command, and its reply as one reply.
-import { encodeRequest, requestArguments } from "../../faults/proxy/resp/command.ts";
-import { ReplyFramer, RequestFramer } from "../../faults/proxy/resp/framers.ts";
-import type { Accept, Wire } from "../scene/stage.ts";
+
+import type { Accept, Wire } from "../core/wire.ts";
+import { encodeRequest, requestArguments } from "../faults/proxy/resp/command.ts";
+import { ReplyFramer, RequestFramer } from "../faults/proxy/resp/framers.ts";
 import { Batcher, ReplyCutter } from "./batches.ts";
 import { classifyStatement } from "./statement-log.ts";
 

@@ -2,12 +2,11 @@ import { execFile } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { chownSync, existsSync, mkdirSync, renameSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import { UnavailableError } from "../../core/errors.ts";
-import { cacheFolder } from "../../core/folders.ts";
-import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { UnavailableError } from "../core/errors.ts";
+import { cacheFolder } from "../core/folders.ts";
+import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import type { PostgresInstallation } from "./find.ts";
-import { CLOCK_FILE, SHADOWS } from "./shadows.ts";
 
 /** The programs of PostgreSQL, and how to run them. */
 export interface Runnable {
@@ -18,6 +17,16 @@ export interface Runnable {
   /** The same for the same programs, wherever they lie now. */
   identity: string;
   supervisor: Supervisor;
+}
+
+/** How a server differs from PostgreSQL as it comes. */
+export interface ServerVariant {
+  /** Each as `name=value`. */
+  settings: readonly string[];
+  /** Runs in the templates, and so holds in every database. */
+  templateSql: string;
+  /** The name of an empty file to make in the data folder. */
+  emptyFile: string;
 }
 
 type Call = Partial<Pick<Runnable, "env" | "user" | "supervisor">> & { input?: string };
@@ -77,17 +86,16 @@ const ENGLISH = ["--locale-provider=icu", "--icu-locale=en-US"];
 export async function copyData(
   programs: Runnable,
   folder: string,
-  kind: "lockstep" | "plain",
+  variant: ServerVariant | undefined,
   source: string | undefined,
 ): Promise<void> {
   const { supervisor } = programs;
   const data = join(folder, "data");
-  const shadows = kind === "lockstep" ? SHADOWS : "";
-  const hash = createHash("sha1").update([programs.identity, ...INITDB, ...ENGLISH, shadows].join());
+  const hash = createHash("sha1").update([programs.identity, ...INITDB, ...ENGLISH, variant?.templateSql].join());
   const cached = join(cacheFolder(), "postgres-data", hash.digest("hex").slice(0, 16));
   if (source !== undefined || existsSync(cached))
     return void (await run("cp", ["-a", source ?? cached, data], { supervisor }));
-  await initialise(programs, data, shadows);
+  await initialise(programs, data, variant);
   const fresh = `${cached}.making-${randomBytes(4).toString("hex")}`;
   supervisor.ownFolder(fresh);
   try {
@@ -101,17 +109,18 @@ export async function copyData(
   supervisor.disownFolder(fresh);
 }
 
-async function initialise(programs: Runnable, data: string, shadows: string): Promise<void> {
+async function initialise(programs: Runnable, data: string, variant: ServerVariant | undefined): Promise<void> {
   const initdb = (more: readonly string[]) =>
     run(join(programs.bin, "initdb"), ["-D", data, ...INITDB, ...more], programs);
   await initdb(ENGLISH).catch(() => initdb([]));
   const alone = ["--single", "-F", "-j", "-c", "exit_on_error=on", "-D", data];
   const runSql = (database: string, input: string) =>
     run(join(programs.bin, "postgres"), [...alone, database], { ...programs, input });
-  if (shadows) {
-    for (const template of ["template0", "template1"]) await runSql(template, shadows.replace(/\n+/g, "\n"));
-    writeFileSync(join(data, CLOCK_FILE), "");
-    if (programs.user) chownSync(join(data, CLOCK_FILE), programs.user.uid, programs.user.gid);
+  if (variant) {
+    const { templateSql, emptyFile } = variant;
+    for (const template of ["template0", "template1"]) await runSql(template, templateSql.replace(/\n+/g, "\n"));
+    writeFileSync(join(data, emptyFile), "");
+    if (programs.user) chownSync(join(data, emptyFile), programs.user.uid, programs.user.gid);
   }
   await runSql(OWN_DATABASE, `create database ${MAIN_DATABASE}`);
 }

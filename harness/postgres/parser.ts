@@ -1,6 +1,6 @@
 // PostgreSQL's own scanner and parser, as WebAssembly.
 import type * as PgQuery from "libpg-query";
-import { remembered } from "../remembered.ts";
+import { remembered } from "../core/remembered.ts";
 
 export interface Token {
   text: string;

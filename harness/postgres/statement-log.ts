@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
-import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import { remembered } from "../remembered.ts";
-import { cut } from "../scene/timeline.ts";
+import { remembered } from "../core/remembered.ts";
+import { cut } from "../core/secrets.ts";
+import type { TimelineEntry } from "../results/simulation-schema.ts";
 import { type Batch, ReplyCutter } from "./batches.ts";
 import { readBoundValues, readColumnTypes, readField, readTexts, readType, readValues } from "./protocol.ts";
 import { STRING, withoutComments } from "./sql-text.ts";

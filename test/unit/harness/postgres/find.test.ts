@@ -2,9 +2,9 @@ import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
-import { examinePostgres } from "../../../../../harness/cli/commands/doctor.ts";
-import { findPostgres } from "../../../../../harness/simulation/postgres/find.ts";
-import { fakeSystem } from "../../redis/fake-system.ts";
+import { examinePostgres } from "../../../../harness/cli/commands/doctor.ts";
+import { findPostgres } from "../../../../harness/postgres/find.ts";
+import { fakeSystem } from "../redis/fake-system.ts";
 
 let cache: string;
 let versionsFolder: string;

@@ -1,7 +1,7 @@
-import { endsOf, type PlannedFault } from "../../contracts/fault.ts";
-import type { FaultDefinition, ProcessFaultDefinition } from "../../faults/fault.ts";
-import type { FaultPlan } from "../../faults/plan-language/fault-plan.ts";
-import type { Wire } from "../scene/stage.ts";
+import { endsOf, type PlannedFault } from "../contracts/fault.ts";
+import type { Wire } from "../core/wire.ts";
+import type { FaultDefinition, ProcessFaultDefinition } from "../faults/fault.ts";
+import type { FaultPlan } from "../faults/plan-language/fault-plan.ts";
 import type { Batch } from "./batches.ts";
 import { ERRORS } from "./errors.ts";
 import { asksForEncryption, encode, encodeError, type SqlError } from "./protocol.ts";

@@ -1,8 +1,8 @@
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { basename, join } from "node:path";
-import { UsageError } from "../../core/errors.ts";
-import { readTextFile } from "../../core/text-file.ts";
-import { remembered } from "../remembered.ts";
+import { UsageError } from "../core/errors.ts";
+import { remembered } from "../core/remembered.ts";
+import { readTextFile } from "../core/text-file.ts";
 import { MAIN_DATABASE } from "./address.ts";
 import type { Backend } from "./backend.ts";
 import { chooseMigrations, cutDownPart, listPrograms } from "./migration-files.ts";

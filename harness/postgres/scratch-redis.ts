@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import net from "node:net";
-import type { PrivateServer } from "../../core/own-servers/addresses.ts";
-import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
-import type { RedisServer } from "../../redis/server.ts";
+import type { PrivateServer } from "../core/own-servers/addresses.ts";
+import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
+import type { RedisServer } from "../redis/server.ts";
 
 const LOOPBACK = "127.0.0.1";
 
@@ -16,8 +16,8 @@ export async function openScratchRedis(
 ): Promise<{ address: PrivateServer; close(): Promise<void> }> {
   let starting: Promise<RedisServer> | undefined;
   const start = async () => {
-    const { findRedis } = await import("../../redis/find.ts");
-    const { startRedisServer } = await import("../../redis/server.ts");
+    const { findRedis } = await import("../redis/find.ts");
+    const { startRedisServer } = await import("../redis/server.ts");
     const redis = await findRedis({ supervisor });
     return await startRedisServer({ redis, supervisor, folder: makeOwnedFolder(supervisor), name: "setup" });
   };

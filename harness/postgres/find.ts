@@ -1,11 +1,11 @@
 import { existsSync, readdirSync, realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
-import { cacheFolder } from "../../core/folders.ts";
-import { requireSignals } from "../../core/platform.ts";
-import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { type FindSystem, type FoundHow, onPath, thisMachine } from "../../redis/find-system.ts";
-import { findPrivateCopy, hasApt, makePrivateCopy, type Recipe } from "../../redis/private-copy.ts";
+import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
+import { cacheFolder } from "../core/folders.ts";
+import { requireSignals } from "../core/platform.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
+import { type FindSystem, type FoundHow, onPath, thisMachine } from "../redis/find-system.ts";
+import { findPrivateCopy, hasApt, makePrivateCopy, type Recipe } from "../redis/private-copy.ts";
 
 const OLDEST_MAJOR = 14;
 /** Debian keeps the programs of each version here, and not on PATH. */

@@ -1,12 +1,12 @@
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
-import { learnProjectSecrets } from "../../core/env-files.ts";
-import { UsageError } from "../../core/errors.ts";
-import { checkOwnAddresses, findOwnAddresses, redirectAddresses } from "../../core/own-servers/own-servers.ts";
-import { openTripwire } from "../../core/own-servers/tripwire.ts";
-import { blankSecrets, keepSecret } from "../../core/secrets.ts";
-import { endForeign, type Supervisor, spawnForeign } from "../../core/supervisor/parent.ts";
+import { learnProjectSecrets } from "../core/env-files.ts";
+import { UsageError } from "../core/errors.ts";
+import { checkOwnAddresses, findOwnAddresses, redirectAddresses } from "../core/own-servers/own-servers.ts";
+import { openTripwire } from "../core/own-servers/tripwire.ts";
+import { blankSecrets, keepSecret } from "../core/secrets.ts";
+import { endForeign, type Supervisor, spawnForeign } from "../core/supervisor/parent.ts";
 import { openGateway } from "./gateway.ts";
 import { openScratchRedis } from "./scratch-redis.ts";
 
