@@ -15,13 +15,39 @@ export type Accept = (client: Wire) => Wire;
 
 export const wireOf = (socket: Socket): Wire => ({
   receive: (bytes) => void socket.write(bytes),
+  whenRead: (callback) => whenDrained(socket, callback),
   finished: () => void socket.end(),
   // A reset would discard what the other end has not read yet.
   lost: () => socket.destroySoon(),
 });
 
+export function whenDrained(socket: Socket | undefined, callback: () => void): void {
+  const done = () => {
+    socket?.off("drain", done).off("close", done);
+    callback();
+  };
+  if (socket?.writableNeedDrain) socket.on("drain", done).on("close", done);
+  else callback();
+}
+
+/** A socket is read at most this far ahead of the wire that gets its bytes. */
+const READ_AHEAD_BYTES = 256 * 1024;
+
+/** Passes the bytes of a socket on, no faster than they are read. */
+export function passBytes(socket: Socket, to: Wire): void {
+  let unreadBytes = 0;
+  socket.on("data", (bytes: Buffer) => {
+    to.receive(bytes);
+    unreadBytes += bytes.length;
+    if (unreadBytes < READ_AHEAD_BYTES || !to.whenRead) return;
+    unreadBytes = 0;
+    socket.pause();
+    to.whenRead(() => socket.resume());
+  });
+}
+
 export function pipe(socket: Socket, to: Wire): void {
-  socket.on("data", (bytes) => to.receive(bytes));
+  passBytes(socket, to);
   socket.on("end", () => to.finished());
   socket.on("error", () => to.lost());
 }

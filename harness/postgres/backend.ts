@@ -1,8 +1,8 @@
 import type { Socket } from "node:net";
 import { UnavailableError } from "../core/errors.ts";
 import { SUPERUSER, socketIn } from "./address.ts";
-import type { IsLast } from "./batches.ts";
 import { CpuMeter } from "./cpu-meter.ts";
+import type { IsLast } from "./pending-answers.ts";
 import {
   encode,
   encodeStartup,

@@ -1,15 +1,17 @@
+import { PendingAnswers } from "./pending-answers.ts";
 import {
   asksForEncryption,
-  asksForPassword,
+  CLIENT,
   Framer,
   isFatal,
-  isReady,
   OPENING,
+  readBoundName,
   readTexts,
   readType,
+  SERVER,
 } from "./protocol.ts";
 
-/** What a client sends before it waits: all up to a Query, Sync, Flush, the end of a COPY, or Terminate. */
+/** What a client sends before it waits: all up to a Query, FunctionCall, Sync, Flush, the end of a COPY, or Terminate. */
 export interface Batch {
   messages: Buffer[];
   /** The letter of its last message. */
@@ -19,7 +21,8 @@ export interface Batch {
   bind?: Buffer | undefined;
 }
 
-const LAST_OF_A_BATCH = `${OPENING}QSHcfXp`;
+const { Bind, CopyDone, CopyFail, Execute, Flush, FunctionCall, Parse, Password, Query, Sync, Terminate } = CLIENT;
+const LAST_OF_A_BATCH = new Set([OPENING, Password, Query, FunctionCall, Sync, Flush, CopyDone, CopyFail, Terminate]);
 
 /** Cuts the bytes of a client into batches. */
 export class Batcher {
@@ -28,92 +31,100 @@ export class Batcher {
   private batch: Batch = { messages: [], type: "" };
   private bound: string | undefined;
 
+  /** The size of the whole messages that wait for the end of their batch. */
+  waitingBytes = 0;
+
+  get isEmpty(): boolean {
+    return this.waitingBytes === 0 && !this.framer.isMidMessage;
+  }
+
+  /** Gives up the messages that wait, so that a long COPY or pipeline need not fit into memory. */
+  takeWaiting(): Buffer[] {
+    this.waitingBytes = 0;
+    return this.batch.messages.splice(0);
+  }
+
   push(chunk: Buffer): Batch[] {
     const batches: Batch[] = [];
     for (const message of this.framer.push(chunk)) {
       const { batch } = this;
       const type = readType(message);
       batch.messages.push(message);
+      this.waitingBytes += message.length;
       batch.type = type;
-      if (type === "P") this.prepared.set(...(readTexts(message) as [string, string]));
-      if (type === "B") [this.bound, batch.bind] = [this.prepared.get(readTexts(message)[1]!), message];
-      if (type === "E") batch.sql = this.bound;
-      if (type === "Q") batch.sql = readTexts(message)[0];
-      if (!LAST_OF_A_BATCH.includes(type)) continue;
+      if (type === Parse) this.prepared.set(...(readTexts(message) as [string, string]));
+      if (type === Bind) [this.bound, batch.bind] = [this.prepared.get(readBoundName(message)), message];
+      if (type === Execute) batch.sql = this.bound;
+      if (type === Query) batch.sql = readTexts(message)[0];
+      if (!LAST_OF_A_BATCH.has(type)) continue;
       this.batch = { messages: [], type: "" };
+      this.waitingBytes = 0;
       batches.push(batch);
     }
     return batches;
   }
 }
 
-/** Is asked about each message of a reply in turn. */
-export type IsLast = (message: Buffer) => boolean;
+/** Enough of a message to tell its kind, and the severity of an error. */
+export const HEAD_BYTES = 256;
 
-/** The messages that end the answer to a Parse, Bind, Close, Describe or Execute. */
-const ENDS_AN_ANSWER = "123TnCIs";
-
-/**
- * Finds the end of the reply to a batch. Undefined: it gets none.
- * @param skips true: after an error, the server passes over all until Sync
- */
-export function watchForEnd({ messages, type }: Batch, skips: boolean): IsLast | undefined {
-  if (type === "X") return undefined;
-  if (type === OPENING) return (message) => isReady(message) || asksForPassword(message);
-  if (type !== "H") return (message) => isReady(message) || readType(message) === "G";
-  // A Flush has no reply of its own. So the answers to the messages before it are counted.
-  let left = skips ? 0 : messages.length - 1;
-  if (left === 0) return undefined;
-  return (message) => readType(message) === "E" || (ENDS_AN_ANSWER.includes(readType(message)) && --left === 0);
-}
+/** @param end where the reply ends in the bytes that are being pushed. 0: none are */
+type Answered = (reply: Buffer[], end: number) => void;
 
 /** Cuts the bytes of a server into the replies to the batches that it got. */
 export class ReplyCutter {
-  private readonly framer = new Framer("server");
-  private readonly open: { batch: Batch; answered(reply: Buffer[]): void }[] = [];
+  private readonly framer: Framer;
+  private readonly answers = new PendingAnswers();
+  private readonly open: { messages: readonly Buffer[]; answered: Answered }[] = [];
   private readonly unasked: (message: Buffer) => void;
-  private reply: Buffer[] = [];
-  private isLast: IsLast | undefined;
-  private skips = false;
+  private readonly keepsReplies: boolean;
+  private readonly reply: Buffer[] = [];
+  private isWaiting = false;
 
-  /** @param unasked gets notifications, and the error with which the server ends an idle connection */
-  constructor(unasked: (message: Buffer) => void) {
+  /**
+   * @param unasked gets notifications, and the error with which the server ends an idle connection
+   * @param options.keepsReplies false: only the reply to the login is kept, so that others may have any size
+   */
+  constructor(unasked: (message: Buffer) => void, { keepsReplies = true } = {}) {
     this.unasked = unasked;
+    this.keepsReplies = keepsReplies;
+    this.framer = new Framer("server", keepsReplies ? undefined : HEAD_BYTES);
   }
 
-  expect(batch: Batch, answered: (reply: Buffer[]) => void): void {
-    this.open.push({ batch, answered });
-    this.watchNext();
+  expect({ messages }: Pick<Batch, "messages">, answered: Answered): void {
+    this.open.push({ messages, answered });
+    this.watchNext(0);
   }
 
   push(bytes: Buffer): void {
-    const first = this.open[0]?.batch.messages[0];
-    const isOneByte = first !== undefined && asksForEncryption(first);
-    if (isOneByte) {
-      this.reply.push(bytes.subarray(0, 1));
-      this.finish();
+    const from = this.awaitsOneByte() ? 1 : 0;
+    if (from > 0) {
+      this.reply.push(bytes.subarray(0, from));
+      this.finish(from);
     }
-    for (const message of this.framer.push(isOneByte ? bytes.subarray(1) : bytes)) {
-      const type = readType(message);
-      if (type === "E" || type === "Z") this.skips = type === "E";
-      if (!this.isLast || type === "A") this.unasked(message);
-      else {
-        this.reply.push(message);
-        if (this.isLast(message) || isFatal(message)) this.finish();
-      }
-    }
+    this.framer.scan(bytes.subarray(from), (message, end) => {
+      const isLast = this.answers.take(message);
+      if (!this.isWaiting || readType(message) === SERVER.Notification) return this.unasked(message);
+      if (this.keepsReplies || readType(this.open[0]!.messages[0]!) === OPENING) this.reply.push(message);
+      if (isLast || isFatal(message)) this.finish(from + end);
+    });
   }
 
-  private finish(): void {
-    const { reply } = this;
-    [this.reply, this.isLast] = [[], undefined];
-    this.open.shift()!.answered(reply);
-    this.watchNext();
+  private awaitsOneByte(): boolean {
+    const first = this.open[0]?.messages[0];
+    return first !== undefined && asksForEncryption(first);
   }
 
-  private watchNext(): void {
-    if (this.isLast || this.open.length === 0) return;
-    this.isLast = watchForEnd(this.open[0]!.batch, this.skips);
-    if (!this.isLast) this.finish();
+  private finish(end: number): void {
+    this.isWaiting = false;
+    this.open.shift()!.answered(this.reply.splice(0), end);
+    this.watchNext(end);
+  }
+
+  private watchNext(end: number): void {
+    while (!this.isWaiting && this.open.length > 0) {
+      this.isWaiting = this.awaitsOneByte() || this.answers.expect(this.open[0]!.messages);
+      if (!this.isWaiting) this.open.shift()!.answered([], end);
+    }
   }
 }

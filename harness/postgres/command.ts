@@ -44,7 +44,7 @@ export async function runSetupCommand(command: string, options: CommandOptions):
   const stop = new AbortController();
   const fail = (error: Error) => stop.abort(error);
   const signal = AbortSignal.any([stop.signal, ...(options.signal ? [options.signal] : [])]);
-  const gateway = await openGateway(folder, { rewrite, fail });
+  const gateway = await openGateway(folder, { rewrite, fail, isSetup: true });
   keepSecret(gateway.password);
   const redis = await openScratchRedis(supervisor, fail);
   const tripwire = await openTripwire(addresses, { supervisor, nodeOptions: process.env.NODE_OPTIONS }, fail);

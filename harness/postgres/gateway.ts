@@ -9,7 +9,7 @@ import type { Accept } from "../core/wire.ts";
 import { pipe, wireOf } from "../core/wire.ts";
 import { makeEnvironment } from "./address.ts";
 import { type PlainOptions, PlainServer } from "./plain-server.ts";
-import { asksForEncryption, SSL } from "./protocol.ts";
+import { asksForEncryption, OPENING_BYTES, SSL } from "./protocol.ts";
 
 const LOOPBACK = "127.0.0.1";
 
@@ -74,8 +74,10 @@ export async function openGateway(
 }
 
 /** Answers a client's requests for encryption, and then passes its connection on. */
-function negotiate(socket: net.Socket, tls: TlsTermination, accept: Accept): void {
-  socket.once("data", (first: Buffer) => {
+function negotiate(socket: net.Socket, tls: TlsTermination, accept: Accept, earlier: Buffer[] = []): void {
+  socket.once("data", (chunk: Buffer) => {
+    const first = Buffer.concat([...earlier, chunk]);
+    if (first[0] === 0 && first.length < OPENING_BYTES) return negotiate(socket, tls, accept, [first]);
     if (!asksForEncryption(first)) return serve(socket, accept).receive(first);
     const isTls = first.readInt32BE(4) === SSL;
     socket.write(isTls ? "S" : "N");

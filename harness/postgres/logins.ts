@@ -1,6 +1,6 @@
 import { UnavailableError } from "../core/errors.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
-import type { Backend } from "./backend.ts";
+import { Backend } from "./backend.ts";
 
 /** The copies from which databases are made anew have such names. */
 export const KEPT_PREFIX = "holdfast_kept_";
@@ -68,4 +68,17 @@ export function listGivenSettings(startup: ReadonlyMap<string, string>): string[
   );
   const given = [...startup].filter(([name]) => !/^(user|database|options|client_encoding|replication)$/.test(name));
   return [...options, ...given];
+}
+
+/** The superuser, who stands in for a role that the setup has not made, would not see that there are any. */
+export const HAS_POLICIES = "select from pg_policy limit 1";
+
+export const describeHiddenPolicies = (name: string, user: string): string =>
+  `${name} connects to PostgreSQL as ${user}, which is no role, so it would be the superuser and pass all row-level security. ` +
+  `Run CREATE ROLE ${user} in the option postgres.`;
+
+/** Whether a database has row-level security. @param folder that of the server */
+export async function hasPolicies(folder: string, database: string): Promise<boolean> {
+  const backend = await Backend.open(folder, database);
+  return (await backend.query(HAS_POLICIES).finally(() => backend.close())).length > 0;
 }

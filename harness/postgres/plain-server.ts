@@ -1,10 +1,11 @@
 import type { Socket } from "node:net";
-import type { Wire } from "../core/wire.ts";
+import { UnavailableError } from "../core/errors.ts";
+import { passBytes, type Wire, whenDrained } from "../core/wire.ts";
 import { OWN_DATABASE, socketIn } from "./address.ts";
 import { Backend } from "./backend.ts";
 import { type Batch, Batcher, ReplyCutter } from "./batches.ts";
 import { isWaiting } from "./locks.ts";
-import { Logins, readDirectory } from "./logins.ts";
+import { describeHiddenPolicies, hasPolicies, Logins, readDirectory } from "./logins.ts";
 import * as wire from "./protocol.ts";
 import { real } from "./real.ts";
 
@@ -14,9 +15,12 @@ const LOOK_EVERY_MS = 2;
 
 export interface PlainOptions {
   /** With it, the clients are programs outside the simulation: they must log in, and the gateway has answered their requests for TLS. */
-  password?: string;
+  password?: string | undefined;
   /** True: statements are sent as they come, and so those of different connections run at the same time. */
   isParallel?: boolean;
+  /** True: the clients set the database up. They may pass row-level security, as the owner of the tables does. */
+  isSetup?: boolean;
+  /** Not for a parallel server. */
   rewrite?(sql: string): string;
   fail(error: Error): void;
 }
@@ -40,6 +44,8 @@ interface Connection {
 export class PlainServer {
   private readonly connections = new Set<Connection>();
   private readonly logins = new Logins();
+  /** For each database, a name without a role for which the superuser has stood in. */
+  private readonly standIns = new Map<string, string>();
   private readonly folder: string;
   private readonly observer: Backend;
   private readonly options: PlainOptions;
@@ -57,7 +63,9 @@ export class PlainServer {
 
   accept(client: Wire, name = ""): Wire {
     const batcher = new Batcher();
-    const connection: Connection = { client, name, replies: new ReplyCutter(() => {}), open: 0 };
+    const replies = new ReplyCutter(() => {}, { keepsReplies: false });
+    const connection: Connection = { client, name, replies, open: 0 };
+    let queuedBatches = 0;
     this.connections.add(connection);
     const end = () =>
       this.inTurn(async () => {
@@ -69,8 +77,16 @@ export class PlainServer {
       });
     return {
       receive: (bytes) => {
-        for (const batch of batcher.push(bytes)) this.inTurn(() => this.take(connection, batch));
+        const { socket } = connection;
+        // After the login, a parallel server has no need to read the messages.
+        if (this.options.isParallel && socket && queuedBatches === 0 && batcher.isEmpty)
+          return void socket.write(bytes);
+        for (const batch of batcher.push(bytes)) {
+          queuedBatches += 1;
+          this.inTurn(() => this.take(connection, batch).finally(() => queuedBatches--));
+        }
       },
+      whenRead: (callback) => whenDrained(connection.socket, callback),
       finished: end,
       lost: end,
     };
@@ -89,8 +105,24 @@ export class PlainServer {
     const sockets = [...this.connections].flatMap(({ socket }) => socket ?? []);
     // A statement of a parallel server may still run, and nobody waits for its reply.
     if (this.options.isParallel) for (const socket of sockets) socket.destroy();
-    else await Promise.all(sockets.map((socket) => new Promise((resolve) => socket.once("close", resolve).end())));
+    else
+      await Promise.all(
+        sockets.map((socket) => new Promise((resolve) => socket.once("close", resolve).resume().end())),
+      );
+    // A service may have made its policies after it had logged in.
+    this.inTurn(async () => {
+      if (this.standIns.size === 0 || this.observer.isClosed) return;
+      for (const database of (await readDirectory(this.observer)).databases) await this.refuseStandIn(database);
+    });
+    await this.lastTurn;
     await this.observer.close();
+  }
+
+  /** @throws UnavailableError if the superuser stands in for a user whom policies would restrict */
+  private async refuseStandIn(database: string): Promise<void> {
+    const user = this.standIns.get(database);
+    if (user !== undefined && (await hasPolicies(this.folder, database)))
+      throw new UnavailableError(describeHiddenPolicies("A program", user));
   }
 
   private inTurn(job: () => Promise<void>): void {
@@ -109,7 +141,7 @@ export class PlainServer {
       } else if (wire.asksForEncryption(message)) client.receive(Buffer.from(password === undefined ? "S" : "N"));
       else if (startup && batch.type === "p" && wire.readTexts(message)[0] === password)
         await this.connect(connection, startup);
-      else if (startup || batch.type !== wire.OPENING) {
+      else if (startup || batch.type !== wire.OPENING || message.length < wire.OPENING_BYTES) {
         client.receive(wire.encodeError("FATAL", { code: "28P01", text: "password authentication failed" }));
         client.finished();
       } else if (password === undefined || message.readInt32BE(4) === wire.CANCEL)
@@ -130,20 +162,25 @@ export class PlainServer {
     if (message.readInt32BE(4) !== wire.CANCEL) {
       const startup = wire.readStartup(message);
       const login = this.logins.resolve(startup, await readDirectory(this.observer));
-      first = wire.encodeStartup(new Map([...startup, ...Object.entries(login)]));
+      const user = startup.get("user") ?? login.user;
+      if (user !== login.user && !this.options.isSetup) {
+        this.standIns.set(login.database, user);
+        await this.refuseStandIn(login.database);
+      }
+      first = wire.encodeStartup(new Map([...startup, ...Object.entries(login)]), message.readInt32BE(4));
     }
     connection.socket = real
       .connect(socketIn(this.folder))
-      .on("data", (bytes) => {
-        client.receive(bytes);
-        replies.push(bytes);
-      })
       .on("error", () => {})
       .on("close", () => {
         this.connections.delete(connection);
         client.finished();
       });
-    replies.expect({ messages: [first], type: wire.OPENING }, (reply) => {
+    passBytes(connection.socket, client);
+    connection.socket.on("data", (bytes) => {
+      if (!this.options.isParallel || connection.pid === undefined) replies.push(bytes);
+    });
+    replies.expect({ messages: [first] }, (reply) => {
       connection.pid = reply.find((one) => wire.readType(one) === "K")?.readInt32BE(5);
     });
     connection.socket.write(first);

@@ -8,6 +8,43 @@ export const GSS = 80_877_104;
 /** The first messages of a client have no letter. They begin with their length, whose first byte is zero. */
 export const OPENING = "\0";
 
+/** The letters of a client's other messages. */
+export const CLIENT = {
+  Bind: "B",
+  Close: "C",
+  CopyData: "d",
+  CopyDone: "c",
+  CopyFail: "f",
+  Describe: "D",
+  Execute: "E",
+  Flush: "H",
+  FunctionCall: "F",
+  Parse: "P",
+  Password: "p",
+  Query: "Q",
+  Sync: "S",
+  Terminate: "X",
+} as const;
+
+/** The letters of the messages by which a server's replies are followed. */
+export const SERVER = {
+  BindComplete: "2",
+  CloseComplete: "3",
+  CommandComplete: "C",
+  CopyInResponse: "G",
+  EmptyQueryResponse: "I",
+  ErrorResponse: "E",
+  NoData: "n",
+  Notification: "A",
+  ParseComplete: "1",
+  PortalSuspended: "s",
+  ReadyForQuery: "Z",
+  RowDescription: "T",
+} as const;
+
+/** The length and the code, with which each first message begins. */
+export const OPENING_BYTES = 8;
+
 export const isPostgres = (bytes: Buffer): boolean =>
   bytes.length >= 8 && bytes[0] === 0 && [STARTUP, CANCEL, SSL, GSS].includes(bytes.readInt32BE(4));
 
@@ -26,8 +63,8 @@ export function encode(type: string, ...parts: (Buffer | string)[]): Buffer {
   return Buffer.concat([Buffer.from(type), int32(body.length + 4), body]);
 }
 
-export const encodeStartup = (parameters: Iterable<readonly [string, string]>): Buffer =>
-  encode("", int32(STARTUP), ...[...parameters].flat(), "");
+export const encodeStartup = (parameters: Iterable<readonly [string, string]>, version = STARTUP): Buffer =>
+  encode("", int32(version), ...[...parameters].flat(), "");
 
 export function readStartup(message: Buffer): Map<string, string> {
   const pairs = message.toString("utf8", 8).matchAll(/([^\0]+)\0([^\0]*)\0/g);
@@ -61,6 +98,12 @@ export function readValues(message: Buffer, from = 5): Row {
     at += 4 + Math.max(0, length);
     return length < 0 ? null : message.toString("utf8", at - length, at);
   });
+}
+
+/** The name of the prepared statement in a Bind. */
+export function readBoundName(bind: Buffer): string {
+  const from = bind.indexOf(0, 5) + 1;
+  return bind.toString("utf8", from, bind.indexOf(0, from));
 }
 
 /** The offset of the count of a Bind's values. */
@@ -100,27 +143,58 @@ export function changeSql(message: Buffer, change: (sql: string) => string): Buf
   return changed === sql ? message : encode(type, message.subarray(5, from), changed, message.subarray(to + 1));
 }
 
+/** The letter and the length of a message. */
+const HEADER_BYTES = 5;
+
 /** Cuts bytes into messages. */
 export class Framer {
-  private rest: Buffer = Buffer.alloc(0);
+  private readonly keptBytes: number;
   private isOpening: boolean;
+  /** What is kept of the unfinished message. */
+  private parts: Buffer[] = [];
+  private seenBytes = 0;
+  /** Undefined: its header has not come yet. */
+  private wholeBytes: number | undefined;
 
-  constructor(from: "client" | "server") {
+  /** @param keptBytes a longer message may be cut after this length, for a reader that passes the bytes on by itself */
+  constructor(from: "client" | "server", keptBytes = Number.POSITIVE_INFINITY) {
     this.isOpening = from === "client";
+    this.keptBytes = keptBytes;
+  }
+
+  get isMidMessage(): boolean {
+    return this.seenBytes > 0;
   }
 
   push(chunk: Buffer): Buffer[] {
     const messages: Buffer[] = [];
-    this.rest = this.rest.length > 0 ? Buffer.concat([this.rest, chunk]) : chunk;
-    while (this.rest.length >= 5) {
-      const end = Math.max(5, this.isOpening ? this.rest.readUInt32BE(0) : this.rest.readUInt32BE(1) + 1);
-      if (this.rest.length < end) break;
-      const message = this.rest.subarray(0, end);
-      this.rest = this.rest.subarray(end);
-      this.isOpening &&= asksForEncryption(message);
-      messages.push(message);
-    }
+    this.scan(chunk, (message) => messages.push(message));
     return messages;
+  }
+
+  /** Calls back for each message that ends in this chunk, with the offset of its end. */
+  scan(chunk: Buffer, onMessage: (message: Buffer, end: number) => void): void {
+    for (let at = 0; at < chunk.length; ) {
+      this.wholeBytes ??= this.readLength(chunk, at);
+      const part = chunk.subarray(at, at + (this.wholeBytes ?? HEADER_BYTES) - this.seenBytes);
+      if (this.seenBytes < this.keptBytes) this.parts.push(part);
+      this.seenBytes += part.length;
+      at += part.length;
+      if (this.seenBytes !== this.wholeBytes) return;
+      const message = this.parts.length === 1 ? this.parts[0]! : Buffer.concat(this.parts);
+      this.parts = [];
+      this.seenBytes = 0;
+      this.wholeBytes = undefined;
+      this.isOpening &&= asksForEncryption(message);
+      onMessage(message, at);
+    }
+  }
+
+  private readLength(chunk: Buffer, at: number): number | undefined {
+    if (this.seenBytes + chunk.length - at < HEADER_BYTES) return undefined;
+    // A message can only go on at the start of a chunk, where `at` is 0.
+    const header = this.isMidMessage ? Buffer.concat([...this.parts, chunk], HEADER_BYTES) : chunk;
+    return Math.max(HEADER_BYTES, this.isOpening ? header.readUInt32BE(at) : header.readUInt32BE(at + 1) + 1);
   }
 }
 

@@ -14,13 +14,22 @@ const simplify = (sql: string): string =>
 
 const VALUE = new RegExp(String.raw`${STRING}|\$?\b\w*\d[\w.]*`, "g");
 const WITHOUT_TABLE = /^(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET)$/;
-const MOST_KINDS = 5_000;
+const MOST_CACHED_CHARACTERS = 2_000_000;
+/** Of a longer statement only the start is read, because regular expressions overflow on megabytes. */
+const READ_CHARACTERS = 100_000;
 const kinds = new Map<string, string>();
+let cachedCharacters = 0;
 
 /** What a statement does, without its values: `UPDATE accounts #3fa2`. The hash tells two statements on one table apart. */
-export function classifyStatement(sql: string): string {
-  if (kinds.size >= MOST_KINDS) kinds.clear();
+export function classifyStatement(whole: string): string {
+  // A slice would keep the whole text alive in the cache, so the start is copied.
+  const sql = whole.length > READ_CHARACTERS ? Buffer.from(whole.slice(0, READ_CHARACTERS)).toString() : whole;
+  if (cachedCharacters > MOST_CACHED_CHARACTERS) {
+    kinds.clear();
+    cachedCharacters = 0;
+  }
   return remembered(kinds, sql, () => {
+    cachedCharacters += sql.length;
     const shape = simplify(sql).replace(VALUE, "?");
     const verb = /\w+/.exec(shape)?.[0].toUpperCase() ?? "SQL";
     if (WITHOUT_TABLE.test(verb) && !shape.includes(";")) return verb;
@@ -31,7 +40,7 @@ export function classifyStatement(sql: string): string {
 }
 
 export function showStatement(sql: string, values?: readonly (string | null)[]): string {
-  const text = simplify(sql)
+  const text = simplify(sql.slice(0, READ_CHARACTERS))
     .replace(/^\w+/, (verb) => verb.toUpperCase())
     // The columns that an ORM lists would hide the table and the condition.
     .replace(/^SELECT (?:(?! from ).){40,}?(?= from )/i, "SELECT …")

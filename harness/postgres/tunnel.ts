@@ -1,13 +1,17 @@
 // The fault proxy understands only RESP. So for `sim.inject`, each batch passes it as one command, and its reply as one reply.
+// What is large passes in pieces. The last piece stands for the whole, so a fault still meets the end of a statement or of its reply.
 
 import type { Accept, Wire } from "../core/wire.ts";
 import { encodeRequest, requestArguments } from "../faults/proxy/resp/command.ts";
 import { ReplyFramer, RequestFramer } from "../faults/proxy/resp/framers.ts";
-import { Batcher, ReplyCutter } from "./batches.ts";
+import { Batcher, HEAD_BYTES, ReplyCutter } from "./batches.ts";
+import { Framer } from "./protocol.ts";
 import { classifyStatement } from "./statement-log.ts";
 
 /** The name of a command that carries no statement, such as the login. */
 const NO_STATEMENT = "PROTOCOL";
+const PIECE_BYTES = 32 * 1024;
+const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /**
  * The client's side. A command has the verb and the table of its statement, by which faults select it, and last the process and the bytes.
@@ -19,34 +23,51 @@ export function enterTunnel(client: Wire, process: string, dialProxy: Accept): W
     const carried = bytes.subarray(bytes.indexOf("\n", bytes.indexOf("$")) + 1, -2);
     if (carried.length > 0) client.receive(carried);
   });
+  replies.keepsWholeFrames = true;
   const proxy = dialProxy(withReceiver(client, (bytes) => replies.scan(bytes)));
-  return withReceiver(proxy, (bytes) => {
-    for (const { sql, messages } of batcher.push(bytes)) {
-      const words = sql ? classifyStatement(sql).split(" ") : [NO_STATEMENT];
-      proxy.receive(encodeRequest([...words, `${process} ${Buffer.concat(messages).toString("base64")}`]));
+  const send = (messages: readonly Buffer[], sql?: string) => {
+    const bytes = Buffer.concat(messages);
+    for (let from = 0; from < bytes.length; from += PIECE_BYTES) {
+      const to = from + PIECE_BYTES;
+      const words = sql && to >= bytes.length ? classifyStatement(sql).split(" ") : [NO_STATEMENT];
+      proxy.receive(encodeRequest([...words, `${process} ${bytes.toString("base64", from, to)}`]));
     }
+  };
+  return withReceiver(proxy, (bytes) => {
+    for (const { sql, messages } of batcher.push(bytes)) send(messages, sql);
+    if (batcher.waitingBytes >= PIECE_BYTES) send(batcher.takeWaiting());
   });
 }
 
-/** The server's side. What the server sends unasked travels as a push, which the proxy takes for no reply. */
+/** The server's side. It holds back no byte: what ends no reply travels as a push, which the proxy takes for no reply. */
 export function leaveTunnel(proxy: Wire, accept: (client: Wire, process: string) => Wire): Wire {
-  const send = (type: "*" | ">", carried: Buffer) =>
+  const framer = new Framer("client", HEAD_BYTES);
+  const replies = new ReplyCutter(() => {}, { keepsReplies: false });
+  let chunk = NO_BYTES;
+  let sentBytes = 0;
+  const sendUpTo = (end: number, type: "*" | ">") => {
+    const carried = chunk.subarray(sentBytes, end);
+    sentBytes += carried.length;
     proxy.receive(Buffer.concat([Buffer.from(`${type}1\r\n$${carried.length}\r\n`), carried, Buffer.from("\r\n")]));
-  const batcher = new Batcher();
-  const replies = new ReplyCutter((message) => send(">", message));
+  };
+  const client = withReceiver(proxy, (bytes) => {
+    chunk = bytes;
+    sentBytes = 0;
+    replies.push(bytes);
+    if (sentBytes < bytes.length) sendUpTo(bytes.length, ">");
+  });
   let server: Wire | undefined;
   const requests = new RequestFramer((frame) => {
     const [process = "", carried = ""] = String(requestArguments(frame.bytes).at(-1)).split(" ");
     const bytes = Buffer.from(carried, "base64");
-    for (const batch of batcher.push(bytes)) replies.expect(batch, (reply) => send("*", Buffer.concat(reply)));
-    server ??= accept(
-      withReceiver(proxy, (answer) => replies.push(answer)),
-      process,
-    );
+    replies.expect({ messages: framer.push(bytes) }, (_, end) => sendUpTo(end, "*"));
+    server ??= accept(client, process);
     server.receive(bytes);
   });
+  requests.keepsWholeFrames = true;
   return {
     receive: (bytes) => requests.scan(bytes),
+    whenRead: (callback) => (server?.whenRead ? server.whenRead(callback) : callback()),
     finished: () => (server ?? proxy).finished(),
     lost: () => server?.lost(),
   };
@@ -54,6 +75,7 @@ export function leaveTunnel(proxy: Wire, accept: (client: Wire, process: string)
 
 const withReceiver = (wire: Wire, receive: Wire["receive"]): Wire => ({
   receive,
+  whenRead: wire.whenRead?.bind(wire),
   finished: () => wire.finished(),
   lost: () => wire.lost(),
 });

@@ -2,14 +2,17 @@ import { createHash } from "node:crypto";
 import { UnavailableError } from "../../core/errors.ts";
 import { SUPERUSER } from "../../postgres/address.ts";
 import { LoginError } from "../../postgres/backend.ts";
-import { type Logins, listGivenSettings, listStoredSettings } from "../../postgres/logins.ts";
+import {
+  describeHiddenPolicies,
+  HAS_POLICIES,
+  type Logins,
+  listGivenSettings,
+  listStoredSettings,
+} from "../../postgres/logins.ts";
 import { encode, int32, readStartup } from "../../postgres/protocol.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Session } from "./session.ts";
 import { formatTimeout, isTimeoutName, parseTimeoutMs } from "./timeouts.ts";
-
-/** The superuser, who stands in for a role that the setup has not made, would not see that there are any. */
-const HAS_POLICIES = "select from pg_policy limit 1";
 
 /**
  * Gives a session its backend, and returns the server's answer to the StartupMessage. Any password will do.
@@ -55,7 +58,3 @@ export async function logIn(
     encode("Z", Buffer.from("I")),
   ];
 }
-
-const describeHiddenPolicies = (name: string, user: string): string =>
-  `${name} connects to PostgreSQL as ${user}, which is no role, so it would be the superuser and pass all row-level security. ` +
-  `Run CREATE ROLE ${user} in the option postgres.`;

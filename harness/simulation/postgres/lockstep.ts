@@ -1,6 +1,6 @@
 import { UnavailableError } from "../../core/errors.ts";
 import { PATIENCE_MS } from "../../postgres/backend.ts";
-import { type Batch, watchForEnd } from "../../postgres/batches.ts";
+import type { Batch } from "../../postgres/batches.ts";
 import { ERRORS } from "../../postgres/errors.ts";
 import { findBlockers, findHolders, hasAdvisoryLock, isInCycle, isWaiting } from "../../postgres/locks.ts";
 import { Logins, readDirectory } from "../../postgres/logins.ts";
@@ -181,7 +181,8 @@ export class Lockstep {
         : wire.changeSql(message, (text) => rewriteForVirtualTime(text, context)),
     );
     this.setClock(session);
-    session.backend!.send(Buffer.concat(rewritten), watchForEnd(batch, session.skips));
+    const { answers } = session;
+    session.backend!.send(Buffer.concat(rewritten), answers.expect(messages) ? answers.take : undefined);
     await this.follow(session);
   }
 

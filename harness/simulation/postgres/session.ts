@@ -1,6 +1,7 @@
 import type { Backend } from "../../postgres/backend.ts";
 import { type Batch, Batcher } from "../../postgres/batches.ts";
 import { parseSql } from "../../postgres/parser.ts";
+import { PendingAnswers } from "../../postgres/pending-answers.ts";
 import { readType } from "../../postgres/protocol.ts";
 import type { Side, Way } from "../network.ts";
 import { Timeouts } from "./timeouts.ts";
@@ -13,6 +14,7 @@ const TICK_NS = 1_000;
 /** A simulated connection to PostgreSQL. */
 export class Session {
   readonly batcher = new Batcher();
+  readonly answers = new PendingAnswers();
   readonly queue: Batch[] = [];
   readonly way: Way = { lastNs: 0 };
   readonly timeouts: Timeouts;
@@ -29,7 +31,7 @@ export class Session {
   /** True: the last reply had no ReadyForQuery. */
   isMidway = false;
   /** True: after an error, the server passes over all until Sync. */
-  skips = false;
+  private skips = false;
   listens = false;
   /** The last statement that named an advisory lock, until the server has been asked what came of it. */
   uncheckedLockSql: string | undefined;
