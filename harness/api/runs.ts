@@ -87,7 +87,7 @@ export interface ExploreRunOptions extends GatedRunOptions, CodeSection<typeof e
 /** The options of `harness explore FILE`. */
 export interface SimulationRunOptions
   extends GatedRunOptions,
-    Omit<CodeSection<typeof exploreOptions>, "lock" | "call" | "skipFaults"> {
+    Omit<CodeSection<typeof exploreOptions>, "lock" | "call" | "renews" | "skipFaults"> {
   /** The file of a simulation, or the name of a shipped one. A folder or a pattern stands for its `*.sim.*` files. */
   readonly simulation: string | URL | { readonly app: Readonly<Record<string, unknown>> };
   /** From the test that `harness explore` wrote. It is run first. If it passes, the search follows. */

@@ -154,6 +154,27 @@ export function addCall(
 }
 
 /**
+ * Puts `--renews` among the options of each lock that has a call.
+ * @throws UsageError if none has
+ */
+export function addRenewal(
+  texts: readonly string[],
+  renews: boolean,
+  origins: { readonly lock?: Origin; readonly renews?: Origin },
+): readonly string[] {
+  if (!renews || (origins.renews?.kind === "file" && origins.lock?.kind !== "file")) return texts;
+  const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
+  if (!locks.some(({ options }) => callIn(options)))
+    throw new UsageError(
+      '--renews is for a lock with --call. An adapter says it itself: capabilities: { renewal: "auto" }.',
+      { code: "BAD_VALUE" },
+    );
+  return locks.map(({ text, place, options }) =>
+    callIn(options) ? `${place}(renews=true, call=${options.call})` : text,
+  );
+}
+
+/**
  * Checks the module of a lock, and learns what the lock can do. A module of the user is never loaded in this process, because it may
  * connect to a server.
  * @param isVirtual true: the lock will run only in virtual time, so it writes no files here either

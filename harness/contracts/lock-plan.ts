@@ -187,6 +187,10 @@ export type PlannedTrial = z.infer<typeof plannedTrial>;
 export const findHotKeys = ({ load }: Pick<LockPlan, "load">): HotKeys | undefined =>
   load.kind === "max" ? load.hotKeys : undefined;
 
+/** True: `--rate max` has more loops than keys, so some must wait for others. */
+export const hasRivalLoops = ({ load, workers }: Pick<LockPlan, "load" | "workers">): boolean =>
+  load.kind === "max" && load.hotKeys !== undefined && workers * load.inFlight > load.hotKeys.count;
+
 /** The times of a plan that the run and the checks have a rule for. */
 const KNOWN_TIMES = new Set([
   "ttlMs",

@@ -2,8 +2,10 @@ import type { Check, CheckedRun, Finding } from "../contracts/check.ts";
 import { groupBy } from "../core/collections.ts";
 import { messageOf } from "../core/errors.ts";
 import { tagOf } from "../results/causes.ts";
+import { addEvidence, weighEvidence } from "../verdict/evidence.ts";
 import type { Limit, Property } from "../verdict/property.ts";
 import { unreached, whyNotAsPlanned, whyTooLate } from "./checks/as-planned.ts";
+import type { Checker } from "./checks/checker.ts";
 import { findingsOf, type SortedCase } from "./checks/findings.ts";
 import { jobs, lostJobs } from "./checks/jobs.ts";
 import { checkers, gravestFirst } from "./checks/registry.ts";
@@ -128,24 +130,39 @@ function tableOf(
 ): { rows: Property[]; leftOut: string[] } {
   const leftOut: { arm: string; name: string; why: string }[] = [];
   const rows = [...groupBy(rounds, ({ index }) => index.armRound.arm)].flatMap(([arm, own]) => [
-    ...checkers.flatMap(({ property: name, unit, tested, whyNotTested }): Property[] => {
-      const answers = own.map(tested);
-      const counts = answers.filter((answer) => typeof answer === "number");
-      const total = counts.reduce((sum, count) => sum + count, 0);
-      if (total > 0) return [{ arm, name, state: "held", tested: { [unit]: total } }];
-      if (counts.length === 0) leftOut.push({ arm, name, why: `${answers[0]}` });
-      const hasNoOccasion = isScenario && (unit !== "grants" || own.every(({ holds }) => holds.length === 0));
-      return counts.length === 0 || hasNoOccasion
-        ? []
-        : [{ arm, name, state: "not tested", message: whyNotTested(own[0]!) }];
+    ...checkers.flatMap((checker): Property[] => {
+      const row = weighRounds(arm, own, checker);
+      if (typeof row === "object") return isScenario && hasNoOccasion(row, own, checker) ? [] : [row];
+      leftOut.push({ arm, name: checker.property, why: row });
+      return [];
     }),
-    ...checks.map(({ name }): Property => ({ arm, name, state: "held", tested: { rounds: own.length } })),
+    ...checks.map(({ name }) => {
+      const evidence = { rounds: own.length, grants: own.some(({ holds }) => holds.length > 0) };
+      return weighEvidence({ arm, name }, { claim: "lock: own check", evidence });
+    }),
   ]);
   const lines = leftOut.map(({ arm, name, why }) => {
     const hasOtherReason = leftOut.some((other) => other.name === name && other.why !== why);
     return `${name}: ${why}${hasOtherReason ? ` (${arm})` : ""}`;
   });
   return { rows, leftOut: [...new Set(lines)] };
+}
+
+/** The row of a property, or the reason why it is left out. */
+function weighRounds(arm: string, rounds: readonly LockRound[], checker: Checker): Property | string {
+  const answers = rounds.map(checker.tested);
+  const ofRounds = answers.filter((answer) => typeof answer === "object");
+  if (ofRounds.length === 0) return `${answers[0]}`;
+  const claim = typeof checker.claim === "function" ? checker.claim(rounds) : checker.claim;
+  const support = { claim, evidence: ofRounds.reduce(addEvidence) };
+  return weighEvidence({ arm, name: checker.property }, support, () => checker.whyNotTested?.(rounds[0]!));
+}
+
+/** A scenario need not test each property. But it needs a grant, and the keys of its grants must be seen. */
+function hasNoOccasion(row: Property, rounds: readonly LockRound[], { claim }: Checker): boolean {
+  if (row.state !== "not tested") return false;
+  if (claim === "lock: keys") return rounds.every(({ holds }) => holds.length === 0);
+  return !row.missing?.includes("grants");
 }
 
 function withViolations(rows: readonly Property[], findings: readonly Finding[]): Property[] {

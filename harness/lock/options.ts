@@ -149,6 +149,10 @@ export const lockOptions = {
     examples: ["'withLock(name, ttlMs, work)'", "'token = acquire(name, ttlSeconds); release(name, token)'"],
     summary: "How to call the exports of your lock, with name, ttlMs, ttlSeconds, work and token",
   }),
+  renews: flag({
+    group: lock,
+    summary: "The lock of --call renews its key while a job runs, and fails if it does not",
+  }),
   check: listOption({
     group: lock,
     type: text("FILE"),

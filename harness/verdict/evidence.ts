@@ -4,8 +4,11 @@ import type { Property } from "./property.ts";
 /** For each thing that must be tried, whether it was: `{ "pay + cancel": true, "pay + pay": false }`. */
 export type Checklist = Readonly<Record<string, boolean>>;
 
-/** What happened in a run, by unit in the plural. It may have more units than a property needs. */
-export type Evidence = Readonly<Record<string, number | Checklist>>;
+/**
+ * What happened in a run, by unit in the plural. It may have more units than a property needs.
+ * A unit whose number would tell a reader nothing is only true or false, and no report shows it.
+ */
+export type Evidence = Readonly<Record<string, number | boolean | Checklist>>;
 
 /** The evidence for one row of the table. */
 export interface Support {
@@ -31,7 +34,9 @@ export function weighEvidence(
   const missing = Object.keys(needs).filter((unit) => !isEnough(evidence[unit]));
   const [first] = missing;
   if (first === undefined) {
-    const counts = Object.entries(evidence).map(([unit, seen]) => [unit, countSeen(seen)]);
+    const counts = Object.entries(evidence).flatMap(([unit, seen]) =>
+      typeof seen === "boolean" ? [] : [[unit, countSeen(seen)]],
+    );
     return { ...named, state: "held", tested: Object.fromEntries(counts) };
   }
   const message = `${explain?.(first) ?? needs[first]}${describeOpen(first, evidence[first])}`;
@@ -43,7 +48,8 @@ export function addEvidence(one: Evidence, other: Evidence): Evidence {
   const both = { ...one };
   for (const [unit, seen] of Object.entries(other)) {
     const before = both[unit];
-    both[unit] = typeof seen === "number" ? countSeen(before) + seen : uniteChecklists(before, seen);
+    if (typeof seen === "object") both[unit] = uniteChecklists(before, seen);
+    else both[unit] = typeof seen === "number" ? countSeen(before) + seen : seen || before === true;
   }
   return both;
 }
@@ -57,7 +63,7 @@ function uniteChecklists(before: Seen, added: Checklist): Checklist {
 }
 
 const countSeen = (seen: Seen = 0): number =>
-  typeof seen === "number" ? seen : Object.values(seen).filter(Boolean).length;
+  typeof seen === "object" ? Object.values(seen).filter(Boolean).length : Number(seen);
 
 const listOpen = (seen: Seen): string[] =>
   typeof seen === "object" ? Object.keys(seen).filter((name) => !seen[name]) : [];

@@ -1,19 +1,51 @@
 /** For each unit of evidence, in the plural: what a run says if it has none, and what to change. */
 export type Needs = Readonly<Record<string, string>>;
 
+export const NEVER_GRANTED = "The lock was never granted.";
+
 /**
  * What must have happened for each property to hold. A property needs all of its units.
  * A unit is something that the subject did or went through. A count of schedules or rounds is none: a subject that does nothing has that, too.
  */
 export const NEEDS = {
   // Locks.
+  "lock: mutual exclusion": {
+    "contested acquires":
+      "No two workers asked for the same lock. Use stronger faults, such as `--faults article`, or fewer keys (--keys).",
+  },
+  "lock: keys": { grants: "The command trace shows the key of no grant." },
+  "lock: renewal": { "long jobs": "No job held the lock for longer than its lease." },
   "lock: progress": {
-    grants: "The lock was never granted.",
+    grants: NEVER_GRANTED,
+    "grants after a refusal":
+      "No worker got the lock after it had been refused or kept waiting. See whether the release frees the key, or use a longer --duration.",
+  },
+  "lock: progress without rivals": { grants: NEVER_GRANTED },
+  "lock: fencing": { tokens: "The lock declares fencing tokens, and no grant had one." },
+  "lock: jobs": { jobs: "No job was done." },
+  "lock: no crash": { calls: "No worker called the lock." },
+  "lock: own check": { grants: NEVER_GRANTED },
+
+  // Simulations.
+  "simulation: end": {
+    "processes or assertions":
+      "The simulation started no process and asserted nothing. Start your code with sim.spawn, and say what must hold with sim.always or node:assert.",
+  },
+  "simulation: check": { evaluations: "Its check never ran." },
+  "simulation: situation": {
+    occurrences:
+      "No schedule reached this situation. Give the search more --time, or let the simulation bring it about.",
   },
 
   // Services.
   "app: guarantee": { jobs: "No job had an effect." },
   "app: recovery": { probes: "No work came after a fault. Give the jobs new names each time that they are added." },
+  "app: check": { checks: "The command of --check never ran." },
+  "app: answers": { requests: "No request came to APP_URL." },
+  "app: ownership": { locks: "No worker took a lock." },
+  "app: no incident": {
+    "signs of work": "No worker had an effect, answered a request with success, or wrote to Redis.",
+  },
 
   // Scheduled jobs.
 

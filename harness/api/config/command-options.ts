@@ -111,6 +111,7 @@ export const exploreOptions = {
     summary: "The lock to test: a name, or a module of your own",
   }),
   call: { ...lockOptions.call, group: "Search" },
+  renews: { ...lockOptions.renews, group: "Search" },
   check: { ...lockOptions.check, group: "Search" },
   time: option({
     group: "Search",
@@ -166,6 +167,7 @@ export const matrixOptions = {
     summary: "The lock to test: a name, or a module of your own",
   }),
   call: { ...lockOptions.call, group: tested },
+  renews: { ...lockOptions.renews, group: tested },
   scenario: listOption({
     group: tested,
     type: text("NAME"),

@@ -44,7 +44,7 @@ import {
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { searchLine } from "../search-progress.ts";
-import { addCall, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+import { addCall, addRenewal, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 import { explainDefect, withRelativePlaces } from "./defect-source.ts";
 
 export const exploreTable = { ...exploreOptions, ...knownOptions, ...commonOptions } as const;
@@ -75,7 +75,7 @@ export async function makeExploreRequest(
 ): Promise<ExploreRequest> {
   const { values, origins } = options;
   const [lock] = await findMatrixLocks(
-    addCall([values.lock], values.call, origins),
+    addRenewal(addCall([values.lock], values.call, origins), values.renews, origins),
     baseFolder(origins.lock, context),
     true,
   );

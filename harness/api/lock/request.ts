@@ -38,6 +38,7 @@ import { type RequestContext, resolveRequest } from "../request.ts";
 import {
   acknowledgements,
   addCall,
+  addRenewal,
   controlModule,
   type FoundWorkload,
   findWorkload,
@@ -191,7 +192,7 @@ async function loadWorkloads(
   ack: LockPlan["ack"];
 }> {
   const { values } = options;
-  const texts = addCall(values.lock, values.call, options.origins);
+  const texts = addRenewal(addCall(values.lock, values.call, options.origins), values.renews, options.origins);
   const found = texts.map((text) => findWorkload("lock", text, folderOf("lock")));
   refuseSharedKeys(values, found);
   refuseUnreachable(values, found);

@@ -74,7 +74,12 @@ class SweepRecorder {
       warnings: [...new Set(judged.flatMap(({ warnings }) => warnings))],
       doubts: doubts.length > 0 ? doubts : undefined,
     };
-    const properties = mergeProperties(judged.flatMap((piece) => piece.properties ?? []));
+    const rows = judged.flatMap((piece) => piece.properties ?? []);
+    const properties = mergeProperties(rows);
+    // The grants of one step say nothing for a step at which the lock stood still.
+    const standstills = rows.flatMap(({ arm, name, ...row }) =>
+      name === "progress" && row.state === "not tested" ? [{ arm, property: name, message: row.message }] : [],
+    );
     const isTested = (line: string) => properties.some(({ name }) => line.startsWith(`${name}: `));
     return {
       ...whole,
@@ -83,7 +88,7 @@ class SweepRecorder {
         ...whole,
         plan: stored.plan,
         properties,
-        doubts: doubts.map((message) => ({ message })),
+        doubts: [...doubts.map((message) => ({ message })), ...standstills],
         interrupted,
       }),
     };

@@ -34,7 +34,7 @@ import { type RequestContext, type ResolvedRequest, resolveRequest } from "../re
 import { type RecordedRun, recordRun } from "../run.ts";
 import { findRunFolder } from "../stored-run.ts";
 import { type Progress, table, wrap } from "../terminal.ts";
-import { addCall, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+import { addCall, addRenewal, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 
 const { redisBin, virtual } = lockOptions;
 
@@ -96,7 +96,8 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
   const expectations = expectationsOfPlan(stored?.selfTest === undefined ? { selfTest: values.selfTest } : stored);
   const tested = expectations && [...new Set(expectations.map(({ lock }) => lock))];
   const scenarios = findScenarios(stored?.scenarios ?? values.scenario);
-  const texts = stored?.locks ?? tested ?? addCall(values.lock, values.call, origins);
+  const texts =
+    stored?.locks ?? tested ?? addRenewal(addCall(values.lock, values.call, origins), values.renews, origins);
   const locks = await findMatrixLocks(texts, baseFolder(origins.lock, context), values.virtual);
   refuseTwice(
     "lock",
@@ -158,9 +159,9 @@ function replayOfPlan({ selfTest, locks, scenarios, repeat, seed, virtual }: Mat
 }
 
 function refuseBesideResume({ origins }: MatrixFlags): void {
-  const beside = (["lock", "call", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const).find((key) =>
-    isGiven(origins[key]),
-  );
+  const beside = (
+    ["lock", "call", "renews", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const
+  ).find((key) => isGiven(origins[key]));
   if (beside === undefined) return;
   throw new UsageError(`--resume uses the plan of the earlier run. Leave out --${flagName(beside)}.`, {
     code: "IMPOSSIBLE",
@@ -168,7 +169,7 @@ function refuseBesideResume({ origins }: MatrixFlags): void {
 }
 
 function refuseBesideSelfTest({ origins }: MatrixFlags): void {
-  const beside = (["lock", "call", "scenario"] as const).find((key) => isGiven(origins[key]));
+  const beside = (["lock", "call", "renews", "scenario"] as const).find((key) => isGiven(origins[key]));
   if (beside === undefined) return;
   throw new UsageError(`--self-test has its own locks and scenarios: leave out --${beside}.`, { code: "IMPOSSIBLE" });
 }

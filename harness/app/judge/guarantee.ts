@@ -53,9 +53,8 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
     if (trial.missed && (trial.aimed || trial.fault === null)) doubts.push(trial.missed);
   }
   const jobs = ledger.filter(({ effects }) => effects.length > 0).length;
-  if (jobs === 0) doubts.push("No job had an effect.");
   const struck = trials.filter(({ aimed, missed }) => aimed && !missed).length;
-  return { name, harms, doubts, tested: { jobs, "faults in a job": struck } };
+  return { name, harms, doubts, claim: "app: guarantee", tested: { jobs, "faults in a job": struck } };
 }
 
 function excuseLoss({ offeredNs }: Unit, trial: Trial, guarantee: string): Harm["excuse"] {

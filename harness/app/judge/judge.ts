@@ -1,4 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
+import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { judgeGuarantee } from "./guarantee.ts";
 import type { AppRecord, Harm, Incident, Ruling, Trial, Unit } from "./record.ts";
@@ -39,8 +40,9 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgem
   const rulings = [
     ...(guarantee ? [judgeGuarantee(record, guarantee)] : []),
     ...(trials.length > 1 ? [judgeRecovery(record)] : []),
-    ...watched.map(({ name, tested, doubt }) => ({
+    ...watched.map(({ name, claim, tested, doubt }) => ({
       name,
+      claim,
       tested,
       doubts: doubt ? [doubt] : [],
       harms: judgeIncidents(record, name),
@@ -60,13 +62,15 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgem
   };
 }
 
-/** A violation decides. Otherwise a doubt does. */
-function decide({ name, harms, doubts, tested }: Ruling, refusals: string | undefined): Property {
+/** A violation decides. Otherwise a doubt does, and then the evidence. */
+function decide({ name, harms, doubts, claim, tested }: Ruling, refusals: string | undefined): Property {
   const faults = harms.filter(({ excuse }) => !excuse).map(({ trial }) => trial.fault ?? "no fault");
   if (faults.length > 0)
     return { name, state: "violated", message: `Violated with ${[...new Set(faults)].join(", ")}.` };
-  const message = refusals ?? [...new Set(doubts)].join(" ");
-  return message ? { name, state: "not tested", message } : { name, state: "held", tested };
+  const weighed = weighEvidence({ name }, { claim, evidence: tested });
+  if (refusals === undefined && doubts.length === 0) return weighed;
+  const reasons = weighed.state === "not tested" ? [...doubts, weighed.message] : doubts;
+  return { name, state: "not tested", message: refusals ?? [...new Set(reasons)].join(" ") };
 }
 
 /** So many refusals without any fault are a few: this number, or this share. */

@@ -1,4 +1,6 @@
 // What a run writes down, and all that the judge reads. Plain data: times are ns since the start of the run, on any clock.
+import type { Evidence } from "../../verdict/evidence.ts";
+import type { Claim } from "../../verdict/needs.ts";
 
 export interface Effect {
   atNs: number;
@@ -108,8 +110,8 @@ export interface AppRecord<Seen extends Incident = Incident> {
   hasOwnBound: boolean;
   ledger: readonly Unit[];
   trials: readonly Trial[];
-  /** The other properties, each of which holds unless it has an incident. */
-  watched: readonly { name: string; tested: Record<string, number>; doubt?: string | undefined }[];
+  /** The other properties, which only an incident violates. */
+  watched: readonly (Pick<Ruling, "name" | "claim" | "tested"> & { doubt?: string | undefined })[];
   incidents: readonly Seen[];
 }
 
@@ -129,5 +131,6 @@ export interface Ruling {
   name: string;
   harms: Harm[];
   doubts: string[];
-  tested: Record<string, number>;
+  claim: Claim;
+  tested: Evidence;
 }

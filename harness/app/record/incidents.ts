@@ -1,11 +1,12 @@
 // Finds the single events that violate a property, such as a crash. Real and virtual runs share these rules.
 import type { Evidence } from "../../contracts/check.ts";
 import { duration } from "../../core/words.ts";
+import type { Support } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
 import { describeDelayGuess, measureDelayByStalls } from "../infer/stalls.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
 import type { AppPlan } from "../plan.ts";
-import { type AppEvent, listAnswers, listMarks, listWorkerEvents, sentNs } from "./events.ts";
+import { type AppEvent, isLockEvent, isWork, listAnswers, listMarks, listWorkerEvents, sentNs } from "./events.ts";
 import { eventsOfHold, howEnded } from "./evidence.ts";
 import type { WatchedRound } from "./read-round.ts";
 
@@ -29,7 +30,8 @@ interface Watch {
   check: string;
   class: string;
   found: Found[];
-  tested?: Record<string, number>;
+  /** Absent: it needs only that the program did some work. */
+  support?: Support;
   doubt?: string | undefined;
   guess?: Guess;
 }
@@ -61,12 +63,25 @@ export function readIncidents(
       lines,
     })),
   );
+  const anyWork: Support = { claim: "app: no incident", evidence: { "signs of work": rounds.some(showsWork) } };
   return {
-    watched: watches.map(({ name, tested = {}, doubt }) => ({ name, tested, doubt })),
+    watched: watches.map(({ name, support: { claim, evidence } = anyWork, doubt }) => ({
+      name,
+      claim,
+      tested: evidence,
+      doubt,
+    })),
     incidents,
     guesses: watches.flatMap(({ guess }) => guess ?? []),
   };
 }
+
+/** A run that sees neither effects nor answers may still see that the jobs of a probe have left their queue. */
+const showsWork = ({ events }: WatchedRound): boolean =>
+  events.some((event) => isWork(event) || isLockEvent(event)) ||
+  listMarks(events, "attempt").some(
+    ({ detail }) => detail.probe?.resumedNs !== undefined && detail.waiting.length === 0,
+  );
 
 /** Only a cluster refuses such commands, so the property is listed only if one did. */
 function watchSlots(rounds: Rounds): Watch | undefined {
@@ -88,9 +103,9 @@ function watchCheck({ check }: AppPlan, rounds: Rounds): Watch | undefined {
       ? []
       : { event, text: `the command ${check} ${failure}`, evidence: [], lines };
   });
-  const hasEnded = checks.length > 0 && !checks.some(({ detail }) => detail.wasEnded);
-  const doubt = hasEnded ? undefined : `${check} did not end.`;
-  return { name: "check", check: "check", class: "check failed", found, tested: { checks: checks.length }, doubt };
+  const doubt = checks.some(({ detail }) => detail.wasEnded) ? `${check} did not end.` : undefined;
+  const support: Support = { claim: "app: check", evidence: { checks: checks.length } };
+  return { name: "check", check: "check", class: "check failed", found, support, doubt };
 }
 
 function watchLines({ never = [] }: AppPlan, rounds: Rounds): Watch | undefined {
@@ -125,8 +140,7 @@ function watchAnswers({ answerWithinMs, assume }: AppPlan, rounds: Rounds): Watc
     check: "answers",
     class: "late answer",
     found: late.filter(({ isDoubtful }) => !isDoubtful).map(({ found }) => found),
-    tested: { requests },
-    doubt: requests === 0 ? "No request came to APP_URL." : undefined,
+    support: { claim: "app: answers", evidence: { requests } },
   };
   const doubtful = late.find(({ isDoubtful }) => isDoubtful);
   if (!doubtful) return watch;
@@ -145,7 +159,13 @@ function watchOwnership(rounds: Rounds): Watch | undefined {
       return { event, text, evidence: eventsOfHold(hold) };
     }),
   );
-  return { name: "ownership", check: "locks", class: "lock deleted", found, tested: { locks } };
+  return {
+    name: "ownership",
+    check: "locks",
+    class: "lock deleted",
+    found,
+    support: { claim: "app: ownership", evidence: { locks } },
+  };
 }
 
 function watchCrashes(rounds: Rounds): Watch {

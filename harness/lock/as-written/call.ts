@@ -115,9 +115,18 @@ function isGrant(result: unknown): boolean {
 export function adaptByCall(module: Exports, text: string, file: string): LockModule {
   const call = parseCall(text);
   const exported = findExports(call, module, file);
+  const plain = defineByCall(call, exported, "none");
+  const renewing = defineByCall(call, exported, "auto");
+  return {
+    ...plain,
+    createLock: (context) => (context.options?.renews === true ? renewing : plain).createLock(context),
+  };
+}
+
+function defineByCall(call: Call, exported: Exports, renewal: "auto" | "none"): LockModule {
   return defineLock({
     // The module has one address, and knows nothing of the other servers of a run.
-    capabilities: { sentinel: false, cluster: false },
+    capabilities: { renewal, sentinel: false, cluster: false },
     using({ keyPrefix }) {
       async function run(name: string, work: (signal?: AbortSignal) => Promise<void>, ttlMs: number): Promise<unknown> {
         const values: Placeholders = {

@@ -4,6 +4,8 @@ import { duration } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
+import type { Support } from "../../verdict/evidence.ts";
+import { type Claim, NEVER_GRANTED } from "../../verdict/needs.ts";
 import type { LockRound } from "./round.ts";
 
 /** Decides one property of a lock from the facts of a round. */
@@ -13,12 +15,12 @@ export interface Checker {
   violatedWhen: string;
   /** What it reports, by tag: `ownership: deleted`. */
   classes: Readonly<Record<string, FindingClass>>;
-  /** How often the round put the property to the test. A text says why the lock or the plan leaves it out, in a few words. */
-  tested(round: LockRound): number | string;
-  /** What `tested` counts, in the plural. */
-  unit: string;
-  /** Why a round may not have tested it, and what to change. */
-  whyNotTested(round: LockRound): string;
+  /** What the property needs to hold in these rounds of one lock. */
+  claim: Claim | ((rounds: readonly LockRound[]) => Claim);
+  /** What happened in the round that speaks for the property. A text says why the lock or the plan leaves it out, in a few words. */
+  tested(round: LockRound): Support["evidence"] | string;
+  /** Why evidence is missing, if the round shows more than the claim says. */
+  whyNotTested?(round: LockRound): string | undefined;
   cases(round: LockRound): Case[];
   /** What may have violated the property, although the events do not tell. */
   doubts?(round: LockRound): string[];
@@ -94,11 +96,12 @@ export const proven = (cause: string, fix?: string): Diagnosis => ({ cause, cert
 export const likely = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "likely", fix });
 
 /** The number of holds whose key the trace shows, for the properties that need the keys. */
-export function holdsWithKeys(round: LockRound): number | string {
+export function holdsWithKeys(round: LockRound): { grants: number } | string {
   const { decides, usesRedis } = round.capabilities;
   if (!decides || !usesRedis) return "the lock has no keys of its own";
   if (!round.plan.trace && round.trace.length === 0) return "no command trace";
-  return round.holds.filter((hold) => round.entriesOf(hold).some(({ end }) => end?.how !== "unknown")).length;
+  const followed = round.holds.filter((hold) => round.entriesOf(hold).some(({ end }) => end?.how !== "unknown"));
+  return { grants: followed.length };
 }
 
 export function whyNoKeys(round: LockRound): string {
@@ -116,4 +119,10 @@ export function whyNoKeys(round: LockRound): string {
   return `It is not known which key stands for a hold. Holdfast follows strings, hashes, sets and sorted sets that a call of acquire writes.${example}`;
 }
 
-export const NEVER_GRANTED = "The lock was never granted.";
+export const whyNoGrant = ({ holds }: LockRound): string | undefined =>
+  holds.length === 0 ? NEVER_GRANTED : undefined;
+
+export const whyNoJob = ({ index, plan }: LockRound): string | undefined =>
+  plan.load.kind === "open" && index.arrivals.size === 0
+    ? "No job arrived. Use a higher --rate or a longer --duration."
+    : undefined;

@@ -1,4 +1,5 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
+import { hasRivalLoops } from "../../contracts/lock-plan.ts";
 import { oncePerObject } from "../../core/collections.ts";
 import { count, duration, withArticle } from "../../core/words.ts";
 import {
@@ -13,7 +14,7 @@ import {
 } from "../../history/fault-windows.ts";
 import { lastLeaseOf } from "../../history/keys.ts";
 import { SAMPLE_EVERY_NS } from "../../history/round-index.ts";
-import { type Case, type Checker, NEVER_GRANTED, type Note, worker } from "./checker.ts";
+import { type Case, type Checker, type Note, whyNoGrant, worker } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
 import { certainPart, type Hold, type LeasePromise } from "./holds.ts";
 import type { LockRound } from "./round.ts";
@@ -111,7 +112,7 @@ export const mutualExclusion: Checker = {
       timed: true,
     },
   },
-  unit: "contested acquires",
+  claim: "lock: mutual exclusion",
   tested(round) {
     const asking = [...round.index.executions.values()];
     const contested = asking.filter(
@@ -123,14 +124,12 @@ export const mutualExclusion: Checker = {
           .some((first) => first.execution !== execution),
     );
     const hasFaults = round.plan.rounds.some(({ faults }) => faults.length > 0);
-    return contested.length === 0 && (!hasFaults || round.plan.load.kind === "max")
+    const isMeant = hasRivalLoops(round.plan) || (hasFaults && round.plan.load.kind === "open");
+    return contested.length === 0 && !isMeant
       ? "no two workers asked for one lock"
-      : contested.length;
+      : { "contested acquires": contested.length };
   },
-  whyNotTested: ({ holds }) =>
-    holds.length === 0
-      ? NEVER_GRANTED
-      : "No two workers asked for the same lock. Use stronger faults, such as `--faults article`, or fewer keys (--keys).",
+  whyNotTested: whyNoGrant,
   cases: (round) => [
     ...overlapsOf(round).flatMap((overlap) => (starvedMs(round, overlap) === undefined ? [overlap.case] : [])),
     ...lateEffectsOf(round),

@@ -1,7 +1,7 @@
 import { greatest, groupBy, oncePerObject } from "../../core/collections.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type CommandEvent, isCommand } from "../../history/trace-events.ts";
-import { type Case, type Checker, commandOf, NEVER_GRANTED, type Note, proven, worker } from "./checker.ts";
+import { type Case, type Checker, commandOf, type Note, proven, whyNoGrant, worker } from "./checker.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
@@ -50,13 +50,12 @@ export const fencing: Checker = {
       followsFrom: ["exclusion"],
     },
   },
-  unit: "tokens",
+  claim: "lock: fencing",
   tested: (round) =>
     round.capabilities.hasTokens && round.capabilities.holders === 1
-      ? fencedHolds(round).length
+      ? { tokens: fencedHolds(round).length }
       : "the lock has no tokens",
-  whyNotTested: ({ holds }) =>
-    holds.length === 0 ? NEVER_GRANTED : "The lock declares fencing tokens, and no grant had one.",
+  whyNotTested: whyNoGrant,
   cases(round) {
     const fenced = fencedHolds(round);
     if (fenced.length === 0) return [];

@@ -5,7 +5,7 @@ import { type Execution, isPlainRefusal, isUnsuccessful, type RoundIndex } from 
 import { effectsByJob } from "./effects.ts";
 import { holdsOf } from "./holds.ts";
 import type { LockRound } from "./round.ts";
-import { takenTimesOf } from "./taken-times.ts";
+import { goneNs, takenTimesOf } from "./taken-times.ts";
 
 /** What happened to the jobs of a round. */
 interface JobFates {
@@ -53,7 +53,7 @@ export const jobFates = oncePerObject((round: LockRound): JobFates => {
     dropped,
     queued,
     lost: new Set(open.filter((job) => !waiting.has(job) && !queued.has(job))),
-    waiting: new Map([...waiting].filter(([job]) => open.includes(job))),
+    waiting: new Map([...waiting].filter(([job]) => open.includes(job) && !queued.has(job))),
   };
 });
 
@@ -71,11 +71,17 @@ function neverWorked(index: RoundIndex): boolean {
   return early.length > 0 && early.every(({ end }) => end?.error !== undefined && end.atNs < firstFaultNs);
 }
 
-/** Was anybody still at work when the round had to end? */
-function isBusyToTheEnd({ index, allowedWaitNs }: LockRound): boolean {
+/** Whether anybody was still at work when the round had to end, or waited for a key whose lease still ran. */
+function isBusyToTheEnd(round: LockRound): boolean {
+  const { index, allowedWaitNs } = round;
   const endNs = index.milestones.get("gave-up")?.atNs;
   if (endNs === undefined) return false;
-  return [...index.executions.values()].some(({ last }) => last.atNs >= endNs - allowedWaitNs);
+  const isLate = (atNs: number) => atNs >= endNs - allowedWaitNs;
+  const waitsForLease = (execution: Execution) =>
+    execution.acquires.some(({ end }) => !end) &&
+    isLate(goneNs(round, execution)) &&
+    takenTimesOf(round)(execution.key ?? "").some((taken) => taken.execution !== execution && isLate(taken.endNs));
+  return [...index.executions.values()].some((execution) => isLate(execution.last.atNs) || waitsForLease(execution));
 }
 
 /** Jobs that were never delivered, or whose worker ended while it waited for the lock. */
@@ -96,7 +102,7 @@ interface Try {
   execution: Execution;
 }
 
-/** The jobs whose last try was refused while another job may have had the key, with the time of that try. */
+/** The jobs whose last try was refused, or still waited, while another job may have had the key, with the time of that try. */
 function keptOut(round: LockRound): Map<string, number> {
   const { index } = round;
   const { tellsLoss } = round.capabilities;
@@ -107,9 +113,9 @@ function keptOut(round: LockRound): Map<string, number> {
     if (job === undefined || key === undefined || !last?.invoke) continue;
     const { atNs } = last.invoke;
     // A function such as withLock may throw when it is refused.
-    const refused = tellsLoss ? isPlainRefusal(last) : isUnsuccessful(last);
+    const refused = !last.end || (tellsLoss ? isPlainRefusal(last) : isUnsuccessful(last));
     if (atNs >= (lastTries.get(job)?.atNs ?? 0))
-      lastTries.set(job, { key, atNs, endNs: last.end?.atNs ?? atNs, refused, execution });
+      lastTries.set(job, { key, atNs, endNs: last.end?.atNs ?? goneNs(round, execution), refused, execution });
   }
   // The holder may be an earlier try of the same job, whose worker has died.
   // A worker that asked a moment later may have got the key before the answer to this try.

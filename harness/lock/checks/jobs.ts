@@ -3,7 +3,7 @@ import { greatest } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import type { Execution } from "../../history/round-index.ts";
-import { type Case, type Checker, likely, type Note, proven, worker } from "./checker.ts";
+import { type Case, type Checker, likely, type Note, proven, whyNoJob, worker } from "./checker.ts";
 import { type Duplicate, duplicatesOf, redeliveryCause } from "./duplicates.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
 import { overlapsOf } from "./exclusion.ts";
@@ -59,10 +59,9 @@ export const jobs: Checker = {
       timed: true,
     },
   },
-  unit: "jobs",
-  tested: ({ index, plan }) => (plan.load.kind === "max" ? "--rate max has none" : effectsByJob(index).size),
-  whyNotTested: ({ index }) =>
-    index.arrivals.size === 0 ? "No job arrived. Use a higher --rate or a longer --duration." : "No job was done.",
+  claim: "lock: jobs",
+  tested: ({ index, plan }) => (plan.load.kind === "max" ? "--rate max has none" : { jobs: effectsByJob(index).size }),
+  whyNotTested: whyNoJob,
   cases(round) {
     // A semaphore does not keep two deliveries of a job apart.
     if (round.capabilities.holders > 1) return lostJobs(round);

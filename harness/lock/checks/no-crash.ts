@@ -2,7 +2,7 @@ import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
-import { type Case, type Checker, durationOfMs, likely, proven, worker } from "./checker.ts";
+import { type Case, type Checker, durationOfMs, likely, proven, whyNoJob, worker } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 
 export const noCrash: Checker = {
@@ -31,9 +31,12 @@ export const noCrash: Checker = {
       suspicion: true,
     },
   },
-  unit: "workers",
-  tested: ({ index, plan }) => Math.max(index.incarnations.size, plan.workers),
-  whyNotTested: () => "No worker started.",
+  claim: "lock: no crash",
+  tested: ({ index, plan }) => ({
+    workers: Math.max(index.incarnations.size, plan.workers),
+    calls: [...index.executions.values()].some(({ acquires }) => acquires.length > 0),
+  }),
+  whyNotTested: whyNoJob,
   cases: (round) => [
     ...round.index.samples.flatMap((sample) => reportedBy(round, sample)),
     ...exits(round),

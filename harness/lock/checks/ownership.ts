@@ -53,7 +53,7 @@ export const ownership: Checker = {
       suspicion: true,
     },
   },
-  unit: "grants",
+  claim: "lock: keys",
   tested: holdsWithKeys,
   whyNotTested: whyNoKeys,
   cases: (round) => [

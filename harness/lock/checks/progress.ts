@@ -19,8 +19,10 @@ import {
   type RecordedCall,
 } from "../../history/round-index.ts";
 import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
-import { type Case, type Checker, commandOf, likely, type Note, proven, worker } from "./checker.ts";
+import { sum } from "../../statistics/sums.ts";
+import { type Case, type Checker, commandOf, likely, type Note, proven, whyNoJob, worker } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
+import { countHandOvers, describeUnservedKeys, owesHandOver } from "./hand-overs.ts";
 import type { Hold } from "./holds.ts";
 import { wedgedWorkers } from "./idle-workers.ts";
 import { type LockRound, nameOf } from "./round.ts";
@@ -121,9 +123,14 @@ export const progress: Checker = {
       suspicion: true,
     },
   },
-  unit: "calls",
-  tested: ({ index }) => [...index.executions.values()].reduce((sum, execution) => sum + callsOf(execution).length, 0),
-  whyNotTested: () => "No job arrived. Use a higher --rate or a longer --duration.",
+  claim: (rounds) => (rounds.some(owesHandOver) ? "lock: progress" : "lock: progress without rivals"),
+  tested: (round) => ({
+    calls: sum([...round.index.executions.values()], (execution) => callsOf(execution).length),
+    grants: round.holds.length,
+    "grants after a refusal": countHandOvers(round),
+  }),
+  whyNotTested: whyNoJob,
+  doubts: describeUnservedKeys,
   cases: (round) => [
     ...refusals(round),
     ...sharedKeys(round),

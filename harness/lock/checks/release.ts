@@ -97,7 +97,7 @@ export const release: Checker = {
       timed: true,
     },
   },
-  unit: "grants",
+  claim: "lock: keys",
   tested: holdsWithKeys,
   whyNotTested: whyNoKeys,
   cases: (round) => [
@@ -106,6 +106,7 @@ export const release: Checker = {
         orphan(round, entry) ??
         leftByRelease(round, entry) ??
         writtenAgain(round, entry) ??
+        takenAfterGivingUp(round, entry) ??
         ungranted(round, entry) ??
         [],
     ),
@@ -347,6 +348,37 @@ function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
       [hold.endEvent, `${worker(hold.execution)} releases the lock`],
       [written.event, "this writes the key again"],
       [entry.end?.event, "only now is the key gone"],
+    ],
+  };
+}
+
+/** An entry that a worker wrote long after its last acquire had ended without the lock, and that kept somebody out. */
+function takenAfterGivingUp(round: LockRound, entry: Entry): Case | undefined {
+  const { written, startNs } = entry;
+  if (round.holderOf(entry) || entry.end?.by || written.worker === undefined) return undefined;
+  // A fault may deliver a command long after its call.
+  if (round.faultsDuring({ startNs: 0, endNs: startNs }).length > 0 || isMarker(round, entry)) return undefined;
+  const name = nameOf(entry);
+  const call = askingDuring(round.index)({ startNs: 0, endNs: startNs })
+    .filter((one) => one.name === name && one.execution.worker === written.worker)
+    .sort((a, b) => a.endNs - b.endNs)
+    .at(-1);
+  const acquire = call?.execution.acquires.at(-1);
+  if (!call || !acquire || !isUnsuccessful(acquire) || startNs - call.endNs <= marginNs(round)) return undefined;
+  const blocked = blockedDuring(round, name, unheldSpan(round, entry));
+  if (!blocked) return undefined;
+  const who = worker(call.execution);
+  return {
+    tag: "orphan lock: taken after giving up",
+    atNs: startNs,
+    executions: [call.execution, blocked.execution],
+    isHarmless: false,
+    message: () =>
+      `${who} gave up on ${name} after ${duration(call.endNs - call.startNs)}. ${duration(startNs - call.endNs)} later, ${commandOf(written.event)} took the key, and nobody released it.`,
+    notes: () => [
+      [acquire.end, `${who} gives up`],
+      [written.event, "this takes the key all the same"],
+      ...blockedNotes(blocked),
     ],
   };
 }

@@ -66,7 +66,7 @@ export const renewal: Checker = {
       suspicion: true,
     },
   },
-  unit: "long jobs",
+  claim: "lock: renewal",
   tested(round) {
     const { plan, holds, ttlMs } = round;
     const isRenewed = round.renewal === "auto" || (round.renewal === "manual" && plan.renewEveryMs !== undefined);
@@ -75,10 +75,12 @@ export const renewal: Checker = {
     );
     if (!isRenewed || !round.capabilities.decides) return "the lock is not renewed";
     if (!hasLongJob) return "no job is longer than the lease";
-    return holds.filter(({ startNs, endNs }) => endNs - startNs > ttlMs * 1e6).length;
+    return { "long jobs": holds.filter(({ startNs, endNs }) => endNs - startNs > ttlMs * 1e6).length };
   },
-  whyNotTested: (round) =>
-    holdsWithKeys(round) === 0 ? whyNoKeys(round) : "No job held the lock for longer than its lease.",
+  whyNotTested(round) {
+    const followed = holdsWithKeys(round);
+    return typeof followed === "object" && followed.grants === 0 ? whyNoKeys(round) : undefined;
+  },
   cases: (round) =>
     round.holds.flatMap((hold) =>
       [lostKey, ignoredLoss, shortened, extendedNothing, takenAgain, flood, lostAfterRelease].flatMap(

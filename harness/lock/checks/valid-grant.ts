@@ -65,7 +65,7 @@ export const validGrant: Checker = {
       followsFrom: ["validity: short lease"],
     },
   },
-  unit: "grants",
+  claim: "lock: keys",
   tested: holdsWithKeys,
   whyNotTested: whyNoKeys,
   cases(round) {

@@ -77,11 +77,12 @@ async function searchAndMeasure(
     for (const runner of runners) runner.catch(() => {});
     await runners[0];
     const observed = await processes[0]!.call("observe");
-    const { renewal, holder, ownLeaseMs, warnings } = observed;
+    const { renewal, holder, ownLeaseMs, ownTimes, warnings } = observed;
     const searchOptions: SearchOptions = {
       ...options,
       lock: withRenewal(subject.lock, renewal),
       holder,
+      ownTimes,
       runners,
       async confirm(schedule) {
         confirmer ??= start(options);

@@ -14,6 +14,7 @@ import { faultsToShow } from "../matrix/judge-cell.ts";
 import type { Target } from "./aimed-at-warnings.ts";
 import { contention } from "./aimed-schedules.ts";
 import type { Holder } from "./faults-at-commands.ts";
+import { type OwnTimes, observeOwnTimes } from "./own-times.ts";
 import type { PlayedSchedule, Player } from "./play.ts";
 import type { SuspiciousMoment } from "./random-schedules.ts";
 import { LONG_JOB } from "./schedule.ts";
@@ -54,6 +55,7 @@ export interface Observed {
   holder: Holder | undefined;
   /** The TTL that the lock gave its key, if it chooses the TTL itself. Otherwise 0. */
   ownLeaseMs: number;
+  ownTimes: OwnTimes;
   /** What the search cannot test, as sentences. */
   warnings: string[];
   /** Why the lock cannot pass even if no defect is found. */
@@ -67,6 +69,7 @@ export async function observe(lock: ScenarioLock, play: Player): Promise<Observe
     renewal,
     holder: holderIn(round),
     ownLeaseMs: round.chosenTtlMs ?? 0,
+    ownTimes: await observeOwnTimes(round, play),
     warnings,
     doubt: doubtOf(round),
   };

@@ -42,6 +42,8 @@ const scheduleSchema = z.strictObject({
   commandTimeoutMs: z.number().positive().optional(),
   /** Only a schedule whose faults do not fit into the usual round has it. */
   roundMs: z.number().positive().optional(),
+  /** After this time a refused job comes again. Default: soon after the longest job could have ended. */
+  visibilityMs: z.number().positive().optional(),
   /** Each job throws an error at its first try, after its work. */
   jobsThrow: z.literal(true).optional(),
   jobs: z
@@ -157,8 +159,8 @@ export function scenarioOf(schedule: Schedule): Scenario {
       workers,
       concurrency,
       ttlMs,
-      visibilityMs: Math.max(VISIBILITY_MS, ...jobs.map(({ forMs }) => forMs + 50)),
-      claimIntervalMs: 50,
+      visibilityMs: schedule.visibilityMs ?? Math.max(VISIBILITY_MS, ...jobs.map(({ forMs }) => forMs + 50)),
+      claimIntervalMs: Math.max(50, Math.round((schedule.visibilityMs ?? 0) / 20)),
       roundMs,
       renewEveryMs: schedule.renewEveryMs,
       commandTimeoutMs: schedule.commandTimeoutMs,

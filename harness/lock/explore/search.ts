@@ -9,6 +9,7 @@ import { type Defect, Defects, type DefectsOptions, type Example } from "./defec
 import type { Fault } from "./faults.ts";
 import type { Holder } from "./faults-at-commands.ts";
 import type { Outcome } from "./observe.ts";
+import { listUnawaited, type OwnTimes, withOwnTimes } from "./own-times.ts";
 import { drawSchedule, varySchedule } from "./random-schedules.ts";
 import type { Ran } from "./runner.ts";
 import { type KnownDefect, type Schedule, withOwnKeys } from "./schedule.ts";
@@ -26,6 +27,7 @@ export interface SearchOptions extends Pick<DefectsOptions, "confirm" | "onDefec
   lock: ScenarioLock;
   /** Undefined: nobody gets the lock, so that nothing can be aimed at. */
   holder: Holder | undefined;
+  ownTimes?: OwnTimes | undefined;
   seed: number;
   budget: Budget;
   /** No schedule has these faults. */
@@ -57,11 +59,12 @@ const MAX_KEPT = 200;
  * Then random schedules take turns with further provocations. A seed and a number of schedules give the same findings on any machine.
  */
 export async function search(options: SearchOptions, accepts?: DefectsOptions["accepts"]): Promise<Searched> {
-  const { lock, holder, seed, budget } = options;
+  const { lock, holder, ownTimes, seed, budget } = options;
   const run = new Search(options, { accepts });
   const { tried, defects, kept, commands } = run;
   const calm = contention(lock);
-  const aimed = [calm, ...(holder ? aimedAt(holder, calm, lock) : [])].filter(({ faults }) =>
+  const long = holder && ownTimes ? withOwnTimes(ownTimes, holder.worker, calm) : [];
+  const aimed = [calm, ...(holder ? aimedAt(holder, calm, lock) : []), ...long].filter(({ faults }) =>
     faults.every(run.isWanted),
   );
   const ofWarning = () => run.provocation("aimed") ?? run.provocation("warnings");
@@ -186,6 +189,8 @@ class Search {
     defects.aimAtWarnings(schedule, outcome, role === "provocation");
     // A provocation adds many jobs. If it were provoked or varied again, schedules would keep growing.
     if (role === "provocation") return;
+    // A schedule that waits for the lock's own times is too long to be played again with more jobs.
+    if (schedule.visibilityMs !== undefined) return;
     defects.planProvocations(schedule, outcome, randomStream(schedule.seed, "provocation", tried.schedules));
     if (order === undefined || orders.has(order)) return;
     orders.add(order);
@@ -201,7 +206,8 @@ class Search {
     const suspicions = await defects.suspicions();
     const doubt = defects.doubt() ?? this.checkError;
     const { leftOut, ...judged } = table.result(defects.all);
-    const { skipFaults = [] } = this.options;
+    const { skipFaults = [], ownTimes } = this.options;
+    if (ownTimes) leftOut.push(...listUnawaited(ownTimes));
     return {
       tried,
       defects: defects.all,

@@ -165,7 +165,9 @@ function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boo
 
 /** The lock's name with its options: `my-lock(retries=3)`. */
 export function armName({ name, options }: LockChoice): string {
-  const shown = Object.entries(options).filter(([key]) => key !== "call" || callIn(options) === undefined);
+  const shown = Object.entries(options).filter(
+    ([key]) => !["call", "renews"].includes(key) || callIn(options) === undefined,
+  );
   const pairs = shown.map(([key, value]) => `${key}=${value}`);
   return pairs.length === 0 ? name : `${name}(${pairs.join(", ")})`;
 }

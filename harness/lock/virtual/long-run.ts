@@ -4,6 +4,7 @@ import { uniteFindings } from "../../results/causes.ts";
 import type { ArmFigures, ArmResult, Latency, LockResult } from "../../results/lock-schema.ts";
 import { addCounts } from "../../results/unite-rounds.ts";
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
+import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
 import type { Doubt } from "../judge.ts";
@@ -96,7 +97,7 @@ export function uniteParts(parts: readonly LockResult[], { plan, planned, interr
       if (row.state !== "not tested") return row;
       const jobs = arms.find(({ name }) => name === row.arm)?.jobs.executed ?? 0;
       if (row.message === whyWithoutPower({ plan, power }))
-        return { arm: row.arm, name: row.name, state: "held", tested: { jobs } };
+        return weighEvidence({ arm: row.arm, name: row.name }, { claim: "lock: jobs", evidence: { jobs } });
       doubts.push({ arm: row.arm, property: row.name, message: `In part ${index + 1}: ${row.message}` });
       return row;
     }),

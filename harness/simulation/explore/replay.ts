@@ -71,8 +71,8 @@ export async function runDebugged(
 export function judgeReplay(schedule: FaultSchedule, run: Observed, property: string, doubt?: string): Explored {
   const { violation, timeline, struck } = run;
   const tally = new Tally();
-  // One schedule need not reach each situation.
-  tally.add({ ...run, situations: {} });
+  // One schedule need not reach each situation, nor bring all the evidence of a search.
+  tally.add({ ...run, situations: {}, support: {} });
   const missed = schedule.faults.find(({ at }) => !struck.some((one) => JSON.stringify(one.at) === JSON.stringify(at)));
   const reason = missed
     ? `The command of this fault did not come: ${describeFault(missed)} If the code has changed, search again.`

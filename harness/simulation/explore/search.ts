@@ -32,7 +32,7 @@ import { listSecondHolds, listSingleFaults, type TrialOffer } from "../search/tr
 import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { makeBudget } from "./budget.ts";
-import { describeMissed, describeTooFew, FIRST_PASS } from "./first-pass.ts";
+import { describeMissed, describeNeededTime, describeTooFew, FIRST_PASS } from "./first-pass.ts";
 import { FollowUps, weigh } from "./follow-ups.ts";
 import { KnownFindings, type PassedOver } from "./known-findings.ts";
 import { asShard } from "./shard.ts";
@@ -271,16 +271,19 @@ class Search {
         return isEnded || this.isOutOfTime || isTimeOver(cpuMs);
       },
     });
-    if (!isEnded && followUps.left > 0)
-      this.leftOut.push(`${followUps.left} schedules with a restart, a burst or a repeated fault`);
-    if (isEnded || strategy.isFirstPassOver) return;
-    const missed = describeMissed(strategy.covered);
-    if (tally.schedules === schedules) this.leftOut.push(describeTooFew(schedules, strategy.covered));
-    else
-      tally.doubt(
-        FIRST_PASS,
-        `The time was over, and ${missed}. Give the search more --time, or shorten the simulation.`,
-      );
+    if (isEnded || isFirstPassOver()) return;
+    const ofFollowUps = `${followUps.left} schedules with a restart, a burst or a repeated fault`;
+    const left = strategy.leftOfFirstPass + followUps.left;
+    if (tally.schedules !== schedules) {
+      const missed = strategy.isFirstPassOver ? `${ofFollowUps} did not run` : describeMissed(strategy.covered);
+      const needed = describeNeededTime(left, { schedules: tally.schedules, cpuMs });
+      return void tally.doubt(FIRST_PASS, `The time was over, and ${missed}. ${needed}`);
+    }
+    if (followUps.left > 0) this.leftOut.push(ofFollowUps);
+    if (!strategy.isFirstPassOver) this.leftOut.push(describeTooFew(schedules, strategy.covered));
+    // One shard may have no fault in its share.
+    if (names.length > 0 && !options.shard && tally.schedulesByFaults.length === 1)
+      tally.doubt(FIRST_PASS, `No fault was injected. The first pass needs --schedules ${schedules + left}.`);
   }
 
   /** Plays each trial without faults, then with one hold or fault at each of its commands, and then with two holds while there is time. */

@@ -1,6 +1,7 @@
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import { addEvidence, type Support, weighEvidence } from "../../verdict/evidence.ts";
 import { nameFaults } from "../../verdict/finding-key.ts";
+import { NEEDS } from "../../verdict/needs.ts";
 import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import { isNewViolation } from "../../verdict/verdict.ts";
 import type { Observed } from "../scene/observed.ts";
@@ -87,14 +88,8 @@ export class Tally {
    */
   properties(violation?: Violation, further?: readonly Violation[]): Property[] {
     const rows = new Map<string, Property>();
-    for (const [name, schedules] of violation && !further ? [] : [...this.held, ...this.situations]) {
-      if (schedules > 0) rows.set(name, { name, state: "held", tested: { schedules } });
-      else rows.set(name, { name, state: "not tested", message: NOT_REACHED });
-    }
-    for (const [name, { claim, evidence }] of violation && !further ? [] : this.support) {
-      const schedules = this.held.get(name) ?? 0;
-      rows.set(name, weighEvidence({ name }, { claim, evidence: { schedules, ...evidence } }));
-    }
+    for (const [name, support] of violation && !further ? [] : this.gatherSupport())
+      rows.set(name, weighEvidence({ name }, support));
     for (const [name, message] of this.known) rows.set(name, { ...makeViolated(name, message), isKnown: true });
     if (!violation && this.hasBeenCutShort && !this.held.has(ENDS))
       rows.set(ENDS, { name: ENDS, state: "not tested", message: ALL_CUT_SHORT });
@@ -105,6 +100,26 @@ export class Tally {
       if (!rows.has(property)) rows.set(property, makeViolated(property, message));
     const rank = (row: Property) => (isNewViolation(row) ? -1 : Number(isBuiltIn(row.name)));
     return [...rows.values()].sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** The evidence for each property. One that brings none of its own is a check, a situation, or the end of the simulation. */
+  private gatherSupport(): Map<string, Support> {
+    const all = new Map<string, Support>();
+    const hasDoneAnything = [...this.held.keys(), ...this.situations.keys(), ...this.known.keys()].some(
+      (name) => name !== ENDS,
+    );
+    for (const [name, schedules] of this.held) {
+      const claim = name === ENDS ? "simulation: end" : "simulation: check";
+      all.set(name, {
+        claim,
+        evidence: { schedules, evaluations: schedules > 0, "processes or assertions": hasDoneAnything },
+      });
+    }
+    for (const [name, schedules] of this.situations)
+      all.set(name, { claim: "simulation: situation", evidence: { schedules, occurrences: schedules > 0 } });
+    for (const [name, { claim, evidence }] of this.support)
+      all.set(name, { claim, evidence: { schedules: this.held.get(name) ?? 0, ...evidence } });
+    return all;
   }
 
   /** The properties that a violation has kept from being tested to the end, as an entry of `leftOut`. */
@@ -142,5 +157,4 @@ function makeViolated(name: string, text: string): Extract<Property, { state: "v
 const ALL_CUT_SHORT =
   "Every schedule ended at a known finding, so nothing after it was tested. Fix it, or state it with sim.always, after which a schedule goes on.";
 export const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
-export const NOT_REACHED =
-  "No schedule reached this situation. Give the search more --time, or let the simulation bring it about.";
+export const NOT_REACHED = NEEDS["simulation: situation"].occurrences;

@@ -267,6 +267,11 @@ export class Strategy {
     return this.leftAtKind.size === 0;
   }
 
+  /** How many schedules of the first pass have still to run. */
+  get leftOfFirstPass(): number {
+    return [...this.leftAtKind.values()].reduce((total, left) => total + left, 0);
+  }
+
   /** Where systematic schedules have still to run, by the number of the kind and of the command. */
   get left(): { kindsLeft: number[]; commandsLeft: number[] } {
     const kinds = [...new Set(this.commands.map(({ kind }) => kind))];

@@ -74,7 +74,11 @@ test("a run that recorded nothing has no properties, and one without faults has 
 
 test("a good run says how much it tested", () => {
   const units = [unit(50, [60]), unit(50, [], refused)];
-  const judgement = judge({ units, trial: { aimed: true }, watched: [{ name: "check", tested: { checks: 2 } }] });
+  const judgement = judge({
+    units,
+    trial: { aimed: true },
+    watched: [{ name: "check", claim: "app: check", tested: { checks: 2 } }],
+  });
   expect(judgement.properties).toEqual([
     { name: "exactly once", state: "held", tested: { jobs: 2, "faults in a job": 1 } },
     { name: "recovery", state: "held", tested: { probes: 1 } },
@@ -260,7 +264,10 @@ describe("refusals without any fault", () => {
       ...Array.from({ length: 100 }, () => calmUnit([2], { accepted: undefined })),
       ...Array.from({ length: 10 }, () => unit(50, [], refused)),
     ];
-    const { properties, hasBaselineFailed } = judge({ ledger, watched: [{ name: "no crash", tested: {} }] });
+    const { properties, hasBaselineFailed } = judge({
+      ledger,
+      watched: [{ name: "no crash", claim: "app: no incident", tested: { "signs of work": true } }],
+    });
     expect(properties.map((one) => one.state)).toEqual([state, state, state]);
     expect(hasBaselineFailed).toBe(state !== "held");
     if (state !== "held") expect(properties[0].message).toContain(`${refusals} of ${offered} requests were refused`);
@@ -402,7 +409,11 @@ describe("recovery", () => {
 });
 
 describe("the other properties", () => {
-  const watched = ["check", "no crash"].map((name) => ({ name, tested: {} }));
+  const watched = ["check", "no crash"].map((name) => ({
+    name,
+    claim: "app: no incident",
+    tested: { "signs of work": true },
+  }));
   const incident = (property: string, ms: number, more = {}) => ({ property, trial: 1, atNs: ns(ms), ...more });
   test.for([
     ["no crash", 150, {}, {}, "incident"],
@@ -427,7 +438,9 @@ describe("the other properties", () => {
   });
 
   test("a doubt leaves a property open, unless it is violated", () => {
-    const doubtful = [{ name: "check", tested: {}, doubt: "It did not end." }];
+    const doubtful = [
+      { name: "check", claim: "app: no incident", tested: { "signs of work": true }, doubt: "It did not end." },
+    ];
     expect(judge({ watched: doubtful }).property("check")).toMatchObject({
       state: "not tested",
       message: "It did not end.",

@@ -154,8 +154,8 @@ describe("incidents", () => {
 
   test("a run watches only what it was asked for, or has seen", () => {
     expect(watch("").watched).toEqual([
-      { name: "ownership", tested: { locks: 1 } },
-      { name: "no crash", tested: {} },
+      { name: "ownership", claim: "app: ownership", tested: { locks: 1 } },
+      { name: "no crash", claim: "app: no incident", tested: { "signs of work": true } },
     ]);
     expect(read([], {}, "1 1 does a").watched).toHaveLength(1);
     expect(watch("", { check: "c", never: ["x"], answerWithinMs: 100 }).watched.slice(0, 3)).toEqual([
@@ -205,7 +205,11 @@ describe("incidents", () => {
     const passed = '1 0 mark check {"lines":[]}';
     const ended = watch(`${passed};; 2 0 mark check {"failure":"f","wasEnded":true,"lines":[]}`, { check: "c" });
     expect([ended.told, ended.watched[0].doubt]).toEqual([[], "c did not end."]);
-    expect(watch(passed, { check: "c" }).watched[0]).toEqual({ name: "check", tested: { checks: 1 } });
+    expect(watch(passed, { check: "c" }).watched[0]).toEqual({
+      name: "check",
+      claim: "app: check",
+      tested: { checks: 1 },
+    });
   });
 
   test.each([

@@ -28,9 +28,22 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
+const OF_WORKER = {
+  ready: { worker: 1, op: "worker", detail: { capabilities: { usesRedis: false } } },
+  granted: { worker: 1, op: "acquire", phase: "ok", key: "k1" },
+};
 const linesOf = (outcomes: readonly string[]) =>
   outcomes.map((outcome, index) =>
-    JSON.stringify({ atNs: index, round: 1, arm: "a", worker: 0, op: "round", phase: "info", outcome }),
+    JSON.stringify({
+      atNs: index,
+      round: 1,
+      arm: "a",
+      worker: 0,
+      op: "round",
+      phase: "info",
+      outcome,
+      ...OF_WORKER[outcome],
+    }),
   );
 
 function journal(...outcomes: string[]): void {
@@ -46,7 +59,7 @@ const judge = (scenario = "s") => ({
 
 describe("an order to judge", () => {
   test("makes one history of the journals and judges it by the scenario of that name", async () => {
-    journal("load-start", "healed", "drained");
+    journal("ready", "load-start", "granted", "healed", "drained");
     const judgement = await judgeRecordedCell({ folder, header, judge: judge() });
     expect(judgement).toMatchObject({ outcome: { verdict: "held", durationMs: 12 }, sound: true });
     expect(existsSync(join(folder, "history.ndjson"))).toBe(true);

@@ -354,7 +354,8 @@ describe("a user's check", () => {
   const checks = (more) => ({ checks: [{ name: "mine", summary: "", check: () => [], ...more }] });
   rule(
     "holds unless it finds, doubts, throws or lacks its trace",
-    ([more, events = []]) => row("mine", events, checks(more)),
+    ([more, events = []]) => row("mine", events ? [hold(3, 0, 1, { nodes: [] }), events] : [], checks(more)),
+    [[{}, null], "not tested: The lock was never granted."],
     [[{}], 1],
     [[{ check: () => [finding] }], "violated"],
     [[{ check: () => [{ ...finding, inherent: true }] }], 1],

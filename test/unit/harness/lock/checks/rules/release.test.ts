@@ -329,6 +329,16 @@ describe("the key of a refused acquire", () => {
     [[2_061, true], LATE],
   );
   rule(
+    "is a violation if it was written well after the call, and keeps somebody out",
+    ([atMs, askedMs, outcome = "refused"]) =>
+      said([refused(2_000, 2_010, { outcome }), set(atMs), attempt(3, [askedMs, askedMs + 10])]),
+    [[2_110, 2_500], LATE],
+    [[2_111, 2_500], "taken after giving up"],
+    [[2_111, 2_500, "failed"], "taken after giving up"],
+    [[12_000, 12_500], "taken after giving up"],
+    [[2_111, 3_200], LATE],
+  );
+  rule(
     "belongs to a call of its worker for its lock that was refused before the expiry",
     (calls) => said([calls, set(2_005)]),
     [refused(2_000, 3_004), LEFT],

@@ -1,0 +1,61 @@
+// The evidence for progress: those whom the lock kept out got it later.
+import { hasRivalLoops } from "../../contracts/lock-plan.ts";
+import { groupBy } from "../../core/collections.ts";
+import { count, duration } from "../../core/words.ts";
+import { faultWindows } from "../../history/fault-windows.ts";
+import { type Execution, isUnsuccessful } from "../../history/round-index.ts";
+import { isGranted } from "./holds.ts";
+import { jobFates } from "./job-fates.ts";
+import type { LockRound } from "./round.ts";
+
+/** Whether somebody needed a key that another one had. A second delivery of a job is refused, too, but needs no grant. */
+export const owesHandOver = (round: LockRound): boolean =>
+  hasRivalLoops(round.plan) || jobFates(round).waiting.size > 0;
+
+/** Counts the grants for which a worker had waited, and those asked for after a refusal of their key. */
+export function countHandOvers(round: LockRound): number {
+  const firstRefusalNs = new Map<string, number>();
+  for (const { key = "", acquires } of round.index.executions.values()) {
+    const atNs = acquires.find(isUnsuccessful)?.end?.atNs;
+    if (atNs !== undefined) firstRefusalNs.set(key, Math.min(atNs, firstRefusalNs.get(key) ?? atNs));
+  }
+  const lastEndNs = new Map<string, number>();
+  let handOvers = 0;
+  for (const { key, acquire, startNs, endNs } of round.holds) {
+    const askedNs = acquire.invoke?.atNs ?? startNs;
+    const hasWaited = askedNs < (lastEndNs.get(key) ?? askedNs);
+    if (hasWaited || askedNs > (firstRefusalNs.get(key) ?? askedNs)) handOvers += 1;
+    lastEndNs.set(key, endNs);
+  }
+  return handOvers;
+}
+
+/** The last loops of a round are refused for as long as a release is under way. That is fewer tries, and a smaller share of the round. */
+const LEAST = { refusals: 10, shareOfRound: 0.1 };
+
+/**
+ * `--rate max` has no jobs that would stay undone, and its rounds may be too short to prove that a free key is never granted.
+ * So a key that was refused until the end leaves progress open, however well the other keys did.
+ */
+export function describeUnservedKeys(round: LockRound): string[] {
+  const { plan, index, holds } = round;
+  if (plan.load.kind !== "max" || holds.length === 0 || faultWindows(index).length > 0) return [];
+  const unserved = [...index.executions.values()].filter(
+    ({ acquires }) => acquires.some(isUnsuccessful) && !acquires.some(isGranted),
+  );
+  if (unserved.length === 0) return [];
+  if (!plan.load.hotKeys)
+    return [`The lock did not grant ${count(unserved.length, "key")} that nobody else had asked for.`];
+  return [...groupBy(unserved, ({ key = "" }) => key)].flatMap(([key, own]) => describeUnserved(round, key, own) ?? []);
+}
+
+function describeUnserved(round: LockRound, key: string, unserved: readonly Execution[]): string | undefined {
+  const freeSinceNs = round.holdsNamed(key).reduce((latest, { execution }) => Math.max(latest, execution.last.atNs), 0);
+  const askedNs = unserved
+    .flatMap(({ acquires }) => acquires.flatMap(({ invoke }) => invoke?.atNs ?? []))
+    .filter((atNs) => atNs > freeSinceNs)
+    .sort((a, b) => a - b);
+  const forNs = askedNs.length < LEAST.refusals ? 0 : askedNs.at(-1)! - askedNs[0]!;
+  if (forNs < LEAST.shareOfRound * round.plan.roundMs * 1e6) return undefined;
+  return `In the last ${duration(forNs)} of a round, nobody held ${key}, and it was refused ${askedNs.length} times. See whether the release frees the key, or use a longer --duration.`;
+}

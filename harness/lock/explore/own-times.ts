@@ -1,0 +1,104 @@
+// A lock may have times of its own that outlast every other schedule: a lease of 30 s, or a waiter that gives up after 5 s.
+import { duration } from "../../core/words.ts";
+import { isUnsuccessful } from "../../history/round-index.ts";
+import { isRequest } from "../../history/trace-events.ts";
+import type { LockRound } from "../checks/round.ts";
+import { askingDuring } from "../checks/trace.ts";
+import { at } from "./faults.ts";
+import type { Player } from "./play.ts";
+import { jobAt, LONGEST_WAIT_MS, PAST_LEASE_MS, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
+
+export interface OwnTimes {
+  /** The lease that its key gets in the usual schedules. */
+  leaseMs: number;
+  /** How long a schedule can let a worker wait without becoming slow to play. */
+  longestWaitMs: number;
+  /** How long a worker waited for a taken key, and whether it then gave up. Absent: the lock refuses at once. */
+  wait?: { forMs: number; hasGivenUp: boolean } | undefined;
+}
+
+/** A call that lasts longer than this has waited. */
+const AT_ONCE_MS = 50;
+/** A waiter may ask so often in one schedule. */
+const MOST_TRIES = 3_000;
+/** Renewals of a longer lease are not awaited. */
+const LONGEST_RENEWED_MS = 3_600_000;
+/** Most waiters give up within this time, which spares them the longer holds. */
+const FIRST_HOLD_MS = 7_000;
+/** The rival asks this long after the holder. */
+const RIVAL_AT_MS = 100;
+
+/** @param contended a round in which workers have asked for a taken key */
+export async function observeOwnTimes(contended: LockRound, play: Player): Promise<OwnTimes> {
+  const { ttlMs: leaseMs, capabilities, renewal } = contended;
+  const everyMs = measureTryIntervalMs(contended);
+  if (everyMs === undefined || contended.holds.length === 0) return { leaseMs, longestWaitMs: LONGEST_WAIT_MS };
+  const longestWaitMs = Math.round(Math.min(LONGEST_WAIT_MS, MOST_TRIES * everyMs));
+  const hasFixedLease = capabilities.choosesTtl && !capabilities.keepsTtl && renewal !== "auto";
+  const mostMs = hasFixedLease ? Math.min(longestWaitMs, Math.round(0.95 * leaseMs)) : longestWaitMs;
+  for (let holdMs = FIRST_HOLD_MS; ; holdMs *= 10) {
+    const wait = await measureWait(Math.min(holdMs, mostMs), play);
+    if (wait?.hasGivenUp !== false || holdMs >= mostMs) return { leaseMs, longestWaitMs, wait };
+  }
+}
+
+async function measureWait(holdMs: number, play: Player): Promise<OwnTimes["wait"]> {
+  const { index } = (await play(withWaiter(holdMs)))!.round;
+  const acquire = [...index.executions.values()].find(({ job }) => job === "j2")?.acquires[0];
+  if (!acquire?.invoke || !acquire.end) return undefined;
+  return { forMs: Math.ceil((acquire.end.atNs - acquire.invoke.atNs) / 1e6), hasGivenUp: isUnsuccessful(acquire) };
+}
+
+/** The mean time between the commands of the longest acquire. Undefined: none waited. */
+function measureTryIntervalMs(round: LockRound): number | undefined {
+  const calls = askingDuring(round.index)({ startNs: 0, endNs: Number.POSITIVE_INFINITY });
+  const [longest] = calls
+    .filter(({ execution }) => execution.acquires[0]?.end)
+    .sort((a, b) => b.endNs - b.startNs - (a.endNs - a.startNs));
+  const waitedMs = longest ? (longest.endNs - longest.startNs) / 1e6 : 0;
+  if (!longest || waitedMs <= AT_ONCE_MS) return undefined;
+  const tries = round
+    .commandsOn(longest.name, longest)
+    .filter((event) => isRequest(event) && event.detail.worker === longest.execution.worker);
+  return waitedMs / Math.max(1, tries.length);
+}
+
+/** One worker holds the key within its lease, and another one asks once. Its job comes again only after everything else. */
+function withWaiter(holdMs: number, lateAtMs?: number): Schedule {
+  const roundMs = (lateAtMs === undefined ? holdMs : lateAtMs + holdMs) + TTL_MS;
+  const late = lateAtMs === undefined ? [] : [jobAt(lateAtMs, 100)];
+  const jobs = [jobAt(0, holdMs), jobAt(RIVAL_AT_MS, 100), ...late];
+  return { workers: jobs.length, ttlMs: roundMs, roundMs, visibilityMs: roundMs, jobs, faults: [], seed: 0 };
+}
+
+/** @param holder the worker that gets the first job of `usual` */
+export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule): Generator<Schedule> {
+  const { leaseMs, longestWaitMs, wait } = times;
+  if (wait?.hasGivenUp) {
+    // The key is freed after the waiter has given up. A third job asks when a forgotten try has had the time to take it.
+    const holdMs = RIVAL_AT_MS + Math.ceil(1.1 * wait.forMs) + TTL_MS;
+    for (const afterMs of [300, holdMs]) yield withWaiter(holdMs, holdMs + afterMs);
+  }
+  if (leaseMs <= PAST_LEASE_MS) return;
+  if (leaseMs <= longestWaitMs) {
+    // The holder dies, and the others must get the key when its lease ends.
+    const faults: Schedule["faults"] = [{ name: "worker-kill", worker: holder, when: at(50) }];
+    const visibilityMs = Math.max(TTL_MS, Math.ceil(leaseMs / 10));
+    yield { ...usual, jobs: [jobAt(0, 300)], faults, visibilityMs, roundMs: leaseMs + 2 * visibilityMs + 2 * ROUND_MS };
+  }
+  if (leaseMs <= LONGEST_RENEWED_MS && usual.renewEveryMs === undefined) {
+    // Only a job that outlasts the lease shows the renewals.
+    const forMs = Math.ceil(2.1 * leaseMs);
+    yield { ...usual, workers: 1, jobs: [jobAt(0, forMs)], visibilityMs: forMs + ROUND_MS, roundMs: forMs };
+  }
+}
+
+/** What the schedules did not wait for, as entries of `leftOut`. */
+export function listUnawaited({ leaseMs, longestWaitMs, wait }: OwnTimes): string[] {
+  return [
+    ...(leaseMs > longestWaitMs ? [`the end of a dead holder's lease of ${duration(leaseMs * 1e6)}`] : []),
+    ...(wait?.hasGivenUp === false && wait.forMs > AT_ONCE_MS
+      ? [`waits of more than ${duration(wait.forMs * 1e6)}`]
+      : []),
+  ];
+}
