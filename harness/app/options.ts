@@ -46,6 +46,13 @@ export const appOptions = {
     summary:
       "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command. Addresses in the environment and in .env files lead to it, too",
   }),
+  network: option({
+    group: program,
+    type: oneOf("host", "private"),
+    whenAbsent: "host",
+    summary:
+      "private: the run has a network of its own, in which localhost:5432 and localhost:6379 are its private servers. Needs Linux",
+  }),
   scenario: option({
     group: program,
     type: text("FILE"),

@@ -1,6 +1,6 @@
 import type { ChildProcess } from "node:child_process";
 import type { MessagePort, Worker } from "node:worker_threads";
-import { HarnessError, messageOf } from "./errors.ts";
+import { HarnessError, messageOf, UnavailableError, UsageError } from "./errors.ts";
 
 /** Carries messages to another process or thread and back, in order. */
 export interface Port {
@@ -148,5 +148,7 @@ function sentError(thrown: unknown): SentError {
 
 function receivedError({ message, code, exitCode, ...rest }: SentError): Error {
   if (code === undefined || exitCode === undefined) return Object.assign(new Error(message), { code }, rest);
-  return Object.assign(new HarnessError(message, { code, exitCode }), rest);
+  const Kind: typeof HarnessError =
+    [UsageError, UnavailableError].find(({ name }) => name === rest.name) ?? HarnessError;
+  return Object.assign(new Kind(message, { code, exitCode }), rest);
 }

@@ -8,6 +8,8 @@ export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "de
   name: string;
   /** Ends the child with the run, and gives it a session of its own. Without one, the child must end when its port closes. */
   supervisor?: Supervisor | undefined;
+  /** The words of a command that replaces itself with Node, such as `unshare --net`. */
+  launcher?: readonly string[];
   nodeFlags?: readonly string[];
   args?: readonly string[];
   /** Where standard error goes, and any further descriptors after it. Standard input and output are not used. */
@@ -24,10 +26,10 @@ export interface NodeChild {
 
 /** Starts a built file of Holdfast in a Node process, with a port to it. */
 export function startNodeChild(entry: string, options: NodeChildOptions): NodeChild {
-  const { name, supervisor, nodeFlags = [], args = [], outputs, signal, ...rest } = options;
-  const words = [...nodeFlags, builtFile(entry), ...args];
+  const { name, supervisor, launcher = [], nodeFlags = [], args = [], outputs, signal, ...rest } = options;
+  const [file, ...words] = [...launcher, process.execPath, ...nodeFlags, builtFile(entry), ...args];
   const how: SpawnOptions = { ...rest, serialization: "advanced", stdio: ["ignore", "ignore", ...outputs, "ipc"] };
-  const child = supervisor ? spawnOwned(supervisor, process.execPath, words, how) : spawn(process.execPath, words, how);
+  const child = supervisor ? spawnOwned(supervisor, file!, words, how) : spawn(file!, words, how);
   const port = childProcessPort(child, name);
   return { child, port: signal ? closedOnAbort(port, signal) : port };
 }

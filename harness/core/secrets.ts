@@ -24,6 +24,14 @@ function knownSecrets(): Map<string, Secret> {
   return secrets;
 }
 
+/** What one process knows, for another that goes on with its run. */
+export type KnownSecrets = ReadonlyMap<string, Secret>;
+export const shareSecrets = (): KnownSecrets => knownSecrets();
+
+export function adoptSecrets(shared: KnownSecrets): void {
+  secrets = new Map([...knownSecrets(), ...shared].sort(([a], [b]) => b.length - a.length));
+}
+
 /** A line of a longer secret, such as a private key, is hidden by itself from this length on. Programs print line by line. */
 const SHORTEST_LINE = 16;
 
@@ -59,7 +67,7 @@ export function keepSecret(value: string | undefined, name = "password", label =
   labels.add(label);
   const spelled = [...value].map(spellings).join("");
   const pattern = new RegExp(ORDINARY.test(value) ? asCredential(spelled, labels) : spelled, "gu");
-  secrets = new Map([...known.set(value, { variable, labels, pattern })].sort(([a], [b]) => b.length - a.length));
+  adoptSecrets(new Map([[value, { variable, labels, pattern }]]));
   // A program takes cookies apart before it prints them.
   const cookies = /^cookie$/i.test(name) ? [...value.matchAll(/([\w-]+)=([^;\s]{8,})/g)] : [];
   for (const [, cookie = "", part] of cookies) keepSecret(part, `${cookie} cookie`, cookie);

@@ -3,10 +3,13 @@ import { existsSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { learnProjectSecrets } from "../core/env-files.ts";
 import { UsageError } from "../core/errors.ts";
+import { openGuard } from "../core/own-servers/guard.ts";
 import { checkOwnAddresses, findOwnAddresses, redirectAddresses } from "../core/own-servers/own-servers.ts";
-import { openTripwire } from "../core/own-servers/tripwire.ts";
+import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
+import { describeUnguarded } from "../core/own-servers/unguarded.ts";
 import { blankSecrets, keepSecret } from "../core/secrets.ts";
 import { endForeign, type Supervisor, spawnForeign } from "../core/supervisor/parent.ts";
+import { POSTGRES_PORT } from "./address.ts";
 import { openGateway } from "./gateway.ts";
 import { openScratchRedis } from "./scratch-redis.ts";
 
@@ -44,16 +47,20 @@ export async function runSetupCommand(command: string, options: CommandOptions):
   const stop = new AbortController();
   const fail = (error: Error) => stop.abort(error);
   const signal = AbortSignal.any([stop.signal, ...(options.signal ? [options.signal] : [])]);
-  const gateway = await openGateway(folder, { rewrite, fail, isSetup: true });
+  const unguarded = describeUnguarded(project);
+  if (unguarded) process.stderr.write(`${unguarded}\n`);
+  const guard = openGuard({ project, kinds: ["postgres", "redis"], addresses, supervisor, onRefusal: fail });
+  const gateway = await openGateway(folder, { rewrite, fail, isSetup: true, onListen: guard.allow });
   keepSecret(gateway.password);
   const redis = await openScratchRedis(supervisor, fail);
-  const tripwire = await openTripwire(addresses, { supervisor, nodeOptions: process.env.NODE_OPTIONS }, fail);
+  guard.allow(redis.address);
   try {
+    if (isInPrivateNetwork()) await gateway.listen((client) => gateway.server.accept(client), POSTGRES_PORT);
     const env = {
       ...gateway.environment,
       ...redirectAddresses(addresses, { postgres: gateway.address, redis: redis.address }),
       ...gateway.variables,
-      ...tripwire.variables,
+      ...guard.variables,
       PATH: [join(cwd, "node_modules", ".bin"), process.env.PATH].join(delimiter),
     };
     signal.throwIfAborted();
@@ -66,6 +73,8 @@ export async function runSetupCommand(command: string, options: CommandOptions):
       child.kill("SIGKILL");
       throw signal.aborted ? signal.reason : error;
     });
+    guard.check();
+    stop.signal.throwIfAborted();
     const refuse = (what: string) =>
       new UsageError(`The setup of PostgreSQL, \`${command}\` in ${cwd}, ${what}`, { code: "BAD_SIMULATION" });
     const lastOutput = blankSecrets(output).slice(-KEPT_CHARACTERS).trim();
@@ -75,7 +84,7 @@ export async function runSetupCommand(command: string, options: CommandOptions):
         "never connected to the private server. It must take its address from DATABASE_URL, or from PGHOST and PGPORT.",
       );
   } finally {
-    tripwire.close();
+    guard.close();
     await Promise.all([gateway.close(), redis.close()]);
   }
 }

@@ -4,14 +4,22 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import { join } from "node:path";
 import type { PrivateServer } from "../core/own-servers/addresses.ts";
+import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
 import { type TlsTermination, terminateTls } from "../core/tls/terminate.ts";
-import type { Accept } from "../core/wire.ts";
-import { pipe, wireOf } from "../core/wire.ts";
+import { type Accept, pipe, type Wire, wireOf } from "../core/wire.ts";
 import { makeEnvironment } from "./address.ts";
 import { type PlainOptions, PlainServer } from "./plain-server.ts";
 import { asksForEncryption, OPENING_BYTES, SSL } from "./protocol.ts";
 
 const LOOPBACK = "127.0.0.1";
+
+/** @param clientPort the port at the client's end, by which its process can be found */
+type AcceptFrom = (client: Wire, clientPort: number) => Wire;
+
+export interface GatewayOptions extends Omit<PlainOptions, "password"> {
+  /** Is told of each port of the gateway. */
+  onListen?(address: { host: string; port: number }): void;
+}
 
 /** A port with a random password, by which real processes reach the private server, with TLS or without. */
 export interface Gateway {
@@ -23,33 +31,37 @@ export interface Gateway {
   password: string;
   server: Pick<PlainServer, "accept" | "shutDown">;
   /** Opens a further port, whose connections `accept` gets as plain text. It closes with the gateway. */
-  listen(accept: Accept): Promise<number>;
+  listen(accept: AcceptFrom, port?: number): Promise<number>;
   wasUsed(): boolean;
   close(): Promise<void>;
 }
 
 export async function openGateway(
   folder: string,
-  options: Omit<PlainOptions, "password">,
+  options: GatewayOptions,
   inherited: NodeJS.ProcessEnv = process.env,
 ): Promise<Gateway> {
   const password = randomBytes(16).toString("hex");
-  const server = await PlainServer.open(folder, { password, ...options });
+  // Only the run can reach a private network, so there the login of any configuration will do.
+  const server = await PlainServer.open(folder, { password: isInPrivateNetwork() ? undefined : password, ...options });
   const tls = terminateTls();
   const listeners: net.Server[] = [];
   const sockets = new Set<net.Socket>();
   let wasUsed = false;
 
-  async function listen(accept: Accept): Promise<number> {
+  async function listen(accept: AcceptFrom, wantedPort = 0): Promise<number> {
     const listener = net.createServer({ noDelay: true }, (socket) => {
       wasUsed = true;
       sockets.add(socket);
       socket.on("error", () => {}).on("close", () => sockets.delete(socket));
-      negotiate(socket, tls, accept);
+      const { remotePort = 0 } = socket;
+      negotiate(socket, tls, (client) => accept(client, remotePort));
     });
     listeners.push(listener);
-    await once(listener.listen(0, LOOPBACK), "listening");
-    return (listener.address() as net.AddressInfo).port;
+    await once(listener.listen(wantedPort, LOOPBACK), "listening");
+    const { port } = listener.address() as net.AddressInfo;
+    options.onListen?.({ host: LOOPBACK, port });
+    return port;
   }
 
   const port = await listen((client) => server.accept(client));

@@ -14,7 +14,7 @@ const LONGEST_TURN_MS = 500;
 const LOOK_EVERY_MS = 2;
 
 export interface PlainOptions {
-  /** With it, the clients are programs outside the simulation: they must log in, and the gateway has answered their requests for TLS. */
+  /** With it, clients must log in. Without it, a request for TLS that no gateway has answered is granted, as within a simulation. */
   password?: string | undefined;
   /** True: statements are sent as they come, and so those of different connections run at the same time. */
   isParallel?: boolean;

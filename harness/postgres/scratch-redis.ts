@@ -1,10 +1,12 @@
 import { once } from "node:events";
 import net from "node:net";
 import type { PrivateServer } from "../core/own-servers/addresses.ts";
+import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
 import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import type { RedisServer } from "../redis/server.ts";
 
 const LOOPBACK = "127.0.0.1";
+const USUAL_PORT = 6_379;
 
 /**
  * The Redis of a setup command, which may start the whole application to migrate it. Few commands use it, so the server starts only at the first
@@ -29,7 +31,7 @@ export async function openScratchRedis(
       client.pipe(server).pipe(client);
     }, fail);
   });
-  await once(listener.listen(0, LOOPBACK), "listening");
+  await once(listener.listen(isInPrivateNetwork() ? USUAL_PORT : 0, LOOPBACK), "listening");
   const { port } = listener.address() as net.AddressInfo;
   return {
     address: { url: `redis://${LOOPBACK}:${port}`, host: LOOPBACK, port: String(port) },

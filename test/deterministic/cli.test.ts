@@ -394,6 +394,7 @@ describe("looking around", () => {
       "redis",
       "postgres",
       "ports",
+      "network",
       "machine",
       "timers",
       "noise",

@@ -1,7 +1,9 @@
+import { impossible } from "../../core/errors.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
+import { recordInNetwork } from "../private-network/record.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import { type AppOptions, makeAppRequest } from "./request.ts";
@@ -16,18 +18,22 @@ export async function prepareApp(
   command: readonly string[],
   context: RequestContext,
 ): Promise<PreparedApp> {
+  const { network, postgres, redis } = options.values;
+  const needs = { isPrivate: network === "private", hasPostgres: postgres !== undefined };
+  if (needs.isPrivate && redis)
+    throw impossible("A run with --network private cannot reach the server of --redis. Leave one of them out.");
   if (options.values.virtual) {
     const request = await (await import("./virtual/request.ts")).makeVirtualAppRequest(options, command, context);
     return {
       request,
       planText: () => serializePlan(request.plan),
-      record: async (io) => await (await import("../simulation/run.ts")).recordSimulationRun(request, io),
+      record: (io) => recordInNetwork("simulation", request, io, needs),
     };
   }
   const request = await makeAppRequest(options, command, context);
   return {
     request,
     planText: () => serializePlan({ ...request.plan, faults: request.given?.faults }),
-    record: async (io) => await (await import("./run.ts")).recordAppRun(request, io),
+    record: (io) => recordInNetwork("app", request, io, { ...needs, redis: request }),
   };
 }

@@ -60,7 +60,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     let surroundings: Surroundings | undefined;
     try {
       surroundings = await openSurroundings(request, run, io);
-      const { stopped, requireDatabaseUse } = surroundings;
+      const { guard, stopped, requireDatabaseUse } = surroundings;
       decided = await runAppExperiment({
         ...request,
         known: selectAccepted(request.accepted ?? [], "app", [nameProgram(plan.command, config.role)]),
@@ -71,6 +71,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         environment: surroundings.environment,
         database: surroundings.database,
         gateway: surroundings.gateway,
+        onListen: guard.allow,
         signal: AbortSignal.any([io.signal, stopped]),
         afterBaseline: requireDatabaseUse,
         runId: folder.id,
@@ -83,8 +84,10 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         tell: (sentence) => io.progress.note(sentence),
         onPhase: shown.at,
       });
+      guard.check();
       stopped.throwIfAborted();
     } catch (thrown) {
+      surroundings?.guard.check();
       const error = surroundings?.stopped.reason ?? thrown;
       if (error instanceof HarnessError && !io.signal.aborted) {
         // The program could not be tested. The message says why, and has its last lines. The whole output may say more.

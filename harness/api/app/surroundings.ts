@@ -6,17 +6,21 @@ import { learnProjectSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { nameAddress } from "../../core/host-names.ts";
 import type { PrivateServer, Variables } from "../../core/own-servers/addresses.ts";
+import { type Guard, openGuard } from "../../core/own-servers/guard.ts";
 import {
   checkOwnAddresses,
   findOwnAddresses,
   type OwnAddress,
+  type Project,
   redirectAddresses,
 } from "../../core/own-servers/own-servers.ts";
-import { openTripwire } from "../../core/own-servers/tripwire.ts";
+import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { describeUnguarded } from "../../core/own-servers/unguarded.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { keepSecret } from "../../core/secrets.ts";
 import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
-import { type Gateway, openGateway } from "../../postgres/gateway.ts";
+import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/gateway.ts";
+import { hasPolicies } from "../../postgres/logins.ts";
 import { postgresSetupSchema } from "../../postgres/setup.ts";
 import { startAndSetUp } from "../../postgres/start-plain.ts";
 import type { CommandIo } from "../io.ts";
@@ -39,6 +43,8 @@ export interface Surroundings {
   database: Database | undefined;
   /** The way of the programs to it. */
   gateway: Gateway | undefined;
+  /** It must be told of each port at which the run serves Redis. */
+  guard: Pick<Guard, "allow" | "check">;
   /** Aborts with a UsageError when the run must stop, because the programs use another server. */
   stopped: AbortSignal;
   /** Call it when the programs have done their first jobs. Stops the run if none of them has reached the private PostgreSQL. */
@@ -55,48 +61,67 @@ const USUAL_REDIS_PORT = 6_379;
 /** @throws UsageError before any command of the user has run, if one of them would reach a server of the user */
 export async function openSurroundings(wanted: Wanted, run: Run<"app">, io: CommandIo): Promise<Surroundings> {
   const { plan, postgres, externalServer } = wanted;
-  const addresses = listProtectedAddresses(wanted, io);
-  const database = postgres === undefined ? undefined : await startDatabase(postgres, run, io);
+  const { cwd, environment, progress } = io;
+  const allowed = externalServer ? [externalServer.path ?? nameAddress(externalServer.host, externalServer.port)] : [];
+  const project = { cwd, environment, commands: listCommands(plan), given: plan.env, allowed };
+  const addresses = listProtectedAddresses(wanted, project, io);
+  const unguarded = describeUnguarded(project);
+  if (unguarded) progress.note(unguarded);
   const stop = new AbortController();
-  const nodeOptions = plan.env.NODE_OPTIONS ?? io.environment.NODE_OPTIONS;
-  const supervisor = await run.supervisor();
-  const tripwire = await openTripwire(addresses, { supervisor, nodeOptions }, (error) => stop.abort(error));
+  const kinds = postgres === undefined ? (["redis"] as const) : (["redis", "postgres"] as const);
+  const fail = (error: Error) => {
+    stop.abort(error);
+    run.breakOff(error);
+  };
+  const guard = openGuard({ project, kinds, addresses, supervisor: await run.supervisor(), onRefusal: fail });
+  const database =
+    postgres === undefined
+      ? undefined
+      : await startDatabase(postgres, { fail, onListen: guard.allow }, run, io).catch((error: unknown) => {
+          guard.close();
+          throw error;
+        });
   const redis: PrivateServer = { ...REDIS_PLACES, password: externalServer?.password };
   const redirected = redirectAddresses(addresses, { postgres: database?.address, redis });
   // With several servers, the run has a better value for it.
   if (/^(cluster|redlock)$/.test(wanted.topology)) delete redirected.REDIS_URLS;
   return {
-    plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env, ...tripwire.variables } },
+    plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env, ...guard.variables } },
     environment: database?.gateway.environment ?? io.environment,
     database: database && { address: { ...database.socket, user: SUPERUSER, database: MAIN_DATABASE, ssl: false } },
     gateway: database?.gateway,
+    guard,
     stopped: stop.signal,
     requireDatabaseUse() {
+      guard.check();
       if (database?.gateway.wasUsed() === false) stop.abort(new UsageError(NEVER_REACHED, { code: "OTHER_POSTGRES" }));
     },
     async close() {
-      tripwire.close();
+      guard.check();
+      guard.close();
       await database?.close();
     },
   };
 }
+
+const PASSES_POLICIES =
+  "The database has row-level security, which the superuser of the run's DATABASE_URL passes. " +
+  `For a role of your setup, add --env 'DATABASE_URL=postgres://ROLE@127.0.0.1:${POSTGRES_PORT_PLACE}/${MAIN_DATABASE}'.`;
 
 const NEVER_REACHED =
   "In its round without faults, the program never connected to the private PostgreSQL. So it uses another one, or none, and the run was stopped. " +
   "Let it take its address from DATABASE_URL, or from PGHOST and PGPORT. If it needs no database, leave --postgres out.";
 
 /** The addresses of the user's servers for which this run has a private one. */
-function listProtectedAddresses(wanted: Wanted, { cwd, environment, progress }: CommandIo): OwnAddress[] {
-  const { plan, postgres, externalServer, listen = USUAL_REDIS_PORT } = wanted;
-  const allowed = [nameAddress("localhost", listen)];
-  if (externalServer) allowed.push(nameAddress(externalServer.host, externalServer.port));
-  const project = { cwd, environment, commands: listCommands(plan), given: plan.env, allowed };
-  learnProjectSecrets(cwd, project.commands);
-  const all = findOwnAddresses(project);
+function listProtectedAddresses(wanted: Wanted, project: Project, { progress }: CommandIo): OwnAddress[] {
+  const { postgres, listen = USUAL_REDIS_PORT } = wanted;
+  learnProjectSecrets(project.cwd, project.commands);
+  // The run will try to take this port. The guard allows it only once that has worked.
+  const all = findOwnAddresses({ ...project, allowed: [...(project.allowed ?? []), nameAddress("localhost", listen)] });
   const addresses = all.filter(({ kind }) => kind === "redis" || postgres !== undefined);
   checkOwnAddresses(addresses, project);
   const used = all.find((one) => !addresses.includes(one) && one.isInUse && one.file?.isLoaded !== false);
-  if (used)
+  if (used && !isInPrivateNetwork())
     progress.note(
       `${used.label} names a PostgreSQL of yours, and the program can write to it. For a private one, add --postgres.`,
     );
@@ -104,15 +129,17 @@ function listProtectedAddresses(wanted: Wanted, { cwd, environment, progress }: 
 }
 
 /** One private PostgreSQL serves all trials. */
-async function startDatabase(written: string, run: Run<"app">, { cwd, environment, signal }: CommandIo) {
+async function startDatabase(
+  written: string,
+  hooks: Pick<GatewayOptions, "fail" | "onListen">,
+  run: Run<"app">,
+  { cwd, environment, signal, progress }: CommandIo,
+) {
   const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));
   const server = await startAndSetUp(setup, join(cwd, "package.json"), await run.supervisor(), signal);
-  const gateway = await openGateway(
-    server.folder,
-    { isParallel: true, fail: (error) => run.breakOff(error) },
-    environment,
-  );
+  const gateway = await openGateway(server.folder, { isParallel: true, ...hooks }, environment);
   keepSecret(gateway.password);
+  if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(PASSES_POLICIES);
   // The run goes around the gateway, so that its own queries do not count as a use by the program.
   const socket = { host: server.folder, port: POSTGRES_PORT };
   const placed = makeEnvironment(gateway.address.host, POSTGRES_PORT_PLACE, gateway.password);

@@ -23,7 +23,7 @@ export async function appReplay(
 ): Promise<PreparedRun> {
   const stored = fillSecretsIn(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
   const given = stored.given ?? readOlderOptions(path, stored);
-  const { redis, redisBin } = options.texts;
+  const { redis, redisBin, network = given.options.network } = options.texts;
   // A file names no server that a run may touch.
   if (given.options.redis && !redis?.length)
     throw impossible("This plan ran on a server that Holdfast did not start. Name it with --redis URL.");
@@ -32,6 +32,7 @@ export async function appReplay(
     seed: [String(stored.seed)],
     redis: redis?.length ? redis : undefined,
     redisBin,
+    network,
     known: ["none"],
   };
   const pick = <Value>(all: Record<string, Value>) =>

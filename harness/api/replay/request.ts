@@ -1,4 +1,5 @@
 import { relative, resolve } from "node:path";
+import { appOptions } from "../../app/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { flag, isGiven, option, type Resolved, shellQuote, whole } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
@@ -13,9 +14,11 @@ import { commonOptions } from "../config/common-options.ts";
 import { pathOf } from "../config/config-file.ts";
 import { checkTestFile } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
+import { readNeeds, recordInNetwork } from "../private-network/record.ts";
 import { outputRequest, type RequestContext } from "../request.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
-import { counterexamplePath, simulationReplay } from "../simulation/replay.ts";
+import { readCounterexample } from "../simulation/counterexample.ts";
+import { counterexamplePath, type ReplayRequest, simulationReplay } from "../simulation/replay.ts";
 import { counterexampleReplay } from "./counterexample.ts";
 import { aboutDefect, defectOf, outcomeOf } from "./defect.ts";
 import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
@@ -48,6 +51,7 @@ export const replayTable = {
   allowFaultsOnExternal,
   virtual,
   real,
+  network: { ...appOptions.network, group: "Servers", whenAbsent: "that of the stored run" },
   inspect,
   inspectPort,
   break: breakAtFaults,
@@ -87,11 +91,16 @@ export async function makeReplay(
   if (debugging && values.real)
     throw impossible("--inspect and --break need virtual time, which stands still at a breakpoint: leave out --real.");
   const redisBin = pathOf(values.redisBin, origins.redisBin, context);
+  if (values.network === "private" && kind !== "simulation" && kind !== "app plan")
+    throw impossible(
+      `--network private is for a service or a simulation, and ${named ?? path} is neither. Leave it out.`,
+    );
   switch (kind) {
     case "simulation":
       if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: leave out --redis.");
-      return simulationReplay(
+      return replayInNetwork(
         { ...output, path, debugging, real: values.real ? { redisBin, runtime: values.runtime } : undefined },
+        values.network,
         cwd,
       );
     case "replicas":
@@ -104,6 +113,15 @@ export async function makeReplay(
     case "lock plan":
       return await lockPlanReplay(path, output, { ...values, redisBin }, cwd);
   }
+}
+
+function replayInNetwork(request: ReplayRequest, network: string | undefined, cwd: string): PreparedRun {
+  const needs = { ...readNeeds(readCounterexample(request.path, cwd).simulation.app, network), redis: request.real };
+  if (needs.isPrivate && (request.debugging || request.real?.runtime === "docker"))
+    throw impossible(
+      "This replay has a private network, which neither a debugger nor a container can join. If its setup reaches no server of yours, add --network host.",
+    );
+  return { ...simulationReplay(request, cwd), record: (io) => recordInNetwork("counterexample", request, io, needs) };
 }
 
 /** The file that the user means, and what it holds: the counterexample of a simulation or of replicas, or a plan. */

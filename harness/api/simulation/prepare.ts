@@ -1,6 +1,7 @@
 import { impossible } from "../../core/errors.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import type { CommandIo } from "../io.ts";
+import { readNeeds, recordInNetwork } from "../private-network/record.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { StoredSimulation } from "./find.ts";
@@ -35,7 +36,11 @@ export async function prepareSimulations(
     ? await makeSimulationRequest(given[0]!, options, context, counterexample)
     : await makeSuiteRequest(texts, options, context);
   const plan = "members" in request ? { simulations: request.members.map(planSearch) } : planSearch(request);
-  const record = agents ? prepareOnAgents(request, agents, context.cwd) : (io: CommandIo) => recordHere(request, io);
+  const recordLocally = (io: CommandIo) =>
+    "members" in request
+      ? recordHere(request, io)
+      : recordInNetwork("simulation", request, io, readNeeds(request.simulation.app));
+  const record = agents ? prepareOnAgents(request, agents, context.cwd) : recordLocally;
   return { request, planText: () => `${JSON.stringify(plan, null, 2)}\n`, record };
 }
 

@@ -1,4 +1,5 @@
 import { join } from "node:path";
+import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
@@ -16,7 +17,7 @@ import { baselineStep } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials, takesJob } from "./default-faults.ts";
 import { describeLongRun, FAILED_RUN_MS, forecastEnd } from "./forecast.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
-import { type AppServerOptions, openAppServers } from "./servers.ts";
+import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
 import type { Step } from "./stage.ts";
 import { givenStep, trialStep } from "./steps.ts";
 
@@ -60,8 +61,9 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   const servers = await openAppServers({ ...options, workers: plan.workers, seed: plan.seed });
   try {
-    if (options.listen === undefined) await servers.serveUsualPort();
-    else if (options.listen > 0) await servers.serveAt(options.listen);
+    if (options.listen) await servers.serveAt(options.listen);
+    if (options.listen === undefined || (isInPrivateNetwork() && options.listen !== USUAL_PORT))
+      await servers.serveUsualPort();
     const freePorts = new Set<number>();
     while (plan.http && freePorts.size < plan.workers) freePorts.add(await freePort("127.0.0.1"));
     let lastId = 0;

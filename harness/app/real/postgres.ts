@@ -1,11 +1,15 @@
 // Puts the private PostgreSQL of a real run behind the fault proxy, by the tunnel that `sim.inject` uses:
 //
 //   worker ─▶ its port of the gateway ─▶ its listener of the proxy ─▶ the exit of the tunnel ─▶ PostgreSQL
+
 import net from "node:net";
+import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import type { Accept } from "../../core/wire.ts";
 import { pipe, wireOf } from "../../core/wire.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
 import type { FaultProxy } from "../../faults/proxy/fault-proxy.ts";
+import { ConnectionOwners } from "../../faults/proxy/owners.ts";
+import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { definePostgresRestart, refuseLogin } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
@@ -24,6 +28,7 @@ export async function proxyPostgres(
   proxy: FaultProxy,
   node: string,
   [, ...workers]: readonly string[],
+  runId: string,
 ): Promise<ProxiedPostgres> {
   const { server, address } = gateway;
   let outages = 0;
@@ -31,12 +36,21 @@ export async function proxyPostgres(
     leaveTunnel(tunnel, (client, source) => (outages > 0 ? refuseLogin(client) : server.accept(client, source))),
   );
   const upstream = { host: address.host, port: exitPort };
-  const ports = await Promise.all(
-    workers.map(async (source) => {
+  const entrances = await Promise.all(
+    workers.map(async (source): Promise<Accept> => {
       const entrance = await proxy.addNode({ name: node, upstream, source });
-      return String(await gateway.listen((client) => enterTunnel(client, source, dial(entrance))));
+      return (client) => enterTunnel(client, source, dial(entrance));
     }),
   );
+  const ports = await Promise.all(entrances.map(async (accept) => String(await gateway.listen(accept))));
+  if (isInPrivateNetwork()) {
+    // All programs share the usual port. A worker's connection must still meet the faults of that worker.
+    const owners = new ConnectionOwners(runId);
+    await gateway.listen((client, from) => {
+      const enter = entrances[workers.indexOf(owners.findSource({ from, to: POSTGRES_PORT }) ?? "")];
+      return enter ? enter(client) : server.accept(client);
+    }, POSTGRES_PORT);
+  }
   const restart = definePostgresRestart(() => {
     outages += 1;
     server.shutDown((source) => workers.includes(source));

@@ -32,6 +32,8 @@ export interface AppServerOptions {
   primaryName: string;
   /** The way to the private PostgreSQL, if the run has one. */
   gateway: Gateway | undefined;
+  /** Is told of each address at which the programs may reach Redis. */
+  onListen(address: { host: string; port: number }): void;
   supervisor: Supervisor;
   temporaryFolder: string;
   runId: string;
@@ -101,8 +103,10 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       ),
     ),
   );
+  const announced = [...nodes.map(({ address }) => address), ...(sentinelGroup?.sentinels ?? [])];
+  for (const address of [...addressesOf.flat(), ...announced]) options.onListen(address);
   const postgres =
-    options.gateway && (await proxyPostgres(options.gateway, proxy, namePostgresNode(nodes.length), sources));
+    options.gateway && (await proxyPostgres(options.gateway, proxy, namePostgresNode(nodes.length), sources, runId));
 
   const owners = new Map<string, number>();
   const connected = new Set<number>();
@@ -128,6 +132,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     try {
       const listen = { host: "127.0.0.1", port };
       await proxy.addNode({ name: node.name, upstream: upstreamOf(node.direct), listen, ...shared });
+      options.onListen(listen);
       return true;
     } catch (error) {
       if (/EADDRINUSE/.test(messageOf(error))) return false;
@@ -244,7 +249,7 @@ async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> 
   return running.filter((_, index) => roles[index] === "master");
 }
 
-const USUAL_PORT = 6_379;
+export const USUAL_PORT = 6_379;
 
 /** Whether `--redis` names port 6379 of this machine. Then the program is allowed to do the jobs there. */
 function isAtUsualPort({ owned, direct }: RedisNodeHandle): boolean {

@@ -6,6 +6,7 @@ import { wrap } from "../../api/terminal.ts";
 import { toolFacts } from "../../api/version.ts";
 import { flag, listOption, redisUrl, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { findLauncher } from "../../core/own-servers/private-network.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { type FindPostgresOptions, findInstalledPostgres, HOW_TO_INSTALL } from "../../postgres/find.ts";
@@ -57,6 +58,7 @@ export const command = defineCommand({
       await examinePostgres(),
       ...(await Promise.all(redis.map((server) => examineExternal(server, { removeKeysOf })))),
       await examinePorts(),
+      await examineNetwork(),
       examineMachine(),
       await examineTimers(),
       examineNoise(),
@@ -146,6 +148,12 @@ function leftoversText({ runs, isWhole }: LeftoverSearch): string {
 }
 
 const keysOf = (count: number): string => (count === 1 ? "1 key" : `${count} keys`);
+
+const examineNetwork = (): Promise<DoctorFinding> =>
+  findLauncher().then(
+    () => ({ topic: "network", state: "fine", text: "a run can have a private network" }),
+    (error: unknown) => ({ topic: "network", state: "mind", text: messageOf(error) }),
+  );
 
 const oldestNode = [20, 19] as const;
 

@@ -2,11 +2,14 @@
 //
 // 1. Each variable with such an address is set, so that it leads to a private server. Loaders such as dotenv leave a set variable alone.
 // 2. The run does not start if that is impossible, or if a command would load a file over these variables.
-// 3. A Node process that dials such an address anyway is caught by `tripwire.ts`.
-import { basename, relative, resolve } from "node:path";
+// 3. Names cannot show every address. So `guard.ts` lets a Node process reach only what was allowed, and `private-network.ts` confines any program.
+
+import { basename, join, relative, resolve } from "node:path";
 import { type EnvFile, findEnvFiles, splitWords, withScripts } from "../env-files.ts";
 import { UsageError } from "../errors.ts";
+import { nameAddress } from "../host-names.ts";
 import { type Address, findAddresses, type PrivateServer, type ServerKind, type Variables } from "./addresses.ts";
+import { isInPrivateNetwork } from "./private-network.ts";
 
 export interface OwnAddress extends Address {
   /** Undefined: it is in the environment. */
@@ -32,9 +35,24 @@ export const SERVER_NAMES = { postgres: "PostgreSQL", redis: "Redis" } as const;
 
 export const refuseOwnServer = (message: string): UsageError => new UsageError(message, { code: "OWN_SERVER" });
 
-export function findOwnAddresses({ cwd, environment, commands, given = {}, allowed = [] }: Project): OwnAddress[] {
-  const named = findAddresses({ ...given, commands: commands.join(" ") }).flatMap(({ endpoints }) => endpoints);
-  const isOwn = (endpoint: string) => !named.includes(endpoint) && !allowed.includes(endpoint);
+/** The endpoints and socket files that the options name, and that the programs may therefore use. */
+export function listNamedEndpoints({ commands, given = {}, allowed = [] }: Project): string[] {
+  const recognised = findAddresses({ ...given, commands: commands.join(" ") }).flatMap(({ endpoints }) => endpoints);
+  const written = Object.entries(given).flatMap(([name, value = ""]) => {
+    const [, host, port] = /^([^\s/]+):(\d+)$/.exec(value) ?? [];
+    if (host) return nameAddress(host, Number(port));
+    const path = /^(?:(?:\w+\+)?unix:\/\/)?(\/[^?]+)/.exec(value)?.[1];
+    // A client of PostgreSQL is given the folder of the socket.
+    if (path && name.endsWith("HOST")) return [path, join(path, `.s.PGSQL.${given.PGPORT ?? 5432}`)];
+    return path ?? [];
+  });
+  return [...recognised, ...written, ...allowed];
+}
+
+export function findOwnAddresses(project: Project): OwnAddress[] {
+  const { cwd, environment, commands, given = {} } = project;
+  const named = listNamedEndpoints(project);
+  const isOwn = (endpoint: string) => !named.includes(endpoint);
   const files = findEnvFiles(cwd, withScripts(commands, cwd), { ...environment, ...given });
   return [undefined, ...files].flatMap((file) =>
     findAddresses(file?.variables ?? environment).map((address): OwnAddress => {
@@ -59,6 +77,7 @@ const LOADS_IN_SHELL = /^(\.|source|export|eval|xargs)$/;
 
 /** @throws UsageError if one of these addresses cannot be led to a private server */
 export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, commands }: Project): void {
+  if (isInPrivateNetwork()) return;
   const unsupported = addresses.find(({ isInUse, redirect }) => isInUse && !redirect);
   if (unsupported) {
     const { label, kind, variable } = unsupported;

@@ -19,7 +19,7 @@ export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
   return runTrial(sim, plan, { ...place, file: resolve(folder, "package.json") });
 };
 
-export const defineApp: AppDriver["defineApp"] = ({ postgres, ...options }, place) => ({
+export const defineApp: AppDriver["defineApp"] = ({ postgres, network: _, ...options }, place) => ({
   simulate: (sim) => simulateApp(sim, options, place),
   ...(typeof postgres === "string" && { postgres: readPostgresSetup(postgres, dirname(place.file)) }),
 });

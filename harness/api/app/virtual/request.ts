@@ -43,7 +43,10 @@ export async function makeVirtualAppRequest(
     ...request,
     config: { ...request.config, program: [...command] },
     replay: request.replay + (command.length > 0 ? ` -- ${shellCommand(command)}` : ""),
-    simulation: findSimulation({ app }, context.cwd),
+    simulation: findSimulation(
+      { app: values.network === "private" ? { ...app, network: "private" } : app },
+      context.cwd,
+    ),
     leftOut: values.scenario === undefined ? ONLY_REAL : [],
     plan,
     search: {

@@ -8,6 +8,8 @@ import {
   findOwnAddresses,
   redirectAddresses,
 } from "../../../../harness/core/own-servers/own-servers.ts";
+import { explainRefusal } from "../../../../harness/core/own-servers/private-network.ts";
+import { describeUnguarded } from "../../../../harness/core/own-servers/unguarded.ts";
 import { blankSecrets } from "../../../../harness/core/secrets.ts";
 
 // These tests only rewrite text. Nothing connects.
@@ -119,3 +121,24 @@ test.each([
   expect(blankSecrets(`using ${written} or ${expanded}`)).toBe("using *** or ***");
 });
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: The references end here.
+
+test.each([
+  ["cd api && PORT=1 node server.js > log 2>&1", undefined],
+  ["npx knex migrate:latest", undefined],
+  ["node seed.js && psql -c 'a; b' | /usr/bin/python3 load.py", "psql, python3"],
+  ["npx prisma migrate deploy", "prisma"],
+  ["NODE_OPTIONS=--inspect node server.js", "a command that sets NODE_OPTIONS"],
+  ['NODE_OPTIONS="$NODE_OPTIONS --inspect" node server.js', undefined],
+])("of `%s`, not guarded is: %s", (command, names) => {
+  expect(describeUnguarded({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can reach/)[1]).toBe(names);
+});
+
+test.each([
+  ["sh: 4: ip: not found", {}, "iproute2"],
+  ["Operation not permitted", { "/.dockerenv": "" }, "seccomp=unconfined"],
+  ["Operation not permitted", { "/proc/sys/kernel/apparmor_restrict_unprivileged_userns": "1" }, "userns=0"],
+  ["Operation not permitted", { "/proc/sys/kernel/apparmor_restrict_unprivileged_userns": "0" }, "security policy"],
+  ["No space left on device", { "/proc/sys/user/max_user_namespaces": "0" }, "user.max_user_namespaces="],
+])("a private network that fails with `%s` under %j is explained", (failure, files, advice) => {
+  expect(explainRefusal(failure, (path) => files[path])).toContain(advice);
+});

@@ -1,0 +1,47 @@
+// The process that records a run within a private network.
+import { Channel, parentProcessPort } from "../../core/channel.ts";
+import { notePrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { adoptSecrets, blankSecrets, shareSecrets } from "../../core/secrets.ts";
+import type { CommandIo } from "../io.ts";
+import type { NamedReporter } from "../reporters.ts";
+import type { Inside, Order, Outside } from "./messages.ts";
+import { recorders } from "./recorders.ts";
+
+notePrivateNetwork();
+const stop = new AbortController();
+const port = parentProcessPort();
+const channel = new Channel<Outside, Inside>(port, { record, abort: (reason) => stop.abort(new Error(reason)) });
+// The supervisor of the run cleans up after this process.
+port.onClose(() => process.exit());
+
+// What a user's module prints goes to stderr without its secrets, as it does outside.
+const write = process.stderr.write.bind(process.stderr);
+for (const stream of [process.stdout, process.stderr])
+  stream.on("error", () => {}).write = ((chunk: Uint8Array | string, ...rest: []) =>
+    write(typeof chunk === "string" ? blankSecrets(chunk) : chunk, ...rest)) as typeof write;
+
+async function record({ name, request, io: facts, secrets }: Order): Promise<void> {
+  adoptSecrets(secrets);
+  const passText = (to: "stdout" | "stderr" | "note" | "announce") => (text: string) =>
+    channel.notify(to, blankSecrets(text));
+  const io: CommandIo = {
+    ...facts,
+    signal: stop.signal,
+    stdout: passText("stdout"),
+    stderr: passText("stderr"),
+    setRunFolder: (folder) => channel.notify("setRunFolder", folder),
+    progress: {
+      note: passText("note"),
+      announce: passText("announce"),
+      update: (state) => channel.notify("update", state),
+      end: () => channel.notify("end"),
+    },
+  };
+  const outside: NamedReporter = {
+    name: "outside",
+    reporter: { onBegin: (begin) => void channel.notify("begin", begin), onResult: () => ({}) },
+  };
+  const { result, error } = await recorders[name]({ ...request, reporters: [outside] } as never, io);
+  channel.notify("recorded", result, shareSecrets());
+  if (error !== undefined) throw error;
+}

@@ -1,0 +1,27 @@
+import type { RunBegin } from "../../contracts/reporter.ts";
+import type { KnownSecrets } from "../../core/secrets.ts";
+import type { Result } from "../../results/result-schema.ts";
+import type { CommandIo } from "../io.ts";
+import type { RunRequest } from "../run.ts";
+import type { Progress } from "../terminal.ts";
+import type { Recorders } from "./recorders.ts";
+
+export interface Order {
+  name: keyof Recorders;
+  request: RunRequest;
+  io: Pick<CommandIo, "environment" | "cwd" | "argv" | "colour" | "width">;
+  secrets: KnownSecrets;
+}
+
+/** What the process in the private network offers. */
+export interface Inside {
+  /** Rejects with the error that ended the run, whether it has a result or not. */
+  record(order: Order): Promise<void>;
+  abort(reason: string): void;
+}
+
+/** What the user's process offers. */
+export interface Outside extends Progress, Pick<CommandIo, "stdout" | "stderr" | "setRunFolder"> {
+  begin(begin: RunBegin): void;
+  recorded(result: Result, secrets: KnownSecrets): void;
+}

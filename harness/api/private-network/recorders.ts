@@ -1,0 +1,15 @@
+import type { AppRequest } from "../app/run.ts";
+import type { CommandIo } from "../io.ts";
+import type { ReplayRequest } from "../simulation/replay.ts";
+import type { SimulationRequest } from "../simulation/request.ts";
+
+/** The runs that can have a private network. A request goes to another process, so all but its reporters must be data. */
+export const recorders = {
+  app: async (request: AppRequest, io: CommandIo) => (await import("../app/run.ts")).recordAppRun(request, io),
+  simulation: async (request: SimulationRequest, io: CommandIo) =>
+    (await import("../simulation/run.ts")).recordSimulationRun(request, io),
+  counterexample: async (request: ReplayRequest, io: CommandIo) =>
+    (await import("../simulation/replay.ts")).simulationReplay(request, io.cwd).record(io),
+};
+
+export type Recorders = typeof recorders;

@@ -1,0 +1,156 @@
+import type { Socket } from "node:net";
+import type { ServerKind } from "./addresses.ts";
+
+export interface GuardSettings {
+  /** The protocols that are guarded. */
+  kinds: readonly ServerKind[];
+  /** The endpoints and socket files that the user has named in an option. */
+  named: readonly string[];
+  /** The endpoints of servers that are known to be the user's. They are not even dialled. */
+  own: Readonly<Record<string, ServerKind>>;
+  /** True: only a Unix socket can lead out of the run. */
+  isNetworkPrivate: boolean;
+  /** Has a line `IP:port` for each private server. It grows during the run. */
+  allowedFile: string;
+  /** Gets a line of JSON for each refused connection. */
+  refusalsFile: string;
+  /** The pattern for the names of this machine. */
+  localNames: string;
+  redisCommands: readonly string[];
+}
+
+/**
+ * Guards the sockets of this process. Each Node process of the user's runs the text of this function first, so it may use nothing else of this module.
+ * @param load the `require` of that process
+ */
+export function installGuard(settings: GuardSettings, load: NodeJS.Require): void {
+  const fs: typeof import("node:fs") = load("fs");
+  const { prototype } = (load("net") as typeof import("node:net")).Socket;
+
+  /** A connection whose protocol is not known yet. `sent` has its first bytes. */
+  type Dial = { endpoint: string; origin: Error; sent: string };
+  const dials = new WeakMap<Socket, Dial>();
+  const STACK_FRAMES = 50;
+  const SNIFFED_BYTES = 16_384;
+
+  function captureStack(): Error {
+    const limit = Error.stackTraceLimit;
+    Reflect.set(Error, "stackTraceLimit", STACK_FRAMES);
+    const origin = new Error();
+    Reflect.set(Error, "stackTraceLimit", limit);
+    return origin;
+  }
+
+  // ioredis connects in a later turn, when the user's code is no longer on the stack. So the latest clients remember where they were made.
+  const KEPT_CLIENTS = 100;
+  const clients: { client: WeakRef<{ stream?: unknown }>; origin: Error }[] = [];
+  const events = load("events");
+  const { init } = events;
+  events.init = function (this: object, ...args: unknown[]) {
+    if ("sendCommand" in this) clients.push({ client: new WeakRef(this as object), origin: captureStack() });
+    if (clients.length > KEPT_CLIENTS) clients.shift();
+    return init.apply(this, args);
+  };
+
+  /** Undefined: more bytes must tell. Until then, they are no whole command. */
+  function recognise(sent: string): ServerKind | "other" | undefined {
+    if (sent.startsWith("\0")) {
+      if (sent.length < 8) return undefined;
+      // After the length comes the major version 3, or 1234 for a request to encrypt or to cancel.
+      const bytes = Buffer.from(sent, "latin1");
+      const [length, major, minor] = [bytes.readUInt32BE(0), bytes.readUInt16BE(4), bytes.readUInt16BE(6)];
+      if (major === 1234 && minor >= 5678 && minor <= 5680) return "postgres";
+      if (major !== 3) return "other";
+      // A request of Kafka can begin in the same way, but does not go on with the name of a parameter.
+      return length > 8 && sent.length === 8 ? undefined : /\w/.test(sent.charAt(8)) ? "postgres" : "other";
+    }
+    if (/^\*\d+\r\n/.test(sent)) return "redis";
+    if (/^(\*\d*\r?|[A-Z]*)$/.test(sent)) return undefined;
+    // An inline command counts only in capitals, because memcached has the same words in small letters.
+    const [, name = "", rest = "", lineEnd] = /^([A-Z]+)( .*)?(?:\r?(\n)|\r?$)/.exec(sent) ?? [];
+    if (!settings.redisCommands.includes(name.toLowerCase()) || /^ \/| HTTP\/1\.\d$/.test(rest)) return "other";
+    return lineEnd || sent.length >= SNIFFED_BYTES ? "redis" : undefined;
+  }
+
+  function isPrivateServer(address: string): boolean {
+    try {
+      return fs.readFileSync(settings.allowedFile, "utf8").split("\n").includes(address);
+    } catch {
+      // The run is over, and has no servers any more.
+      return false;
+    }
+  }
+
+  function isAllowed({ remoteAddress, remotePort }: Socket, { endpoint }: Dial): boolean {
+    if (settings.named.includes(endpoint)) return true;
+    if (endpoint.startsWith("/")) return false;
+    // A connection that a fault has reset has no peer any more, and its bytes reach nobody.
+    if (settings.isNetworkPrivate || remoteAddress === undefined) return true;
+    return isPrivateServer(`${remoteAddress.replace("::ffff:", "")}:${remotePort}`);
+  }
+
+  function refuse(socket: Socket, kind: ServerKind, { endpoint, origin }: Dial): Error {
+    const made = clients.find(({ client }) => client.deref()?.stream === socket)?.origin;
+    const files = [process.argv[1], ...Object.keys(load.cache)].filter(
+      (file) => file && !file.includes("/node_modules/"),
+    );
+    const refusal = { kind, endpoint, stack: `${made?.stack}\n${origin.stack}`, files };
+    try {
+      fs.appendFileSync(settings.refusalsFile, `${JSON.stringify(refusal)}\n`);
+    } catch {
+      // The connection is refused all the same.
+    }
+    return new Error(`Holdfast has stopped this connection: ${endpoint} is no server of the run.`);
+  }
+
+  function readEndpoint([first, second]: unknown[]): string {
+    const isPath = typeof first === "string" && Number.isNaN(Number(first));
+    const { host, port, path } = Object(
+      typeof first === "object" ? first : isPath ? { path: first } : { port: first, host: second },
+    );
+    if (typeof path === "string" && path !== "") return load("path").resolve(path);
+    const name = typeof host === "string" && host !== "" ? host.toLowerCase() : "localhost";
+    return `${new RegExp(settings.localNames).test(name) ? "localhost" : name.includes(":") ? `[${name}]` : name}:${port}`;
+  }
+
+  const { connect } = prototype;
+  prototype.connect = function (this: Socket, ...args: unknown[]) {
+    const dial = { endpoint: readEndpoint(args.flat()), origin: captureStack(), sent: "" };
+    dials.set(this, dial);
+    const kind = settings.own[dial.endpoint];
+    if (!kind || isPrivateServer(dial.endpoint.replace("localhost", "127.0.0.1")))
+      return Reflect.apply(connect, this, args);
+    setImmediate(() => this.destroy(refuse(this, kind, dial)));
+    return Object.assign(this, { connecting: true });
+  };
+
+  type Chunk = { chunk: Buffer | string; encoding: BufferEncoding };
+
+  /** Returns the error of a write that must not happen. */
+  function inspect(socket: Socket, dial: Dial, chunks: readonly Chunk[]): Error | undefined {
+    for (const { chunk, encoding } of chunks) {
+      const bytes = typeof chunk === "string" ? Buffer.from(chunk.slice(0, SNIFFED_BYTES), encoding) : chunk;
+      dial.sent += bytes.toString("latin1", 0, SNIFFED_BYTES - dial.sent.length);
+    }
+    // Neither Redis nor PostgreSQL speaks first, as a mail server does.
+    const kind = socket.bytesRead > 0 ? "other" : recognise(dial.sent);
+    if (kind === undefined) return undefined;
+    if (kind !== "other" && settings.kinds.includes(kind) && !isAllowed(socket, dial))
+      return refuse(socket, kind, dial);
+    dials.delete(socket);
+    return undefined;
+  }
+
+  // Every write of a socket ends here, with TLS before it is encrypted. Node calls it again for a write that had to wait for the connection.
+  const write = Reflect.get(prototype, "_writeGeneric");
+  type Write = [isList: boolean, data: never, encoding: BufferEncoding, done: (error: Error) => void];
+  Reflect.set(prototype, "_writeGeneric", function (this: Socket & { _parent: Socket }, ...args: Write) {
+    // TLS may wrap a socket that was dialled before.
+    const wrapped = dials.get(this._parent);
+    if (wrapped) dials.set(this, wrapped).delete(this._parent);
+    const [isList, data, encoding, done] = args;
+    const dial = this.connecting ? undefined : dials.get(this);
+    const error = dial && inspect(this, dial, isList ? data : [{ chunk: data, encoding }]);
+    return error ? done(error) : write.apply(this, args);
+  });
+}

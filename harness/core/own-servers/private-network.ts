@@ -1,0 +1,95 @@
+// A private network is a network namespace of Linux that has only its own loopback device. Nothing in it can reach an address outside.
+import { execFile } from "node:child_process";
+import { existsSync, readFileSync } from "node:fs";
+import { lastErrorLine, UnavailableError } from "../errors.ts";
+
+let isInside = false;
+
+/** Whether this process runs in a private network. There, every port is free, and only the run can reach it. */
+export const isInPrivateNetwork = (): boolean => isInside;
+
+/** Only the process that a launcher has started may call it. */
+export function notePrivateNetwork(): void {
+  isInside = true;
+}
+
+/** A Unix socket is a file, which a network namespace does not hide. So the usual ones are covered by mounts. */
+const PREPARE = `(
+  set -e
+  PATH=$PATH:/usr/sbin:/sbin
+  ip link set lo up
+  for path in /run/postgresql /run/pgbouncer /run/redis* /run/valkey* /run/keydb* /var/run/postgresql /var/run/redis*; do
+    if [ -d "$path" ]; then mount -n -t tmpfs none "$path"; fi
+  done
+  for path in /tmp/.s.PGSQL.* /tmp/redis* /tmp/valkey* /run/redis* /run/valkey*; do
+    if [ -S "$path" ]; then mount -n --bind /dev/null "$path"; fi
+  done
+)
+[ $? = 0 ] && exec "$@"`;
+
+const ENTER = ["--net", "--mount", "sh", "-c", PREPARE, "sh"];
+/** The capabilities within a user namespace serve only to prepare it. */
+const WITHOUT_CAPABILITIES = ["setpriv", "--ambient-caps=-all", "--inh-caps=-all"];
+const NOBODY = 65_534;
+
+function listLaunchers(): string[][] {
+  const asUser = (...mapping: string[]) => [
+    "unshare",
+    "--user",
+    ...mapping,
+    "--keep-caps",
+    ...ENTER,
+    ...WITHOUT_CAPABILITIES,
+  ];
+  if (process.getuid?.() !== 0) return [asUser("--map-current-user")];
+  // Root in a container needs a user namespace, too. That has only one user, and PostgreSQL refuses to run if it is root.
+  return [["unshare", ...ENTER], asUser(`--map-user=${NOBODY}`, `--map-group=${NOBODY}`)];
+}
+
+/**
+ * The words that start the command after them in a new private network.
+ * @throws UnavailableError with the reason, if this system allows none
+ */
+export async function findLauncher(): Promise<string[]> {
+  let reason = "It needs the namespaces of Linux.";
+  for (const launcher of process.platform === "linux" ? listLaunchers() : []) {
+    const failure = await tryLauncher(launcher);
+    if (failure === undefined) return launcher;
+    reason = `${failure}. ${explainRefusal(failure)}`;
+  }
+  throw new UnavailableError(
+    `This system allows no private network. ${reason} With --network host, the run uses the network of this machine, and keeps only Node processes from your own Redis and PostgreSQL.`,
+    { code: "NO_PRIVATE_NETWORK" },
+  );
+}
+
+/** Resolves with what went wrong, if anything. */
+const tryLauncher = ([file, ...args]: readonly string[]): Promise<string | undefined> =>
+  new Promise((resolve) => {
+    execFile(file!, [...args, "true"], { env: { ...process.env, LC_ALL: "C" } }, (error, _, stderr) =>
+      resolve(error ? stderr.trim().split("\n")[0] || lastErrorLine(error.message) : undefined),
+    );
+  });
+
+const readSystemFile = (path: string): string | undefined =>
+  existsSync(path) ? readFileSync(path, "utf8").trim() : undefined;
+
+/** The likely cause of a failed launch, with the next step. */
+export function explainRefusal(failure: string, read = readSystemFile): string {
+  if (/ENOENT|not found|unrecognized option/.test(failure))
+    return "Install iproute2, and a current util-linux with unshare, mount and setpriv.";
+  const causes = [
+    (read("/.dockerenv") ?? read("/run/.containerenv")) !== undefined &&
+      "This is a container, and Docker's default profiles forbid unshare and mount. Start it with --security-opt seccomp=unconfined --security-opt apparmor=unconfined.",
+    read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") === "1" &&
+      "AppArmor restricts user namespaces, as on Ubuntu 24.04 and on GitHub's runners with it. To allow them: `sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0`.",
+    read("/proc/sys/kernel/unprivileged_userns_clone") === "0" &&
+      "Only root may make user namespaces. To allow them: `sudo sysctl -w kernel.unprivileged_userns_clone=1`.",
+    ...["user", "net", "mnt"].map(
+      (kind) =>
+        read(`/proc/sys/user/max_${kind}_namespaces`) === "0" &&
+        `The limit of ${kind} namespaces is 0. To raise it: \`sudo sysctl -w user.max_${kind}_namespaces=1000\`.`,
+    ),
+  ];
+  return causes.filter(Boolean).join(" ") || "A sandbox or a security policy may forbid namespaces.";
+}

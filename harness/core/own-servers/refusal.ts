@@ -1,0 +1,67 @@
+import { readFileSync, statSync } from "node:fs";
+import { relative } from "node:path";
+import { fileURLToPath } from "node:url";
+import { z } from "zod";
+import { findEnvFiles } from "../env-files.ts";
+import { type OwnAddress, SERVER_NAMES } from "./own-servers.ts";
+
+/** What a guarded process says of a connection that it has stopped. `files` are the user's modules that it has loaded. */
+export const refusalSchema = z.object({
+  kind: z.enum(["postgres", "redis"]),
+  endpoint: z.string(),
+  stack: z.string(),
+  files: z.array(z.string()),
+});
+type Refusal = z.infer<typeof refusalSchema>;
+
+export const PRELOAD_FILE = "holdfast-guard.cjs";
+const VARIABLES = { postgres: "DATABASE_URL", redis: "REDIS_URL" } as const;
+
+/** Says which server a program tried to reach, from which line, and what to do. */
+export function describeRefusal(refusal: Refusal, addresses: readonly OwnAddress[], cwd: string): string {
+  const { kind, endpoint } = refusal;
+  const labels = addresses.filter(({ endpoints }) => endpoints.includes(endpoint)).map(({ label }) => label);
+  const caller = findCaller(refusal.stack);
+  const written = labels.length === 0 && findWrittenAddress(refusal, cwd);
+  return [
+    `A program tried to connect to your own ${SERVER_NAMES[kind]} at ${endpoint}${labels.length > 0 ? ` (${labels.join(", ")})` : ""}.`,
+    "It was kept from it, and the run was stopped.",
+    caller && `The connection was opened at ${relative(cwd, caller)}.`,
+    written && `The address may come from ${relative(cwd, written)}.`,
+    labels.length > 0
+      ? "Let the program take the address from its environment: look for dotenv's `override`, or for the address in its code."
+      : `Let the program take the address from ${VARIABLES[kind]}.`,
+    /^localhost:(5432|6379)$/.test(endpoint) &&
+      "With `harness app --network private`, this address is the private server.",
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
+
+/** The innermost line of the user's own code, or else that of a library. */
+function findCaller(stack: string): string | undefined {
+  const places = [...stack.matchAll(/(?:\(|at (?:async )?)((?:file:\/\/)?\/.+:\d+):\d+\)?$/gm)]
+    .map(([, place = ""]) => (place.startsWith("file:") ? fileURLToPath(place) : place))
+    .filter((place) => !place.includes(PRELOAD_FILE));
+  return places.find((place) => !place.includes("/node_modules/")) ?? places[0];
+}
+
+/** The first line that has the host, or for this machine the port. A tool such as knex connects with no code of the user's on its stack. */
+function findWrittenAddress({ endpoint, files }: Refusal, cwd: string): string | undefined {
+  const part = endpoint.replace(/^localhost:|:\d+$|\/\.s\.PGSQL\.\d+$/, "");
+  for (const file of [...files, ...findEnvFiles(cwd).map(({ path }) => path)]) {
+    if (file.endsWith(PRELOAD_FILE)) continue;
+    const index = readLines(file).findIndex((line) => line.includes(part));
+    if (index >= 0) return `${file}:${index + 1}`;
+  }
+  return undefined;
+}
+
+function readLines(file: string): string[] {
+  try {
+    return statSync(file).isFile() ? readFileSync(file, "utf8").split("\n") : [];
+  } catch {
+    // The refusal matters more than this hint.
+    return [];
+  }
+}

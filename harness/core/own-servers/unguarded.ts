@@ -1,0 +1,45 @@
+import { existsSync } from "node:fs";
+import { basename, join } from "node:path";
+import { parse } from "shell-quote";
+import { withScripts } from "../env-files.ts";
+import type { Project } from "./own-servers.ts";
+import { isInPrivateNetwork } from "./private-network.ts";
+
+const RUNS_IN_NODE = /^(node|nodejs|npm|pnpm|yarn|tsx|ts-node)$|\.[cm]?[jt]s$/;
+const NEVER_CONNECTS =
+  /^(cd|echo|printf|cat|sleep|true|false|test|exit|export|mkdir|rm|cp|touch|grep|wc|sort|head|tail)$/;
+/** These run the command that follows them. */
+const PREFIX = /^(\w+=.*|-.*|exec|env|cross-env|npx)$/s;
+/** These come from npm, but connect from native code. */
+const NATIVE = /^(prisma|dbmate|supabase|atlas|bun|deno)$/;
+
+/** One line about the commands that the guard of Node processes does not reach. Undefined: none is known. */
+export function describeUnguarded({ commands, cwd }: Pick<Project, "commands" | "cwd">): string | undefined {
+  if (isInPrivateNetwork()) return undefined;
+  const names = new Set(
+    withScripts(commands, cwd)
+      .flatMap(splitCommands)
+      .flatMap((words) => findUnguarded(words, cwd) ?? []),
+  );
+  if (names.size === 0) return undefined;
+  return `Not guarded: ${[...names].join(", ")} can reach your own servers. \`harness app --network private\` prevents that.`;
+}
+
+function findUnguarded(words: readonly string[], cwd: string): string | undefined {
+  if (words.some((word) => /^NODE_OPTIONS=(?!.*\$NODE_OPTIONS)/.test(word))) return "a command that sets NODE_OPTIONS";
+  const name = basename(words.find((word) => !PREFIX.test(word)) ?? "true");
+  if (NEVER_CONNECTS.test(name)) return undefined;
+  const isOfNode = RUNS_IN_NODE.test(name) || words.includes("npx") || existsSync(join(cwd, "node_modules/.bin", name));
+  return isOfNode ? words.find((word) => NATIVE.test(word)) : name;
+}
+
+/** The words of each simple command in a line. */
+function splitCommands(line: string): string[][] {
+  const commands: string[][] = [[]];
+  // Without its braces, no substitution is one that the parser refuses.
+  for (const entry of parse(line.replaceAll("${", "$"), (name) => `$${name}`)) {
+    if (typeof entry === "string") commands.at(-1)!.push(entry);
+    else if ("op" in entry && /^(&&?|\|\|?|;)$/.test(entry.op)) commands.push([]);
+  }
+  return commands;
+}

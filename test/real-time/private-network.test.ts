@@ -1,0 +1,112 @@
+import { once } from "node:events";
+import { chmodSync, existsSync, readFileSync, readlinkSync } from "node:fs";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { execa } from "execa";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { findLauncher } from "../../harness/core/own-servers/private-network.ts";
+import { bin, leftoversOf, startHarness, until } from "../e2e/run-harness.ts";
+import { project, usersServer } from "../e2e/simulations/project.ts";
+
+/** If the run had no network of its own, this line would end a program before it dials a usual port of this machine. */
+const ONLY_INSIDE = `if (fs.readlinkSync("/proc/self/ns/net") === "${process.platform === "linux" && readlinkSync("/proc/self/ns/net")}") throw new Error("not private");`;
+const HEAD = `import fs from "node:fs"; import pg from "pg"; import { Redis } from "ioredis";
+const laptop = { host: "localhost", port: 5432, user: "shop", password: "of the laptop", database: "shop" };`;
+const FILES = {
+  "package.json": "{}",
+  "inside.mjs": `import fs from "node:fs"; ${ONLY_INSIDE}`,
+  "migrate.mjs": `import "./inside.mjs"; ${HEAD}
+    await new pg.Pool(laptop).query("create table orders (id text)");
+    await new Redis().ping();
+    process.exit();`,
+  "server.mjs": `${HEAD}
+    const [pool, redis] = [new pg.Pool(laptop).on("error", () => {}), new Redis().on("error", () => {})];
+    (await import("node:http")).createServer(async ({ url }, response) => {
+      await pool.query("insert into orders values ($1)", [url.slice(1)]).catch(() => (response.statusCode = 500));
+      await redis.incr("orders");
+      console.log("stored");
+      response.end();
+    }).listen(process.env.PORT);`,
+};
+const SMALL = ["app", "--network", "private", "--workers", "1", "--jobs", "4", "--seed", "1", "--json"];
+const SHOP = [...SMALL, "--request", "POST /{id}", "--postgres", "node migrate.mjs"];
+
+describe.runIf(await findLauncher().catch(() => false))("in a private network", () => {
+  test("the configuration of a laptop reaches the private servers, and meets the faults", async () => {
+    const faults = [
+      "--faults",
+      "reset-after-apply(command=INSERT, target=postgres, at=0s, for=2s)",
+      "--duration",
+      "3s",
+    ];
+    const args = [...SHOP, "--effect-sql", "select id from orders", ...faults, "--", "node", "server.mjs"];
+    const { stdout, stderr, exitCode } = await startHarness(args, project(FILES, ["pg"]));
+    expect(exitCode, stderr).toBe(1);
+    expect(JSON.parse(stdout).jobs.twice).toBeGreaterThan(0);
+  });
+
+  test("a counterexample of virtual time keeps the network of its setup", async () => {
+    const cwd = project(FILES, ["pg"]);
+    const search = [
+      ...SHOP,
+      "--virtual",
+      "--cores",
+      "1",
+      "--faults",
+      "none",
+      "--never",
+      "stored",
+      "--",
+      "node",
+      "server.mjs",
+    ];
+    expect(await startHarness(search, cwd)).toMatchObject({ exitCode: 1 });
+    expect(await startHarness(["replay"], cwd)).toMatchObject({ exitCode: 1 });
+    expect((await startHarness(["replay", "--network", "host"], cwd)).stderr).toContain("not private");
+  });
+
+  test("a program without the guard reaches neither a port nor a usual socket, and the library throws its own kind of error", async () => {
+    const own = await usersServer();
+    const path = `/tmp/redis-of-test-${process.pid}.sock`;
+    const socketServer = createServer(() => own.connections++);
+    onTestFinished(() => socketServer.close());
+    await once(socketServer.listen(path), "listening");
+    const cwd = project({
+      "dial.cjs": `for (const to of [{ host: "127.0.0.1", port: ${own.port} }, { path: "${path}" }])
+        require("net").connect(to, () => process.exit(2)).on("error", ({ code }) => console.log(code));
+        process.exitCode = 1;`,
+      "run.mjs": `import { runApp, UsageError } from "holdfast";
+        await runApp({ command: ["env", "NODE_OPTIONS=", "node", "dial.cjs"], network: "private", workers: 1, request: "GET /" })
+          .catch((error) => console.log(error instanceof UsageError, error.message));`,
+    });
+    expect((await execa("node", ["run.mjs"], { cwd })).stdout).toMatch(/^true .*ECONNREFUSED\s+ECONNREFUSED/s);
+    expect(own.connections).toBe(0);
+  });
+
+  test.each([
+    ["SIGINT", 130],
+    ["SIGKILL", undefined],
+  ])("%s leaves no process", async (signal, exitCode) => {
+    const cwd = project({ "wait.sh": "echo $HOLDFAST_RUN_ID > id.new; mv id.new id; sleep 1000" });
+    const run = startHarness([...SMALL, "--request", "GET /", "--", "sh", "wait.sh"], cwd);
+    await until(() => existsSync(join(cwd, "id")));
+    const runId = readFileSync(join(cwd, "id"), "utf8").trim();
+    expect(leftoversOf(runId)).not.toEqual([]);
+    run.kill(signal);
+    expect((await run).exitCode).toBe(exitCode);
+    await until(() => leftoversOf(runId).length === 0);
+  });
+});
+
+test("where the system refuses namespaces, no command runs, and the error names the other network", async () => {
+  const cwd = project({ "bin/unshare": "#!/bin/sh\necho 'unshare failed: Operation not permitted' >&2; exit 1" });
+  chmodSync(join(cwd, "bin/unshare"), 0o755);
+  const env = { PATH: `${cwd}/bin:${process.env.PATH}` };
+  const run = await execa("node", [bin, ...SMALL, "--request", "GET /", "--", "touch", "ran"], {
+    cwd,
+    env,
+    reject: false,
+  });
+  expect(run).toMatchObject({ exitCode: 69, stderr: expect.stringMatching(/--network\s+host/) });
+  expect(existsSync(join(cwd, "ran"))).toBe(false);
+});
