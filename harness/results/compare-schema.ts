@@ -77,6 +77,8 @@ const correctnessSchema = z.object({
   head: z.string(),
   /** True: the comparison fails because of it. */
   fails: z.boolean(),
+  /** True: the head lacks evidence that it must have, so the comparison cannot pass. */
+  blocks: z.boolean().optional(),
 });
 
 export const compareResultSchema = z.object({

@@ -1,6 +1,7 @@
 import { upperBound95 } from "../statistics/intervals.ts";
 import { medianOf } from "../statistics/significance.ts";
 import { addCountsByName, sum, sumsOf } from "../statistics/sums.ts";
+import { mergeProperties } from "../verdict/verdict.ts";
 import { addFigures, powerOfCounts } from "./add-figures.ts";
 import type { Benchmark, BenchResult } from "./bench-schema.ts";
 import { uniteFindings } from "./causes.ts";
@@ -17,7 +18,8 @@ import { assembleSweep } from "./sweep.ts";
 export function uniteRounds(runs: readonly [RunResult, ...RunResult[]]): RunResult {
   const [first] = runs;
   const durationMs = runs.reduce((total, run) => total + run.durationMs, 0);
-  return { ...unite(runs), durationMs, ...statusOf(runs), seed: first.seed };
+  const properties = first.properties && mergeProperties(runs.flatMap((run) => run.properties ?? []));
+  return { ...unite(runs), properties, durationMs, ...statusOf(runs), seed: first.seed };
 }
 
 function unite(runs: readonly [RunResult, ...RunResult[]]): RunResult {

@@ -1,4 +1,3 @@
-import { mean } from "./quantiles.ts";
 import { sum } from "./sums.ts";
 
 /** The lower and the upper end, both from 0 to 1. */
@@ -22,15 +21,6 @@ function exactInterval(seen: number, n: number): Interval {
 export function studentT975(degreesOfFreedom: number): number {
   const share = betaQuantile(0.05, degreesOfFreedom / 2, 0.5);
   return Math.sqrt((degreesOfFreedom * (1 - share)) / share);
-}
-
-/** Student's 95 % interval of the mean. It takes two values. */
-export function meanInterval(values: readonly number[]): [lower: number, upper: number] {
-  const { length } = values;
-  const middle = mean(values) ?? 0;
-  const variance = sum(values, (value) => (value - middle) ** 2) / (length - 1);
-  const half = studentT975(length - 1) * Math.sqrt(variance / length);
-  return [middle - half, middle + half];
 }
 
 /** 97.5th percentile of the standard normal distribution. */

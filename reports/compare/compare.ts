@@ -3,11 +3,19 @@ import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { keyAppFinding } from "../../harness/results/tested.ts";
 import { covers } from "../../harness/verdict/finding-key.ts";
-import { plural, visible } from "../format.ts";
+import { enumerate, plural, visible } from "../format.ts";
 import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
-import { type CompareOptions, judgeMetrics, type MetricPair, type SameOption } from "./judge.ts";
+import { type CompareOptions, judgeMetrics, type SameOption } from "./judge.ts";
+import {
+  isPair,
+  listGroupsNotRun,
+  listLostFigures,
+  listLostProperties,
+  listLostSteps,
+  matchMetrics,
+} from "./losses.ts";
 import { searchWarnings } from "./searches.ts";
-import { comparedArms, seriesOf } from "./series.ts";
+import { comparedArms } from "./series.ts";
 import { conclude } from "./verdict.ts";
 
 /** The fields of the result that the command provides. */
@@ -37,8 +45,16 @@ export function compareResults(
     [base, head].every((side) => side.kind === "lock" && side.simulated) &&
     base.seed === head.seed &&
     base.config.queueOn === head.config.queueOn;
-  const { metrics, rounds } = judgeMetrics(pairsOf(base, head), { ...options, simulated });
-  const correctness = compareCorrectness(base, head);
+  const matches = matchMetrics(base, head);
+  const { metrics, rounds } = judgeMetrics(matches.filter(isPair), { ...options, simulated });
+  const found = compareCorrectness(base, head);
+  const correctness = [
+    ...found,
+    ...listLostProperties(base, head, found, options),
+    ...listLostFigures(matches, base, head),
+    ...(base.kind === "lock" && head.kind === "lock" ? listLostSteps(base, head, { ...options, simulated }) : []),
+  ];
+  const notRun = listGroupsNotRun(base, head);
   const conclusion = conclude({ metrics, correctness, rounds, of: head.kind, head }, options);
   return {
     schema: "harness.result/1",
@@ -62,6 +78,8 @@ export function compareResults(
     sweeps: base.kind === "lock" && head.kind === "lock" ? sweepsOf(base, head) : undefined,
     warnings: [
       ...warnings,
+      ...versionWarnings(differences),
+      ...(notRun.length > 0 ? [`Not compared: the head did not run ${enumerate(notRun)}.`] : []),
       ...notRunWarning(brokenAndNotRun(base, head)),
       ...(base.kind === "explore" && head.kind === "explore"
         ? searchWarnings(base, head)
@@ -87,19 +105,6 @@ function sideOf(result: RunResult, label: string): ComparedSide {
     environment,
     findings: findings.slice(0, maxFindings),
   };
-}
-
-/** Pairs the metrics with the same group and name. If each side has only one group, the group names may differ. */
-function pairsOf(base: RunResult, head: RunResult): MetricPair[] {
-  const [before, after] = [seriesOf(base), seriesOf(head)];
-  const groups = (series: typeof before) => new Set(series.map(({ group }) => group));
-  const sole = groups(before).size === 1 && groups(after).size === 1;
-  return before.flatMap((one) => {
-    const match = after.find(
-      (other) => other.metric === one.metric && other.name === one.name && (sole || other.group === one.group),
-    );
-    return match === undefined ? [] : [{ base: one, head: match }];
-  });
 }
 
 const sweepsOf = ({ sweep: base }: LockResult, { sweep: head }: LockResult): CompareResult["sweeps"] =>
@@ -141,6 +146,14 @@ function notRunWarning(cells: readonly string[]): string[] {
   const more = cells.length > 5 ? `, and ${cells.length - 5} more` : "";
   return [`${plural(cells.length, "cell")} that broke in the base did not run in the head: ${some}${more}.`];
 }
+
+const versionWarnings = (differences: readonly Difference[]): string[] =>
+  differences
+    .filter(({ what }) => what === "Holdfast")
+    .map(
+      ({ base, head }) =>
+        `Holdfast itself differs: ${base} against ${head}. A change may come from that. To rule it out, run both sides with one version.`,
+    );
 
 function machineWarnings(differences: readonly Difference[]): string[] {
   return differences

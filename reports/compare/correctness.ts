@@ -220,6 +220,7 @@ function compareCells(base: MatrixResult, head: MatrixResult): Correctness[] {
       base: old?.verdict ?? "not run",
       head: cell.verdict,
       fails: is && !was,
+      ...(change === "unknown" && { blocks: true }),
     });
   }
   return entries;

@@ -8,6 +8,10 @@ import { covers, describeKey } from "../../harness/verdict/finding-key.ts";
 
 export const NOT_TESTED = "not tested there";
 
+/** A rare failure of the base does not excuse one that the head has all the time. */
+const needsNoFaultNow = (found: KeyedFinding, old: KeyedFinding): boolean =>
+  found.faults?.length === 0 && (old.faults?.length ?? 0) > 0;
+
 /** Matches the findings of two runs by property and fault. One side lacks a finding only if its faults struck there without harm. */
 export function compareFindings<Result extends AppResult | SimulationResult>(
   base: Result,
@@ -30,7 +34,7 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
       : { ...row, change: "unknown", head: NOT_TESTED };
   });
   const ofHead = after.found
-    .filter((found) => !before.found.some((other) => isSame(found, other)))
+    .filter((found) => !before.found.some((other) => isSame(found, other) && !needsNoFaultNow(found, other)))
     .map((found): Correctness => {
       const wasTried = before.hasTried(sole ? { ...found, subject: before.subjects[0]! } : found, head);
       const row = { ...name(found), base: wasTried ? "none" : NOT_TESTED, head: "violated" };

@@ -1,6 +1,5 @@
 import type { ComparedMetric, MetricVerdict } from "../../harness/results/compare-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
-import { meanInterval } from "../../harness/statistics/intervals.ts";
 import {
   hodgesLehmann,
   holm,
@@ -54,7 +53,9 @@ export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptio
   const measured = pairs.map((pair) => measure(pair, options)).filter((one) => one !== undefined);
   const tested = measured.filter(({ by }) => by === "test");
   const adjusted = holm(tested.map(({ p }) => p));
-  const adjustedOf = new Map(tested.map((one, index) => [one, adjusted[index] ?? 1]));
+  // A metric that became better must not help to prove a regression: the head could then pass by losing that gain.
+  const ofHarm = holm(tested.map((one) => (tendsToHarm(one) ? one.p : 1)));
+  const adjustedOf = new Map(tested.map((one, index) => [one, (tendsToHarm(one) ? ofHarm : adjusted)[index] ?? 1]));
   const metrics = measured.map((one) => judge(one, adjustedOf.get(one), tested.length, options));
   const considered = tested.length > 0 ? tested : measured;
   const fewest = (side: "base" | "head") =>
@@ -64,6 +65,8 @@ export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptio
     rounds: { base: fewest("base"), head: fewest("head"), needed: roundsNeeded(tested.length, options) },
   };
 }
+
+const tendsToHarm = (one: Measured): boolean => harmOf(one, [one.shift.estimate, one.shift.estimate])[0] > 0;
 
 /** If a judged metric of a lock shows a slowdown, the other metrics of this lock do not show it again. */
 function withoutEchoes(metrics: readonly ComparedMetric[]): ComparedMetric[] {
@@ -103,7 +106,7 @@ function measure(pair: MetricPair, options: CompareOptions): Measured | undefine
   );
   return {
     pair,
-    by: chooseMethod(pair, [base, head], threshold),
+    by: chooseMethod(pair.base, base, threshold),
     base,
     head,
     threshold,
@@ -116,10 +119,11 @@ function measure(pair: MetricPair, options: CompareOptions): Measured | undefine
   };
 }
 
-function chooseMethod({ base, head }: MetricPair, sides: readonly number[][], threshold: number): Measured["by"] {
-  if (!base.gated || !head.gated) return undefined;
+/** The base alone decides. Otherwise a head could escape by serving fewer requests, or by a count that varies. */
+function chooseMethod(base: MetricSeries, rounds: readonly number[], threshold: number): Measured["by"] {
+  if (!base.gated) return undefined;
   if (!base.isCount) return "test";
-  return sides.every((rounds) => isSteady(rounds, threshold)) ? "count" : undefined;
+  return isSteady(rounds, threshold) ? "count" : undefined;
 }
 
 /**
@@ -131,12 +135,17 @@ function isSteady(rounds: readonly number[], threshold: number): boolean {
   return Math.max(...rounds) <= Math.min(...rounds) * (1 + threshold);
 }
 
-/** Ranks give an interval from six pairs on. Virtual time has no outliers from the machine, so fewer pairs get Student's interval there. */
+/** Ranks give an interval from so many pairs on. */
+const LEAST_FOR_INTERVAL = 6;
+
+/**
+ * Virtual time has no outliers from the machine, so fewer pairs are judged by their range there.
+ * Student's interval would not do: one far worse round widens it, until it hides that all rounds are worse.
+ */
 function shiftOfPairs(differences: readonly number[], simulated: boolean): ShiftEstimate {
   const ranked = hodgesLehmann(differences, level);
   if (!simulated || Number.isFinite(ranked.lo) || differences.length < 2) return ranked;
-  const [lo, hi] = meanInterval(differences);
-  return { estimate: (lo + hi) / 2, lo, hi };
+  return { estimate: medianOf(differences), lo: Math.min(...differences), hi: Math.max(...differences) };
 }
 
 /** Zero, such as a round without a done job, counts as a tiny value, so that the logarithm is finite. */
@@ -158,7 +167,10 @@ function judge(
   const isFar = isFarWorse(one, options);
   const { verdict, note } = isFar ? FAR_WORSE : judgeByMethod(one, pAdjusted ?? 1, testedMetrics, options);
   // A machine drifts between two stored runs. An interval from their rounds alone would be too narrow to be called 95 %.
-  const isRange = by === "count" || !(options.paired || options.simulated);
+  const isRange =
+    by === "count" ||
+    !(options.paired || options.simulated) ||
+    (options.simulated === true && base.length > 1 && base.length < LEAST_FOR_INTERVAL);
   const [lo, hi] = (isRange ? range : [shift.lo, shift.hi]).map(Math.expm1) as [number, number];
   const shown = (series: MetricSeries, rounds: number[]) =>
     (options.paired ? undefined : series.overall) ?? medianOf(rounds);
@@ -221,7 +233,7 @@ function judgeByTest(one: Measured, pAdjusted: number, options: CompareOptions):
   return whole.verdict === "unchanged" ? whole : { verdict: "inconclusive", note: tooNoisy };
 }
 
-const mayFailOnSpeed = ({ paired, simulated, gateUnpaired }: CompareOptions): boolean =>
+export const mayFailOnSpeed = ({ paired, simulated, gateUnpaired }: CompareOptions): boolean =>
   paired || simulated === true || gateUnpaired === true;
 
 /** How many times as bad as its threshold allows a metric must be to fail without the usual test. */
@@ -230,19 +242,21 @@ const FAR_WORSE: Judged = { verdict: "regressed", note: "far beyond the threshol
 
 /**
  * Whether the whole interval lies far beyond the threshold. This needs neither the requests nor the pairs that a small change needs.
- * In virtual time, it is enough that each round does.
+ * In virtual time, it is enough that each round does, or the middle of the rounds of a metric that is judged.
  */
 function isFarWorse(one: Measured, options: CompareOptions): boolean {
   const { pair, by, shift, range, threshold } = one;
-  const canFail = by === "test" || pair.base.requests !== undefined;
+  const canFail = by === "test" || pair.base.requests !== undefined || pair.base.isExtreme;
   if (!canFail || !mayFailOnSpeed(options)) return false;
   const isFar = (ends: LogRange) => harmOf(one, ends)[0] > Math.log(FAR_FACTOR * (1 + threshold));
-  return isFar([shift.lo, shift.hi]) || (options.simulated === true && isFar(range));
+  const inVirtualTime: LogRange = by === "test" ? [shift.estimate, shift.estimate] : range;
+  return isFar([shift.lo, shift.hi]) || (options.simulated === true && isFar(inVirtualTime));
 }
 
 function whyNotJudged(pair: MetricPair): string {
   const requests = fewerRequests(pair);
   if (pair.base.isCount) return "not judged: it differs from round to round";
+  if (pair.base.isExtreme) return "judged only if it is far worse";
   if (requests === undefined) return "never judged";
   return `not judged: ${formatNumber(requests.perRound)} requests a round, and it takes ${requests.needed}`;
 }
@@ -304,6 +318,8 @@ const defaultThresholds: Thresholds = {
 /** What a threshold may be set for. */
 export const thresholdNames: readonly string[] = [
   ...Object.keys(defaultThresholds),
+  "grant.p99",
+  "starvation",
   ...["acquire", "release", "response"].flatMap((kind) =>
     ["p50", "p90", "p99"].map((percentile) => `${kind}.${percentile}`),
   ),

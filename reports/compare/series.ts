@@ -33,6 +33,8 @@ export interface MetricSeries {
   gated: boolean;
   /** The median number of requests per round, and the number that this percentile needs. */
   requests?: { perRound: number; needed: number } | undefined;
+  /** True: it hangs on one event, so it fails only if it is far worse. */
+  isExtreme?: boolean;
   /** Changes smaller than this do not count, in the unit. */
   floor: number;
   /** True: a count, which does not depend on the speed of the machine. */
@@ -43,11 +45,13 @@ export interface MetricSeries {
   rounds: Map<number, number>;
 }
 
-/** All metrics of a result. */
-export function seriesOf(result: RunResult): MetricSeries[] {
+type Side = "base" | "head";
+
+/** All metrics of a result, as one side of a comparison. */
+export function seriesOf(result: RunResult, side: Side = "base"): MetricSeries[] {
   switch (result.kind) {
     case "lock":
-      return lockSeries(result);
+      return lockSeries(result, side);
     case "converge":
       return convergeSeries(result);
     case "bench":
@@ -74,21 +78,35 @@ const percentiles = [
   { metric: "max", label: "maximum", key: "maxMs" },
 ] as const;
 
-function lockSeries(result: LockResult): MetricSeries[] {
-  if (result.sweep) return sweepSeries(result.sweep);
+function lockSeries(result: LockResult, side: Side): MetricSeries[] {
+  if (result.sweep) return sweepSeries(result.sweep, side);
   if (result.plan.hotKeys) return comparedArms(result).flatMap((arm) => figureSeries(arm));
   return comparedArms(result).flatMap((arm) => [
     ...latencySeries(arm, "acquire", ({ acquire }) => acquire, true),
     ...latencySeries(arm, "release", ({ release }) => release, true),
     ...latencySeries(arm, "response", ({ response }) => response, true),
+    ...(sharesKeys(result) ? waitSeries(arm) : []),
     ...latencySeries(arm, "acquireOutsideFaults", ({ acquireOutsideFaults }) => acquireOutsideFaults, false),
     ...rateSeries(arm),
     ...commandSeries(arm),
   ]);
 }
 
-/** The knee of each lock, and its figures at each value. Above the knee, a latency only says how long the round was. */
-function sweepSeries({ of, points, knees = [] }: Sweep): MetricSeries[] {
+const sharesKeys = ({ config }: LockResult): boolean => (config?.keys ?? "per-job") !== "per-job";
+
+/** An unfair lock has a better median wait than a fair one. So only the tail counts. */
+const waitSeries = (arm: ArmResult | SweepPoint, step?: string): MetricSeries[] =>
+  latencySeries(arm, "grant", ({ grant }) => grant, true)
+    .filter(({ metric }) => metric === WAIT)
+    .map((series) => ({ ...series, name: step ? `${series.name} at ${step}` : series.name, step }));
+
+const WAIT = "grant.p99";
+
+/**
+ * The knee of each lock, and its figures at each value. Above the knee, a latency only says how long the round was.
+ * So the steps that the base held are compared, whatever the head did there.
+ */
+function sweepSeries({ of, points, knees = [] }: Sweep, side: Side): MetricSeries[] {
   const locks = points.filter(({ role }) => role === "lock");
   return [
     ...knees.flatMap((knee) =>
@@ -98,7 +116,7 @@ function sweepSeries({ of, points, knees = [] }: Sweep): MetricSeries[] {
       ),
     ),
     ...locks
-      .filter((point) => !hasGrowingBacklog(point))
+      .filter((point) => side === "head" || !hasGrowingBacklog(point))
       .flatMap((point) => figureSeries(point, nameValue(of, point.value))),
   ];
 }
@@ -131,7 +149,8 @@ function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[
 const GATED_FIGURES = new Set(["cycles", "fairness", "commands", "acquire.p50", "response.p50"]);
 
 function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[] {
-  return chooseFigures([arm]).flatMap((figure) => {
+  const figures = chooseFigures([arm]).filter(({ metric }) => metric !== WAIT);
+  const series = figures.flatMap((figure) => {
     const { metric, unit, better, read } = figure;
     const values = arm.rounds.flatMap((round) => {
       const value = read(round) ?? undefined;
@@ -147,6 +166,7 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
       unit: unit === "ms" ? "ms" : "",
       better,
       gated: GATED_FIGURES.has(metric),
+      isExtreme: metric === "starvation",
       // Under contention, the number of commands depends on how long workers wait.
       isCount: metric === "commands" && !arm.hotKeys,
       floor: unit === "ms" ? latencyFloorMs : 0,
@@ -154,17 +174,19 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
       rounds: new Map(values),
     };
   });
+  return [...series, ...waitSeries(arm, step)];
 }
 
 const latencyNames = {
   acquire: "acquire",
+  grant: "To grant",
   release: "release",
   response: "response",
   acquireOutsideFaults: "acquire outside faults",
 };
 
 function latencySeries(
-  arm: ArmResult,
+  arm: ArmResult | SweepPoint,
   kind: keyof typeof latencyNames,
   pick: (figures: ArmFigures) => Latency | undefined,
   gatedKind: boolean,

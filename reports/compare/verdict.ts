@@ -18,11 +18,12 @@ type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
 
 /**
  * Judges correctness first, then the gated metrics. An inconclusive comparison passes, unless `strict` is set. It never passes if
- * the head was interrupted, or is a search without a verdict.
+ * the head was interrupted, or did not test what it must.
  */
 export function conclude({ metrics, correctness, rounds, of, head }: Compared, options: CompareOptions): Conclusion {
   const having = (wanted: Correctness["change"]) => correctness.filter(({ change }) => change === wanted);
-  const [broken, worseMargins, betterMargins] = [having("appeared"), having("worsened"), having("improved")];
+  const [broken, betterMargins] = [having("appeared"), having("improved")];
+  const worsened = having("worsened").filter(({ blocks }) => !blocks);
   const gated = metrics.filter((metric) => metric.gated);
   const regressed = gated.filter(({ verdict }) => verdict === "regressed");
   const inconclusive = gated.filter(({ verdict }) => verdict === "inconclusive");
@@ -33,8 +34,14 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
       "failed",
       `The head shows ${plural(broken.length, "failure")} that the base did not ${broken.some(({ base }) => base === NOT_TESTED) ? "show, or did not test for" : "have"}. A new correctness failure always fails the comparison.`,
     );
-  if (worseMargins.length > 0)
-    return outcome("regressed", "failed", `${plural(worseMargins.length, "margin")} became worse.`);
+  if (worsened.length > 0)
+    return outcome(
+      "regressed",
+      "failed",
+      of === "explore"
+        ? `${plural(worsened.length, "margin")} became worse.`
+        : `The head lost ${plural(worsened.length, "result")} that the base had.`,
+    );
   if (regressed.length > 0)
     return outcome(
       "regressed",
@@ -42,12 +49,17 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
       `${plural(regressed.length, "metric")} of ${gated.length} became worse by more than the threshold, and not by chance.`,
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head was interrupted.");
-  // Rounds that run in turns measure speed. They are often too short for a verdict of their own.
-  if (head.status === "unknown" && !options.paired) {
-    // A busy machine can take the verdict from a run of real processes, although nothing is wrong with the code.
-    const status = of === "explore" || of === "converge" ? "unknown" : strictly(1, options);
-    return outcome("inconclusive", status, "The head has no verdict, so it may have failures that it did not see.");
-  }
+  const blocking = correctness.filter(({ blocks }) => blocks);
+  // A lock run may lack only its control, and a comparison needs none. Its properties tell.
+  if (blocking.some(({ change }) => change === "unknown") || (head.status === "unknown" && of !== "lock"))
+    return outcome("inconclusive", "unknown", NO_VERDICT);
+  if (blocking.length > 0)
+    return outcome(
+      "inconclusive",
+      "unknown",
+      "The head did not keep up with a load that the base held. `compare --run` shows whether the machine is the cause.",
+    );
+  if (head.status === "unknown" && !options.paired) return outcome("inconclusive", strictly(1, options), NO_VERDICT);
   const unknown = having("unknown").length;
   if (unknown > 0)
     return outcome(
@@ -78,6 +90,8 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome("unchanged", "passed", sentences(["There was nothing to judge on performance.", left]));
   return outcome("unchanged", "passed", sentences([`Judged: ${enumerate(labelsOf(gated))}.`, left]));
 }
+
+const NO_VERDICT = "The head has no verdict on some properties, so it may have failures that it did not see.";
 
 const sentences = (all: readonly string[]): string => all.filter((one) => one !== "").join(" ");
 
@@ -149,9 +163,12 @@ export function confirmComparison(first: CompareResult, second: CompareResult, o
     return { ...metric, verdict: "inconclusive" as const, note, looksWorse: again?.looksWorse ?? false };
   });
   const known = new Set(first.correctness.map(({ group, what }) => `${group}\n${what}`));
+  const repeated = new Set(second.correctness.map(({ group, what }) => `${group}\n${what}`));
   const correctness = [
-    ...first.correctness,
-    ...second.correctness.filter(({ group, what }) => !known.has(`${group}\n${what}`)),
+    ...first.correctness.filter(
+      ({ change, group, what }) => change !== "worsened" || repeated.has(`${group}\n${what}`),
+    ),
+    ...second.correctness.filter(({ change, group, what }) => change !== "worsened" && !known.has(`${group}\n${what}`)),
   ];
   const conclusion = conclude({ ...first, metrics, correctness }, options);
   return { ...first, metrics, correctness, ...conclusion, confirmed: conclusion.verdict === "regressed" };

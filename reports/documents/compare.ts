@@ -139,7 +139,9 @@ function metrics(result: CompareResult): Block[] {
       ? "Pairs: ratios of rounds with the same jobs, exact signed-rank test, Hodges-Lehmann interval."
       : "Not paired: exact rank-sum test; what is a regression here may be the machine, so it is at most inconclusive unless --gate-unpaired is given.",
     ...(simulated
-      ? ["Virtual time: too few pairs for this test are judged by their interval alone, below six pairs by Student's."]
+      ? [
+          "Virtual time: too few pairs for this test are judged by their interval alone, below six pairs by their range.",
+        ]
       : []),
     ...(judged > 0 && !simulated
       ? [

@@ -29,7 +29,8 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
     case "broke":
       return `New failures: ${enumerate(shorten(brokenByGroup(result)))}.`;
     case "regressed":
-      if (result.of === "explore") return `Worse: ${margins(result, "worsened")}.`;
+      if (result.correctness.some(({ change, fails }) => change === "worsened" && fails))
+        return `Worse: ${margins(result, "worsened")}.`;
       return `${of("regressed").every(({ unit }) => unit === "ms") ? "Slower" : "Worse"}: ${inBrief(of("regressed"))}.`;
     case "improved":
       if (result.of === "explore") return `Better: ${margins(result, "improved")}.`;
@@ -39,6 +40,8 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
         ? `Nothing became worse: ${stayed(of("unchanged").length)}.`
         : "No new failure.";
     case "inconclusive":
+      if (result.correctness.some(({ blocks }) => blocks))
+        return begin("Inconclusive", describeBlocking(result), withWord);
       if (looksWorse(result).length > 0)
         return `${withWord ? "Inconclusive: " : ""}${inBrief(looksWorse(result))}; ${result.paired || result.simulated ? "this looks worse, but it is not certain" : "but the rounds of both sides did not run in turns, so the machine may be the cause"}.`;
       if (nothingCompared(result)) return "Nothing was compared.";
@@ -58,6 +61,13 @@ function brokenByGroup({ correctness }: CompareResult): string[] {
 function margins({ correctness }: CompareResult, wanted: "worsened" | "improved"): string {
   const changed = correctness.filter(({ change }) => change === wanted);
   return enumerate(shorten(changed.map(({ what, base, head }) => visible(`${what} ${base} → ${head}`, 120))));
+}
+
+function describeBlocking(result: CompareResult): string {
+  const untested = result.correctness.filter(({ blocks, change }) => blocks && change === "unknown");
+  if (untested.length === 0) return `${margins(result, "worsened")}.`;
+  const names = new Set(untested.map(({ what }) => `"${visible(what, 80)}"`));
+  return `the head did not test ${enumerate(shorten([...names]))}.`;
 }
 
 function begin(word: string, sentence: string, withWord: boolean): string {
@@ -135,14 +145,14 @@ export function sideNames({ base, head }: Pick<CompareResult, "base" | "head">):
   return [nameOf(base), nameOf(head)];
 }
 
-/** Where to look for the reason: between the two commits, if these are known. */
+/** Where to look for the reason: between the two commits of the user's project, if these are known. */
 export function whatChanged({ base, head }: Pick<CompareResult, "base" | "head">): string | undefined {
   const [before, after] = [base, head].map(commitOf);
   if (before == null || after == null || before === after) return undefined;
   return `Look for the reason in what changed: git diff ${visible(before.slice(0, 7))} ${visible(after.slice(0, 7))}`;
 }
 
-const commitOf = ({ environment: { code }, tool }: ComparedSide) => code?.commit ?? tool.commit;
+const commitOf = ({ environment: { code } }: ComparedSide) => code?.commit;
 
 /** A line of a comparison for people. */
 interface ChangeRow {
@@ -184,9 +194,17 @@ export function changeRows(result: CompareResult): ChangeRow[] {
   const names = shortNames(shown);
   const nameOf = (metric: ComparedMetric) => visible(names[shown.indexOf(metric)] ?? metric.name, 80);
   const failures = result.correctness.map(
-    ({ change, group, what, base, head, fails }): ChangeRow => ({
+    ({ change, group, what, base, head, fails, blocks }): ChangeRow => ({
       word: failureWords[change],
-      tone: fails ? "bad" : change === "remained" ? "plain" : change === "unknown" ? "quiet" : "good",
+      tone: fails
+        ? "bad"
+        : blocks
+          ? "strong"
+          : change === "remained"
+            ? "plain"
+            : change === "unknown"
+              ? "quiet"
+              : "good",
       what: `${visible(group, 60)}: ${visible(what, 120)}`,
       values: `${visible(base, 40)} → ${visible(head, 40)}`,
       change: "",
@@ -224,7 +242,9 @@ function groupSlowdowns(metrics: readonly ComparedMetric[]): [ComparedMetric, ..
 
 /** What stands in brackets after each change. */
 export const spreadName = ({ paired, simulated, metrics }: CompareResult): string =>
-  paired || simulated || !metrics.some(({ isRange }) => isRange) ? "95 %" : "range of the rounds";
+  !metrics.some(({ isRange, metric }) => isRange && (metric !== "commands" || !(paired || simulated)))
+    ? "95 %"
+    : "range of the rounds";
 
 /** Whether the medians of all rounds change in the opposite direction to the paired effect. They would then confuse. */
 const isContrary = ({ base, head, effect }: ComparedMetric): boolean =>

@@ -1,7 +1,6 @@
-import { randomBeta, randomBinomial, randomLcg, randomNormal } from "d3-random";
+import { randomBeta, randomBinomial, randomLcg } from "d3-random";
 import { describe, expect, test } from "vitest";
 import {
-  meanInterval,
   rateOverRounds,
   regularisedBeta,
   studentT975,
@@ -78,10 +77,5 @@ describe("an interval of 95 % covers at least 93 %", () => {
     const drawRate = randomBeta.source(random)(0.08 * concentration, 0.92 * concentration);
     const drawRound = () => ({ seen: randomBinomial.source(random)(100, drawRate())(), n: 100 });
     expect(coverage(0.08, () => rateOverRounds(Array.from({ length }, drawRound)).interval)).toBeGreaterThan(0.93);
-  });
-
-  test.each([2, 3, 5])("for the mean of %i pairs", (length) => {
-    const draw = randomNormal.source(randomLcg(0.7))(0.2, 0.1);
-    expect(coverage(0.2, () => meanInterval(Array.from({ length }, draw)))).toBeGreaterThan(0.93);
   });
 });

@@ -469,10 +469,11 @@ describe("two stored runs", () => {
     expect(reported("markdown", result)).not.toContain("(95 %)");
   });
 
-  it("fail for more Redis commands per job, unless the count differs from round to round", () => {
+  it("fail for more Redis commands per job, unless that of the base differs from round to round", () => {
     const more = compared(sending(4, 4, 4), sending(5, 5, 5), stored);
     expect(more.status).toBe("failed");
     expect(metric(more, "commands")).toMatchObject({ base: 4, head: 5, verdict: "regressed" });
-    expect(compared(sending(4, 4, 4), sending(5, 9, 7), stored).status).toBe("passed");
+    expect(compared(sending(4, 4, 4), sending(5, 9, 7), stored).status).toBe("failed");
+    expect(compared(sending(4, 6, 4), sending(7, 9, 7), stored).status).toBe("passed");
   });
 });

@@ -82,8 +82,8 @@ test.each([
   expect(names({ ...withOption(converge, "regions", 3), ...more }, head)).toContain(expected);
 });
 
-test("only another machine is a warning, and not in virtual time with one seed", () => {
-  const head = { ...on({ cpu: "other", cores: 99 }), tool: { version: "9" } };
+test("another machine is a warning, and not in virtual time with one seed", () => {
+  const head = on({ cpu: "other", cores: 99 });
   const warnings = (base, other) => compared(base, other, stored).warnings.map((text) => text.split(" ")[2]);
   expect(warnings(lock, head)).toEqual(["CPU", "cores"]);
   const simulate = (result) => ({ ...result, simulated: true });

@@ -128,32 +128,38 @@ test.each([
   [[100, 100.1], "unchanged", null],
   [[60, 60.1], "improved", null],
   [[100, 150], "inconclusive", "too noisy to tell"],
+  [[120, 120, 9_000], "regressed", null],
+  [[100, 300, 300], "regressed", "far beyond the threshold"],
   [[150], "inconclusive", "not enough rounds"],
   [[221], "regressed", "far beyond the threshold"],
   [[219], "inconclusive", "not enough rounds"],
   [[230, 9_000], "regressed", "far beyond the threshold"],
 ])("in virtual time, 100 against %j is %s", (head, verdict, note) => {
-  expect(judge(pair(flat(head.length), head), simulated)).toMatchObject({ verdict, note, isRange: undefined });
+  expect(judge(pair(flat(head.length), head), simulated)).toMatchObject({
+    verdict,
+    note,
+    isRange: head.length > 1 || undefined,
+  });
 });
 
-test("in virtual time, few pairs get Student's interval around their mean, and many get that of their ranks", () => {
+test("in virtual time, few pairs get their range around their median, and many get the interval of their ranks", () => {
   const few = judge(pair(flat(3), [100, 100, 800]), simulated);
-  expect(few.effect).toBeCloseTo(1);
+  expect(few).toMatchObject({ effect: 0, lo: 0, hi: expect.closeTo(7) });
   expect(judge(pair(flat(8), [...flat(7), 25_600]), simulated).effect).toBe(0);
 });
 
 describe("a metric that is not gated", () => {
   const few = { gated: false, requests: { perRound: 20, needed: 50 } };
 
-  test("says why, by the side with fewer requests", () => {
+  test("says why, and only the base decides it", () => {
     const many = { gated: true, requests: { perRound: 90, needed: 50 } };
-    for (const one of [pair(flat(8), flat(8), few, many), pair(flat(8), flat(8), many, few)])
-      expect(judge(one)).toMatchObject({
-        ...few,
-        verdict: "inconclusive",
-        note: "not judged: 20 requests a round, and it takes 50",
-        pAdjusted: null,
-      });
+    expect(judge(pair(flat(8), flat(8), many, few)).gated).toBe(true);
+    expect(judge(pair(flat(8), flat(8), few, many))).toMatchObject({
+      ...few,
+      verdict: "inconclusive",
+      note: "not judged: 20 requests a round, and it takes 50",
+      pAdjusted: null,
+    });
   });
 
   test("fails only far beyond its threshold, and never if no number of requests would gate it", () => {
@@ -179,7 +185,8 @@ test.each([
   [[2, 2.1], [2, 2.1], "unchanged"],
   [[2, 2.19], [3, 3], "regressed"],
   [[2, 2.21], [3, 3], undefined],
-  [[2], [3.5], undefined],
+  [[2], [3.5], "regressed"],
+  [[2.5], [4], undefined],
 ])("a count of %j against %j is %s", (base, head, verdict) => {
   expect(judge(pair(base, head, { isCount: true }), stored)).toMatchObject(
     verdict ? { verdict, gated: true, p: null } : { gated: false, note: "not judged: it differs from round to round" },

@@ -19,7 +19,7 @@ test.each([
     "broke failed failed",
     "2 failures that the base did not show, or did not test for",
   ],
-  [{ correctness: [row("worsened"), row("improved")] }, "regressed failed failed", "1 margin became worse"],
+  [{ correctness: [row("worsened"), row("improved")] }, "regressed failed failed", "The head lost 1 result"],
   [{ metrics: [metric("regressed"), metric("improved")] }, "regressed failed failed", "1 metric of 2 became worse"],
   [{ head: { status: "interrupted" } }, "inconclusive unknown unknown", "was interrupted"],
   [{ correctness: [row("unknown"), row("improved")] }, "inconclusive passed unknown", "fixed only if"],

@@ -1,0 +1,152 @@
+// What the base has and the head lacks. If only what both have were compared, a head could pass by doing nothing.
+import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
+import type { Correctness } from "../../harness/results/compare-schema.ts";
+import type { ArmResult, LockResult, SweepPoint } from "../../harness/results/lock-schema.ts";
+import type { RunResult } from "../../harness/results/result-schema.ts";
+import { findKnee } from "../../harness/results/sweep.ts";
+import type { Property } from "../../harness/verdict/property.ts";
+import { isNewViolation } from "../../harness/verdict/verdict.ts";
+import { plural } from "../format.ts";
+import { nameValue } from "../summary/sweep.ts";
+import { NOT_TESTED } from "./findings.ts";
+import { type CompareOptions, type MetricPair, mayFailOnSpeed, thresholdOf } from "./judge.ts";
+import { comparedArms, type MetricSeries, seriesOf } from "./series.ts";
+
+/** The locks, data types or groups of benchmarks of a result, also those without a figure. */
+function listGroups(result: RunResult): string[] {
+  if (result.kind === "lock") return comparedArms(result).map(({ name }) => name);
+  if (result.kind === "converge") return result.crdts.map(({ name }) => name);
+  if (result.kind === "bench") return [...new Set(result.benchmarks.map(({ group }) => group))];
+  return [...new Set(result.properties?.map(({ arm = "" }) => arm))];
+}
+
+/** The head's name for a group of the base. If each side has only one, their names may differ. Undefined: the head did not run it. */
+function findGroup(group: string, base: RunResult, head: RunResult): string | undefined {
+  const [before, after] = [listGroups(base), listGroups(head)];
+  return before.length === 1 && after.length === 1 && before[0] === group
+    ? after[0]
+    : after.find((name) => name === group);
+}
+
+/** The groups of the base that the head was not asked to run. */
+export const listGroupsNotRun = (base: RunResult, head: RunResult): string[] =>
+  listGroups(base).filter((group) => group !== "" && findGroup(group, base, head) === undefined);
+
+interface Match {
+  base: MetricSeries;
+  head: MetricSeries | undefined;
+}
+
+/** Each metric of the base whose group the head ran, with that of the head. */
+export function matchMetrics(base: RunResult, head: RunResult): Match[] {
+  const after = seriesOf(head, "head");
+  return seriesOf(base).flatMap((one) => {
+    const group = findGroup(one.group, base, head);
+    const same = after.find((other) => other.group === group && other.metric === one.metric && other.name === one.name);
+    return group === undefined ? [] : { base: one, head: same };
+  });
+}
+
+export const isPair = (match: Match): match is MetricPair => match.head !== undefined;
+
+/** Each call, job or schedule that ends adds to these. Another metric may be missing because a version or a lock does not count it. */
+const ALWAYS_MEASURED = /^((acquire|response)\.p50|achieved|cycles|fairness|schedules|benchmark)$/;
+
+/** The figures that the base has in more rounds than the head. */
+export function listLostFigures(matches: readonly Match[], base: RunResult, head: RunResult): Correctness[] {
+  if (head.status === "interrupted") return [];
+  const hasSameRounds =
+    base.kind === "lock" && head.kind === "lock" && base.arms[0]?.rounds.length === head.arms[0]?.rounds.length;
+  // Two searches for the knee may take other steps.
+  const steps = new Set(matches.filter(isPair).map(({ base: { group, step } }) => `${group}\n${step}`));
+  return matches.flatMap(({ base: { group, step, metric, name, rounds }, head: other }) => {
+    const kept = other?.rounds.size ?? 0;
+    const isRun = step === undefined ? head.kind !== "bench" || other !== undefined : steps.has(`${group}\n${step}`);
+    const isLost = kept < (hasSameRounds ? rounds.size : Math.min(1, rounds.size));
+    if (!isRun || !isLost || !ALWAYS_MEASURED.test(metric)) return [];
+    const [before, after] = [
+      `in ${plural(rounds.size, "round")}`,
+      kept === 0 ? "no value" : `in ${plural(kept, "round")}`,
+    ];
+    return { change: "worsened", group, what: name, base: before, head: after, fails: true };
+  });
+}
+
+/** Between two real runs, the machine alone may move the highest rate by this factor. */
+const DRIFT_FACTOR = 2;
+
+/** The loads with which the workers of the base kept up, and those of the head did not. */
+export function listLostSteps(base: LockResult, head: LockResult, options: CompareOptions): Correctness[] {
+  const loadsOf = (result: LockResult): (ArmResult | SweepPoint)[] =>
+    result.sweep?.points.filter(({ role }) => role === "lock") ?? comparedArms(result);
+  const readValue = (load: ArmResult | SweepPoint) => ("value" in load ? load.value : 0);
+  const factor = options.simulated ? 1 + thresholdOf("knee", options.thresholds) : DRIFT_FACTOR;
+  const fails = mayFailOnSpeed(options);
+  return loadsOf(base).flatMap((load): Correctness[] => {
+    const value = readValue(load);
+    const others = loadsOf(head).filter(({ name }) => name === findGroup(load.name, base, head));
+    const { heldPerSecond, failedPerSecond } = findKnee(others.map((other) => ({ ...other, value: readValue(other) })));
+    const isLost =
+      base.sweep?.of === "rate"
+        ? (failedPerSecond ?? Number.POSITIVE_INFINITY) <= value && factor * (heldPerSecond ?? 0) < value
+        : others.some((other) => readValue(other) === value && hasGrowingBacklog(other));
+    if (!isLost || !wasHeld(load, base)) return [];
+    const what = base.sweep ? `the load at ${nameValue(base.sweep.of, value)}` : "the load";
+    return [{ change: "worsened", group: load.name, what, base: "held", head: "not held", fails, blocks: !fails }];
+  });
+}
+
+/** A rate above the knee was held only by luck. */
+function wasHeld(load: ArmResult | SweepPoint, { sweep }: LockResult): boolean {
+  const knee = sweep?.knees?.find(({ arm }) => arm === load.name);
+  if (knee && "value" in load) return load.value <= (knee.heldPerSecond ?? 0);
+  return load.backlog !== undefined && !hasGrowingBacklog(load);
+}
+
+/** A lock run without enough duplicates in its control says nothing about its jobs. That is a matter of its options, and not of the lock. */
+const lacksOnlyControl = (row: Property, result: RunResult): boolean =>
+  result.kind === "lock" &&
+  row.name === "jobs" &&
+  result.power?.enough !== true &&
+  result.arms.some(({ name, jobs }) => name === row.arm && jobs.executed > 0);
+
+/**
+ * The properties that the head did not test, and those that held only in the base.
+ * @param found the rows of the findings. A new one among them already tells of a violation
+ */
+export function listLostProperties(
+  base: RunResult,
+  head: RunResult,
+  found: readonly Correctness[],
+  { paired }: CompareOptions,
+): Correctness[] {
+  if (found.some(({ change }) => change === "appeared")) return [];
+  const [before = [], after = []] = [base.properties, head.properties];
+  const isSame = (old: Property, row: Property) =>
+    old.name === row.name && findGroup(old.arm ?? "", base, head) === (row.arm ?? "");
+  const describe = ({ arm, name }: Property, old: Property | undefined) => ({
+    group: arm ?? "property",
+    what: name,
+    base: old?.state ?? "none",
+  });
+  const untested = { change: "unknown", head: NOT_TESTED, fails: false, blocks: true } as const;
+  const changed = after.flatMap((row): Correctness[] => {
+    const old = before.find((one) => isSame(one, row));
+    if (isNewViolation(row) && old?.state === "held")
+      return [{ ...describe(row, old), change: "appeared", head: "violated", fails: true }];
+    if (row.state !== "not tested" || lacksOnlyControl(row, head)) return [];
+    // Rounds in turns are short, and in a run that failed, the failure may hide the rest. Neither is excused where the base did better.
+    const isExcused = paired ? row.name !== "progress" && head.kind === "lock" : head.status === "failed";
+    return isExcused && old?.state !== "held" ? [] : [{ ...describe(row, old), ...untested }];
+  });
+  const gone = before.filter(
+    (old) => old.state === "held" && keepsName(old, base, head) && !after.some((row) => isSame(old, row)),
+  );
+  return [...changed, ...gone.map((old) => ({ ...describe(old, old), ...untested }))];
+}
+
+/** Another version or another lock has other properties, and an assertion has a new name when its code changes. */
+function keepsName({ arm = "" }: Property, base: RunResult, head: RunResult): boolean {
+  if (base.tool.version !== head.tool.version || !listGroups(head).includes(arm)) return false;
+  return head.kind !== "simulation" || head.isApp === true || head.status === "failed";
+}
