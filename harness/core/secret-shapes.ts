@@ -40,10 +40,20 @@ export function isSecretValue(name: string, value: string, { isInUrl = false } =
 
 /** The same for the value of a variable, which stands for nothing else. */
 export function isSecretVariable(name: string, value: string, { isInUrl = false } = {}): boolean {
+  if (findWebhookTokens(name, value).length > 0) return true;
   if (value === "" || value === "***" || IS_SETTING.test(value) || !isSecretName(name)) return false;
   if (isKeyOfRedis(name, value)) return false;
   const isAmbiguous = /^key$/i.test(name) || (name === "token" && !isInUrl);
   return !isAmbiguous || /^[\w.+/=-]{16,}$/.test(value);
+}
+
+/** Whoever knows the URL of a webhook can call it. These are the parts of its path that nobody could guess. */
+export function findWebhookTokens(name: string, value: string): string[] {
+  const path = /^https?:\/\/[^/\s]+([^?#\s]*)/.exec(value)?.[1];
+  if (!path || !/hook|slack|discord|telegram/i.test(`${name} ${value}`)) return [];
+  return path
+    .split(/[/:.]/)
+    .filter((part) => (/\d/.test(part) ? part.length >= 16 : /[A-Z]/.test(part) && part.length > 20));
 }
 
 /** As in `LEADER_KEY=leader:main`. A report with blanks for its keys could not be read. */
@@ -124,4 +134,12 @@ function find(text: string, shapes: readonly Shape[]): FoundSecret[] {
     }
   }
   return found.sort((a, b) => a.start - b.start);
+}
+
+export function decodePercents(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
 }

@@ -1,6 +1,16 @@
 // Secrets are learned where options come in, and hidden where text leaves: as `***` for a reader, and as `{secret:NAME}` in a file that
 // runs again.
-import { findSecrets, findSecretsInOption, isSecretName, isSecretValue, isSecretVariable } from "./secret-shapes.ts";
+
+import {
+  decodePercents,
+  findSecrets,
+  findSecretsInOption,
+  findWebhookTokens,
+  isSecretName,
+  isSecretValue,
+  isSecretVariable,
+} from "./secret-shapes.ts";
+import { blankSeenSecrets } from "./seen-secrets.ts";
 
 interface Secret {
   /** The environment variable that stands for it. */
@@ -50,14 +60,6 @@ export function learnVariables(variables: Readonly<Record<string, string | undef
   }
 }
 
-function decodePercents(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text;
-  }
-}
-
 /** From now on this text is hidden. @param label the word after which it was given */
 export function keepSecret(value: string | undefined, name = "password", label = name): void {
   if (value === undefined || value === "") return;
@@ -68,6 +70,8 @@ export function keepSecret(value: string | undefined, name = "password", label =
   const spelled = [...value].map(spellings).join("");
   const pattern = new RegExp(ORDINARY.test(value) ? asCredential(spelled, labels) : spelled, "gu");
   adoptSecrets(new Map([[value, { variable, labels, pattern }]]));
+  // A report shows the path of a call without the rest of its URL.
+  for (const token of findWebhookTokens(name, value)) keepSecret(token, `${name} token`);
   // A program takes cookies apart before it prints them.
   const cookies = /^cookie$/i.test(name) ? [...value.matchAll(/([\w-]+)=([^;\s]{8,})/g)] : [];
   for (const [, cookie = "", part] of cookies) keepSecret(part, `${cookie} cookie`, cookie);
@@ -144,7 +148,10 @@ export function blankSecretShapes(text: string): string {
 }
 
 /** Removes all secrets from a text for a reader, such as the error of a lock. */
-export const blankSecrets = (text: string): string => blankSecretShapes(replaceKnown(text, blank));
+export const blankSecrets = (text: string): string => blankAll(text);
+
+const blankAll = (text: string, label?: string): string =>
+  blankSecretShapes(blankSeenSecrets(replaceKnown(text, blank, label), BLANK));
 
 /** Shortens a text for a reader. Secrets go first, because a part of one could not be recognised later. */
 export function cut(whole: string, most: number): string {
@@ -153,8 +160,11 @@ export function cut(whole: string, most: number): string {
 }
 
 /** Like `blankSecrets`, for every text in a JSON value. */
-export const blankSecretsIn = <Value>(value: Value): Value =>
-  mapTexts(value, (text, label) => blankSecretShapes(replaceKnown(text, blank, label)));
+export const blankSecretsIn = <Value>(value: Value): Value => mapTexts(value, blankAll);
+
+/** For texts that were made before a secret in them was seen. */
+export const blankSeenSecretsIn = <Value>(value: Value): Value =>
+  mapTexts(value, (text) => blankSeenSecrets(text, BLANK));
 
 /** For data that is judged later. Two names that only look like secrets must stay different. */
 export const blankKnownSecretsIn = <Value>(value: Value): Value =>

@@ -1,5 +1,6 @@
 import { Channel } from "../../core/channel.ts";
 import { startNodeChild } from "../../core/node-child.ts";
+import { keepSeenSecrets } from "../../core/seen-secrets.ts";
 import type { RealRunner } from "../real/entry.ts";
 import type { RealOrder } from "../real/stage.ts";
 import type { Observed } from "../scene/observed.ts";
@@ -15,7 +16,9 @@ export async function runOnRealStage(order: RealOrder, { supervisor, signal }: P
     outputs: ["ignore"],
   });
   try {
-    return await new Channel<RealRunner>(port, {}).call("run", order);
+    const observed = await new Channel<RealRunner>(port, {}).call("run", order);
+    keepSeenSecrets(observed.seenSecrets);
+    return observed;
   } finally {
     if (child.pid !== undefined) child.kill("SIGKILL");
   }

@@ -1,5 +1,6 @@
 import { deserialize } from "node:v8";
 import { HarnessError, impossible } from "../../core/errors.ts";
+import { keepSeenSecrets } from "../../core/seen-secrets.ts";
 import { oneAtATime } from "../one-at-a-time.ts";
 import { withPostgres } from "../postgres/provide.ts";
 import type { SimulationRef } from "../scene/definition.ts";
@@ -76,7 +77,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
   };
   return {
     run: (order) =>
-      run(order).catch((error: unknown) => {
+      run(order).then(learnSecretsOfRun, (error: unknown) => {
         if (!isStuck(error)) throw error;
         const message = error.message
           .replace(/^.*?(?=kept|blocked)/, "The code under test ")
@@ -94,6 +95,11 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
       child.end();
     },
   };
+}
+
+function learnSecretsOfRun(run: VirtualRun): VirtualRun {
+  keepSeenSecrets(run.seenSecrets);
+  return run;
 }
 
 /** A loop may fill the heap before it is noticed. V8 then aborts. */

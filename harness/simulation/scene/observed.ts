@@ -57,6 +57,8 @@ export interface LoadOffer {
 
 /** What one run of a simulation showed. */
 export interface Observed {
+  /** The credentials of its requests, which the process that reports must hide, too. */
+  seenSecrets?: string[] | undefined;
   /** The trials of a simulation that has several. Only a schedule that names none gets them. */
   trials?: TrialOffer[] | undefined;
   /** Only a simulation that offers work for as long as a fault is repeated has them. */

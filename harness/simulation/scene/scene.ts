@@ -3,7 +3,8 @@ import { inspect, stripVTControlCharacters } from "node:util";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
-import { blankSecretsIn, cut } from "../../core/secrets.ts";
+import { blankSecretsIn, blankSeenSecretsIn, cut } from "../../core/secrets.ts";
+import { forgetSeenSecrets, listSeenSecrets } from "../../core/seen-secrets.ts";
 import { looksLikeError } from "../../core/words.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { Support } from "../../verdict/evidence.ts";
@@ -86,6 +87,7 @@ export class Scene {
 
   constructor(stage: Stage, order: RunOrder) {
     const steering = order.follows && new Steering(order.follows, stage);
+    forgetSeenSecrets();
     this.steering = steering;
     this.stage = stage;
     this.order = order;
@@ -293,8 +295,9 @@ export class Scene {
       times: keeps && { ttlsMs: [...traffic.ttlsMs], timeoutsMs: [...this.timeoutsMs], windowMs },
       usesRedis: this.switchboard.actors.some(({ hasReachedRedis }) => hasReachedRedis),
       shape: traffic.shape,
+      seenSecrets: listSeenSecrets(),
       timeline: timeline && {
-        entries: timeline.entries.map((entry) => ({
+        entries: blankSeenSecretsIn(timeline.entries).map((entry) => ({
           ...entry,
           text: withTitles(entry.text),
           ...(this.output.wasRead && { isUnread: false }),

@@ -1,0 +1,42 @@
+import { afterEach, expect, test } from "vitest";
+import { blankSecrets, cut, learnVariables, markSecretsIn } from "../../../../harness/core/secrets.ts";
+import { forgetSeenSecrets, learnFields, learnHeaders } from "../../../../harness/core/seen-secrets.ts";
+
+afterEach(forgetSeenSecrets);
+
+test("cookies and credentials are hidden, and other headers and attributes are not", () => {
+  learnHeaders([
+    ["authorization", "Bearer made-up-bearer"],
+    ["x-api-key", "made-up-key"],
+    ["cookie", "theme=midnight; fixed=made-up-fixed"],
+    ["set-cookie", "sid=s%3Amade-up-session-id.signature; Path=/checkout/v2"],
+    ["idempotency-key", "order-12345"],
+  ]);
+  const harmless = "midnight /checkout/v2 order-12345";
+  expect(blankSecrets(`made-up-bearer made-up-key made-up-fixed sess:made-up-session-id ${harmless}`)).toBe(
+    `*** *** *** sess:*** ${harmless}`,
+  );
+});
+
+test("a text that was shortened before its secret was seen loses the start of it", () => {
+  const shown = cut("made-up-session", 12);
+  learnHeaders([["set-cookie", "id=made-up-session"]]);
+  expect(blankSecrets(`VALUES (${shown}, made-up-seat)`)).toBe("VALUES (***…, made-up-seat)");
+});
+
+test("a field is hidden in JSON and in a form, also after thousands of others, and stored files need no variable for it", () => {
+  learnFields({ users: [{ name: "ann-1234", password: 'made "up" 1' }] });
+  for (let count = 0; count < 20_000; count++) learnFields(new URLSearchParams({ accessToken: `eyJhbGci${count}x` }));
+  expect(blankSecrets('ann-1234 made \\"up\\" 1 made+%22up%22+1 eyJhbGci7x')).toBe("ann-1234 *** *** ***");
+  expect(markSecretsIn("eyJhbGci7x")).toBe("eyJhbGci7x");
+});
+
+test("the URL of a webhook is a secret if its path has a token", () => {
+  const [secret, plain] = [
+    "https://chat.example/T0/madeUpHook0123456789",
+    "https://shop.example/payment-succeeded-event",
+  ];
+  learnVariables({ CHAT_WEBHOOK_URL: secret, OWN_WEBHOOK_URL: plain });
+  expect(cut("/T0/madeUpHook0123456789", 12)).toBe("/T0/***");
+  expect(markSecretsIn([secret, plain])).toEqual(["{secret:CHAT_WEBHOOK_URL}", plain]);
+});
