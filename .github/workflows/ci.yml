@@ -37,6 +37,8 @@ jobs:
           node-version: 24
           cache: npm
       - run: npm ci
+      # The tests of the private network need user namespaces.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: npm run test:real-time -- --shard ${{ matrix.shard }}/${{ strategy.job-total }}
       - run: npm run test:heavy -- --shard ${{ matrix.shard }}/${{ strategy.job-total }}
   # The checks find every lock that is broken on purpose, on real processes.

@@ -74,3 +74,17 @@ test("Ctrl-C ends a setup command", async () => {
   run.kill("SIGINT");
   expect((await run).stdout).toContain("INTERRUPTED");
 });
+
+test("a real run that also writes to a Redis from its own settings is stopped, and does not pass", async () => {
+  let received = "";
+  const own = net.createServer((socket) => socket.on("error", () => {}).on("data", (bytes) => (received += bytes)));
+  await once(own.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void own.close());
+  const { cwd } = await projectWithOwnServer({
+    "cache.cjs": `module.exports = { port: ${own.address().port} };`,
+    "server.mjs": `import cache from "./cache.cjs"; new Redis(cache).on("error", () => {});\n${SERVER}`,
+  });
+  const run = await start(cwd, "--listen", "0", "--env", "NO_SQL=1");
+  expect(run.stderr).toMatch(/server\.mjs:1.*cache\.cjs:1/s);
+  expect([run.exitCode, received]).toEqual([64, ""]);
+});

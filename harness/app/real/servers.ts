@@ -186,7 +186,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       if (!(await hasKeys(USUAL_PORT))) return;
       throw new UsageError(
         `A Redis with data runs at port ${USUAL_PORT}. If your program always uses this port, it would do the jobs there. ` +
-          "End this Redis for the test. Or, if your program takes the address of Redis from REDIS_URL or from --env, add --listen 0.",
+          "End this Redis for the test, or add --network private. Or, if your program takes the address of Redis from REDIS_URL or from --env, add --listen 0.",
         { code: "PORT_IN_USE" },
       );
     },
