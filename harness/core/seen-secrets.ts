@@ -53,7 +53,10 @@ export function learnFields(body: unknown): void {
 const keepSpellings = (value: string): void =>
   keepSeenSecrets([value, JSON.stringify(value).slice(1, -1), String(new URLSearchParams({ "": value })).slice(1)]);
 
-/** Also blanks the start of a secret before a `…`, because a text may have been shortened before the secret was seen. */
+/**
+ * Also blanks the start of a secret where a text or a literal ends. A text may have been shortened before the secret was seen, and the quoted
+ * code of a service may put one together.
+ */
 export function blankSeenSecrets(text: string, blank: string): string {
   if (byStart.size === 0) return text;
   let blanked = "";
@@ -74,7 +77,8 @@ function measureSecret(text: string, at: number): number {
   for (const value of byStart.get(text.slice(at, at + START_LENGTH)) ?? []) {
     let length = START_LENGTH;
     while (length < value.length && value[length] === text[at + length]) length++;
-    if (length === value.length || text[at + length] === "…") longest = Math.max(longest, length);
+    const isCutHere = /[…"'`$]/.test(text.charAt(at + length)) && !WORD.test(value.slice(0, length));
+    if (length === value.length || isCutHere) longest = Math.max(longest, length);
   }
   return longest;
 }

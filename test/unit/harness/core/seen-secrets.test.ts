@@ -22,6 +22,7 @@ test("a text that was shortened before its secret was seen loses the start of it
   const shown = cut("made-up-session", 12);
   learnHeaders([["set-cookie", "id=made-up-session"]]);
   expect(blankSecrets(`VALUES (${shown}, made-up-seat)`)).toBe("VALUES (***…, made-up-seat)");
+  expect(blankSecrets('"id=made-up-" + name')).toBe('"id=***" + name');
 });
 
 test("a field is hidden in JSON and in a form, also after thousands of others, and stored files need no variable for it", () => {
