@@ -21,14 +21,16 @@ export const faultProfiles: readonly FaultProfile[] = [
     // Named after a text about Redis locks in production, from which this tool grew. These are the faults of its experiment.
     name: "article",
     summary:
-      "Network jitter, a Redis pause of 2 s, a worker stopped for longer than the visibility timeout, a clock a minute ahead",
+      "Network jitter, a Redis pause of 2 s, then a worker stopped for longer than the visibility timeout, a clock a minute ahead",
     minRoundMs: 4_000,
     text(roundMs) {
-      const { every, at } = cycles(roundMs, 4_000);
+      const { cycleMs, every, at } = cycles(roundMs, 4_000);
+      // A worker that stops while Redis pauses holds no new jobs, so it stops after the pause. Only a cycle under 5 s has no room for that.
+      const stopAt = rounded(Math.min(0.51 * cycleMs, cycleMs - 2_450));
       return [
         "jitter(base=0.2ms, p99=1.5ms)",
-        `redis-pause(at=${at(0.1)}, every=${every}, for=2s)`,
-        `worker-stop(at=${at(0.35)}, every=${every}, for=2.4s, target=worker:any)`,
+        `redis-pause(at=${at(0.08)}, every=${every}, for=2s)`,
+        `worker-stop(at=${stopAt}, every=${every}, for=2.4s, target=worker:any)`,
         "worker-clock(offset=+60s, target=worker:any)",
       ].join(", ");
     },
@@ -79,11 +81,11 @@ export const faultProfiles: readonly FaultProfile[] = [
 ];
 
 /** Cuts a round into equal cycles of at least `minMs`; times within a cycle are given as a part of it. */
-function cycles(roundMs: number, minMs: number): { every: string; at(part: number): string } {
+function cycles(roundMs: number, minMs: number): { cycleMs: number; every: string; at(part: number): string } {
   // Cycles stay near 5 s, so that long rounds have many fault windows, and never get shorter than what fits.
   const count = Math.max(1, Math.floor(roundMs / Math.max(5_000, minMs)));
   const cycleMs = Math.floor(roundMs / count);
-  return { every: formatDurationMs(cycleMs), at: (part) => rounded(cycleMs * part) };
+  return { cycleMs, every: formatDurationMs(cycleMs), at: (part) => rounded(cycleMs * part) };
 }
 
 const rounded = (ms: number): string => `${Math.floor(ms / 10) * 10}ms`;

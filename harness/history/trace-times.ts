@@ -1,6 +1,6 @@
 import type { HistoryEvent, TraceDetail } from "../contracts/history.ts";
 import { groupBy, oncePerObject } from "../core/collections.ts";
-import { faultWindows, reachesNode } from "./fault-windows.ts";
+import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "./fault-windows.ts";
 import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 
 /** How exactly the time of a command at a real server is known, ns. */
@@ -66,6 +66,15 @@ export const traceLateness = oncePerObject((index: RoundIndex): ReadonlyMap<Hist
   }
   return lateness;
 });
+
+/** The part of a command's lateness that the machine caused. A server that is stopped just after a command reports it only when it goes on. */
+export function subtractPauses(index: RoundIndex, { atNs, detail }: HistoryEvent, lateNs: number): number {
+  if (lateNs <= COMMAND_TIME_ERROR_NS) return lateNs;
+  const pauses = faultWindows(index).filter(
+    (window) => makesServerUnreachable(window) && reachesNode(window, Number(detail?.node)),
+  );
+  return lateNs - coveredNs({ startNs: atNs - lateNs, endNs: atNs }, pauses);
+}
 
 /** The time of receipt minus the server's time, ns. The two clocks have no common zero, so only differences of this mean something. */
 function distanceOf({ atNs, detail }: HistoryEvent): number {

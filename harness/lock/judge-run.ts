@@ -4,7 +4,7 @@ import type { Scenario } from "../contracts/scenario.ts";
 import { duration } from "../core/words.ts";
 import { loadStartNs } from "../history/fault-windows.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
-import { isExact, MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
+import { isExact, MAX_LATE_NS, subtractPauses, traceLateness } from "../history/trace-times.ts";
 import { tagOf, uniteFindings } from "../results/causes.ts";
 import type { ArmResult, ExploredLock, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
@@ -284,11 +284,13 @@ const LATE_NS = 250e6;
 
 function traceDelays({ name, rounds }: TracedLock): string[] {
   if (rounds.every(isExact)) return [];
-  const known = rounds
-    .flatMap((index) => [...traceLateness(index)])
-    .filter(([{ detail }, lateNs]) => detail?.kind === "command" && lateNs <= MAX_LATE_NS);
+  const known = rounds.flatMap((index) =>
+    [...traceLateness(index)]
+      .filter(([{ detail }, lateNs]) => detail?.kind === "command" && lateNs <= MAX_LATE_NS)
+      .map(([event, lateNs]) => subtractPauses(index, event, lateNs)),
+  );
   const commands = rounds.flatMap(({ trace }) => trace.filter(({ detail }) => detail?.kind === "command"));
-  const worstNs = known.reduce((most, [, lateNs]) => Math.max(most, lateNs), 0);
+  const worstNs = known.reduce((most, lateNs) => Math.max(most, lateNs), 0);
   const unknown = commands.length - known.length;
   const late = `The command trace of ${name} was read up to ${duration(worstNs)} late. This happens on a busy machine, and changes nothing in the result: the times of the commands come from the clocks of the servers.`;
   const withoutTime = `For ${unknown} of ${commands.length} commands in the trace of ${name}, the time is not known: the clock of a server jumped, or they were read more than ${duration(MAX_LATE_NS)} late. The checks did not use their times against the lock.`;

@@ -24,6 +24,7 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
     ofAll(valuesOf("grant")),
     ofAll(valuesOf("redisUsage")),
   ];
+  const bursts = ofAll(valuesOf("acquireInBursts"));
   const releases = ofAll(valuesOf("release"));
   const [hotKeys, machines] = [ofAll(valuesOf("hotKeys")), ofAll(valuesOf("machine"))];
   return {
@@ -34,6 +35,7 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
     redisUsage: usages && addUsages(usages),
     acquire: mergeLatencies(valuesOf("acquire")),
     acquireOutsideFaults: mergeLatencies(valuesOf("acquireOutsideFaults")),
+    acquireInBursts: bursts && mergeLatencies(bursts),
     release: releases && mergeLatencies(releases),
     response: mergeLatencies(valuesOf("response")),
     service: mergeLatencies(valuesOf("service")),

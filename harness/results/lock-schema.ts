@@ -126,8 +126,10 @@ const armFiguresSchema = z.object({
   /** Absent if the lock's commands cannot be told from others. */
   redisUsage: redisUsageSchema.optional(),
   acquire: latencySchema,
-  /** Acquisitions that neither began nor ended inside a window of a pause or a stop. */
+  /** The calls that met neither a pause nor the burst after it. Where `acquireInBursts` is absent, the bursts are among them. */
   acquireOutsideFaults: latencySchema,
+  /** The other calls. A burst lasts until each job that arrived in the pause has asked for its lock. */
+  acquireInBursts: latencySchema.optional(),
   /** The calls of release that have returned. Absent before 0.4. */
   release: latencySchema.optional(),
   /** The time from the planned arrival of a job to its acknowledgement. */

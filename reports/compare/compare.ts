@@ -8,6 +8,7 @@ import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctn
 import { type CompareOptions, judgeMetrics, type SameOption } from "./judge.ts";
 import {
   isPair,
+  isSameTool,
   listGroupsNotRun,
   listLostFigures,
   listLostProperties,
@@ -44,7 +45,8 @@ export function compareResults(
   const simulated =
     [base, head].every((side) => side.kind === "lock" && side.simulated) &&
     base.seed === head.seed &&
-    base.config.queueOn === head.config.queueOn;
+    base.config.queueOn === head.config.queueOn &&
+    !isPlannedAnew(base, head);
   const matches = matchMetrics(base, head);
   const { metrics, rounds } = judgeMetrics(matches.filter(isPair), { ...options, simulated });
   const found = compareCorrectness(base, head);
@@ -86,6 +88,15 @@ export function compareResults(
         : machineWarnings(simulated ? [] : differences)),
     ],
   };
+}
+
+/** Another version may make other jobs and faults from the same seed and profile. Such rounds can be compared, but form no pairs. */
+function isPlannedAnew(base: RunResult, head: RunResult): boolean {
+  if (base.kind !== "lock" || head.kind !== "lock" || isSameTool(base, head)) return false;
+  if (base.plan.faultsText !== head.plan.faultsText)
+    return base.plan.profile !== null && base.plan.profile === head.plan.profile;
+  const [before, after] = [base, head].map(({ arms }) => arms[0]?.rounds[0]?.backlog?.arrived);
+  return before !== after || base.arms[0]?.rounds[0]?.jobs.offered !== head.arms[0]?.rounds[0]?.jobs.offered;
 }
 
 const maxFindings = 40;
@@ -212,7 +223,7 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   if (base.kind === "lock" && head.kind === "lock") {
     // A sweep chooses the length of each round.
     if (!base.sweep) note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
-    note("faults as planned", base.plan.faultsText, head.plan.faultsText, true);
+    note("faults as planned", base.plan.faultsText, head.plan.faultsText, !isPlannedAnew(base, head));
     note("topology of the run", base.topology, head.topology, true);
   }
   if (base.kind === "converge" && head.kind === "converge") {

@@ -145,8 +145,11 @@ export function listLostProperties(
   return [...changed, ...gone.map((old) => ({ ...describe(old, old), ...untested }))];
 }
 
+export const isSameTool = ({ tool: one }: RunResult, { tool: other }: RunResult): boolean =>
+  one.version === other.version && one.commit === other.commit;
+
 /** Another version or another lock has other properties, and an assertion has a new name when its code changes. */
 function keepsName({ arm = "" }: Property, base: RunResult, head: RunResult): boolean {
-  if (base.tool.version !== head.tool.version || !listGroups(head).includes(arm)) return false;
+  if (!isSameTool(base, head) || !listGroups(head).includes(arm)) return false;
   return head.kind !== "simulation" || head.isApp === true || head.status === "failed";
 }

@@ -1,4 +1,4 @@
-import { commandsPerJob } from "../../harness/results/add-figures.ts";
+import { commandsPerJob, hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { Cell, Table } from "../document.ts";
 import { formatChange, formatMs, formatNumber, formatPercentile, formatShare, nothing } from "../format.ts";
@@ -31,9 +31,11 @@ export function firstFigures(result: LockResult): Table | undefined {
   const row = (label: string, cell: (arm: ArmResult) => Cell): Cell[] => [label, ...arms.map(cell)];
   const offered = Math.max(0, ...arms.map(({ jobs }) => jobs.offered));
   const offeredPerMin = (offered * 60_000) / (plan.roundMs * plan.rounds * (parts?.done ?? 1));
-  const ofOffered = result.status === "interrupted" ? "" : `, of ${formatNumber(offeredPerMin)}`;
-  // Older results count the jobs that were done after the load, too.
-  const when = arms.some(({ backlog }) => backlog !== undefined) ? "during the load" : "done in the end";
+  const rate = result.status === "interrupted" ? "the load" : `${formatNumber(offeredPerMin)} jobs/min`;
+  // Older results have no backlog, and count the jobs that were done after the load, too.
+  const pace = arms.every(({ backlog }) => backlog !== undefined)
+    ? row(`Kept up with ${rate}`, keptUp)
+    : row("Jobs/min done in the end", (arm) => plain(formatNumber(arm.throughputPerMin)));
   const atFullLoad = ({ name }: ArmResult) => {
     const measured = fullLoad.find(({ arm }) => arm === name)?.jobsPerSecond;
     // So short a measurement has no more digits than these.
@@ -52,15 +54,29 @@ export function firstFigures(result: LockResult): Table | undefined {
     ),
     offered > 0 && row("Lost", ({ jobs }) => count(jobs.lost, true)),
     acquires,
-    jobLatencyRow("First call to grant", arms, (arm) => ofLock(arm, arm.grant)),
+    latencyRow("Acquire in pause and burst", arms, (arm) => ofLock(arm, arm.acquireInBursts)),
+    arms.some(hasRepeatedCalls) && jobLatencyRow("First call to grant", arms, (arm) => ofLock(arm, arm.grant)),
     jobLatencyRow("Response", arms, ({ response }) => response),
-    offered > 0 && row(`Jobs/min ${when}${ofOffered}`, (arm) => plain(formatNumber(arm.throughputPerMin))),
+    offered > 0 && pace,
     fullLoad.length > 0 && row("Jobs/s at full load", atFullLoad),
   ].filter((one) => one !== false);
   if (rows.length === 0) return undefined;
   const table = { head: ["", ...arms.map(nameColumn)], align: `l${"r".repeat(arms.length)}`, rows };
   return { ...table, narrow: { ...table, align: table.align.replace("l", "t") } };
 }
+
+/** Jobs that still run when the load ends are no backlog. So the rate of done jobs is given only for workers that fell behind. */
+function keptUp(arm: ArmResult): Cell {
+  const { offered, executed, dropped } = arm.jobs;
+  if (!hasGrowingBacklog(arm) && executed + dropped >= offered) return { text: "yes", tone: "good" };
+  return { text: `no: ${formatNumber(arm.throughputPerMin)}/min`, tone: "strong" };
+}
+
+/** If 99 % of the jobs got the lock with their first call, the time to the grant only repeats that of acquire. */
+const hasRepeatedCalls = ({ role, jobs, grant, contention }: ArmResult): boolean =>
+  role === "lock" &&
+  grant !== undefined &&
+  (grant.count < jobs.offered || (contention?.waits.count ?? 0) > 0.01 * grant.count);
 
 type PickLatency = (arm: ArmResult) => Latency | undefined;
 
@@ -224,7 +240,7 @@ function measures(result: LockResult): Measure[] {
 const outsideFaults: Measure[] = [
   {
     label: "P50 outside pauses",
-    hint: "outside the windows of pauses and stops",
+    hint: "outside pauses, stops, and the bursts after them",
     part: true,
     article: `~${article.with.acquireP50Ms} ms`,
     cell: (arm) => latency(arm, arm.acquireOutsideFaults.p50Ms),

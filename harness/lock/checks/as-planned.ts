@@ -3,7 +3,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { machineDelayMs } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
-import { traceLateness } from "../../history/trace-times.ts";
+import { subtractPauses, traceLateness } from "../../history/trace-times.ts";
 
 // A scenario is planned to the millisecond. These functions say why a run of it was another one.
 
@@ -63,8 +63,9 @@ const LATE_TRACE_MS = 250;
 
 function lateTrace(armRounds: readonly ArmRound[]): string | undefined {
   let worstNs = 0;
-  for (const round of armRounds) {
-    for (const lateNs of traceLateness(indexRound(round)).values()) worstNs = Math.max(worstNs, lateNs);
+  for (const index of armRounds.map(indexRound)) {
+    for (const [event, lateNs] of traceLateness(index))
+      worstNs = Math.max(worstNs, subtractPauses(index, event, lateNs));
   }
   if (worstNs <= LATE_TRACE_MS * 1e6) return undefined;
   return `The machine was too busy: the trace of the servers was read up to ${Math.round(worstNs / 1e6)} ms late.`;

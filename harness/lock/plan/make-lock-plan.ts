@@ -57,7 +57,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
   );
   const rounds = balancedOrders(arms.length, values.rounds).map((order, index): PlannedRound => {
     const round = index + 1;
-    const load = { round, roundMs, arrivals, keys, time: job.time };
+    const load = { round, roundMs, arrivals, keys, time: job.time, hasFixedCount: true };
     return {
       round,
       order,
@@ -177,6 +177,8 @@ interface ArrivalShape {
   roundMs: number;
   perMinute: number;
   arrivals: "poisson" | "constant";
+  /** True: only the times of Poisson arrivals are drawn. A stored matrix has only its seed, so its cells must draw the count, too. */
+  hasFixedCount?: boolean;
   keys: "per-job" | number;
   time: JobTime;
 }
@@ -189,11 +191,19 @@ export function planArrivals(shape: ArrivalShape, streamOf: Streams): PlannedArr
   const { round, keys } = shape;
   const drawDurationUs = jobTimeUs(shape.time, streamOf("durations"));
   const keyStream = streamOf("keys");
-  return arrivalTimesUs(shape, streamOf("arrivals")).map((atUs, index) => {
+  const drawTimesUs = shape.hasFixedCount && shape.arrivals === "poisson" ? scatterTimesUs : arrivalTimesUs;
+  return drawTimesUs(shape, streamOf("arrivals")).map((atUs, index) => {
     const job = `r${round}-j${index + 1}`;
     const key = lockName(keys === "per-job" ? job : `k${keyStream.whole(1, keys)}`);
     return { job, key, atUs, durationUs: drawDurationUs() };
   });
+}
+
+/** A Poisson process with a given count has uniform times. A fraction of a job is carried over to the next round. */
+function scatterTimesUs({ round, roundMs, perMinute }: ArrivalShape, random: RandomStream): number[] {
+  const countAfter = (rounds: number) => Math.round((rounds * roundMs * perMinute) / 60_000);
+  const length = countAfter(round) - countAfter(round - 1);
+  return Array.from({ length }, () => Math.floor(random.float() * roundMs * 1_000)).sort((a, b) => a - b);
 }
 
 /** Poisson arrivals have exponential gaps. Constant arrivals have equal gaps, and the first comes half a gap after the start. */

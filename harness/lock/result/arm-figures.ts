@@ -45,6 +45,7 @@ function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
     redisUsage: readRedisUsage(facts.index),
     acquire: summariseLatencies(facts.acquires.map(({ tookNs }) => tookNs)),
     acquireOutsideFaults: summariseLatencies(facts.acquiresOutsideFaults),
+    acquireInBursts: summariseLatencies(facts.acquiresInBursts),
     release: summariseLatencies(facts.releasesNs),
     response: summariseLatencies(facts.responsesNs),
     service: summariseLatencies(facts.servicesNs),

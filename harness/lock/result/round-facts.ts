@@ -3,6 +3,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
 import {
   endOfRoundNs,
+  type FaultWindow,
   faultWindows,
   interruptionsDuring,
   intersects,
@@ -43,6 +44,7 @@ export interface RoundFacts {
   cycles: number;
   acquires: readonly TimedAcquire[];
   acquiresOutsideFaults: readonly number[];
+  acquiresInBursts: readonly number[];
   /** For each job that got the lock: the time from its first call of acquire to its first grant. */
   grantsNs: readonly number[];
   /** How long each call of release took that has returned. */
@@ -94,7 +96,7 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
     backlog: measureBacklog(plannedArrivalsNs(index), begunNs, during),
     cycles: releases.filter(({ invoke }) => invoke && isDuringLoad(invoke.atNs)).length,
     acquires,
-    acquiresOutsideFaults: outsideStalls(index, acquires),
+    ...splitByPauses(index, acquires),
     grantsNs: hotKeys ? timeGrants(round) : [...grants.values()].map(({ waitedNs }) => waitedNs),
     releasesNs: releases.flatMap(({ invoke, end }) => (invoke && end ? end.atNs - invoke.atNs : [])),
     responsesNs: responses(index, acks),
@@ -200,17 +202,39 @@ function dropTimes(executions: readonly Execution[]): Map<string | undefined, nu
   return new Map(drops.map(({ job, atNs }) => [job, atNs]));
 }
 
-/** The acquires during which neither the servers nor the worker were paused or cut off. */
-function outsideStalls(index: RoundIndex, acquires: readonly TimedAcquire[]): number[] {
+/** Parts the durations of the calls that met a pause of the servers or of their worker, or the burst after it, from the others. */
+function splitByPauses(
+  index: RoundIndex,
+  acquires: readonly TimedAcquire[],
+): Pick<RoundFacts, "acquiresOutsideFaults" | "acquiresInBursts"> {
   const during = interruptionsDuring(index);
-  return acquires
-    .filter(({ atNs, tookNs, worker }) => {
-      const startNs = atNs - tookNs;
-      return !during({ startNs, endNs: atNs }).some(
-        (window) => reachesWorker(window, worker) && intersects(window, startNs, atNs),
-      );
-    })
-    .map(({ tookNs }) => tookNs);
+  const burstsNs = measureBursts(index, acquires);
+  const longestNs = Math.max(0, ...burstsNs.values());
+  const [acquiresOutsideFaults, acquiresInBursts]: [number[], number[]] = [[], []];
+  for (const { atNs, tookNs, worker } of acquires) {
+    const startNs = atNs - tookNs;
+    const isHit = during({ startNs: startNs - longestNs, endNs: atNs }).some(
+      (window) => reachesWorker(window, worker) && intersects(window, startNs - (burstsNs.get(window) ?? 0), atNs),
+    );
+    (isHit ? acquiresInBursts : acquiresOutsideFaults).push(tookNs);
+  }
+  return { acquiresOutsideFaults, acquiresInBursts };
+}
+
+/** For each pause: how long after its end the jobs that had arrived in it still made their first calls. */
+function measureBursts(index: RoundIndex, acquires: readonly TimedAcquire[]): Map<FaultWindow, number> {
+  const during = interruptionsDuring(index);
+  const burstsNs = new Map<FaultWindow, number>();
+  for (const [job = "", [first]] of groupBy(acquires, ({ job }) => job)) {
+    const arrivedNs = plannedNs(index.arrivals.get(job) ?? {});
+    if (!first || arrivedNs === undefined) continue;
+    // A lock may wait for its key, so the burst ends just after the last call began.
+    const calledNs = first.atNs - first.tookNs + 1;
+    for (const window of during({ startNs: arrivedNs, endNs: arrivedNs }))
+      if (reachesWorker(window, first.worker) && intersects(window, arrivedNs, arrivedNs))
+        burstsNs.set(window, Math.max(burstsNs.get(window) ?? 0, calledNs - window.endNs));
+  }
+  return burstsNs;
 }
 
 function firstAcks(executions: readonly Execution[]): Map<string, number> {

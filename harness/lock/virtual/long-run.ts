@@ -59,7 +59,8 @@ function withLatencies(arm: ArmResult, of: ArmFigures | undefined): ArmResult {
   const { acquire = NO_VALUES, acquireOutsideFaults = NO_VALUES, response = NO_VALUES, service = NO_VALUES } = of ?? {};
   const { waits = NO_VALUES, nextGrants = NO_VALUES } = of?.contention ?? {};
   const contention = arm.contention && { ...arm.contention, waits, nextGrants };
-  return { ...arm, grant: of?.grant ?? NO_VALUES, acquire, acquireOutsideFaults, response, service, contention };
+  const { grant = NO_VALUES, acquireInBursts = NO_VALUES } = of ?? {};
+  return { ...arm, grant, acquire, acquireOutsideFaults, acquireInBursts, response, service, contention };
 }
 
 interface WholeRun {

@@ -1,0 +1,37 @@
+import { expect, test } from "vitest";
+import { firstFigures } from "../../reports/documents/lock-tables.ts";
+import { runLock } from "../e2e/run-harness.ts";
+
+async function readScreen(...options) {
+  const { result } = await runLock([
+    "--virtual",
+    "--seed",
+    "1580686750",
+    "--rounds",
+    "1",
+    "--duration",
+    "5s",
+    ...options,
+  ]);
+  const rows = firstFigures(result).rows.map(([label, ...cells]) => [label.trim(), cells.at(-1).text]);
+  return { ...result, rows: Object.fromEntries(rows) };
+}
+
+test("the first screen has the jobs that were asked for, duplicates of each pause, and the burst apart", async () => {
+  const { rows, arms } = await readScreen("--faults", "article");
+  expect(rows).toMatchObject({ Jobs: "100", "Kept up with 1,200 jobs/min": "yes" });
+  expect(Object.keys(rows).join()).not.toContain("First call");
+  const [literal, none, lock] = arms;
+  expect(literal.jobs.duplicatesByCause["redis-pause"]).toBeGreaterThan(0);
+  expect(none.jobs.duplicatesByCause["worker-stop"]).toBeGreaterThanOrEqual(5);
+  // About 40 jobs arrive in a pause of 2 s.
+  expect(lock.acquireInBursts.count).toBeGreaterThan(30);
+  expect(lock.acquireOutsideFaults.count).toBeGreaterThan(30);
+  expect(lock.acquireInBursts.count + lock.acquireOutsideFaults.count).toBe(lock.acquire.count);
+});
+
+test("workers that wait for one key did not keep up, and the wait has its row", async () => {
+  const { rows } = await readScreen("--faults", "none", "--no-control", "--keys", "1", "--job-time", "100ms");
+  expect(rows["Kept up with 1,200 jobs/min"]).toMatch(/^no: [1-5]\d\d\/min$/);
+  expect(Object.keys(rows).join()).toContain("First call");
+});
