@@ -10,17 +10,26 @@ import { failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack 
  */
 const ownPart = (message: string) => message.split("\n")[0].replace(/^[\d.]+ s (?=after the faults were healed)/, "");
 
-const projects = await Promise.all(releases.map(async (release) => ({ release, cwd: await unpack(release) })));
+/** Of these releases, only the scenarios are replayed before each change. test/heavy replays the rest, whose kinds earlier releases have, too. */
+const SPLIT_RELEASES = ["c265100a"];
+const isHeavy = process.env.HOLDFAST_TEST_PART === "heavy";
+const runsHere = (release: string, name: string) =>
+  isHeavy === (SPLIT_RELEASES.includes(release) && !name.startsWith("scenario-"));
+
+const projects = await Promise.all(
+  (isHeavy ? SPLIT_RELEASES : releases).map(async (release) => ({ release, cwd: await unpack(release) })),
+);
 afterAll(() => {
   for (const { cwd } of projects) rmSync(cwd, { recursive: true, force: true });
 });
 
 describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
   "the simulations of $release",
-  ({ cwd }) => {
+  ({ release, cwd }) => {
     const command = openCommand(thisPackage, cwd);
     afterAll(() => command.close());
-    const runs = readdirSync(join(cwd, SIMULATED)).map((name) => {
+    const names = readdirSync(join(cwd, SIMULATED)).filter((name) => runsHere(release, name));
+    const runs = names.map((name) => {
       const folder = join(cwd, SIMULATED, name);
       const { counterexample } = JSON.parse(readFileSync(join(folder, "result.json"), "utf8"));
       return { ...counterexample, name, folder, message: ownPart(counterexample.message) };
