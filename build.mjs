@@ -45,6 +45,7 @@ const bundledPackages = new Set([
   "tinybench",
   "tinyglobby",
   "tinyqueue",
+  "cron-parser",
   "d3-random",
   "d3-scale",
   "d3-shape",

@@ -137,7 +137,7 @@ export const appOptions = {
     split: false,
     examples: ["job-lock=lock:*", "no-job-names"],
     summary:
-      "State what the run would guess: job-names, job-lock=PATTERN, periodic-lock=KEY or machine-stalls. With no- in front, the opposite",
+      "State what the run would guess: job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits or machine-stalls. With no- in front, the opposite",
   }),
 
   start: option({
@@ -146,6 +146,13 @@ export const appOptions = {
     examples: ["node enqueue.js", "node enqueue.js {id}"],
     whenAbsent: "the program finds its work by itself",
     summary: "Command that adds all jobs. If it contains {id}, it runs once for each job",
+  }),
+  due: option({
+    group: work,
+    type: text("WHEN"),
+    examples: ["51 0 * * *", "10m", "CRON_TZ=Europe/Berlin 30 2 * * *"],
+    summary:
+      "The program runs a job by this cron expression or period, and each tick owes one effect. Without --virtual, ticks may be at most 10 s apart",
   }),
   bullmq: option({ group: work, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
   jobOptions: option({

@@ -2,10 +2,17 @@ import { z } from "zod";
 
 const addedOneByOne = { jobs: z.int(), perSecond: z.number() };
 
+/** When work is due: by a cron expression, or at each multiple of a period. */
+const timetableSchema = z.union([
+  z.object({ cron: z.string(), timeZone: z.string() }),
+  z.object({ periodMs: z.number(), timeZone: z.string() }),
+]);
+export type Timetable = z.infer<typeof timetableSchema>;
+
 /** How the program gets its jobs. */
 const workSchema = z.discriminatedUnion("from", [
-  /** The program finds its work by itself. */
-  z.object({ from: z.literal("program") }),
+  /** The program finds its work by itself. With `due`, each tick of that timetable owes one effect. */
+  z.object({ from: z.literal("program"), due: timetableSchema.optional() }),
   /** A command that adds all jobs, once. */
   z.object({ from: z.literal("command"), command: z.string() }),
   /** A command for each job: `{id}` in it becomes the job's number. */
@@ -117,6 +124,16 @@ export type AppPlan = z.infer<typeof appPlanSchema>;
 
 /** How many jobs the run adds one by one. 0: they are added all at once, or the program finds them by itself. */
 export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);
+
+/** The timetable of `--due`. */
+export const findTimetable = ({ work }: Pick<AppPlan, "work">): Timetable | undefined =>
+  work.from === "program" ? work.due : undefined;
+
+/** What a run cannot test if it sees effects and owes none, as entries of `leftOut`. */
+export const listUnowedWork = ({ work, effects }: AppPlan): string[] =>
+  effects && work.from === "program" && !work.due
+    ? ["missed work, because nobody offered any (for a scheduled job, say when it must run with --due)"]
+    : [];
 
 /** Whether the workers listen for requests, behind the balancer or at ports that the user chose. */
 export const servesHttp = ({ http, env }: AppPlan): boolean => http === true || "PORT" in env;

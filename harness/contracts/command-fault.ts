@@ -167,6 +167,21 @@ const table = {
     written: {},
     differs: `${ONLY_IN_SEARCH} It is \`reset-handshake\` with an orderly close, as of a server that shuts down.`,
   },
+  "managed-failover-closed": {
+    isOptional: true,
+    needs: "redis",
+    effect: () => "Redis failed over behind its address: open connections got UNBLOCKED or READONLY, and were closed",
+    written: { name: "managed-failover", parameters: ["old=closed"] },
+    differs:
+      "The search closes the old connections that are left when the faults are healed. A simulation must name it in `faults`.",
+  },
+  "managed-failover": {
+    isOptional: true,
+    needs: "redis",
+    effect: () => "Redis failed over behind its address: open connections stayed on a replica (READONLY)",
+    written: {},
+    differs: "A simulation must name it in `faults`.",
+  },
 } satisfies Record<string, SearchFault>;
 
 export type CommandFaultName = keyof typeof table;
@@ -184,6 +199,14 @@ export type LockSearchFaultName = (typeof LOCK_SEARCH_FAULTS)[number];
 
 /** The property of a simulation that its processes do not spin. Only virtual time can check it. */
 export const NO_BUSY_LOOP = "no busy loop";
+
+/** The moments of scheduled work at which a fault can strike without a command. A place has one of them as its `command`. */
+const MOMENTS = {
+  "(start)": "At its start",
+  "(between ticks)": "Some time before a tick",
+  "(tick)": "Just before a tick",
+};
+export type Moment = keyof typeof MOMENTS;
 
 /** One command of a run: the nth of its kind that a process sent. */
 export const commandPlaceSchema = z.strictObject({
@@ -237,9 +260,26 @@ export function fateOfCommand({ name, isBefore }: FaultVariant, isToRedis: boole
   return isToRedis ? "lost" : undefined;
 }
 
+/** The same for a fault at a moment, as a whole clause. Undefined: this fault needs a command. */
+export function describeAtMoment({ name, at: { process }, ms = 0 }: CommandFault): string | undefined {
+  const length = lengthOf(Math.abs(ms));
+  const ofProcess = `${process} ${effectOf({ name, ms })}`;
+  const clauses: Partial<Record<CommandFaultName, string>> = {
+    "worker-kill": `${process} was killed`,
+    "worker-clock": `${process} got a clock that is ${length} ${ms < 0 ? "behind" : "ahead"}`,
+    "worker-terminate": ofProcess,
+    "worker-stop": ofProcess,
+    partition: ofProcess,
+    "redis-kill": `Redis went down for ${length}`,
+    "postgres-restart": `PostgreSQL went down for ${length}`,
+  };
+  return clauses[name];
+}
+
 /** The fault as a sentence. @param place the line of code that sent the command */
 export function describeFault(fault: CommandFault, place?: string): string {
   const { process, command, nth } = fault.at;
+  if (Object.hasOwn(MOMENTS, command)) return `${MOMENTS[command as Moment]}, ${describeAtMoment(fault)}.`;
   const again = fault.times ? ` This happened ${fault.times} times in a row.` : "";
   return `${process} sent ${command}${nth === 1 ? "" : ` (no. ${nth})`}${place ? ` at ${place}` : ""}, and ${effectOf(fault)}.${again}`;
 }

@@ -1,6 +1,7 @@
 /** A duration as text: `1.4 s`, `12.3 ms`, `250 µs`. */
 export function duration(ns: number): string {
   const ms = Math.abs(ns) / 1e6;
+  if (ms >= 7_200_000) return `${trimmed(ms / 3_600_000)} h`;
   if (ms >= 120_000) return `${trimmed(ms / 60_000)} min`;
   if (ms >= 1000) return `${trimmed(ms / 1000)} s`;
   return ms >= 1 ? `${trimmed(ms)} ms` : `${Math.round(ms * 1000)} µs`;

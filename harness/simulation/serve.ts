@@ -1,6 +1,7 @@
 import { messageOf } from "../core/errors.ts";
 import type { EscapeOptions } from "./escapes.ts";
 import { oneAtATime } from "./one-at-a-time.ts";
+import { describePulse } from "./pulse-text.ts";
 import { prepareThread } from "./replace-globals.ts";
 import { simulateFiles } from "./virtual/files.ts";
 import { setPulse } from "./virtual-time.ts";
@@ -8,7 +9,7 @@ import { setPulse } from "./virtual-time.ts";
 /** What the child process tells its parent, beside the results of calls. */
 export interface ParentListener {
   /** True: events still happen. False: they have ended, and no code under test runs. */
-  pulse(isRunning: boolean): void;
+  pulse(isRunning: boolean, text?: string): void;
   /** Nobody caught an error. The process cannot be used any more. */
   crashed(message: string): void;
 }
@@ -46,7 +47,7 @@ export async function serve({ escapes, watches }: ServeOptions, load: () => Prom
   const pulse = (isRunning: boolean) => {
     if (isRunning ? trueNowMs() < nextPulseMs : watches === "event") return;
     nextPulseMs = isRunning ? trueNowMs() + PULSE_EVERY_MS : 0;
-    channel.notify("pulse", isRunning);
+    channel.notify("pulse", isRunning, describePulse());
   };
   if (watches !== "call") setPulse(pulse);
   return { crashed: (error: unknown) => channel.notify("crashed", messageOf(error)) };

@@ -39,6 +39,8 @@ export interface ProcessOwner {
   isAlone?: boolean;
   /** True: a debugger may stop the process for any time, so no watchdog looks at it. */
   isDebugged?: boolean;
+  /** Hears twice a second what a running simulation does. */
+  onPulse?: ((text: string) => void) | undefined;
 }
 
 export interface WatchedProcess<Offered extends Functions<Offered>> {
@@ -55,7 +57,7 @@ export interface WatchedProcess<Offered extends Functions<Offered>> {
 export function startWatchedProcess<Offered extends Functions<Offered>>(
   entry: string,
   stderr: "inherit" | "ignore",
-  { supervisor, signal, isAlone, isDebugged }: ProcessOwner,
+  { supervisor, signal, isAlone, isDebugged, onPulse }: ProcessOwner,
 ): WatchedProcess<Offered> {
   const { child, port } = startNodeChild(entry, {
     name: "The process that simulates",
@@ -71,7 +73,13 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
     watchdog.reset();
     isWatched = isRunning && openCalls > 0 && !isDebugged;
   };
-  const listener: ParentListener = { pulse: watch, crashed: (message) => channel.close(new Error(message)) };
+  const listener: ParentListener = {
+    pulse(isRunning, text) {
+      watch(isRunning);
+      if (text) onPulse?.(text);
+    },
+    crashed: (message) => channel.close(new Error(message)),
+  };
   const channel = new Channel<Offered, ParentListener>(port, listener);
   const timer = setInterval(async () => {
     const error = watchdog.look(await processorTimeMs(child.pid!));

@@ -2,6 +2,7 @@ import { z } from "zod";
 import { GUESS_NAMES } from "../../app/infer/guess.ts";
 import type { appOptions } from "../../app/options.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
+import { parseTimetable } from "../../app/program/timetable.ts";
 import type { OptionValues } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 
@@ -46,6 +47,10 @@ function refuseContradictions(values: AppValues, { effects, check, never = [], h
           never.length > 0 ||
           [check, start, bullmq, request, answerWithin, recoverWithin].some((value) => value !== undefined)),
       "A scenario brings its own requests and properties. Leave out --request, --start, --bullmq, --effect, --check, --never, --answer-within and --recover-within.",
+    ],
+    [
+      values.due !== undefined && !effects,
+      "--due counts the effects of each tick. Add --effect, --effect-file, --effect-sql, --effect-command or --effect-http.",
     ],
     [
       values.redis && values.topology !== "single",
@@ -135,18 +140,29 @@ function readStatement(written: string): [string, boolean] {
   throw badValue(
     "assume",
     written,
-    "write job-names, job-lock=PATTERN, periodic-lock=KEY or machine-stalls, or one of them after no-",
+    "write job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits or machine-stalls, or one of them after no-",
   );
 }
 
 /** The plan is stored as JSON, which has no infinity. */
 const MAX_PER_SECOND = 1e9;
 
-function readWork({ start, bullmq, request, header, data, jobOptions, jobs, rate }: AppValues): Work {
-  const [one, other] = Object.entries({ start, bullmq, request }).flatMap(([flag, value]) =>
+function readDue(written: string, env: readonly string[]): Work {
+  const { TZ } = Object.fromEntries(env.map(readVariable));
+  try {
+    return { from: "program", due: parseTimetable(written, TZ) };
+  } catch (error) {
+    const why = messageOf(error).replace(/\.$/, "");
+    throw badValue("due", written, `${why}. Write a cron expression such as '51 0 * * *', or a period such as 10m`);
+  }
+}
+
+function readWork({ due, env, start, bullmq, request, header, data, jobOptions, jobs, rate }: AppValues): Work {
+  const [one, other] = Object.entries({ start, bullmq, request, due }).flatMap(([flag, value]) =>
     value === undefined ? [] : [flag],
   );
   if (other !== undefined) throw impossible(`--${one} and --${other} both add jobs. Leave one of them out.`);
+  if (due !== undefined) return readDue(due, env);
   const perSecond = rate === "max" ? MAX_PER_SECOND : rate.perMinute / 60;
   if (request !== undefined) {
     const [, method = "GET", path] = /^(?:([A-Za-z]+) +)?(\/[!-~]*)$/.exec(request) ?? [];
@@ -194,6 +210,7 @@ function readHeader(written: string): [string, string] {
 }
 
 function readEffects({
+  due,
   effect,
   effectHttp,
   effectCommand,
@@ -213,11 +230,13 @@ function readEffects({
   }
   const pattern = effect ?? "^.+$";
   // With an empty alternative, the pattern matches the empty text. The match has one entry for each group, plus one.
-  if (effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1)
+  const lacksName =
+    effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1;
+  if (lacksName && due === undefined)
     throw badValue(
       "effect",
       pattern,
-      "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'",
+      "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'. A scheduled job needs no name if you give --due",
     );
   if (effectSql !== undefined) return { in: "sql", query: effectSql, pattern };
   if (effectCommand !== undefined) return { in: "command", command: effectCommand, pattern };

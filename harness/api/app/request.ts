@@ -2,6 +2,7 @@ import { randomInt } from "node:crypto";
 import { appOptions } from "../../app/options.ts";
 import type { AppPlan } from "../../app/plan.ts";
 import { expandAppFaults, makeFaultContext } from "../../app/real/fault-language.ts";
+import { refuseLongGaps } from "../../app/real/ticks.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
 import { type Resolved, shellCommand } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
@@ -37,6 +38,7 @@ export async function makeAppRequest(
   if (values.scenario !== undefined) throw impossible("A scenario runs in virtual time. Add --virtual.");
   const seed = values.seed ?? randomInt(2 ** 32);
   const plan = makePlan(options, command, seed, context);
+  refuseLongGaps(plan);
   if (values.redis?.tls) {
     throw impossible(
       "--redis: this does not work with a server that needs TLS. Use a server without TLS for the test.",

@@ -24,6 +24,9 @@ import { COUNTEREXAMPLE_FILE, counterexampleText, makeSimulationTest, TIMELINE_F
 import type { NamedSimulation } from "./find.ts";
 import type { SimulationRequest } from "./request.ts";
 
+/** If no schedule ends for this long, the progress says what the running one does. */
+const LONG_SCHEDULE_MS = 5_000;
+
 /** Runs `harness explore FILE` without its reports. @param folder default: a new one */
 export function recordSimulationRun(
   request: SimulationRequest,
@@ -41,6 +44,7 @@ export function recordSimulationRun(
     }
     const startedMs = performance.now();
     let violations = 0;
+    let shownMs = startedMs;
     const searched = searchSimulation(simulation, {
       ...search,
       ...owner,
@@ -53,7 +57,13 @@ export function recordSimulationRun(
         violations += 1;
         io.progress.announce(`Found: "${property}" is violated. Shrinking the schedule.`);
       },
+      onPulse(text) {
+        const nowMs = performance.now();
+        if (nowMs - shownMs > LONG_SCHEDULE_MS)
+          io.progress.update({ phase: "simulating", done: text, elapsedMs: nowMs - startedMs });
+      },
       onProgress(progress) {
+        shownMs = performance.now();
         soFar.schedules = progress.schedules;
         run.showAndSave({
           ...searchLine(progress, performance.now() - startedMs),

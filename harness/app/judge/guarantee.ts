@@ -4,6 +4,9 @@ import type { AppRecord, Effect, Harm, Ruling, Trial, Unit } from "./record.ts";
 
 export const isUndone = ({ owesEffect, effects }: Unit): boolean => owesEffect && effects.length === 0;
 
+/** Whether work is undone although it has had its time. */
+export const isMissing = (unit: Unit): boolean => isUndone(unit) && unit.tick?.wasAwaited !== false;
+
 /** The effects that did something. The first always counts: its key may be known from an earlier batch. */
 export const realEffects = ({ effects }: Unit): Effect[] =>
   effects.filter(({ harmless }, index) => index === 0 || !harmless);
@@ -20,7 +23,7 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
     const units = ledger.filter((unit) => unit.trial === trial.id);
     const { healing, isComplete } = trials.find(({ id }) => id === trial.sharesWith) ?? trial;
     const mistake = trial.fault === null ? findPatternMistake(units) : undefined;
-    const [repeats, undone] = [mistake ? [] : units.filter(isRepeated), isComplete ? units.filter(isUndone) : []];
+    const [repeats, undone] = [mistake ? [] : units.filter(isRepeated), isComplete ? units.filter(isMissing) : []];
     const stalled = repeats.filter((unit) => isOfStall(unit, trial));
     const mayCome = !record.hasOwnBound && healing?.longTimeoutMs && healing.attempts.at(-1)?.waiting.length;
     const add = (kind: Harm["kind"], wrong: readonly Unit[], excuse: (unit: Unit) => Harm["excuse"]) => {
@@ -57,10 +60,13 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
   return { name, harms, doubts, claim: "app: guarantee", tested: { jobs, "faults in a job": struck } };
 }
 
-function excuseLoss({ offeredNs }: Unit, trial: Trial, guarantee: string): Harm["excuse"] {
+function excuseLoss({ offeredNs, tick }: Unit, trial: Trial, guarantee: string): Harm["excuse"] {
   if (trial.startNs === undefined) return undefined;
-  // A graceful stop must finish the work that there is. A message that is sent while nobody listens is another matter.
-  const isAllowed = guarantee === "at-most-once" && (!trial.graceful || offeredNs > trial.startNs);
+  if (tick?.couldRun === false) return "unavoidable";
+  // A graceful stop must finish the work that there is. A message that is sent while nobody listens is another matter, and so is a tick,
+  // which nobody has accepted.
+  const isAllowed =
+    guarantee === "at-most-once" && (!trial.graceful || offeredNs > trial.startNs || tick !== undefined);
   return excuseOfFault(trial) ?? (isAllowed ? "guarantee" : undefined);
 }
 

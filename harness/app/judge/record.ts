@@ -27,6 +27,14 @@ export interface Unit {
   /** True: its effect fits no offered work that still lacked one. */
   isSurplus?: boolean;
   effects: Effect[];
+  /** Only the work of `--due` has it. */
+  tick?: {
+    dueNs: number;
+    /** False: the trial was over before this tick had had its time. */
+    wasAwaited: boolean;
+    /** False: faults kept every worker from running it. */
+    couldRun: boolean;
+  };
 }
 
 /** Fresh work after a fault. It is the units that were offered from `offeredNs` to `endNs`. */
@@ -86,6 +94,8 @@ export interface Trial extends TrialKind {
   /** Trials whose faults overlap have one healing. This is the id of the trial that has it. */
   sharesWith?: number | undefined;
   healing?: Healing | undefined;
+  /** The work that was done, but long after the bound. Only virtual time waits for it. */
+  late?: readonly Unit[] | undefined;
   /** False: the run was interrupted in it. */
   isComplete: boolean;
   /** True: while the program should have recovered, the machine gave the run little processor time. */

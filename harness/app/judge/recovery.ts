@@ -32,6 +32,10 @@ export function judgeRecovery(record: AppRecord): Ruling {
     // Where the guarantee is judged, it has the doubt about a fault that missed its job.
     if (trial.fault !== null && trial.missed && !trial.tolerated && !(trial.aimed && guarantee))
       doubts.push(trial.missed);
+    if (trial.late?.length) {
+      const excuse = record.hasOwnBound ? undefined : "long timeout";
+      harms.push({ property: "recovery", trial, kind: "slow", units: trial.late, excuse });
+    }
     const found = trial.healing && judgeHealing(record, trial, trial.healing);
     if (found === undefined) continue;
     if (typeof found === "object" && !trial.wasStarved) harms.push(found);
@@ -72,7 +76,9 @@ function judgeHealing({ ledger, hasOwnBound }: AppRecord, trial: Trial, healing:
   });
   const works = (attempt: Attempt) => attempt.probe !== undefined && isServed(attempt.probe, ledger);
   const reachesAll = (attempt: Attempt) => works(attempt) && attempt.probe!.silentWorkers.length === 0;
-  const isDrained = ({ waiting }: Attempt) => waiting.length === 0;
+  // Work that waited was not stuck if all of it came in the end.
+  const hasAllCome = Boolean(trial.late?.length) && !ledger.some(isUndone);
+  const isDrained = ({ waiting }: Attempt) => waiting.length === 0 || hasAllCome;
 
   const failed = [probe && !works(first) && works, !isDrained(first) && isDrained].filter(
     (one) => one !== undefined && one !== false,

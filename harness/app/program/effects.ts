@@ -25,6 +25,8 @@ export interface EffectWatch {
   urlOf(worker: number): string | undefined;
   /** The receiver of requests carries them out, but answers only when the returned function is called. */
   hang(): () => void;
+  /** Until the returned function is called, a file is read only by `caughtUp`. So hours of virtual time cost little. */
+  rest(): () => void;
   /** Resolves when all effects that happened before now are known. Rejects if they cannot be read. */
   caughtUp(): Promise<void>;
   close(): Promise<void>;
@@ -37,6 +39,7 @@ const unused: EffectWatch = {
   read() {},
   urlOf: () => undefined,
   hang: () => () => {},
+  rest: () => () => {},
   async caughtUp() {},
   async close() {},
 };
@@ -102,7 +105,7 @@ const READ_BYTES = 1 << 16;
 async function followFile(
   path: string,
   onLine: (line: string) => void,
-): Promise<Pick<EffectWatch, "caughtUp" | "close">> {
+): Promise<Pick<EffectWatch, "caughtUp" | "rest" | "close">> {
   const sizeOf = () =>
     stat(path).then(
       ({ size }) => size,
@@ -113,6 +116,7 @@ async function followFile(
   const decoder = new StringDecoder();
   let rest = "";
   let isOver = false;
+  let resting: Promise<void> | undefined;
 
   async function readOn(): Promise<void> {
     const size = await sizeOf();
@@ -145,12 +149,20 @@ async function followFile(
     while (!isOver) {
       await caughtUp();
       await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS));
+      if (resting) await resting;
     }
     await caughtUp();
   })();
   following.catch(() => {});
   return {
     caughtUp,
+    rest() {
+      let wake = () => {};
+      resting = new Promise((resolve) => {
+        wake = resolve;
+      });
+      return wake;
+    },
     async close() {
       isOver = true;
       await following;

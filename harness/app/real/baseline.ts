@@ -7,6 +7,7 @@ import { quotedAnswers } from "../program/http.ts";
 import { quotedLines } from "../program/shell.ts";
 import { listAnswers } from "../record/events.ts";
 import { who } from "../record/evidence.ts";
+import { refuseOtherTimetable } from "../trial/other-timetable.ts";
 import { isAtWork, isQuiet, readOpenWork, sum } from "../trial/progress.ts";
 import { type Stage, type Step, until } from "./stage.ts";
 
@@ -21,6 +22,9 @@ const ENDLESS_MS = 8_000;
 /** How long a job may be under way from the producer, in ms: to workers that wait in Redis, and to others, which may poll a database. */
 const DELIVERY_MS = { redis: 1_000, other: 10_000 };
 
+/** So many whole ticks show whether the program follows `--due`. */
+const LEAST_TICKS = 3;
+
 /** The round without faults. It shows that the program can be tested, and how it works. */
 export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
   name: "calm",
@@ -31,6 +35,11 @@ export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
     if ("command" in plan.work) await firstJobArrives(stage, plan.work.command);
     if (plan.work.from !== "command") await load.add(jobs - load.calls);
     if (await untilDone(stage)) await servers.stored.noteAllDone();
+    if (stage.ticker) {
+      await until(stage.signal, () => stage.ledger().length > LEAST_TICKS, Number.POSITIVE_INFINITY);
+      await stage.catchUp();
+      refuseOtherTimetable(plan, stage.ticker, stage.recorder.events);
+    }
     return { isWell: true };
   },
   /** Probes need fresh work. A second run of the command shows whether it has any. */

@@ -6,7 +6,8 @@ import { impossible } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
 import { installedFaketime } from "../../redis/faketime.ts";
 import type { Profile } from "../infer/profile.ts";
-import { type AppPlan, listRoles, listWorkers, type Role, servesHttp } from "../plan.ts";
+import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../plan.ts";
+import { chooseSkewMs, listGapsMs } from "../program/timetable.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import type { Aim } from "./aim.ts";
 import { announcesAddresses } from "./servers.ts";
@@ -221,24 +222,26 @@ function withWrongClock(
 ): PlannedTrial | string {
   const { plan, temporaryFolder, environment } = circumstances;
   if (plan.workers === 1) return "it needs two workers";
+  const timetable = findTimetable(plan);
+  const offsetMs = timetable ? chooseSkewMs(Math.min(...listGapsMs(timetable, Date.now()))) : CLOCK_OFFSET_MS;
   const trialWith = (variables: Record<string, string>) => ({
-    ...makeTrial("worker-clock", `offset=${time(CLOCK_OFFSET_MS)}, for=4s, target=worker:${first}`, 4_000),
+    ...makeTrial("worker-clock", `offset=${time(offsetMs)}, for=4s, target=worker:${first}`, 4_000),
     role,
     environmentOf: (worker: number) => (worker === first ? variables : {}),
   });
   if (/^(node|npm|npx|pnpm|yarn|tsx|ts-node)$/.test(basename(command[0]?.split(" ")[0] ?? ""))) {
     const file = join(temporaryFolder, "wrong-clock.cjs");
-    writeFileSync(file, WRONG_DATE);
+    writeFileSync(file, writeWrongDate(offsetMs));
     const options = plan.env.NODE_OPTIONS ?? environment.NODE_OPTIONS ?? "";
     return trialWith({ NODE_OPTIONS: `${options} --require ${JSON.stringify(file)}` });
   }
   const library = installedFaketime();
   if (library === undefined) return "install libfaketime, or start the program with node";
-  return trialWith({ LD_PRELOAD: library, FAKETIME: `+${CLOCK_OFFSET_MS / 1000}`, FAKETIME_DONT_FAKE_MONOTONIC: "1" });
+  return trialWith({ LD_PRELOAD: library, FAKETIME: `+${offsetMs / 1000}`, FAKETIME_DONT_FAKE_MONOTONIC: "1" });
 }
 
-const WRONG_DATE = `const trueNow = Date.now;
-const now = () => trueNow() + ${CLOCK_OFFSET_MS};
+const writeWrongDate = (offsetMs: number): string => `const trueNow = Date.now;
+const now = () => trueNow() + ${offsetMs};
 Date.now = now;
 globalThis.Date = new Proxy(Date, {
   construct: (target, args, newTarget) => Reflect.construct(target, args.length === 0 ? [now()] : args, newTarget),

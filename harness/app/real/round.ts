@@ -5,19 +5,20 @@ import type { TopologyName } from "../../contracts/fault.ts";
 import type { FaultDetail } from "../../contracts/history.ts";
 import { UsageError } from "../../core/errors.ts";
 import { endForeign, type Supervisor } from "../../core/supervisor/parent.ts";
-import { unlessAborted } from "../../core/waiting.ts";
+import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
 import { beforeSecondBatch } from "../infer/job-names.ts";
 import { chooseJobOptions } from "../infer/job-options.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
 import { measureSlowdown } from "../infer/timeouts.ts";
-import { isRepeated, isUndone } from "../judge/guarantee.ts";
-import { listWorkers, roleOf, servesHttp } from "../plan.ts";
+import { isMissing, isRepeated } from "../judge/guarantee.ts";
+import { findTimetable, listWorkers, roleOf, servesHttp } from "../plan.ts";
 import { connectToServers } from "../program/bullmq-queue.ts";
 import { makeEnvironment } from "../program/environment.ts";
 import { type Balancer, connectTo, startBalancer } from "../program/http.ts";
 import { createLoad, type Load } from "../program/load.ts";
 import { type Environment, outputFile, quotedLines, runCommand, type Shell } from "../program/shell.ts";
+import { Ticker } from "../program/ticker.ts";
 import { readLedger } from "../record/ledger.ts";
 import { DIAGNOSED } from "../record/read-record.ts";
 import { ARM, Recorder } from "../record/recorder.ts";
@@ -29,6 +30,7 @@ import { createMoments } from "./moments.ts";
 import { type Observation, type Observed, observeRound } from "./observe-round.ts";
 import { makeRealTime, type Stage, type Step } from "./stage.ts";
 import { hasConnected, untilStarted, watchConnections } from "./start.ts";
+import { findStartDelayMs } from "./ticks.ts";
 import { startWorkers, type Workers } from "./workers.ts";
 
 export interface RoundOptions
@@ -147,6 +149,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     );
     const seen = await observeRound({ ...options, shell, journal, recorder, activity, moments });
     observation = seen;
+    await sleepUnlessAborted(findStartDelayMs(plan), signal);
     const running = startWorkers({
       supervisor,
       recorder,
@@ -218,6 +221,10 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       started = await untilStarted(stage, ports);
       expected.startupMs = performance.now() - startedMs;
       seen.startAdding();
+      const timetable = findTimetable(plan);
+      stage.ticker = timetable && new Ticker(timetable, recorder);
+      // Its sleep rejects when the round is over.
+      stage.ticker?.run(stage.clock.sleep).catch(() => {});
       stage.loadStartNs = journal.now();
       const commands = [...(producerOutput ? ["start"] : []), ...(plan.check ? ["check"] : [])];
       recorder.mark("load-start", { output: [...listWorkers(plan).map(nameOf), ...commands].map(logOf) });
@@ -276,7 +283,7 @@ async function endWorkers({ workers, recorder, observation }: Stage, areWell: bo
  */
 function recordWrongJobs({ plan, profile, recorder, observation }: Stage, baselineUndone: string[]): void {
   const { units } = readLedger(plan, beforeSecondBatch(recorder.events), { names: profile?.names });
-  const wrong = units.filter((unit) => isUndone(unit) || isRepeated(unit));
+  const wrong = units.filter((unit) => isMissing(unit) || isRepeated(unit));
   const named = wrong.flatMap(({ name }) => name ?? []);
   const undone = (named.length < wrong.length ? observation.undone() : baselineUndone).slice(0, MAX_UNDONE);
   recorder.mark("copies-ended", { undone });

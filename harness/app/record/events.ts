@@ -52,6 +52,10 @@ const MARKS = {
   "load-end": z.object({ isBatch: z.boolean().default(true), hasFailed: z.boolean().optional() }),
   /** The command of `--start` has ended with an error. */
   producer: z.object({ command: z.string(), failure: z.string(), lines: texts }),
+  /** Work of `--due` is owed at `dueNs`. Effects from `opensNs` on belong to it. */
+  tick: z.object({ name: z.string(), dueNs: z.number(), opensNs: z.number() }),
+  /** The trial is over, and the run only waits for jobs that seem lost. */
+  "runs-on": nothing,
   /** The faults are over. `knownBoundMs` is the bound without the guesses in `allowances`. */
   healing: z.object({
     healedNs: z.number(),

@@ -1,11 +1,13 @@
 // The ledger has one unit for each job or request, with the effects that it had.
+
 import { groupBy } from "../../core/collections.ts";
 import type { Guess } from "../infer/guess.ts";
 import { chooseMatching, type JobNames, learnJobNames, type Matching } from "../infer/job-names.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { Unit } from "../judge/record.ts";
-import type { AppPlan } from "../plan.ts";
+import { type AppPlan, findTimetable } from "../plan.ts";
 import { type AppEvent, listAnswers, listEffects, listMarks, listWorkerEvents, sentNs } from "./events.ts";
+import { type Downtime, readTickLedger } from "./tick-ledger.ts";
 
 export interface LedgerOptions {
   /** Absent: the events are those of the baseline. */
@@ -14,6 +16,8 @@ export interface LedgerOptions {
   trial?: number;
   /** Work that the same processes have done before these events. If it has another effect now, it is in this ledger, too. */
   earlier?: readonly Unit[];
+  /** They excuse a tick at which no worker could run. */
+  downtimes?: readonly Downtime[];
 }
 
 type Offer = Pick<Unit, "name" | "offeredNs"> & { accepted: boolean };
@@ -25,8 +29,9 @@ type Offer = Pick<Unit, "name" | "offeredNs"> & { accepted: boolean };
 export function readLedger(
   plan: AppPlan,
   events: readonly AppEvent[],
-  { names, trial = 0, earlier = [] }: LedgerOptions = {},
+  { names, trial = 0, earlier = [], downtimes = [] }: LedgerOptions = {},
 ): { units: Unit[]; guess: Guess | undefined } {
+  if (findTimetable(plan)) return { units: readTickLedger(plan, events, trial, downtimes), guess: undefined };
   const before = new Map(earlier.filter(({ effects }) => effects.length > 0).map((unit) => [`${unit.name}`, unit]));
   // The batch of the baseline is the measure of all later ones, so it has no units of its own.
   const { batch, ...learned } = names ?? { ...learnJobNames(plan, events), batch: undefined };

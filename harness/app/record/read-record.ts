@@ -14,6 +14,7 @@ import { whichJobs } from "./evidence.ts";
 import { readIncidents, type SeenIncident } from "./incidents.ts";
 import { readLedger } from "./ledger.ts";
 import { type AppFault, indexRounds, type ParsedRound, type ReadRound, readLocks } from "./read-round.ts";
+import type { Downtime } from "./tick-ledger.ts";
 
 /** A trial with the events of its round, and the faults that it injected. */
 export interface ReadTrial extends Trial {
@@ -118,7 +119,8 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
     0,
     planned.findIndex(({ graceful }) => !graceful),
   );
-  const { units, guess } = readLedger(plan, round.events, { names, trial: firstId + lead });
+  const downtimes = listDowntimes(round, common.stalls);
+  const { units, guess } = readLedger(plan, round.events, { names, trial: firstId + lead, downtimes });
   const undone = units.filter((unit) => isUndone(unit) && unit.name === undefined);
   if (undoneIn(round).length <= undone.length)
     for (const [index, name] of undoneIn(round).entries()) undone[index]!.name = name;
@@ -157,6 +159,12 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
   const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
   return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(describePeriodicGuess)] };
 }
+
+/** A fault of one worker spares the others. A wrong clock stops nobody, and a stall of the machine everybody. */
+const listDowntimes = ({ faults }: ReadRound, stalls: Trial["stalls"]): Downtime[] => [
+  ...faults.filter(({ name, healed }) => healed && name !== "worker-clock"),
+  ...stalls.map((stall) => ({ ...stall, workers: [] })),
+];
 
 const isGivenLoss = (round: ReadRound): boolean =>
   isGivenRound(round) &&

@@ -6,7 +6,7 @@ import type { AppResult } from "../../results/app-schema.ts";
 import { sentence, tagOf } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { isRepeated, isUndone, realEffects } from "../judge/guarantee.ts";
+import { isMissing, isRepeated, realEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
 import { type AppPlan, GIVEN_STEP } from "../plan.ts";
 import { describeAnswer } from "../program/http.ts";
@@ -134,13 +134,13 @@ function commandOfTrials(
 function countJobs({ ledger, trials, guarantee }: ReadRecord): AppResult["jobs"] {
   const units = ledger.filter(({ trial }) => guarantee && (trial > 0 || trials.length === 1));
   const done = units.filter(({ effects }) => effects.length > 0);
-  const undone = units.filter(isUndone);
+  const undone = units.filter(isMissing);
   const unfinished = undone.filter(({ trial }) => {
     const { healing, isComplete } = trials[trials[trial]!.sharesWith ?? trial]!;
     return !isComplete || healing?.attempts.at(-1)?.waiting.length;
   }).length;
   return {
-    expected: units.filter(({ owesEffect }) => owesEffect).length || null,
+    expected: done.filter(({ owesEffect }) => owesEffect).length + undone.length || null,
     done: done.length,
     twice: done.filter(isRepeated).length,
     most: done.reduce((most, unit) => Math.max(most, realEffects(unit).length), 0),
@@ -160,7 +160,7 @@ function describePass({ trials, guarantee }: ReadRecord, { harmless, expected }:
     harmless > 0 && `${count(harmless, "effect")} came again, with a key by which the receiver knew it.`,
     guarantee &&
       expected === null &&
-      "The run does not know how many jobs were accepted. So it would not notice a lost one.",
+      "The run does not know how many jobs were accepted. So it would not notice a lost one. For a scheduled job, give --due.",
   ]
     .filter(Boolean)
     .join(" ");

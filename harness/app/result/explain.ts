@@ -168,6 +168,9 @@ function classifyErrors(errors: string): string {
   return /NOSCRIPT/.test(errors) ? "script not loaded again" : "stuck process";
 }
 
+export const NOBODY_COULD_RUN =
+  "A tick at which no server could run, as in an outage or a deploy of all servers, was not made up for.";
+
 /** The sentence of a harm that is a limit. Harms with the same excuse are told together. */
 export function describeLimit(harms: readonly Harm[], record: ReadRecord): string {
   const [harm] = harms as [Harm];
@@ -175,6 +178,7 @@ export function describeLimit(harms: readonly Harm[], record: ReadRecord): strin
   const times = harms.reduce((sum, { units, incidents }) => sum + (incidents ?? units).length, 0);
   const jobs = `${count(times, "job")} ${kind === "twice" ? "ran again" : "had no effect"}`;
   if (excuse === "guarantee") return `${jobs} after a fault, as ${record.guarantee} delivery allows.`;
+  if (excuse === "unavoidable" && kind === "lost") return NOBODY_COULD_RUN;
   if (excuse === "unavoidable")
     return `${count(times, "request")} waited for a worker that the test had paused or killed.`;
   if (excuse === "lost writes")

@@ -1,9 +1,12 @@
 // A probe is fresh work after a fault. It is served if all of it is accepted and done.
+
+import { isUndone } from "../judge/guarantee.ts";
 import type { Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
 import { listRoles, servesHttp } from "../plan.ts";
+import type { Ticker } from "../program/ticker.ts";
 import { awaitWork, unseenMs } from "./progress.ts";
-import { isEndless, nsToMs, type Testbed, waitUntil } from "./testbed.ts";
+import { isEndless, msToNs, nsToMs, type Testbed, waitUntil } from "./testbed.ts";
 
 export const canProbe = (bed: Testbed): boolean => isEndless(bed) || bed.load.canAdd();
 
@@ -40,6 +43,31 @@ async function offerProbe(
   };
 }
 
+/** The probe of scheduled work is its next tick. Ticks may be missed until the bound, and the first one after it must run. */
+async function probeTicks(bed: Testbed, ticker: Ticker, { sinceNs, boundMs }: ProbeTime): Promise<Probe> {
+  const { clock, recorder, activity } = bed;
+  const passUntil =
+    bed.passUntil ??
+    ((endNs: number, isOver = (): boolean => false) => waitUntil(clock, isOver, nsToMs(endNs - recorder.now())));
+  // One missed tick does not show that processes are stuck, so they get a second one.
+  for (let ticksAfterBound = 0; ; ) {
+    const { opensNs: offeredNs, dueNs } = ticker.next;
+    await passUntil(dueNs);
+    await waitUntil(clock, () => ticker.next.dueNs > dueNs);
+    const lastNs = ticker.next.opensNs - msToNs(2);
+    await passUntil(lastNs, () => activity.workedNs() >= offeredNs);
+    await bed.catchUp();
+    const resumedNs = activity.firstWorkNs(offeredNs);
+    // The program took until its last missed tick to recover. The rest of the time it only waited for a tick.
+    const missed = bed.ledger().findLast((unit) => isUndone(unit) && unit.offeredNs < offeredNs);
+    const excusedMs = nsToMs((resumedNs ?? dueNs) - Math.max(sinceNs, missed?.tick?.dueNs ?? 0));
+    const endNs = Math.min(recorder.now(), lastNs);
+    const probe = { offeredNs, endNs, resumedNs, excusedMs, silentWorkers: [], silentLocks: [] };
+    if (nsToMs(dueNs - sinceNs) > boundMs) ticksAfterBound += 1;
+    if (isServed(probe, bed.ledger()) || ticksAfterBound === 2) return probe;
+  }
+}
+
 /**
  * Offers probes until one is served, or the time is over. Resolves with the last.
  *
@@ -47,6 +75,7 @@ async function offerProbe(
  * 2. A wider one confirms it. A worker may finish what it had asked for and never ask again, and a small probe misses a dead connection in a pool.
  */
 export async function probeUntilServed(bed: Testbed, time: ProbeTime): Promise<Probe> {
+  if (bed.ticker) return await probeTicks(bed, bed.ticker, time);
   const { expected, clock, recorder } = bed;
   const { first, confirming } = expected.probeJobs;
   const stalledBeforeMs = clock.stalledMs();

@@ -1,8 +1,10 @@
 // All that a trial needs of a run. A real run and a run in virtual time each implement it, and so does the fake of the tests.
+
 import type { StoredWork } from "../infer/stored-work.ts";
 import type { Unit } from "../judge/record.ts";
 import type { AppPlan } from "../plan.ts";
 import type { Load } from "../program/load.ts";
+import type { Ticker } from "../program/ticker.ts";
 import type { Allowance } from "../record/events.ts";
 import type { Recorder } from "../record/recorder.ts";
 import type { Activity } from "./activity.ts";
@@ -58,6 +60,10 @@ export interface Testbed {
   readonly activity: Activity;
   readonly load: Pick<Load, "add" | "pending" | "canAdd" | "isClient">;
   readonly stored: Pick<StoredWork, "open" | "keptUntilLater" | "letAnHourPass">;
+  /** Only a run with `--due` has it, once its workers have started. */
+  ticker?: Ticker | undefined;
+  /** Waits until a moment that may be days away, or until `isOver`. Absent: the clock does that well enough. */
+  readonly passUntil?: ((endNs: number, isOver?: () => boolean) => Promise<void>) | undefined;
   /** The work of this trial until now. */
   ledger(): Unit[];
   /** Resolves when the effects and commands that have happened until now are known. */

@@ -33,10 +33,13 @@ export function listStruckServers({ place: { scene } }: Service): string[] {
 }
 
 /** It ends when the harm is certain. What the run does to the workers after that only tells stuck processes from stuck data. */
-export const findSpan = (service: Service, harm: Harm): Violation["span"] => ({
-  fromMs: service.startedMs,
-  untilMs: findEndMs(service, harm),
-});
+export function findSpan(service: Service, harm: Harm): Violation["span"] {
+  const [unit] = harm.units;
+  const untilMs = findEndMs(service, harm);
+  if (!unit?.tick) return { fromMs: service.startedMs, untilMs };
+  // The ticks before the fault went well.
+  return { fromMs: Math.min(nsToMs(unit.offeredNs), ...service.place.scene.traffic.struckAtMs), untilMs };
+}
 
 function findEndMs({ recorder: { events }, clock }: Service, { kind, units, incidents }: Harm): number {
   const [incident] = incidents ?? [];

@@ -11,6 +11,8 @@ const IN_SEARCH: Partial<Record<DefaultFault, readonly CommandFaultName[]>> = {
   "redis-restart": ["redis-restart"],
   "delay-request": ["delay-request"],
   "receiver-hang": ["delay-reply"],
+  "managed-failover(old=closed)": ["managed-failover-closed"],
+  "managed-failover": ["managed-failover"],
   "worker-clock": ["worker-clock"],
   "worker-terminate": ["worker-terminate"],
   "worker-stop": ["worker-stop"],
@@ -22,13 +24,20 @@ const IN_SEARCH: Partial<Record<DefaultFault, readonly CommandFaultName[]>> = {
 
 /** What only a real run tests. */
 export const ONLY_REAL = [
-  "failovers, idle timeouts, a Redis that hangs or loses its data, and the ownership of locks (a run without --virtual has them)",
+  "failovers that lose writes or leave connections open, idle timeouts, a Redis that hangs or loses its data, and the ownership of locks (a run without --virtual has them)",
 ];
 
 /** @throws UsageError if `only` names a fault that the search does not have */
-export function chooseFaults(only: readonly DefaultFault[], skipped: readonly DefaultFault[]): CommandFaultName[] {
+export function chooseFaults(
+  only: readonly DefaultFault[],
+  skipped: readonly DefaultFault[],
+  isScenario = false,
+): CommandFaultName[] {
   const missing = only.find((name) => !IN_SEARCH[name]);
   if (missing) throw notVirtual(`--only-faults ${missing}`);
-  const wanted = only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !skipped.includes(name));
+  // Only some providers leave connections on the old primary, so that fault must be named. A scenario must name either failover.
+  const hasFailover = !isScenario && !skipped.includes("managed-failover");
+  const unwanted = [...skipped, "managed-failover", ...(hasFailover ? [] : ["managed-failover(old=closed)"])];
+  const wanted = only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !unwanted.includes(name));
   return [...new Set(wanted.flatMap((name) => IN_SEARCH[name] ?? []))];
 }

@@ -7,7 +7,7 @@ import { isEndless, type Testbed, waitUntil } from "../trial/testbed.ts";
 import type { Service } from "./service.ts";
 
 /** Faults may be injected, and last, for this long. */
-const WINDOW_MS = 60_000;
+export const WINDOW_MS = 60_000;
 /** Work comes this often while a fault lasts. */
 const OFFER_EVERY_MS = 10_000;
 /** The default pools of pg, postgres.js, Knex and TypeORM have 10 connections. */
@@ -65,14 +65,16 @@ async function feedRepeats({ plan, clock, load, paceMs, place }: Service, leftMs
   }
 }
 
+export function isFaultOn({ place, clock }: Service): boolean {
+  const { struck, struckAtMs } = place.scene.traffic;
+  return struck.some(({ name, ms = 0 }, index) => name !== "worker-clock" && struckAtMs[index]! + ms > clock.nowMs());
+}
+
 async function workWhileFaultsLast(service: Service, { ledger }: Testbed, limitMs: number): Promise<void> {
   const { plan, clock, load } = service;
-  const { struck, struckAtMs } = service.place.scene.traffic;
-  const isFaultOn = () =>
-    struck.some(({ name, ms = 0 }, index) => name !== "worker-clock" && struckAtMs[index]! + ms > clock.nowMs());
   let offeredMs = clock.nowMs();
   async function isOver(): Promise<boolean> {
-    if (!isFaultOn()) return load.pending() === 0 && !ledger().some(isUndone);
+    if (!isFaultOn(service)) return load.pending() === 0 && !ledger().some(isUndone);
     if (clock.nowMs() - offeredMs < OFFER_EVERY_MS || plan.work.from === "command") return false;
     offeredMs = clock.nowMs();
     await load.add(plan.workers);

@@ -2,7 +2,7 @@
 import { count, duration } from "../../core/words.ts";
 import type { Violation } from "../../simulation/scene/properties.ts";
 import type { Crash } from "../../simulation/scene/scene.ts";
-import { realEffects } from "../judge/guarantee.ts";
+import { isMissing, realEffects } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { unitsOfProbe } from "../judge/recovery.ts";
@@ -11,7 +11,7 @@ import { describeAnswer } from "../program/http.ts";
 import { type AnswerEvent, listAnswers, listEffects, listMarks, listWorkerEvents } from "../record/events.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { describeSharedKey } from "../result/diagnosis.ts";
-import { OF_NEW_WORKERS } from "../result/explain.ts";
+import { describeLongWait, NOBODY_COULD_RUN, OF_NEW_WORKERS } from "../result/explain.ts";
 import { listStruckServers } from "./causes.ts";
 import { describeSilences } from "./residue.ts";
 import type { Service } from "./service.ts";
@@ -28,6 +28,8 @@ const SHOWN = 4;
 
 const LOADS: Record<string, string> = {
   cold: "The workers had just been started again, after a quiet hour.",
+  "clocks forward": "The clocks had gone forward, for summer time.",
+  "clocks back": "The clocks had gone back, at the end of summer time.",
   burst: "More jobs came at once than a default pool has connections.",
 };
 
@@ -44,7 +46,32 @@ function describeKind(service: Service, record: AppRecord, harm: Harm): string[]
   if (incident) return [`${incident.text.replace(/^the /, "The ")}.`, ...origin, ...incident.lines];
   if (harm.kind === "lost") return describeLoss(service, record, harm);
   if (harm.kind === "twice") return describeRepeat(service, record, harm);
+  if (isLate(harm)) return [`${describeLateness(harm)} The bound is ${duration(harm.trial.healing!.boundMs * 1e6)}.`];
   return describeRecovery(service, record, harm);
+}
+
+const isLate = ({ units, trial }: Harm): boolean => units === trial.late;
+
+function describeLateness({ units }: Harm): string {
+  const lateNs = Math.max(
+    ...units.map(({ effects, tick, offeredNs }) => effects[0]!.atNs - (tick?.dueNs ?? offeredNs)),
+  );
+  const [what, since] = units[0]!.tick ? ["run", "due"] : ["job", "accepted"];
+  return `A ${what} was late, but not lost: it had its effect ${duration(lateNs)} after it was ${since}.`;
+}
+
+/** The sentence of a harm that is a limit. Undefined: the report has none. */
+export function describeLimit({ recorder, ticker }: Service, { guarantee }: AppRecord, harm: Harm): string | undefined {
+  const { excuse, kind, trial } = harm;
+  if (excuse === "long timeout") {
+    if (isLate(harm)) return `${describeLateness(harm)} To set a bound, use --recover-within.`;
+    return describeLongWait(listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs, recorder.events);
+  }
+  if (!ticker) return undefined;
+  if (excuse === "unavoidable") return NOBODY_COULD_RUN;
+  const what = kind === "lost" ? "was missed" : "ran twice";
+  const cause = trial.graceful ? "SIGTERM" : "a failure";
+  return excuse === "guarantee" ? `A tick ${what} after ${cause}, as ${guarantee} allows.` : undefined;
 }
 
 function describeOrigin(crash: Crash | undefined): string[] {
@@ -58,7 +85,7 @@ function describeOrigin(crash: Crash | undefined): string[] {
 /** The words by which commands may name the job of a harm, and those of the other jobs. */
 export function listJobWords(service: Service, { ledger }: AppRecord, harm: Harm): Violation["jobs"] {
   const name = harm.kind === "lost" || harm.kind === "twice" ? findJobName(service, harm) : undefined;
-  if (name === undefined) return undefined;
+  if (name === undefined || service.ticker) return undefined;
   // A timeline shows only the start of a UUID.
   const offers = service.recorder.events.flatMap((event) =>
     event.op === "arrive" && event.phase === "invoke" && event.job
@@ -103,12 +130,16 @@ function findJobName({ recorder }: Service, { units: [unit] }: Harm): string | u
 
 function nameJob(service: Service, harm: Harm): string {
   const name = findJobName(service, harm);
+  if (service.ticker) return `The run of ${name}`;
   return name === undefined ? "A job" : `Job ${name}`;
 }
 
 /** The other jobs with the same harm, and why the guarantee does not excuse it. */
 function describeRest({ guarantee }: AppRecord, { kind, units, trial }: Harm): string {
-  const others = units.length > 1 ? ` The same goes for ${count(units.length - 1, "other job")}.` : "";
+  const others =
+    units.length > 1
+      ? ` The same goes for ${count(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
+      : "";
   if (guarantee !== (kind === "lost" ? "at-most-once" : "at-least-once")) return others;
   const allowed = `${guarantee.replaceAll("-", " ")} allows ${kind === "lost" ? "a loss" : "a repeat"} only after a failure`;
   return trial.graceful
@@ -118,7 +149,9 @@ function describeRest({ guarantee }: AppRecord, { kind, units, trial }: Harm): s
 
 function describeLoss(service: Service, record: AppRecord, harm: Harm): string[] {
   const { plan, recorder, nameWorker } = service;
-  const lost = `${nameJob(service, harm)} was accepted, and had no effect.${describeRest(record, harm)}`;
+  const hasRunOn = listMarks(recorder.events, "runs-on").length > 0;
+  const waited = hasRunOn ? [`The test waited ${duration(recorder.now() - harm.units[0]!.offeredNs)} for it.`] : [];
+  const lost = `${nameJob(service, harm)} was ${service.ticker ? "due" : "accepted"}, and had no effect.${describeRest(record, harm)}`;
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(
     ({ detail }) => detail.job === harm.units[0]!.name,
   );
@@ -129,6 +162,7 @@ function describeLoss(service: Service, record: AppRecord, harm: Harm): string[]
     lost,
     ...(findJobName(service, harm) === undefined ? [ONLY_COUNTED] : []),
     ...(seesLines(plan) && harm.trial.startNs !== undefined ? [ONLY_THE_LINE] : []),
+    ...waited,
   ];
 }
 
@@ -138,7 +172,12 @@ function describeRepeat(service: Service, record: AppRecord, harm: Harm): string
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
     `${nameJob(service, harm)} was done ${times}.${describeRest(record, harm)}`,
-    ...effects.slice(0, SHOWN).map(({ worker, atNs, text }) => `${nameWorker(worker)} at ${duration(atNs)}: ${text}`),
+    ...effects
+      .slice(0, SHOWN)
+      .map(
+        ({ worker, atNs, text }) =>
+          `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? duration(atNs)}: ${text}`,
+      ),
   ];
 }
 
@@ -149,6 +188,13 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
   const { probe, waiting } = attempts[0]!;
   const listRefusals = (fromNs: number, untilNs: number) =>
     listAnswers(recorder.events).filter(({ phase, atNs }) => phase === "fail" && atNs > fromNs && atNs <= untilNs);
+  const missed = ledger.findLast((unit) => unit.tick && isMissing(unit));
+  if (kind === "slow" && missed) {
+    const since = duration(missed.tick!.dueNs - healedNs);
+    return [
+      `The run of ${missed.name} was missed, ${since} after the faults were healed. The bound is ${duration(boundMs * 1e6)}.`,
+    ];
+  }
   if (kind === "slow") {
     const resumed = duration(probe!.resumedNs! - healedNs);
     return [
@@ -157,6 +203,7 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
     ];
   }
   function sayWhatFailed(): string {
+    if (units[0]?.tick) return `the run of ${units[0].name} had not happened`;
     if (probe && units.length > 0)
       return `${units.length} of ${count(unitsOfProbe(probe, ledger).length, "fresh job")} were refused or not done`;
     if (probe?.resumedNs === undefined) return "no new work was done";

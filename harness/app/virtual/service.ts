@@ -21,6 +21,7 @@ import { type Balancer, connectTo, startBalancer } from "../program/http.ts";
 import { createLoad, type Load } from "../program/load.ts";
 import { plainLine } from "../program/program.ts";
 import { type CommandEnd, type Environment, keepLine, quotable } from "../program/shell.ts";
+import type { Ticker } from "../program/ticker.ts";
 import { Recorder } from "../record/recorder.ts";
 import { Activity } from "../trial/activity.ts";
 import { type Clock, waitUntil } from "../trial/testbed.ts";
@@ -51,6 +52,7 @@ export class Service {
   readonly workers: Actor[] = [];
   load!: Load;
   effects!: EffectWatch;
+  ticker: Ticker | undefined;
   isInBaseline = true;
   /** How long the program needs for a piece of work without faults. */
   paceMs = 0;

@@ -35,7 +35,12 @@ export function openStoredWork({ place }: Service): StoredWork {
 }
 
 /** The testbed of a schedule, after its baseline. */
-export function makeTestbed(service: Service, stored: StoredWork, baseline: Baseline): Testbed {
+export function makeTestbed(
+  service: Service,
+  stored: StoredWork,
+  baseline: Baseline,
+  passUntil?: Testbed["passUntil"],
+): Testbed {
   const { plan, clock, recorder, activity, load, workers } = service;
   const { scene } = service.place;
   const regularWorkers = listRoles(plan).flatMap((role) =>
@@ -83,6 +88,8 @@ export function makeTestbed(service: Service, stored: StoredWork, baseline: Base
     recorder,
     activity,
     load,
+    ticker: service.ticker,
+    passUntil,
     stored,
     ledger: () =>
       readLedger(plan, recorder.events.slice(baseline.events), { names: baseline.names, earlier: baseline.units })

@@ -1,4 +1,5 @@
 // One schedule of `harness app --virtual`: the baseline, and then the common trial with the faults of the search.
+
 import type { Sim } from "../../contracts/simulation.ts";
 import { UsageError } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
@@ -6,20 +7,23 @@ import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { learnJobNames } from "../infer/job-names.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import type { AppPlan } from "../plan.ts";
+import { type AppPlan, findTimetable } from "../plan.ts";
 import { quotedAnswers } from "../program/http.ts";
 import { quotedLines } from "../program/shell.ts";
+import { Ticker } from "../program/ticker.ts";
 import { listAnswers, listMarks } from "../record/events.ts";
 import { readLedger } from "../record/ledger.ts";
 import { RECONNECT_MS } from "../trial/recovery-bound.ts";
 import { isEndless, msToNs, nsToMs, waitUntil } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
 import { takeInventory } from "./inventory.ts";
+import { runOn } from "./late-work.ts";
 import { listLoads, offerLoad } from "./loads.ts";
 import { describeResidue, findResidue, type Leftover } from "./residue.ts";
 import { Service, START_WITHIN_MS } from "./service.ts";
 import { type Baseline, makeTestbed, openStoredWork, PATIENCE_MS } from "./testbed.ts";
-import { concludeBaseline, concludeTrial, narrowPlan } from "./verdict.ts";
+import { TickLoad } from "./tick-load.ts";
+import { concludeBaseline, concludeTrial, hasNewLoss, narrowPlan } from "./verdict.ts";
 
 /** A pool of pg closes a connection that has been idle for 10 s. What stays for longer is no work under way. */
 const RESIDUE_STAYS_MS = 15_000;
@@ -29,20 +33,25 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   const service = new Service(sim, plan, place);
   const stored = openStoredWork(service);
   await service.start();
+  place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {
     const limit = duration(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
     throw refuse(service, `No process listened within ${limit}. Try --start-within.`);
   }
   place.scene.loads = listLoads(service);
-  const baseline = await playBaseline(service, stored);
-  if (concludeBaseline(service, baseline) === "over") return;
+  const timetable = findTimetable(plan);
+  service.ticker = timetable && new Ticker(timetable, service.recorder);
+  const ticks = service.ticker && new TickLoad(service, service.ticker);
+  const baseline = await (ticks ? playFirstTick(service, ticks) : playBaseline(service, stored));
+  // A clock that is wrong from the start makes the first tick a part of the trial.
+  if (!(ticks && service.hasHadFaults) && concludeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
-  const bed = makeTestbed(service, stored, baseline);
+  const bed = makeTestbed(service, stored, baseline, ticks?.passUntil);
   let left: Leftover[] = [];
   const outcome = await playTrial(bed, {
     usualMs: 2 * service.paceMs,
     async inject() {
-      await sim.run(() => offerLoad(service, bed, stored));
+      await (ticks ? ticks.playFaults() : sim.run(() => offerLoad(service, bed, stored)));
       await sim.settle();
     },
     // New workers would take the connections of the old ones with them.
@@ -51,6 +60,8 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
       left = findResidue(baseline.inventory, service.afterProbe);
     },
   });
+  ticks?.checkTimetable();
+  if (hasNewLoss(service, baseline)) await runOn(service, () => !hasNewLoss(service, baseline));
   const { check: command } = narrowPlan(service, plan);
   if (command !== undefined) await check(service, command);
   // A violation ends the schedule, and has what was left then as its cause.
@@ -67,6 +78,27 @@ async function keepLasting(service: Service, baseline: Baseline, left: readonly 
   await service.clock.sleep(RESIDUE_STAYS_MS);
   const later = findResidue(baseline.inventory, takeInventory(service.place.scene));
   return later.filter(({ identity }) => left.some((one) => one.identity === identity));
+}
+
+/** The ledger of ticks is one for the whole schedule, so this baseline keeps no events to itself. */
+async function playFirstTick(service: Service, ticks: TickLoad): Promise<Baseline> {
+  await ticks.playBaseline();
+  if (service.activity.workedNs() === 0 && !service.hasHadFaults) {
+    const [first] = listMarks(service.recorder.events, "tick");
+    const now = service.ticker!.formatTime(service.recorder.now());
+    throw refuse(
+      service,
+      `Work was due at ${first!.detail.name}, and no effect came until ${now}. Check --due and the effect.`,
+      "BAD_VALUE",
+    );
+  }
+  ticks.checkTimetable();
+  return {
+    events: 0,
+    units: [],
+    names: learnJobNames(service.plan, []),
+    inventory: takeInventory(service.place.scene),
+  };
 }
 
 /** Work without faults. It shows how fast the program works, and what its producer adds. */
@@ -98,8 +130,12 @@ async function playBaseline(service: Service, stored: StoredWork): Promise<Basel
   await load.add(plan.workers);
   await waitUntil(clock, isDone, PATIENCE_MS);
   await service.effects.caughtUp();
+  const advice = isEndless(service) ? " If it is a scheduled job, say when it runs with --due." : "";
   if (listWorkTimes().length === 0)
-    throw refuse(service, `Without any fault, ${plan.effects ? "no job had an effect" : "no work was accepted"}.`);
+    throw refuse(
+      service,
+      `Without any fault, ${plan.effects ? "no job had an effect" : "no work was accepted"}.${advice}`,
+    );
   service.paceMs = measurePaceMs();
   const names = learnJobNames(plan, recorder.events);
   if (!isEndless(service)) await stored.noteAllDone();
@@ -115,9 +151,9 @@ async function check(service: Service, command: string): Promise<void> {
   await service.check(command);
 }
 
-function refuse({ sim, recorder }: Service, why: string): UsageError {
+function refuse({ sim, recorder }: Service, why: string, code = "NO_EFFECT"): UsageError {
   const lines = sim.output.slice(-12).map(({ process, text }) => `${process} | ${text}`);
   const answers = listAnswers(recorder.events).map(({ detail }) => detail);
   const output = lines.length === 0 && answers.length > 0 ? "" : quotedLines(lines);
-  return new UsageError(`${why}${output}${quotedAnswers(answers)}`, { code: "NO_EFFECT" });
+  return new UsageError(`${why}${output}${quotedAnswers(answers)}`, { code });
 }

@@ -1,6 +1,8 @@
 // Gives a schedule to the judge of `harness app`, and the judge's properties to the search.
+
 import { nameHarmKind } from "../../results/tested.ts";
 import type { Violation } from "../../simulation/scene/properties.ts";
+import { covers } from "../../verdict/finding-key.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { Harm, Trial, Unit } from "../judge/record.ts";
 import type { AppPlan } from "../plan.ts";
@@ -10,12 +12,13 @@ import { readLedger } from "../record/ledger.ts";
 import { readHealing } from "../record/read-record.ts";
 import type { WatchedRound } from "../record/read-round.ts";
 import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
-import { describeLongWait } from "../result/explain.ts";
 import { findCauses, findSpan } from "./causes.ts";
 import { describeStrays } from "./inventory.ts";
-import { describeCalmDoubt, describeCalmRefusals, describeHarm, listJobWords } from "./messages.ts";
+import { cutEvents, cutTicks, listLateUnits } from "./late-work.ts";
+import { describeCalmDoubt, describeCalmRefusals, describeHarm, describeLimit, listJobWords } from "./messages.ts";
 import type { Service } from "./service.ts";
 import type { Baseline } from "./testbed.ts";
+import { listDowntimes } from "./tick-faults.ts";
 
 type VirtualRecord = GuessedRecord<SeenIncident>;
 
@@ -45,13 +48,29 @@ export function concludeBaseline(service: Service, baseline: Baseline): "over" |
 }
 
 export function concludeTrial(service: Service, baseline: Baseline): void {
+  const trial = readTrial(service);
+  report(service, (plan) => makeRecord(service, narrowPlan(service, plan), baseline, trial));
+}
+
+/** Whether the schedule would report a lost job now. A loss that the search has reported already is not worth hours of waiting. */
+export function hasNewLoss(service: Service, baseline: Baseline): boolean {
+  const { passesOver = [] } = service.place.scene.order.schedule;
+  const { harms } = judgeApp(makeRecord(service, { ...service.plan, check: undefined }, baseline, readTrial(service)));
+  return harms.some((harm) => {
+    if (harm.kind !== "lost" || harm.excuse || !isJudged(service, harm)) return false;
+    const found = { property: harm.property, kind: nameHarmKind(harm.kind), causes: findCauses(service, harm) };
+    return !passesOver.some((known) => covers(known, found));
+  });
+}
+
+function readTrial(service: Service): Trial {
   const { exits, traffic } = service.place.scene;
   const { struck, struckAtMs } = traffic;
   const { events } = service.recorder;
   // A worker that outlasts its grace period is killed. One that the run ends to try new workers does not count.
   const endMs = (listMarks(events, "attempt")[0]?.atNs ?? 0) / 1e6;
   const wasKilled = exits.some(({ signal, atMs }) => signal === "SIGKILL" && atMs <= endMs);
-  const trial: Trial = {
+  return {
     ...BASELINE,
     id: 1,
     healing: readHealing(service.plan, events),
@@ -61,7 +80,6 @@ export function concludeTrial(service: Service, baseline: Baseline): void {
       graceful: !wasKilled && struck.every(({ name }) => name === "worker-terminate"),
     }),
   };
-  report(service, (plan) => makeRecord(service, narrowPlan(service, plan), baseline, trial));
 }
 
 /** A check may rely on keys that a quiet hour has let expire, or on the memory of the old processes. A burst may wait for its turn. */
@@ -83,10 +101,14 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   const { events } = service.recorder;
   // If the silent workers have done well alone, the jobs that showed this are not judged. Ending the others was no fault of the schedule.
   const retired = trial?.healing?.attempts.length === 1 ? listMarks(events, "retired")[0] : undefined;
-  const ofTrial = events.slice(baseline.events, retired && events.indexOf(retired));
+  const ofTrial = service.ticker ? events : cutEvents(events.slice(baseline.events), retired);
   const before = readLedger(plan, events.slice(0, baseline.events));
   const id = trial?.fault ? trial.id : BASELINE.id;
-  const during = readLedger(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id });
+  const downtimes = service.ticker ? listDowntimes(service) : [];
+  const during = readLedger(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id, downtimes });
+  const units = service.ticker
+    ? cutTicks(during.units, (retired ?? listMarks(events, "runs-on")[0])?.atNs)
+    : during.units;
   // A service may refuse a part of a burst, and what follows it.
   const isShed = ({ accepted, effects }: Unit) => !accepted && effects.length === 0;
   const isCalmBurst = service.loadName === "burst" && !trial?.fault;
@@ -96,8 +118,8 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
-    ledger: [...before.units, ...during.units.filter(isJudgedUnit)],
-    trials: trial ? [BASELINE, trial] : [BASELINE],
+    ledger: [...before.units, ...units.filter(isJudgedUnit)],
+    trials: trial ? [BASELINE, { ...trial, late: listLateUnits(service, units, trial) }] : [BASELINE],
     ...readIncidents(plan, [watchRound(service)], () => (trial ?? BASELINE).id),
     guesses: [before.guess, during.guess].filter((guess) => guess !== undefined),
     eventsOf: () => events,
@@ -128,9 +150,9 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   const doubt = properties.find((one) => one.state === "not tested")?.message;
   const violations = harms.filter((harm) => !harm.excuse && isJudged(service, harm));
   scene.remarks.assumptions.push(...findAssumptions(plan, record, readRecord));
-  for (const { property, trial } of harms.filter(({ excuse }) => excuse === "long timeout")) {
-    const waitedNs = listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs;
-    scene.remarks.limits.push({ property, message: describeLongWait(waitedNs, recorder.events) });
+  for (const harm of harms) {
+    const message = describeLimit(service, record, harm);
+    if (message) scene.remarks.limits.push({ property: harm.property, message });
   }
   if (service.wasStartStruck && harms.some(({ property }) => property === "no crash"))
     scene.remarks.warnings.start =

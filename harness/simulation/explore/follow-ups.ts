@@ -48,6 +48,15 @@ export class FollowUps {
     this.shard = shard;
     if (!plain.loads || variants.length === 0) return;
     for (const { name } of plain.loads) this.add(this.urgent, [{ seed, trial: [name], faults: [] }]);
+    const isWanted = (fault: CommandFault) => variants.some(({ name }) => name === fault.name);
+    const asked = (plain.schedules ?? []).filter(({ faults }) => faults.every(isWanted));
+    this.add(
+      this.urgent,
+      dealTo(
+        shard,
+        asked.map((schedule) => ({ seed, ...schedule })),
+      ),
+    );
     // A client that is not given back after its connection broke leaves nothing that a server could see.
     const closes = this.aim(plain.commands, ({ name }) => name === "postgres-close", 0);
     const repeated = closes.map((fault) => ({ seed, faults: [{ ...fault, times: MOST_TIMES }] }));
@@ -76,7 +85,8 @@ export class FollowUps {
   }
 
   private aimAtLoad(calm: FaultSchedule, commands: readonly SeenCommand[]): void {
-    const { aimsAt } = this.plain.loads!.find(({ name }) => name === calm.trial![0])!;
+    const aimsAt = this.plain.loads!.find(({ name }) => name === calm.trial![0])?.aimsAt;
+    if (!aimsAt) return;
     const usual = new Set(this.plain.commands.map(({ kind }) => kind));
     const unusual = commands.filter(({ kind }) => !usual.has(kind));
     const faults =

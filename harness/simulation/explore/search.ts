@@ -233,13 +233,17 @@ class Search {
       return await this.searchTrials(plain.trials, plain.cpuMs, names, ofAll);
     if (ofAll === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (ofAll === 1 || plain.gap !== undefined) return undefined;
-    if (names.length > 0 && plain.commands.length === 0) return void tally.doubt(FIRST_PASS, NO_COMMANDS);
+    if (names.length > 0 && plain.commands.length === 0 && !plain.schedules)
+      return void tally.doubt(FIRST_PASS, NO_COMMANDS);
     const variants = variantsOf(names, lengthsOf(plain.times!));
     this.simpler = (faults) => simplerFaults(faults, names, Math.ceil(plain.times!.windowMs));
-    const strategy = new Strategy(seed, plain.commands, variants, plain.options?.start === undefined, shard);
-    if (names.length > 0 && strategy.covered.variants === 0) return void tally.doubt(FIRST_PASS, noPlaceFor(names));
-    this.strategy = names.length > 0 ? strategy : undefined;
+    const atCommands = variants.filter(({ name }) => !plain.schedules || name !== "worker-clock");
+    const strategy = new Strategy(seed, plain.commands, atCommands, plain.options?.start === undefined, shard);
     const followUps = new FollowUps(seed, plain, variants, shard);
+    const needsCommands = !plain.schedules?.some(({ faults }) => faults.some(({ name }) => names.includes(name)));
+    if (names.length > 0 && strategy.covered.variants === 0 && needsCommands)
+      return void tally.doubt(FIRST_PASS, noPlaceFor(names));
+    this.strategy = names.length > 0 ? strategy : undefined;
     this.followUps = followUps;
     const isFirstPassOver = () => strategy.isFirstPassOver && followUps.left === 0;
     const isTimeOver = (cpuMs: number) =>
@@ -567,7 +571,7 @@ function listDefaultFaults(
   if (!wanted) return COMMAND_FAULTS.filter((name) => !SEARCH_FAULTS[name].isOptional);
   if (plain.trials) return wanted;
   const isUsed = (name: CommandFaultName) =>
-    name.startsWith("postgres-") ? plain.options?.postgres : !name.startsWith("redis-") || plain.usesRedis;
+    name.startsWith("postgres-") ? plain.options?.postgres : !/^(redis|managed)-/.test(name) || plain.usesRedis;
   return wanted.some(isUsed) ? wanted.filter(isUsed) : wanted;
 }
 

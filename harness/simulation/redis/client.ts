@@ -31,6 +31,8 @@ export class Client {
   readonly shardChannels = new Set<string>();
   /** True: the `troubles` of the server do not concern this client. */
   isSpared = false;
+  /** True: to this client, the server is a replica. */
+  isDemoted = false;
   /** True: the client has sent MONITOR, and gets a line for every command. */
   isMonitor = false;
   /** How many of the next commands get no reply, as CLIENT REPLY has asked. */

@@ -211,6 +211,12 @@ export class RedisModel {
     return () => void this.#troubles.splice(this.#troubles.indexOf(trouble), 1);
   }
 
+  /** A failover behind one address: to the clients that are connected now, the server is a replica from now on. */
+  demoteClients(): void {
+    for (const client of this.#clients) client.isDemoted = !client.isSpared;
+    for (const client of [...this.#waiting]) if (client.isDemoted) this.#drop(client, new ErrorReply(DEMOTED));
+  }
+
   /** Repeats the changes of another server. */
   apply(changes: readonly Change[]): void {
     for (const change of changes) {
@@ -536,6 +542,7 @@ export class RedisModel {
 
   #refusalOf(name: string, isQueued: boolean): string | undefined {
     const { primary } = this.#server;
+    if (this.#sender?.isDemoted && commandHasFlag(name, "write")) return READ_ONLY;
     const refusal = this.refusal(name, isQueued);
     if (refusal !== undefined || (this.#settings.size + this.#troubles.length === 0 && !primary)) return refusal;
     if (this.#hasTrouble("redis-loading") && !commandHasFlag(name, "loading")) return LOADING;

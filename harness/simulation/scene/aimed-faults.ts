@@ -79,6 +79,15 @@ export class AimedFaults {
       "postgres-close": () => link.hangUp(encodeError("FATAL", ERRORS.shutdown)),
       "postgres-cancel": () => failStatement(link, ERRORS.statement_timeout),
       "postgres-conflict": () => failStatement(link, ERRORS.conflict),
+      "managed-failover": () => this.demote(link),
+      "managed-failover-closed": () => {
+        for (const old of this.switchboard.links) {
+          if (!old.actor || !old.isToRedis || old.redisServer !== server) continue;
+          old.closesAtReadOnly = true;
+          this.heals.add(() => old.hangUp());
+        }
+        this.demote(link);
+      },
       "replica-lag": () => {
         const lags = Promise.all(findReplicas(stage.layout, server).map((replica) => stage.lag(replica)));
         const begins = lags.then((heals) => () => Promise.all(heals.map((heal) => heal())));
@@ -86,6 +95,20 @@ export class AimedFaults {
       },
     };
     strikes[name]();
+  }
+
+  /** Carries out a fault that needs no command. A wrong clock stays wrong, because to set it right would be a further fault. */
+  strikeAtMoment({ name, ms = 0 }: CommandFault, actor: Actor): void {
+    const strikes: Partial<Record<CommandFault["name"], () => void>> = {
+      "worker-kill": () => actor.kill(),
+      "worker-terminate": () => actor.terminate(actor.graceMs),
+      "worker-clock": () => actor.changeClock({ offsetMs: ms }),
+      "worker-stop": () => this.until(ms, actor.pause()),
+      partition: () => this.until(ms, this.cutOff(actor)),
+      "redis-kill": () => this.until(ms, this.takeRedisDown(0)),
+      "postgres-restart": () => this.until(ms, this.takePostgresDown()),
+    };
+    strikes[name]!();
   }
 
   healAll(): void {
@@ -113,6 +136,14 @@ export class AimedFaults {
       else heal();
       begun();
     }, this.fail);
+  }
+
+  /** A real server cannot be a replica for its old connections alone. It is one for all of them, for a moment. */
+  private demote({ redisServer, up }: Link): void {
+    const { stage } = this;
+    if (stage.demote) stage.demote(redisServer);
+    else
+      this.once(stage.trouble(redisServer, "redis-read-only", DOWN_MS), up.hold(), (heal) => this.until(DOWN_MS, heal));
   }
 
   /** Breaks the connections of a process to a server. As many new ones end when the client sends its first bytes. */

@@ -90,6 +90,8 @@ export class Link implements Wire {
   readonly down = new Gate();
   /** Called once, when the next reply has passed. */
   afterReply: (() => void) | undefined;
+  /** True: the server closes it after it has refused a write, as a demoted primary of ElastiCache does. */
+  closesAtReadOnly = false;
   /** The request that a fault may strike now, or that the server gets now. */
   request: Request | undefined;
   private readonly incoming = new Gate();
@@ -226,6 +228,7 @@ export class Link implements Wire {
     const { afterReply } = this;
     this.afterReply = undefined;
     afterReply?.();
+    if (this.closesAtReadOnly && /^-READONLY /m.test(bytes.toString("latin1"))) this.hangUp();
   }
 
   private recordReply(bytes: Buffer): void {

@@ -63,6 +63,8 @@ export interface Observed {
   trials?: TrialOffer[] | undefined;
   /** Only a simulation that offers work for as long as a fault is repeated has them. */
   loads?: LoadOffer[] | undefined;
+  /** Schedules that the simulation asks for, such as faults at a tick. They bring their own wrong clocks, so no clock steps at a command. */
+  schedules?: Omit<FaultSchedule, "seed">[] | undefined;
   /** What stayed behind in the servers: a sentence for each subject. */
   residue?: Record<string, string> | undefined;
   /** What a reference has left. */

@@ -7,7 +7,7 @@ import { type RecordedEntry, withTitles } from "./timeline.ts";
 
 /** Joins the entries of a timeline with the requests that they show. */
 export class RequestLog {
-  private readonly struck = new Map<Request, { fault: CommandFault; entry: RecordedEntry }>();
+  private readonly struck = new Map<Pick<Request, "sent">, { fault: CommandFault; entry: RecordedEntry }>();
 
   /** Takes the entry of the link's present request. */
   addCommand({ request }: Link, entry: RecordedEntry): void {
@@ -26,6 +26,10 @@ export class RequestLog {
   addFault(link: Link, fault: CommandFault, entry: RecordedEntry): void {
     describeRequest(link.request!, entry);
     this.struck.set(link.request!, { fault, entry });
+  }
+
+  addFaultAtMoment(fault: CommandFault, entry: RecordedEntry): void {
+    this.struck.set({}, { fault, entry });
   }
 
   listFaults(): StruckFault[] {

@@ -1,6 +1,6 @@
 import { basename } from "node:path";
 import { inspect, stripVTControlCharacters } from "node:util";
-import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { describeAtMoment, type Moment, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { blankSecretsIn, blankSeenSecretsIn, cut } from "../../core/secrets.ts";
@@ -74,6 +74,7 @@ export class Scene {
   readonly timeline: Timeline | undefined;
   trials: Observed["trials"];
   loads: Observed["loads"];
+  schedules: Observed["schedules"];
   residue: Observed["residue"];
   outcome: unknown;
   /** The first crash after a fault. */
@@ -119,6 +120,18 @@ export class Scene {
     const stack = entry && readStack(uncaught);
     if (stack) Object.assign(entry, { place: findOwnPlace(stack), stack: listFrames(stack) });
     return entry;
+  }
+
+  /** Lets the faults strike that the schedule has for this moment. */
+  reachMoment(moment: Moment, actors: readonly Actor[]): void {
+    for (const fault of this.order.schedule.faults.filter(({ at }) => at.command === moment)) {
+      const actor = actors.find(({ name }) => name === fault.at.process);
+      // The shrinker also tries faults here that need a command.
+      const text = describeAtMoment(fault);
+      if (!actor || text === undefined) continue;
+      this.traffic.noteStrike(fault, this.note(actor.name, "fault", text));
+      this.faults.strikeAtMoment(fault, actor);
+    }
   }
 
   readonly actorEvents: ActorEvents = {
@@ -282,6 +295,7 @@ export class Scene {
       gap: this.gap,
       trials: this.trials,
       loads: this.loads,
+      schedules: this.schedules,
       residue: this.residue && blankSecretsIn(this.residue),
       outcome: this.outcome,
       references: keeps && this.order.references,

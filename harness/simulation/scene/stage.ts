@@ -86,6 +86,10 @@ export interface Stage {
   dialRedis(client: Wire, from: number, server: number): Wire;
   /** The keys of the first server. Only virtual time can read them without a command. */
   listKeys?(): StoredKey[];
+  /** How many events the processes have had. Only virtual time has it. */
+  countEvents?(): number;
+  /** Makes a server a replica for the connections that are open now. Only a model can. */
+  demote?(server: number): void;
   flushScripts(server: number): Promise<void>;
   /** Makes a server refuse commands, for about this long. Returns the function that ends it. */
   trouble(server: number, trouble: Trouble, ms: number): Promise<() => unknown>;

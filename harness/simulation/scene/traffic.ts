@@ -18,7 +18,7 @@ import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
 import { RequestLog } from "./request-log.ts";
 import type { TimedCommand } from "./steering.ts";
-import { MOST_ENTRIES, type Timeline, withoutIds } from "./timeline.ts";
+import { MOST_ENTRIES, type RecordedEntry, type Timeline, withoutIds } from "./timeline.ts";
 
 /** The lane of the simulation's own code. */
 export const TEST = "test";
@@ -160,6 +160,13 @@ export class Traffic implements LinkWatcher {
   /** The search aims no fault at the commands until now. */
   forgetCommands(): void {
     this.sent = [];
+  }
+
+  /** Takes note of a fault that has struck without a command. */
+  noteStrike(fault: CommandFault, entry: RecordedEntry | undefined): void {
+    this.struck.push(fault);
+    this.struckAtMs.push(this.options.nowMs());
+    if (entry) this.requests.addFaultAtMoment(fault, entry);
   }
 
   private strike(fault: CommandFault, link: Link, actor: Actor): void {

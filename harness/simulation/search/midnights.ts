@@ -15,7 +15,7 @@ export function findStartsBeforeMidnight({ atMs, timeZone }: Moment): number[] {
 }
 
 /** How far a zone is ahead of UTC. Node takes a zone that it does not know for UTC. */
-function findOffsetMs(timeZone: string | undefined, atMs: number): number {
+export function findOffsetMs(timeZone: string | undefined, atMs: number): number {
   if (timeZone === undefined) return 0;
   try {
     const text = new Intl.DateTimeFormat("en", { timeZone, timeZoneName: "longOffset" }).format(atMs);

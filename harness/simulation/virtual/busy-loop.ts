@@ -47,6 +47,18 @@ export function violateBusyLoop(scene: Scene, process: string, what: string, sta
   scene.violate({ property: NO_BUSY_LOOP, message, place, atMs: scene.stage.nowMs() }, process);
 }
 
+/** How far a run has come, and what its processes repeat most. */
+export function describeBusiest({ stage, switchboard, traffic }: Scene, events: number): string {
+  const [most] = switchboard.actors
+    .flatMap(({ name }) => traffic.countCommands(name).map((sent) => ({ name, ...sent })))
+    .sort((a, b) => b.count - a.count);
+  const what =
+    most && most.count >= LEAST_REPEATS
+      ? `${most.name} sent ${withTitles(most.command)} ${most.count.toLocaleString("en")} times`
+      : `${events.toLocaleString("en")} timers and other events`;
+  return `${what} in ${Math.round(stage.nowMs() / 1_000)} s`;
+}
+
 /** Counts the events of the processes, and finds one that exceeds the budget of the schedule. It is a leaky bucket for each. */
 export class EventCounter {
   events = 0;

@@ -7,6 +7,7 @@ import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
 import type { Cluster } from "../postgres/cluster.ts";
 import { Lockstep } from "../postgres/lockstep.ts";
+import { describePulsesWith } from "../pulse-text.ts";
 import { NotSimulatedError, type Trouble } from "../redis/commands/server.ts";
 import type { CommandTable } from "../redis/commands/table.ts";
 import type { ReplicatingNode } from "../replication.ts";
@@ -23,7 +24,7 @@ import { TEST } from "../scene/traffic.ts";
 import { withTransports } from "../scene/transports.ts";
 import { SimulatedServer } from "../servers.ts";
 import { VirtualProcess, VirtualTime } from "../virtual-time.ts";
-import { EventCounter } from "./busy-loop.ts";
+import { describeBusiest, EventCounter } from "./busy-loop.ts";
 import { refuseChangedModule, resetFiles } from "./files.ts";
 import { resetHttpClients } from "./http-client.ts";
 import { currentProgram, ownGlobals } from "./process-globals.ts";
@@ -179,6 +180,9 @@ export class VirtualStage implements Stage {
   async run(): Promise<void> {
     const { time, scene, test } = this;
     const check = () => scene.check();
+    describePulsesWith(() =>
+      this.counter.events < EVENTS_PER_LOOK ? undefined : describeBusiest(scene, this.counter.events),
+    );
     const watchTime = this.watchProcessorTime();
     try {
       await time.run(() => {
@@ -228,7 +232,7 @@ export class VirtualStage implements Stage {
       this.isOutOfTime = true;
       const faults = scene.traffic.struck.map((fault) => ` Fault: ${withTitles(describeFault(fault))}`).join("");
       scene.giveUp(
-        `One schedule used up the time of the search, at ${(this.nowMs() / 1_000).toFixed(1)} s of the simulation. Give the search more --time, or shorten the simulation.${faults}`,
+        `One schedule used up the time of the search, at ${(this.nowMs() / 1_000).toFixed(1)} s of the simulation. Give the search more --time, or shorten the simulation.${faults} So far: ${describeBusiest(scene, this.counter.events)}.`,
       );
     };
   }
@@ -277,6 +281,14 @@ export class VirtualStage implements Stage {
     const isProxied = injector !== undefined && from > 0;
     const accepted = isProxied ? injector.accept(side, from, index) : server.isAlive && server.accept(side, from === 0);
     return accepted ? this.wireOf(accepted, !isProxied) : this.refuse(side);
+  }
+
+  countEvents(): number {
+    return this.counter.events;
+  }
+
+  demote(server: number): void {
+    this.servers[server]!.model.demoteClients();
   }
 
   listKeys(): StoredKey[] {

@@ -1,6 +1,6 @@
 import { randomInt } from "node:crypto";
 import { relative } from "node:path";
-import type { AppPlan } from "../../../app/plan.ts";
+import { type AppPlan, listUnowedWork } from "../../../app/plan.ts";
 import { chooseFaults, ONLY_REAL } from "../../../app/virtual/faults.ts";
 import { notVirtual } from "../../../app/virtual/refusal.ts";
 import { shellCommand } from "../../../core/config/option.ts";
@@ -47,14 +47,14 @@ export async function makeVirtualAppRequest(
       { app: values.network === "private" ? { ...app, network: "private" } : app },
       context.cwd,
     ),
-    leftOut: values.scenario === undefined ? ONLY_REAL : [],
+    leftOut: values.scenario === undefined ? [...listUnowedWork(plan), ...ONLY_REAL] : [],
     plan,
     search: {
       seed,
       timeMs: values.time ?? DEFAULT_TIME_MS,
       isTimeGiven: values.time !== undefined,
       schedules: hasNoFaults ? 1 : values.schedules,
-      defaultFaults: chooseFaults(values.onlyFaults, values.skipFaults),
+      defaultFaults: chooseFaults(values.onlyFaults, values.skipFaults, values.scenario !== undefined),
       // Without faults, a scenario still has its holds.
       ...(values.scenario !== undefined && hasNoFaults && { schedules: values.schedules, defaultFaults: [] }),
       goesOn: !values.bail,

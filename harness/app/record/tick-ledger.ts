@@ -1,0 +1,55 @@
+// The ledger of `--due` has one unit for each tick. An effect needs no name, because its time tells its tick.
+import type { Unit } from "../judge/record.ts";
+import { type AppPlan, listRoles } from "../plan.ts";
+import { type AppEvent, listEffects, listMarks } from "./events.ts";
+
+/** A time in which workers could do no work. */
+export interface Downtime {
+  /** Empty: all, as in the outage of a server. */
+  workers: readonly number[];
+  startNs: number;
+  endNs: number;
+}
+
+/**
+ * An effect belongs to the latest tick. If that has one already, it makes up for the latest tick that has none, and otherwise it is a repeat.
+ * Effects before the first tick belong to none: a program may catch up when it starts.
+ */
+export function readTickLedger(
+  plan: AppPlan,
+  events: readonly AppEvent[],
+  trial: number,
+  downtimes: readonly Downtime[],
+): Unit[] {
+  const endNs = listMarks(events, "drained")[0]?.atNs ?? Number.POSITIVE_INFINITY;
+  const ticks = listMarks(events, "tick").filter(({ atNs }) => atNs <= endNs);
+  const probedNs = listMarks(events, "attempt")[0]?.detail.probe?.endNs;
+  const units = ticks.map(({ detail: { name, dueNs, opensNs } }, index): Unit => {
+    const wasAwaited = probedNs === undefined ? index < ticks.length - 1 : opensNs <= probedNs;
+    const tick = { dueNs, wasAwaited, couldRun: couldRunAt(plan, dueNs, downtimes) };
+    return { name, trial, offeredNs: opensNs, accepted: true, owesEffect: true, effects: [], tick };
+  });
+  const byName = new Map<string, Unit>();
+  let areNamesOfRuns = true;
+  for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
+    const latest = units.findLast(({ offeredNs }) => offeredNs <= atNs);
+    if (!latest || atNs > endNs) continue;
+    const harmless = outcome === "fenced";
+    // Where each run has had a name of its own, a known name tells a repeat from a late run.
+    const named = harmless || (areNamesOfRuns && byName.size > 1) ? byName.get(job) : undefined;
+    const open = units.findLast(({ offeredNs, effects }) => offeredNs <= atNs && effects.length === 0);
+    const unit: Unit = open === latest && !harmless ? latest : (named ?? open ?? latest);
+    if (unit.effects.length === 0) {
+      areNamesOfRuns &&= !byName.has(job);
+      byName.set(job, unit);
+    }
+    unit.effects.push({ atNs, worker, incarnation, text: detail.text, harmless });
+  }
+  return units;
+}
+
+function couldRunAt(plan: AppPlan, dueNs: number, downtimes: readonly Downtime[]): boolean {
+  const present = downtimes.filter(({ startNs, endNs }) => startNs <= dueNs && dueNs <= endNs);
+  const isDown = (worker: number) => present.some(({ workers }) => workers.length === 0 || workers.includes(worker));
+  return present.length === 0 || !listRoles(plan).some(({ workers }) => workers.every(isDown));
+}

@@ -1,0 +1,57 @@
+// Tells a program that has another timetable than `--due` from one that has a bug.
+import { UsageError } from "../../core/errors.ts";
+import { isMissing } from "../judge/guarantee.ts";
+import type { Unit } from "../judge/record.ts";
+import type { AppPlan } from "../plan.ts";
+import type { Ticker } from "../program/ticker.ts";
+import { type AppEvent, listEffects } from "../record/events.ts";
+import { readLedger } from "../record/ledger.ts";
+import { msToNs } from "./testbed.ts";
+
+/** Time zones differ by half an hour or more, so a job that seems to take longer may rather be in another zone. */
+const LONGEST_RUN_MS = 29 * 60_000;
+/** The effects of several servers within this time are those of one tick. */
+const SAME_TICK_MS = 900;
+const SHOWN = 4;
+
+/** How long after its tick a run may have its effect without a fault. */
+export const limitRunMs = ({ recoverWithinMs = 0 }: AppPlan): number => Math.max(LONGEST_RUN_MS, recoverWithinMs);
+
+/**
+ * @param events those of work without faults
+ * @param wasTried whether the program is known to have woken at this tick. Then a missing effect is a bug
+ * @throws UsageError with the times that were seen
+ */
+export function refuseOtherTimetable(
+  plan: AppPlan,
+  ticker: Ticker,
+  events: readonly AppEvent[],
+  wasTried: (dueNs: number) => boolean = () => false,
+): void {
+  const { units } = readLedger(plan, events);
+  const longestNs = msToNs(limitRunMs(plan));
+  function isFollowed(unit: Unit, index: number): boolean {
+    const { dueNs } = unit.tick!;
+    const times = unit.effects.map(({ atNs }) => atNs);
+    if (times.length === 0) return index > 0 && (!isMissing(unit) || wasTried(dueNs));
+    const gapNs = (units[index + 1]?.tick ?? ticker.next).dueNs - dueNs;
+    const moments = times.filter((atNs, at) => at === 0 || atNs - times[at - 1]! > msToNs(SAME_TICK_MS));
+    // Servers that wait for one lock run one after the other. A program with twice as many ticks runs again after half the gap.
+    const runsMoreOften =
+      moments.length > plan.workers || moments.at(-1)! - times[0]! > Math.min(longestNs, 0.4 * gapNs);
+    return !runsMoreOften && ("periodMs" in ticker.timetable || times[0]! - dueNs <= longestNs);
+  }
+  if (units.every(isFollowed)) return;
+  const due = units.map(({ name }) => name!);
+  const seen = [...new Set(listEffects(events).map(({ atNs }) => ticker.formatTime(atNs)))];
+  const lines = [
+    "Without any fault, the program does not follow --due.",
+    `Due at: ${listFirst(due)}`,
+    `Effects at: ${listFirst(seen)}`,
+    "Give the program's own expression. If it has a zone, begin with that: --due 'CRON_TZ=Europe/Berlin 0 3 * * *'. If a run takes half an hour or more, add --recover-within.",
+  ];
+  throw new UsageError(lines.join("\n"), { code: "BAD_VALUE" });
+}
+
+const listFirst = (times: readonly string[]): string =>
+  times.slice(0, SHOWN).join(", ") + (times.length > SHOWN ? `, and ${times.length - SHOWN} more` : "");

@@ -1,0 +1,94 @@
+// What a search tries at a tick, beside the faults at its commands.
+import {
+  type CommandFault,
+  DOWN_MS,
+  type FaultVariant,
+  type Moment,
+  SEARCH_FAULTS,
+} from "../../contracts/command-fault.ts";
+import { remembered } from "../../core/remembered.ts";
+import type { FaultSchedule } from "../../simulation/search/strategy.ts";
+import { EPOCH_MS } from "../../simulation/virtual-time.ts";
+import type { AppPlan, Timetable } from "../plan.ts";
+import { chooseSkewMs, findNextTick, findPreviousTick, listClockChanges } from "../program/timetable.ts";
+import { listWorkerEvents } from "../record/events.ts";
+import type { Downtime } from "../record/tick-ledger.ts";
+import { msToNs } from "../trial/testbed.ts";
+import { type Service, START_WITHIN_MS } from "./service.ts";
+
+type Offered = Omit<FaultSchedule, "seed">;
+
+const HOUR_MS = 3_600_000;
+/** A process that ends now is started again just after the tick. */
+export const JUST_BEFORE_MS = 200;
+/** A fault across a tick outlasts a lease of a minute, and a client's retries. */
+const LONG_FAULT_MS = 75_000;
+/** From the end of the start to the first tick. The odd figure keeps the program's polls away from the ticks. */
+const LEAD_MS = 17_300;
+/** A change of the clocks is played with at most so many ticks on each side. */
+const MOST_TICKS_AT_CHANGE = 61;
+/** The first commands of a run come within this time after its tick. */
+const AT_TICK_MS = 100;
+
+export const chooseLongFaultMs = (gapMs: number): number => Math.round(Math.min(LONG_FAULT_MS, 0.7 * gapMs));
+
+/** The wall clock at the start of a schedule. A period begins with the processes, so that `setInterval` and cron both follow it. */
+export function chooseStartMs(plan: AppPlan, timetable: Timetable, tickMs = findNextTick(timetable, EPOCH_MS)): number {
+  return "periodMs" in timetable ? tickMs + 1 : tickMs - (plan.startWithinMs ?? START_WITHIN_MS) - LEAD_MS;
+}
+
+/** Any worker may be the leader, so each gets each fault. */
+export function listTickFaults({ workers }: Service, gapMs: number): Offered[] {
+  const [longMs, skewMs] = [chooseLongFaultMs(gapMs), chooseSkewMs(gapMs)];
+  const atEach = (command: Moment, variant: FaultVariant): CommandFault[] =>
+    workers.map(({ name }) => ({ at: { process: name, command, nth: 1 }, ...variant }));
+  const deploy = atEach("(tick)", { name: "worker-terminate" });
+  const singles = [
+    ...atEach("(start)", { name: "worker-clock", ms: skewMs }),
+    ...atEach("(start)", { name: "worker-clock", ms: -skewMs }),
+    ...deploy,
+    ...atEach("(tick)", { name: "worker-kill" }),
+    ...atEach("(tick)", { name: "worker-stop", ms: longMs }),
+    ...atEach("(between ticks)", { name: "worker-kill" }),
+    ...atEach("(between ticks)", { name: "worker-stop", ms: longMs + JUST_BEFORE_MS }),
+    ...atEach("(between ticks)", { name: "partition", ms: longMs + skewMs }),
+    atEach("(tick)", { name: "redis-kill", ms: longMs })[0]!,
+    atEach("(tick)", { name: "postgres-restart", ms: longMs })[0]!,
+  ];
+  return [...singles.map((fault) => ({ faults: [fault] })), { faults: deploy }];
+}
+
+const clockChanges = new Map<string, Offered[]>();
+
+/** A schedule for each change of the zone's clocks. Its `trial` has the name of the load, and the number of ticks to play. */
+export function listClockChangeLoads(plan: AppPlan, timetable: Timetable): Offered[] {
+  function offer({ atMs, isForward }: { atMs: number; isForward: boolean }): Offered {
+    // The hour that comes twice is played both times, because a key with the local time may still be there.
+    const ticks = [findPreviousTick(timetable, atMs)];
+    while (ticks[0]! >= atMs - HOUR_MS && ticks.length < MOST_TICKS_AT_CHANGE)
+      ticks.unshift(findPreviousTick(timetable, ticks[0]!));
+    const most = ticks.length + MOST_TICKS_AT_CHANGE;
+    while (ticks.at(-1)! < atMs + HOUR_MS && ticks.length < most) ticks.push(findNextTick(timetable, ticks.at(-1)!));
+    const trial = [isForward ? "clocks forward" : "clocks back", String(ticks.length - 1)];
+    return { trial, faults: [], startMs: chooseStartMs(plan, timetable, ticks[0]) };
+  }
+  const list = () => listClockChanges(timetable.timeZone, EPOCH_MS).map(offer);
+  return remembered(clockChanges, JSON.stringify([timetable, plan.startWithinMs]), list);
+}
+
+/** When the faults of a schedule kept workers from working. */
+export function listDowntimes({ workers, recorder, place }: Service): Downtime[] {
+  const { struck, struckAtMs } = place.scene.traffic;
+  return struck.flatMap(({ name, at, ms = DOWN_MS }, index): Downtime | [] => {
+    const startNs = msToNs(struckAtMs[index]!);
+    const endNs = startNs + msToNs(ms);
+    if (SEARCH_FAULTS[name].refusesConnections) return { workers: [], startNs: startNs - msToNs(AT_TICK_MS), endNs };
+    const worker = workers.findIndex((actor) => actor.name === at.process) + 1;
+    if (name === "worker-stop" || name === "partition") return { workers: [worker], startNs, endNs };
+    if (name !== "worker-kill" && name !== "worker-terminate") return [];
+    const restart = listWorkerEvents(recorder.events, "started").find(
+      (event) => event.worker === worker && event.atNs > startNs,
+    );
+    return { workers: [worker], startNs, endNs: restart?.atNs ?? recorder.now() };
+  });
+}
