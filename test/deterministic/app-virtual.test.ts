@@ -1,29 +1,11 @@
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { execa } from "execa";
 import { globSync } from "tinyglobby";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { bin, folderForTest, latestRun } from "../e2e/run-harness.ts";
-
-function project() {
-  const cwd = folderForTest();
-  cpSync("test/fixtures/app/virtual", cwd, { recursive: true });
-  writeFileSync(join(cwd, "package.json"), JSON.stringify({ scripts: { start: "node server.mjs" } }));
-  mkdirSync(join(cwd, "node_modules"));
-  for (const name of ["ioredis", "pg"]) symlinkSync(resolve("node_modules", name), join(cwd, "node_modules", name));
-  symlinkSync(resolve("."), join(cwd, "node_modules", "holdfast"));
-  async function harness(args: string[], env = {}) {
-    const { stdout, stderr, exitCode } = await execa(process.execPath, [bin, ...args], { cwd, env, reject: false });
-    const result = stdout.startsWith("{") ? JSON.parse(stdout) : undefined;
-    const named = (state: string) =>
-      result?.properties.filter((one) => one.state === state).map(({ name }) => name) as string[];
-    return { exitCode, stdout, stderr, result, violated: named("violated"), held: named("held") };
-  }
-  const app = (...args: string[]) =>
-    harness(["app", "--virtual", "--json", "--seed", "1", "--schedules", "150", "--bail", ...args]);
-  return { cwd, harness, app };
-}
+import { bin, latestRun } from "../e2e/run-harness.ts";
+import { project } from "./virtual-project.ts";
 
 const queue = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs {id}"];
 const worker = ["--", "node", "worker.mjs"];

@@ -76,9 +76,7 @@ function judgeHealing({ ledger, hasOwnBound }: AppRecord, trial: Trial, healing:
   });
   const works = (attempt: Attempt) => attempt.probe !== undefined && isServed(attempt.probe, ledger);
   const reachesAll = (attempt: Attempt) => works(attempt) && attempt.probe!.silentWorkers.length === 0;
-  // Work that waited was not stuck if all of it came in the end.
-  const hasAllCome = Boolean(trial.late?.length) && !ledger.some(isUndone);
-  const isDrained = ({ waiting }: Attempt) => waiting.length === 0 || hasAllCome;
+  const isDrained = ({ waiting }: Attempt) => waiting.length === 0;
 
   const failed = [probe && !works(first) && works, !isDrained(first) && isDrained].filter(
     (one) => one !== undefined && one !== false,

@@ -18,6 +18,8 @@ export interface HealingOptions {
   usualMs: number;
   /** True: the harm is only a limit, so the run does not wait for the program's timeouts to tell a lost job from a late one. */
   isTolerated?: boolean | undefined;
+  /** Runs when the old processes have served the probe, before any is ended. Only virtual time can afford it. */
+  awaitLateWork?: (() => Promise<void>) | undefined;
   /** Runs after the first attempt, while the old processes are still there. */
   afterFirstAttempt?: ((healedNs: number, isWell: boolean) => Promise<void>) | undefined;
 }
@@ -133,6 +135,7 @@ async function attempt(
   let works = !probe || isServed(probe, bed.ledger());
 
   const left = await awaitLastWork(bed, { sinceNs, probeNs }, works && !hadWorkWaiting ? limits.laterMs : 0, works);
+  if (after === "healing" && works) await options.awaitLateWork?.();
   const waiting = isAllDone(bed) ? [] : left;
   if (after === "healing" && works && waiting.length === 0) {
     const alone = await probeSilentWorkers(bed, sinceNs, limits.firstMs + 2 * expected.timeoutsMs);

@@ -46,6 +46,8 @@ function findEndMs({ recorder: { events }, clock }: Service, { kind, units, inci
   // The message has the output of a check, which runs last.
   if (incident && incident.class !== "check failed") return nsToMs(incident.atNs) + ROUNDING_MS;
   if (kind === "twice") return nsToMs(realEffects(units[0]!).at(-1)!.atNs) + ROUNDING_MS;
+  const [runsOn] = listMarks(events, "runs-on");
+  if (runsOn && kind !== "slow") return nsToMs(runsOn.atNs) - ROUNDING_MS;
   const [attempt, retired] = [listMarks(events, "attempt")[0], listMarks(events, "retired")[0]];
   const end = kind === "lost" && retired && units[0]!.offeredNs < retired.atNs ? retired : attempt;
   // Workers are told to end at the instant of these marks.

@@ -1,7 +1,9 @@
 // Late is not lost: some queues give the job of a dead worker back only after hours. So a schedule runs on before it calls a job lost.
+
 import { TEST } from "../../simulation/scene/traffic.ts";
+import type { FaultSchedule } from "../../simulation/search/strategy.ts";
 import type { Trial, Unit } from "../judge/record.ts";
-import { type AppEvent, listEffects, listMarks } from "../record/events.ts";
+import { listMarks } from "../record/events.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
 import { awaitLateWork, passUntil } from "./pass-time.ts";
 import type { Service } from "./service.ts";
@@ -10,16 +12,24 @@ import type { Service } from "./service.ts";
 const LONGEST_WAIT_MS = 24 * 3_600_000;
 /** Each tick must be played. So many are five hours for a job that runs each minute. */
 const MOST_TICKS = 300;
+/** So many are enough for the 15 minutes of pg-boss. */
+const EVENTS_WITHOUT_PAUSE = 8_000;
+/** By then, a pause has outlasted any lease of up to ten minutes. */
+const SOON_MS = 3_600_000;
+
+/** For a schedule that is played again, how long it waits without a pause. */
+const cameAfterPauses = new WeakMap<FaultSchedule, number>();
 
 /** @param isDone whether each job that seemed lost has had its effect */
 export async function runOn(service: Service, isDone: () => boolean): Promise<void> {
   const { recorder, ticker, clock } = service;
   const { scene } = service.place;
   // Real processes would take these hours.
-  if (!scene.stage.countEvents) return;
+  const countEvents = scene.stage.countEvents?.bind(scene.stage);
+  if (!countEvents) return;
   recorder.mark("runs-on", {});
   scene.note(TEST, "life", "waits for late work");
-  if (!ticker) return await awaitLateWork(service, isDone, LONGEST_WAIT_MS);
+  if (!ticker) return await awaitJobs(service, isDone, countEvents);
   const endNs = listMarks(recorder.events, "healing")[0]!.atNs + msToNs(LONGEST_WAIT_MS);
   for (let ticks = 0; ticks < MOST_TICKS && ticker.next.opensNs < endNs; ticks++) {
     // To read the ledger costs more than a tick.
@@ -30,22 +40,24 @@ export async function runOn(service: Service, isDone: () => boolean): Promise<vo
 }
 
 /**
- * The events of a trial up to `end`, and of those after it only what shows that its jobs were done. The run has ended or paused workers by
- * then, which was no fault of the schedule.
+ * A pause ends leases, and so may free a job that a living worker would have kept for ever. If a job comes soon after the first pauses, the
+ * schedule is therefore played again without them.
  */
-export function cutEvents(events: readonly AppEvent[], end: AppEvent | undefined): readonly AppEvent[] {
-  const [runsOn] = listMarks(events, "runs-on");
-  const last = end ?? runsOn;
-  if (!last) return events;
-  const late = runsOn ? listEffects(events.slice(events.indexOf(runsOn))) : [];
-  return [...events.slice(0, events.indexOf(last)), ...late.filter(({ outcome }) => outcome === "first")];
-}
-
-/** The same for the ledger of ticks, which needs all events to tell a late run from that of a later tick. */
-export function cutTicks(units: readonly Unit[], endNs = Number.POSITIVE_INFINITY): Unit[] {
-  return units
-    .filter(({ offeredNs }) => offeredNs < endNs)
-    .map((unit) => ({ ...unit, effects: unit.effects.filter(({ atNs }, index) => index === 0 || atNs <= endNs) }));
+async function awaitJobs(service: Service, isDone: () => boolean, countEvents: () => number): Promise<void> {
+  const { clock } = service;
+  const { stage, order } = service.place.scene;
+  const [startMs, startEvents] = [clock.nowMs(), countEvents()];
+  const cameAfterMs = cameAfterPauses.get(order.schedule);
+  if (cameAfterMs !== undefined) return await awaitLateWork(service, isDone, cameAfterMs, () => false);
+  let pausedAfterMs: number | undefined;
+  await awaitLateWork(service, isDone, LONGEST_WAIT_MS, () => {
+    if (countEvents() - startEvents > EVENTS_WITHOUT_PAUSE) pausedAfterMs ??= clock.nowMs() - startMs;
+    return pausedAfterMs !== undefined;
+  });
+  const waitedMs = clock.nowMs() - startMs;
+  if (pausedAfterMs === undefined || !isDone() || waitedMs > Math.max(SOON_MS, 2 * pausedAfterMs)) return;
+  cameAfterPauses.set(order.schedule, 1.25 * waitedMs);
+  stage.beginAgain?.();
 }
 
 /** The work that was done only after the trial had given up on it, and the runs that came later than the bound. */
@@ -55,9 +67,11 @@ export function listLateUnits(
   { healing, fault }: Trial,
 ): Unit[] {
   const givenUpNs = listMarks(recorder.events, "runs-on")[0]?.atNs ?? Number.POSITIVE_INFINITY;
-  return units.filter(({ owesEffect, tick, effects: [first] }) => {
-    if (!owesEffect || !first || !healing) return false;
-    if (!tick) return first.atNs > givenUpNs;
+  // What new workers do shows that the old ones were stuck.
+  const endNs = listMarks(recorder.events, "attempt")[0]?.atNs ?? 0;
+  return units.filter(({ owesEffect, offeredNs, tick, effects: [first] }) => {
+    if (!owesEffect || !first || first.atNs > endNs || !healing) return false;
+    if (!tick) return offeredNs < givenUpNs && first.atNs > givenUpNs;
     return fault !== null && nsToMs(first.atNs - Math.max(tick.dueNs, healing.healedNs)) > healing.boundMs + paceMs;
   });
 }

@@ -23,9 +23,14 @@ const IDLE_WAITS = {
 };
 
 /** Waits for work that may come at any time. Each pause is at most a quarter of the wait so far, so the time of the work is known that well. */
-export async function awaitLateWork(service: Service, isDone: () => boolean, limitMs: number): Promise<void> {
+export async function awaitLateWork(
+  service: Service,
+  isDone: () => boolean,
+  limitMs: number,
+  mayPause?: () => boolean,
+): Promise<void> {
   const { clock } = service;
-  const sleep = (ms: number) => passStretch(service, ms, LEAST_AWAKE_MS, MOST_EVENTS.betweenLooks);
+  const sleep = (ms: number) => passStretch(service, ms, LEAST_AWAKE_MS, MOST_EVENTS.betweenLooks, mayPause);
   await waitUntil({ ...clock, sleep }, isDone, limitMs);
 }
 
@@ -54,17 +59,25 @@ export async function passUntil(
   await (isOver ? waitUntil(clock, isOver, leftMs()) : clock.sleep(leftMs()));
 }
 
-async function passStretch(service: Service, ms: number, leastAwakeMs: number, mostEvents: number): Promise<void> {
+async function passStretch(
+  service: Service,
+  ms: number,
+  leastAwakeMs: number,
+  mostEvents: number,
+  mayPause = (): boolean => true,
+): Promise<void> {
   const { plan, clock, effects } = service;
   const countEvents = () => service.place.scene.stage.countEvents?.() ?? 0;
-  const mayPause = ms > AROUND_TICK_MS / 2 && plan.assume?.[IDLE_WAITS.name] !== false;
+  const isPausable = ms > AROUND_TICK_MS / 2 && plan.assume?.[IDLE_WAITS.name] !== false;
   const [startMs, startEvents] = [clock.nowMs(), countEvents()];
   const leftMs = () => startMs + ms - clock.nowMs();
   const wake = ms > LEAST_AWAKE_MS ? effects.rest() : undefined;
   for (let stepMs = leastAwakeMs + 2 * service.paceMs; leftMs() > 0.5; stepMs = clock.nowMs() - startMs) {
     const events = countEvents() - startEvents;
     const isCostly = events >= LEAST_SAMPLE && (events * leftMs()) / (ms - leftMs()) > mostEvents;
-    await (mayPause && isCostly ? pauseWorkers(service, leftMs()) : clock.sleep(Math.min(stepMs, leftMs())));
+    await (isPausable && isCostly && mayPause()
+      ? pauseWorkers(service, leftMs())
+      : clock.sleep(Math.min(stepMs, leftMs())));
     if (wake) await effects.caughtUp();
   }
   wake?.();

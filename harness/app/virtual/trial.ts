@@ -6,7 +6,7 @@ import { duration } from "../../core/words.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { learnJobNames } from "../infer/job-names.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
-import { isUndone } from "../judge/guarantee.ts";
+import { isMissing, isUndone } from "../judge/guarantee.ts";
 import { type AppPlan, findTimetable } from "../plan.ts";
 import { quotedAnswers } from "../program/http.ts";
 import { quotedLines } from "../program/shell.ts";
@@ -54,14 +54,18 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
       await (ticks ? ticks.playFaults() : sim.run(() => offerLoad(service, bed, stored)));
       await sim.settle();
     },
+    async awaitLateWork() {
+      ticks?.checkTimetable();
+      const isDone = () => !bed.ledger().some(isMissing) || !hasNewLoss(service, baseline);
+      if (!isDone()) await runOn(service, isDone);
+    },
     // New workers would take the connections of the old ones with them.
     async afterFirstAttempt() {
+      ticks?.checkTimetable();
       service.afterProbe = takeInventory(place.scene);
       left = findResidue(baseline.inventory, service.afterProbe);
     },
   });
-  ticks?.checkTimetable();
-  if (hasNewLoss(service, baseline)) await runOn(service, () => !hasNewLoss(service, baseline));
   const { check: command } = narrowPlan(service, plan);
   if (command !== undefined) await check(service, command);
   // A violation ends the schedule, and has what was left then as its cause.

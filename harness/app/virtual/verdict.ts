@@ -14,7 +14,7 @@ import type { WatchedRound } from "../record/read-round.ts";
 import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
 import { findCauses, findSpan } from "./causes.ts";
 import { describeStrays } from "./inventory.ts";
-import { cutEvents, cutTicks, listLateUnits } from "./late-work.ts";
+import { listLateUnits } from "./late-work.ts";
 import { describeCalmDoubt, describeCalmRefusals, describeHarm, describeLimit, listJobWords } from "./messages.ts";
 import type { Service } from "./service.ts";
 import type { Baseline } from "./testbed.ts";
@@ -68,7 +68,7 @@ function readTrial(service: Service): Trial {
   const { struck, struckAtMs } = traffic;
   const { events } = service.recorder;
   // A worker that outlasts its grace period is killed. One that the run ends to try new workers does not count.
-  const endMs = (listMarks(events, "attempt")[0]?.atNs ?? 0) / 1e6;
+  const endMs = (listMarks(events, "attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY) / 1e6;
   const wasKilled = exits.some(({ signal, atMs }) => signal === "SIGKILL" && atMs <= endMs);
   return {
     ...BASELINE,
@@ -101,14 +101,12 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   const { events } = service.recorder;
   // If the silent workers have done well alone, the jobs that showed this are not judged. Ending the others was no fault of the schedule.
   const retired = trial?.healing?.attempts.length === 1 ? listMarks(events, "retired")[0] : undefined;
-  const ofTrial = service.ticker ? events : cutEvents(events.slice(baseline.events), retired);
+  const ofTrial = events.slice(baseline.events, retired && events.indexOf(retired));
   const before = readLedger(plan, events.slice(0, baseline.events));
   const id = trial?.fault ? trial.id : BASELINE.id;
   const downtimes = service.ticker ? listDowntimes(service) : [];
   const during = readLedger(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id, downtimes });
-  const units = service.ticker
-    ? cutTicks(during.units, (retired ?? listMarks(events, "runs-on")[0])?.atNs)
-    : during.units;
+  const { units } = during;
   // A service may refuse a part of a burst, and what follows it.
   const isShed = ({ accepted, effects }: Unit) => !accepted && effects.length === 0;
   const isCalmBurst = service.loadName === "burst" && !trial?.fault;

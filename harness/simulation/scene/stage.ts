@@ -88,6 +88,8 @@ export interface Stage {
   listKeys?(): StoredKey[];
   /** How many events the processes have had. Only virtual time has it. */
   countEvents?(): number;
+  /** Drops this run, and plays its schedule from the start. Only virtual time can. */
+  beginAgain?(): void;
   /** Makes a server a replica for the connections that are open now. Only a model can. */
   demote?(server: number): void;
   flushScripts(server: number): Promise<void>;

@@ -287,6 +287,10 @@ export class VirtualStage implements Stage {
     return this.counter.events;
   }
 
+  beginAgain(): void {
+    this.scene.fail(new SetupNeeded({}));
+  }
+
   demote(server: number): void {
     this.servers[server]!.model.demoteClients();
   }

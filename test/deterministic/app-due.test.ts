@@ -1,0 +1,49 @@
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { latestRun } from "../e2e/run-harness.ts";
+import { project } from "./virtual-project.ts";
+
+const nightly = ["--due", "0 0 * * *", "--effect", "report sent", "--cores", "1"];
+const cron = (way: string) => ["--", "node", "cron.mjs", way];
+
+describe("harness app --virtual --due", { timeout: 300_000 }, () => {
+  test("a kill after the claim loses a run", async () => {
+    const { result } = await project().app(...nightly, "--only-faults", "worker-kill", ...cron("claims"));
+    expect(result.counterexample.message).toMatch(/^The run of 2026-01-03 00:00:00 UTC was due, and had no effect/);
+    expect(result.counterexample.steps[0]).toMatch(/sent SET .* was killed before the reply/);
+  });
+
+  test("a claim for each tick runs at most once, and a tick without servers is a limit", async () => {
+    const { exitCode, held, result } = await project().app(
+      ...nightly,
+      "--guarantee",
+      "at-most-once",
+      ...cron("claims"),
+    );
+    expect(exitCode).toBe(0);
+    expect(held).toEqual(expect.arrayContaining(["at most once", "recovery"]));
+    expect(JSON.stringify(result.limits)).toContain("no server could run");
+  });
+
+  test("a lock that is released does not survive clocks that differ, also in a replay", async () => {
+    const { cwd, app, harness } = project();
+    const { result } = await app(...nightly, "--only-faults", "worker-clock", ...cron("releases"));
+    expect(result.counterexample.message).toContain("was done twice");
+    expect(result.counterexample.steps).toEqual([
+      expect.stringMatching(/^At its start, cron-1 got a clock that is .* ahead/),
+    ]);
+    const again = await harness(["replay", join(latestRun(cwd), "counterexample.json"), "--json"]);
+    expect(again.violated).toEqual(["exactly once"]);
+  });
+
+  test("another timetable is refused with the times that were seen", async () => {
+    const { exitCode, stdout, stderr } = await project().app(
+      ...nightly,
+      "--env",
+      "PERIOD_MS=21600000",
+      ...cron("claims"),
+    );
+    expect(exitCode).toBe(64);
+    expect(stdout + stderr).toContain("Effects at: 2026-01-02 00:00:00 UTC, 2026-01-02 06:00:00 UTC");
+  });
+});
