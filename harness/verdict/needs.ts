@@ -48,6 +48,10 @@ export const NEEDS = {
   },
 
   // Scheduled jobs.
+  "app: ticks": {
+    ticks: "No tick had an effect.",
+    "later runs": "Only one tick had an effect, so the job may never run again.",
+  },
 
   // Scenarios.
   "scenario: serializable": { pairs: "Not each pair of actions ran at the same time." },

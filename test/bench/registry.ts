@@ -8,6 +8,7 @@ import {
   convergeZoo,
 } from "./converge/campaigns.ts";
 import { convergeLibraries, convergeRunner } from "./converge/runner.ts";
+import { due } from "./due.ts";
 import type { Benchmark } from "./figure.ts";
 import { largeService } from "./large-service.ts";
 import { lateness, observerEffect, saturation } from "./lock.ts";
@@ -34,6 +35,7 @@ export const benchmarks: readonly Benchmark[] = [
   simulations,
   postgres,
   app,
+  due,
   largeService,
   modelScripts,
   convergeRunner,

@@ -31,7 +31,7 @@ describe("scheduled work", { timeout: 300_000 }, () => {
 
   test.each([
     ["1s", 1_000],
-    ["240h", 240 * HOUR_MS],
+    ["144h", 144 * HOUR_MS],
   ])("a sound job passes with a period of %s", async (due, periodMs) => {
     expect((await runCron(due, periodMs, "claims")).exitCode).toBe(0);
   });

@@ -363,3 +363,21 @@ test.concurrent.skipIf(python === undefined)(
     expect(exitCode).toBe(0);
   },
 );
+
+test.concurrent.for([
+  ["claims", 0],
+  ["unlocked", 1],
+] as const)("with --due, the job that is %s has the exit code %i", async ([way, code], { expect }) => {
+  const options = [
+    "--due",
+    "3s",
+    "--env",
+    "PERIOD_MS=3000",
+    "--effect",
+    "report sent",
+    "--only-faults",
+    "worker-clock",
+  ];
+  const { exitCode, why } = await runApp(options, ["node", fixture("virtual/cron.mjs"), way]);
+  expect(exitCode, why).toBe(code);
+});

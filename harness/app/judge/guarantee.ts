@@ -56,6 +56,8 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
     if (trial.missed && (trial.aimed || trial.fault === null)) doubts.push(trial.missed);
   }
   const jobs = ledger.filter(({ effects }) => effects.length > 0).length;
+  if (ledger[0]?.tick)
+    return { name, harms, doubts, claim: "app: ticks", tested: { ticks: jobs, "later runs": jobs > 1 } };
   const struck = trials.filter(({ aimed, missed }) => aimed && !missed).length;
   return { name, harms, doubts, claim: "app: guarantee", tested: { jobs, "faults in a job": struck } };
 }

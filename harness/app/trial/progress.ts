@@ -69,7 +69,8 @@ export async function awaitWork(bed: Testbed, wait: Wait): Promise<WaitEnd> {
   function measureIdleMs(open: number): number {
     if (open < leastOpen) progressNs = recorder.now();
     leastOpen = load.pending() > 0 ? open : Math.min(leastOpen, open);
-    const workedNs = plan.effects || load.isClient() ? activity.workedNs() : 0;
+    // The runs of later ticks bring a missed one no nearer.
+    const workedNs = (plan.effects && !bed.ticker) || load.isClient() ? activity.workedNs() : 0;
     const movedNs = Math.max(progressNs, Math.min(workedNs, progressNs + msToNs(LONGEST_WITHOUT_PROGRESS_MS)));
     return nsToMs(recorder.now() - movedNs) - (clock.stalledMs() - stalledBeforeMs);
   }

@@ -203,7 +203,9 @@ class Search {
       passedOver: this.known.passedOver,
       confirmed,
       // What a service did in place of its work is the only hint why.
-      ...(plain.loads && plain.gap !== undefined && { timeline: (await this.recorded(calm, this.first)).timeline }),
+      ...(plain.loads &&
+        plain.gap !== undefined &&
+        !plain.isOutOfTime && { timeline: (await this.recorded(calm, this.first)).timeline }),
       ...(further.length > 0 && { further }),
     };
     const { shard } = this.options;
