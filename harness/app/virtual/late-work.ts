@@ -12,8 +12,8 @@ import type { Service } from "./service.ts";
 const LONGEST_WAIT_MS = 24 * 3_600_000;
 /** Each tick must be played. So many are five hours for a job that runs each minute. */
 const MOST_TICKS = 300;
-/** So many are enough for the 15 minutes of pg-boss. */
-const EVENTS_WITHOUT_PAUSE = 8_000;
+/** No pause comes before one of these is used up. They are enough for pg-boss. */
+const WITHOUT_PAUSE = { events: 4_000, ms: 15 * 60_000 };
 /** By then, a pause has outlasted any lease of up to ten minutes. */
 const SOON_MS = 3_600_000;
 
@@ -51,7 +51,8 @@ async function awaitJobs(service: Service, isDone: () => boolean, countEvents: (
   if (cameAfterMs !== undefined) return await awaitLateWork(service, isDone, cameAfterMs, () => false);
   let pausedAfterMs: number | undefined;
   await awaitLateWork(service, isDone, LONGEST_WAIT_MS, () => {
-    if (countEvents() - startEvents > EVENTS_WITHOUT_PAUSE) pausedAfterMs ??= clock.nowMs() - startMs;
+    const waitedMs = clock.nowMs() - startMs;
+    if (countEvents() - startEvents > WITHOUT_PAUSE.events || waitedMs > WITHOUT_PAUSE.ms) pausedAfterMs ??= waitedMs;
     return pausedAfterMs !== undefined;
   });
   const waitedMs = clock.nowMs() - startMs;

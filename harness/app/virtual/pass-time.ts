@@ -5,7 +5,7 @@ import { msToNs, nsToMs, waitUntil } from "../trial/testbed.ts";
 import type { Service } from "./service.ts";
 
 /** After a tick and before the next, the program runs for this long. That outlasts the usual leases and retries. */
-const AROUND_TICK_MS = 120_000;
+const AROUND_TICK_MS = 65_000;
 /** Between two pauses it runs for at least this long, beside the time of its jobs. */
 const LEAST_AWAKE_MS = 5_000;
 /** A stretch of time is played in full unless it would take more events than this. */
@@ -18,7 +18,7 @@ const LONGEST_REAL_WAIT_MS = 600_000;
 const IDLE_WAITS = {
   name: "idle-waits",
   message:
-    "The program polls or keeps short timers, so it was paused during waits of hours, and its leases ran out. It was taken to do nothing then that it would not do afterwards.",
+    "The program polls or keeps short timers, so it was paused during long waits, and its leases ran out. It was taken to do nothing then that it would not do afterwards.",
   override: "--assume no-idle-waits",
 };
 
@@ -52,7 +52,7 @@ export async function passUntil(
     scene.giveUp(
       `Real processes would wait ${duration(msToNs(leftMs()))} for the next tick. Give the job a shorter period.`,
     );
-  if (leftMs() > 3 * AROUND_TICK_MS) {
+  if (leftMs() > 5 * AROUND_TICK_MS) {
     await awaitLateWork(service, isOver ?? isIdle, leftMs() - AROUND_TICK_MS);
     if (!isOver) await passStretch(service, leftMs() - AROUND_TICK_MS, AROUND_TICK_MS, MOST_EVENTS.betweenTicks);
   }
@@ -68,7 +68,7 @@ async function passStretch(
 ): Promise<void> {
   const { plan, clock, effects } = service;
   const countEvents = () => service.place.scene.stage.countEvents?.() ?? 0;
-  const isPausable = ms > AROUND_TICK_MS / 2 && plan.assume?.[IDLE_WAITS.name] !== false;
+  const isPausable = ms > AROUND_TICK_MS && plan.assume?.[IDLE_WAITS.name] !== false;
   const [startMs, startEvents] = [clock.nowMs(), countEvents()];
   const leftMs = () => startMs + ms - clock.nowMs();
   const wake = ms > LEAST_AWAKE_MS ? effects.rest() : undefined;
