@@ -68,7 +68,8 @@ const branchAt = (folder: string): string | undefined =>
     ?.split("\n")
     .find((name) => name !== "HEAD");
 
-function git(cwd: string, ...args: string[]): string | undefined {
+/** The output of a command of Git. Undefined: it failed. */
+export function git(cwd: string, ...args: string[]): string | undefined {
   try {
     return execFileSync("git", args, {
       cwd,

@@ -343,7 +343,7 @@ export const hasHotKeys = ({ rate, keys }: Pick<LockValues, "rate" | "keys">): b
 const HOLDS_A_ROUND = 10;
 
 /** Options without a meaning where servers, network and workers are simulated. */
-const onlyReal = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers"] as const;
+export const onlyReal = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers"] as const;
 
 /** Options that exclude each other. */
 const rules: readonly Rule[] = [

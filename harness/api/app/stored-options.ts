@@ -11,10 +11,14 @@ export type GivenToApp = NonNullable<AppPlan["given"]>;
 
 /** Of the newest run of `harness app`, real or virtual. Undefined: there is none. */
 export function findLatestApp(cwd: string): GivenToApp | undefined {
+  const path = findLatestAppPlan(cwd);
+  return path === undefined ? undefined : readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)).given;
+}
+
+export function findLatestAppPlan(cwd: string): string | undefined {
   const out = resolve(cwd, commonOptions.out.read(undefined));
   const time = (name: string) => /-(\d{8}T\d{6}Z)-/.exec(name)?.[1] ?? "";
-  const path = ["latest", ...(existsSync(out) ? readdirSync(out) : []).sort((a, b) => time(b).localeCompare(time(a)))]
+  return ["latest", ...(existsSync(out) ? readdirSync(out) : []).sort((a, b) => time(b).localeCompare(time(a)))]
     .map((name) => join(out, name, PLAN_FILE))
     .find((file) => kindOfPlan(peekJson(file)) === "app");
-  return path === undefined ? undefined : readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)).given;
 }

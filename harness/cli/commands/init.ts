@@ -3,7 +3,7 @@ import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { shippedFolder } from "../../api/simulation/find.ts";
-import { flag, option, shellQuote, text } from "../../core/config/option.ts";
+import { flag, isGiven, option, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { defineCommand } from "../command.ts";
 import { SCENARIO_COMMAND, SCENARIO_FOLDER, scenarioFiles } from "../init/scenario.ts";
@@ -27,7 +27,7 @@ export const command = defineCommand({
     fromApp: flag({ group, summary: "Write the latest run of harness app as a simulation, and nothing else" }),
     ci: flag({
       group,
-      summary: "Write a workflow for GitHub that tests the service of the latest run of harness app, and nothing else",
+      summary: "Write a workflow for GitHub that repeats your latest runs and compares base and head, and nothing else",
     }),
     force: flag({ group, summary: "Replace existing files" }),
   },
@@ -37,17 +37,20 @@ export const command = defineCommand({
     { command: "init rate-limiter", does: "writes a simulation and its program, to begin your own with" },
     { command: "init scenario", does: "writes a small service with a race, and its scenario" },
   ],
-  async run({ options: { values }, positionals: [simulation] }, io) {
+  async run({ options: { values, origins }, positionals: [simulation] }, io) {
     const folder = resolve(io.cwd, values.dir);
     const application = applicationCommand(manifestOf(folder));
-    const isOfService = values.fromApp || values.ci;
-    if (isOfService && simulation) throw impossible(`Give either ${simulation}, or --from-app and --ci.`);
-    const files = isOfService
-      ? await filesOfService(values, io.cwd, folder)
+    const isOfRuns = values.fromApp || values.ci;
+    if (isOfRuns && simulation) throw impossible(`Give either ${simulation}, or --from-app and --ci.`);
+    const files = isOfRuns
+      ? [
+          ...(values.fromApp ? [await makeFileOfService(io.cwd, folder)] : []),
+          ...(values.ci ? [await makeFileForCi(io.cwd, isGiven(origins.dir))] : []),
+        ]
       : simulation
         ? filesOfSimulation(simulation)
         : filesFor(application);
-    for (const { path, does, contents } of files) {
+    for (const { path, does, contents, notes = [] } of files) {
       const file = join(folder, path);
       if (existsSync(file) && !values.force) {
         io.stdout(`kept   ${path} (exists already; --force replaces it)\n`);
@@ -55,6 +58,7 @@ export const command = defineCommand({
       }
       write(file, contents);
       io.stdout(`wrote  ${path}: ${does}\n`);
+      for (const note of notes) io.stdout(`${note}\n`);
     }
     for (const [name, source] of Object.entries({
       holdfast: HOLDFAST_SOURCE,
@@ -70,7 +74,7 @@ export const command = defineCommand({
       io.stdout(`\nNext: npx harness explore ${shellQuote(`./${relative(io.cwd, join(folder, files[0]!.path))}`)}\n`);
     if (values.ci && !isNamed("holdfast", folder))
       io.stdout(`\nThe workflow needs holdfast in package.json: npm i -D ${HOLDFAST_SOURCE}\n`);
-    if (isOfService) return 0;
+    if (isOfRuns) return 0;
     if (simulation === "scenario") {
       io.stdout(`\nNext: cd ${shellQuote(relative(io.cwd, join(folder, SCENARIO_FOLDER)))} && ${SCENARIO_COMMAND}\n`);
       return 0;
@@ -88,22 +92,27 @@ export const command = defineCommand({
   },
 });
 
-async function filesOfService(
-  { fromApp, ci }: { fromApp: boolean; ci: boolean },
-  cwd: string,
-  folder: string,
-): Promise<Template[]> {
+const noRun = (commands: string, cwd: string): UsageError =>
+  new UsageError(
+    `There is no run of ${commands} in ${cwd} yet, from which to take the options. Make one, such as: npx harness app --virtual --request 'GET /' -- npm start`,
+    { code: "NO_RUN" },
+  );
+
+async function makeFileOfService(cwd: string, folder: string): Promise<Template> {
   const given = (await import("../../api/app/stored-options.ts")).findLatestApp(cwd);
-  if (!given)
-    throw new UsageError(
-      `There is no run of harness app in ${cwd} yet, from which to take the options. Make one, such as: npx harness app --virtual --request 'GET /' -- npm start`,
-      { code: "NO_RUN" },
-    );
-  const { makeServiceWorkflow, makeSimulationFile } = await import("../init/service.ts");
-  return [
-    ...(fromApp ? [makeSimulationFile(given, cwd, folder)] : []),
-    ...(ci ? [makeServiceWorkflow(given, cwd, manifestOf(cwd).scripts?.build !== undefined)] : []),
-  ];
+  if (!given) throw noRun("harness app", cwd);
+  return (await import("../init/service.ts")).makeSimulationFile(given, cwd, folder);
+}
+
+/** GitHub reads workflows only at the top of a repository. So the file goes there, unless the user names a folder. */
+async function makeFileForCi(cwd: string, isFolderGiven: boolean): Promise<Template> {
+  const subjects = (await import("../init/subjects.ts")).findSubjects(cwd);
+  if (subjects.length === 0) throw noRun("harness app, lock, explore --lock or converge", cwd);
+  const project = (await import("../init/project.ts")).readProject(cwd);
+  const file = (await import("../init/workflow.ts")).makeWorkflow(subjects, project);
+  return isFolderGiven
+    ? file
+    : { ...file, path: relative(join(project.root, project.folder), join(project.root, file.path)) };
 }
 
 const filesOfSimulation = (name: string): Template[] =>

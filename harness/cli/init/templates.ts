@@ -3,6 +3,8 @@ export interface Template {
   path: string;
   does: string;
   contents: string;
+  /** What the user must do or know before the file works. */
+  notes?: readonly string[];
 }
 
 const configuration = `import { defineConfig } from "holdfast";

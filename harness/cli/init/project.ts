@@ -1,0 +1,88 @@
+// What a workflow must know of the project that it tests.
+import { existsSync, realpathSync } from "node:fs";
+import { dirname, join, relative, sep } from "node:path";
+import { z } from "zod";
+import { git } from "../../api/version.ts";
+import { peekJson } from "../../core/text-file.ts";
+
+export interface Project {
+  /** The top of the repository. All other paths are relative to it. */
+  root: string;
+  /** Where the commands run. */
+  folder: string;
+  branch: string;
+  /** The input of `actions/setup-node` that chooses the version. */
+  node: Record<string, string>;
+  install: { command: string; folder: string };
+  build: string | undefined;
+}
+
+const withNode = z.object({ node: z.string() }).optional().catch(undefined);
+const manifestSchema = z
+  .object({
+    packageManager: z.string().optional(),
+    engines: withNode,
+    volta: withNode,
+    scripts: z.object({ build: z.string().optional() }).optional(),
+  })
+  .catch({});
+
+const readManifest = (folder: string) => manifestSchema.parse(peekJson(join(folder, "package.json")));
+
+const MANAGERS = [
+  { name: "pnpm", lockFiles: ["pnpm-lock.yaml"], install: "corepack enable && pnpm install --frozen-lockfile" },
+  { name: "yarn", lockFiles: ["yarn.lock"], install: "corepack enable && yarn install --frozen-lockfile" },
+  {
+    name: "bun",
+    lockFiles: ["bun.lock", "bun.lockb"],
+    install: "npm install --global bun && bun install --frozen-lockfile",
+  },
+  { name: "npm", lockFiles: ["package-lock.json", "npm-shrinkwrap.json"], install: "npm ci" },
+] as const;
+
+export function readProject(cwd: string): Project {
+  const here = realpathSync(cwd);
+  const root = git(here, "rev-parse", "--show-toplevel") ?? here;
+  const fromRoot = (path: string) => relative(root, path).replaceAll(sep, "/") || ".";
+  const folders = listFoldersUpTo(root, here);
+  const { name, install, folder } = findManager(folders);
+  const versionFile = folders.map(findVersionFile).find((file) => file !== undefined);
+  return {
+    root,
+    folder: fromRoot(here),
+    branch: findMainBranch(here),
+    node: versionFile
+      ? { "node-version-file": fromRoot(versionFile) }
+      : { "node-version": process.versions.node.split(".")[0]! },
+    install: { command: install, folder: fromRoot(folder) },
+    build: readManifest(here).scripts?.build && `${name} run build`,
+  };
+}
+
+const listFoldersUpTo = (root: string, folder: string): string[] =>
+  relative(root, folder) === "" || dirname(folder) === folder
+    ? [folder]
+    : [folder, ...listFoldersUpTo(root, dirname(folder))];
+
+/** The nearest lock file decides. Beside the lock files of several managers, the field `packageManager` does. */
+function findManager(folders: readonly string[]): { name: string; install: string; folder: string } {
+  for (const folder of folders) {
+    const used = MANAGERS.filter(({ lockFiles }) => lockFiles.some((file) => existsSync(join(folder, file))));
+    const manager = used.find(({ name }) => readManifest(folder).packageManager?.startsWith(`${name}@`)) ?? used[0];
+    if (manager) return { ...manager, folder };
+  }
+  return { name: "npm", install: "npm install", folder: folders[0]! };
+}
+
+function findVersionFile(folder: string): string | undefined {
+  const { volta, engines } = readManifest(folder);
+  const names = [".nvmrc", ".node-version", ...((volta ?? engines) ? ["package.json"] : [])];
+  return names.map((name) => join(folder, name)).find((file) => existsSync(file));
+}
+
+/** The user is likely on a branch of their own, so that one comes last. */
+function findMainBranch(cwd: string): string {
+  const ofRemote = git(cwd, "symbolic-ref", "--short", "refs/remotes/origin/HEAD")?.replace(/^origin\//, "");
+  const usual = () => ["main", "master"].find((name) => git(cwd, "rev-parse", "--verify", `refs/heads/${name}`));
+  return ofRemote || usual() || git(cwd, "branch", "--show-current") || "main";
+}

@@ -1,0 +1,119 @@
+// Turns the latest runs of a project into the commands of a workflow.
+import { existsSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { findLatestApp, findLatestAppPlan, type GivenToApp } from "../../api/app/stored-options.ts";
+import { SERVICE_OPTIONS } from "../../api/app/virtual/read-options.ts";
+import { commonOptions } from "../../api/config/common-options.ts";
+import { newestOf } from "../../api/stored-run.ts";
+import { appOptions } from "../../app/options.ts";
+import { parseLockPlan } from "../../contracts/lock-plan.ts";
+import { flagName, shellCommand } from "../../core/config/option.ts";
+import { onlyReal } from "../../lock/options.ts";
+import type { Result } from "../../results/result-schema.ts";
+import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
+import { readStoredPlan } from "../../results/stored-document.ts";
+import { notSimulated } from "../../simulation/server-faults.ts";
+
+/** Something that the workflow tests. All commands are lines for a shell, without `harness`. */
+export interface Subject {
+  /** It names the folder of its reports. */
+  id: string;
+  /** `the lock` */
+  name: string;
+  /** The command for each pull request, with a fixed seed. */
+  gate: string;
+  nightly: { name: string; command: string }[];
+  /** What follows all options: `-- node server.js`. */
+  program: string;
+  /** What the user should know about it. */
+  note?: string | undefined;
+}
+
+const NAMES = { lock: "the lock", explore: "the search of the lock", converge: "the replicas" } as const;
+
+/** The latest run of each command. One of a shipped lock or data type was only a first try, unless there is no other. */
+export function findSubjects(cwd: string): Subject[] {
+  const out = resolve(cwd, commonOptions.out.read(undefined));
+  const runs = Object.entries(NAMES).flatMap(([id, name]) => {
+    const folder = newestOf(out, (kind) => kind === id);
+    const result = folder === undefined ? undefined : readResult(folder);
+    // The result of a replay names a file of this machine in place of options.
+    return result?.replay.startsWith(`npx harness ${id} `) ? [{ id, name, folder: folder!, result }] : [];
+  });
+  const app = findLatestApp(cwd);
+  const own = runs.filter(({ result: { config } }) => /\.[cm]?[jt]s\b/.test(`${config.lock ?? config.crdt}`));
+  return [
+    ...(app ? [describeService(app, cwd)] : []),
+    ...(app || own.length > 0 ? own : runs).map((run) => describeRun(run, cwd)),
+  ];
+}
+
+/** One word of a line for a shell. */
+const WORD = /(?:'[^']*'|"(?:[^"\\]|\\.)*"|\\.|[^\s'"\\])+/gs;
+
+/** The names of the variables that a line for a shell reads. In a command of Holdfast, they stand for secrets. */
+export const listVariables = (line: string): string[] =>
+  [...line.matchAll(/'[^']*'|\\.|"((?:[^"\\]|\\.)*)"/gs)].flatMap(([, quoted = ""]) =>
+    [...quoted.matchAll(/\\.|\$\{?(\w+)/gs)].flatMap(([, name]) => name ?? []),
+  );
+
+function withoutOptions(words: readonly string[], keys: readonly string[]): string[] {
+  const isDropped = (word: string | undefined) => keys.some((key) => word === `--${flagName(key)}`);
+  return words.filter((word, at) => !isDropped(word) && !isDropped(words[at - 1]));
+}
+
+function describeRun(
+  { id, name, folder, result }: { id: string; name: string; folder: string; result: Result },
+  cwd: string,
+): Subject {
+  // The base is in another folder, and a runner has neither the servers nor the programs of this machine.
+  const given = result.replay.replaceAll(`${cwd}/`, "./").match(WORD)!.slice(2);
+  const words = withoutOptions(given, [...onlyReal, "shard"]).filter((word) => word !== "--allow-faults-on-external");
+  const nightly = [{ name: `A new seed for ${name}`, command: withoutOptions(words, ["seed"]).join(" ") }];
+  const subject = { id, name, gate: words.join(" "), nightly, program: "" };
+  if (result.kind !== "lock" || result.simulated) return subject;
+  // Only in virtual time can two stored runs prove a slowdown.
+  const plan = readStoredPlan(join(folder, PLAN_FILE), "lock", parseLockPlan);
+  const obstacle = notSimulated(plan.topology === "external" ? { ...plan, topology: "single" } : plan);
+  if (obstacle === undefined) return { ...subject, gate: `${subject.gate} --virtual` };
+  const note = `${obstacle} cannot be simulated. So a slower lock does not fail the workflow: for that, add harness compare --run.`;
+  return { ...subject, note };
+}
+
+function describeService({ options, command }: GivenToApp, cwd: string): Subject {
+  const keys = new Set([...SERVICE_OPTIONS, "postgres", "network", "skipFaults"] as const);
+  const flags = [...keys].flatMap((key) =>
+    (options[key] ?? []).flatMap((text) =>
+      appOptions[key].boolean ? `--${text === "false" ? "no-" : ""}${flagName(key)}` : [`--${flagName(key)}`, text],
+    ),
+  );
+  const app = (more: string) => ["app", more, shellCommand(flags)].filter(Boolean).join(" ");
+  const hasActions = options.scenario !== undefined || options.tests !== undefined;
+  // Actions that ran on real processes may belong to a service that is not written for Node.
+  const mode = hasActions && options.virtual === undefined ? "" : "--virtual ";
+  const schedules = hasActions || options.onlyFaults ? undefined : sizeGate(cwd);
+  return {
+    id: "app",
+    name: mode ? "the service in virtual time" : "the service",
+    gate: app(`${mode}--seed 1${schedules === undefined ? "" : ` --schedules ${schedules}`}`),
+    nightly: [
+      { name: "A long search with a new seed", command: app(`${mode}--time 20m`) },
+      ...(hasActions ? [] : [{ name: "The service on a real Redis", command: app("") }]),
+    ],
+    program: command.length > 0 ? `-- ${shellCommand(command)}` : "",
+  };
+}
+
+const LEAST_SCHEDULES = 400;
+
+/**
+ * Twice each fault at each kind of command, so that restarts, bursts and new commands have room.
+ * Undefined: the run does not tell. Without a count, a search makes its whole first pass, or is UNKNOWN.
+ */
+function sizeGate(cwd: string): number | undefined {
+  const folder = dirname(findLatestAppPlan(cwd)!);
+  const result = existsSync(join(folder, RESULT_FILE)) ? readResult(folder) : undefined;
+  if (result?.kind !== "simulation" || !result.covered) return undefined;
+  const { variants, kinds } = result.covered;
+  return Math.max(LEAST_SCHEDULES, 100 * Math.ceil((2 * variants * kinds) / 100));
+}

@@ -1,0 +1,134 @@
+// The workflow for GitHub that `harness init --ci` writes.
+import { posix } from "node:path";
+import { stringify } from "yaml";
+import { enumerate } from "../../../reports/format.ts";
+import { shellLiteral } from "../../core/config/option.ts";
+import type { Project } from "./project.ts";
+import { listVariables, type Subject } from "./subjects.ts";
+import type { Template } from "./templates.ts";
+
+// --no-install: if holdfast is missing in package.json, npx must not fetch another package named "harness".
+const HARNESS = "npx --no-install harness";
+/** The reporter `markdown` writes the job summary. */
+const REPORTS = "--reporter terminal,html,markdown,github";
+const EVEN_AFTER_FAILURE = "success() || failure()";
+
+const expression = (text: string): string => `\${{ ${text} }}`;
+const script = (...lines: (string | undefined)[]): string => `${lines.filter(Boolean).join("\n")}\n`;
+const runHarness = (command: string, more: string, { program }: Subject): string =>
+  `${HARNESS} ${command} ${more} ${program}`.trim();
+
+/** GitHub refuses a secret whose name begins with `GITHUB_` or with a digit. The variable keeps its name. */
+const nameSecret = (variable: string): string => (/^(GITHUB_|\d)/i.test(variable) ? `APP_${variable}` : variable);
+
+export function makeWorkflow(subjects: readonly Subject[], project: Project): Template {
+  const { folder, branch } = project;
+  const variables = [...new Set(subjects.flatMap(({ gate, program }) => listVariables(`${gate} ${program}`)))];
+  const env = Object.fromEntries(variables.map((name) => [name, expression(`secrets.${nameSecret(name)}`)]));
+  const workflow = {
+    name: folder === "." ? "Holdfast" : `Holdfast (${folder})`,
+    on: { pull_request: {}, push: { branches: [branch] }, schedule: [{ cron: "17 3 * * *" }], workflow_dispatch: {} },
+    permissions: { contents: "read" },
+    ...(variables.length > 0 && { env }),
+    ...(folder !== "." && { defaults: { run: { "working-directory": folder } } }),
+    jobs: {
+      gate: makeJob("gate", ["pull_request", "push"], listGateSteps(subjects), project),
+      compare: makeJob("comparison", ["pull_request"], listCompareSteps(subjects, project), project),
+      nightly: makeJob("nightly", ["schedule", "workflow_dispatch"], subjects.flatMap(listNightlySteps), project),
+    },
+  };
+  return {
+    path: `.github/workflows/holdfast${folder === "." ? "" : `-${folder.replace(/[^\p{L}\d]+/gu, "-")}`}.yml`,
+    does: `tests ${enumerate(subjects.map(({ name }) => name))} for each pull request and each night, and compares base and head`,
+    contents: stringify(workflow, { lineWidth: 0, aliasDuplicateObjects: false }),
+    notes: [
+      ...(variables.length > 0 ? [`Add these secrets to the repository: ${variables.map(nameSecret).join(", ")}`] : []),
+      ...subjects.flatMap(({ note }) => note ?? []),
+    ],
+  };
+}
+
+function makeJob(artifact: string, events: readonly string[], steps: readonly object[], project: Project): object {
+  const { folder, node, install, build } = project;
+  return {
+    if: events.map((event) => `github.event_name == '${event}'`).join(" || "),
+    "runs-on": "ubuntu-latest",
+    "timeout-minutes": 60,
+    steps: [
+      // The commit of a pull request is a merge, and its first parent is the base.
+      { uses: "actions/checkout@v5", with: { "fetch-depth": 2 } },
+      { uses: "actions/setup-node@v5", with: { ...node, "package-manager-cache": false } },
+      { run: install.command, ...(install.folder !== folder && { "working-directory": install.folder }) },
+      ...(build ? [{ run: build }] : []),
+      ...steps,
+      {
+        uses: "actions/upload-artifact@v6",
+        if: "always()",
+        with: { name: artifact, path: posix.join(folder, "harness-results") },
+      },
+    ],
+  };
+}
+
+function listGateSteps(subjects: readonly Subject[]): object[] {
+  const replayAll = script(
+    "status=0",
+    "for file in counterexamples/*.json; do",
+    '  [ -e "$file" ] || continue',
+    `  ${HARNESS} replay "$file" ${REPORTS} || status=1`,
+    "done",
+    'exit "$status"',
+  );
+  return [
+    { name: "The counterexamples that were copied into the folder counterexamples", run: replayAll },
+    ...subjects.map((subject) => ({
+      name: `The same seed each time for ${subject.name}`,
+      if: EVEN_AFTER_FAILURE,
+      run: runHarness(subject.gate, REPORTS, subject),
+    })),
+  ];
+}
+
+const listNightlySteps = (subject: Subject): object[] =>
+  subject.nightly.map(({ name, command }) => ({
+    name,
+    if: EVEN_AFTER_FAILURE,
+    run: runHarness(command, REPORTS, subject),
+  }));
+
+/** The base has a checkout and packages of its own, so that a new version of a dependency counts as a change. */
+function listCompareSteps(subjects: readonly Subject[], { folder, install, build }: Project): object[] {
+  const inBase = (path: string) => `"$RUNNER_TEMP"/${shellLiteral(posix.join("base", path))}`;
+  const prepare = script(
+    `git worktree add --detach ${inBase(".")} HEAD^1`,
+    `[ -d ${inBase(folder)} ] || exit 0`,
+    `cd ${inBase(install.folder)}`,
+    install.command,
+    build && `cd ${inBase(folder)}`,
+    build,
+  );
+  const compare = (subject: Subject) => {
+    const runSide = (side: string) =>
+      runHarness(subject.gate, `--reporter terminal,html --out "$out/${side}"`, subject);
+    return script(
+      `out="$PWD/harness-results/${subject.id}"`,
+      "# A side may fail. The comparison decides.",
+      `(cd ${inBase(folder)} && ${runSide("base")}) || true`,
+      `${runSide("head")} || true`,
+      'cp "$out/head/latest/report.html" "$out/head.html"',
+      'if ! cp "$out/base/latest/report.html" "$out/base.html"; then',
+      `  echo "::warning::The base cannot test ${subject.name}, so nothing was compared."`,
+      "  exit 0",
+      "fi",
+      `${HARNESS} compare harness-results/${subject.id}/base.html harness-results/${subject.id}/head.html ${REPORTS}`,
+    );
+  };
+  return [
+    { name: "Prepare the base", run: prepare },
+    ...subjects.map((subject) => ({
+      name: `Compare the reports of ${subject.name}`,
+      if: EVEN_AFTER_FAILURE,
+      run: compare(subject),
+    })),
+  ];
+}

@@ -1,0 +1,37 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { parse } from "yaml";
+import { readProject } from "../../../../harness/cli/init/project.ts";
+import { makeWorkflow } from "../../../../harness/cli/init/workflow.ts";
+import { folderForTest } from "../../../e2e/run-harness.ts";
+
+function projectWith(files) {
+  const folder = folderForTest();
+  for (const [name, contents] of Object.entries(files)) writeFileSync(join(folder, name), JSON.stringify(contents));
+  return readProject(folder);
+}
+
+test.each([
+  [{}, { install: { command: "npm install" }, node: { "node-version": process.versions.node.split(".")[0] } }],
+  [{ "pnpm-lock.yaml": 1, "package.json": { scripts: { build: "tsc" } } }, { build: "pnpm run build" }],
+  [
+    { "yarn.lock": 1, "package-lock.json": 1, "package.json": { packageManager: "npm@10" } },
+    { install: { command: "npm ci" } },
+  ],
+  [{ "package.json": { engines: { node: "22" } } }, { node: { "node-version-file": "package.json" } }],
+  [{ "package.json": [], ".node-version": 22 }, { node: { "node-version-file": ".node-version" } }],
+])("a project with %j", (files, expected) => {
+  expect(projectWith(files)).toMatchObject(expected);
+});
+
+test("each variable of a command gets a secret that GitHub accepts", () => {
+  const gate = String.raw`app --env "GITHUB_KEY=$GITHUB_KEY" --header "it's \$5: $TOKEN" --data '{"a":"$set"}'`;
+  const { contents, notes } = makeWorkflow(
+    [{ id: "app", name: "it", gate, nightly: [], program: "" }],
+    projectWith({}),
+  );
+  expect(Object.keys(parse(contents).env)).toEqual(["GITHUB_KEY", "TOKEN"]);
+  expect(contents.match(/secrets\.\w+/g)).toEqual(["secrets.APP_GITHUB_KEY", "secrets.TOKEN"]);
+  expect(notes).toEqual([expect.stringContaining("APP_GITHUB_KEY, TOKEN")]);
+});
