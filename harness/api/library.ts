@@ -32,6 +32,8 @@ export type * from "../contracts/lock-adapter.ts";
 export { defineLock, ioredisOptions } from "../contracts/lock-adapter.ts";
 export type { LockPlan } from "../contracts/lock-plan.ts";
 export type * from "../contracts/queue.ts";
+export type * from "../contracts/replicas.ts";
+export { defineReplicas } from "../contracts/replicas.ts";
 export type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
 export type * from "../contracts/simulation.ts";
 export { defineSimulation } from "../contracts/simulation.ts";

@@ -3,14 +3,15 @@
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../results/converge-schema.ts";
 import type { DecidedPlan } from "./plan.ts";
-import { GARBAGE_COLLECTION } from "./properties.ts";
+import { GARBAGE_COLLECTION, LATE_JOINER } from "./properties.ts";
 import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
 import type { StartThread } from "./threads/replica-thread.ts";
 import type { AdapterFacts } from "./threads/replica-worker.ts";
 import type { Coverage } from "./world/coverage.ts";
 
 /** What was run and found: the converge part of a result, and the replay files that belong to it. */
-export interface ConvergeRun extends Pick<ConvergeResult, "properties" | "leftOut" | "limits"> {
+export interface ConvergeRun
+  extends Pick<ConvergeResult, "properties" | "leftOut" | "limits" | "assumptions" | "baseline"> {
   mode: DecidedPlan["mode"];
   seed: number;
   threads: number;
@@ -35,6 +36,7 @@ export interface CrdtRun {
 
 /** The fields of a result that say what was tested. */
 export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
+  const skipsJoiners = coverage.evidence.has("skipped joiners") && !coverage.evidence.has("late joiners");
   return {
     events: coverage.total,
     histogram: coverage.histogram(),
@@ -44,7 +46,17 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
     untested: [...facts.untested],
     switchedOff: [...facts.switchedOff],
     // Only deep schedules count tombstones, and a single schedule or an exhaustive search may have none.
-    offers: facts.offers.filter((name) => name !== GARBAGE_COLLECTION || coverage.deepSchedules > 0),
+    offers: facts.offers.filter(
+      (name) => (name !== GARBAGE_COLLECTION || coverage.deepSchedules > 0) && (name !== LATE_JOINER || !skipsJoiners),
+    ),
+    evidence: {
+      ...Object.fromEntries([...coverage.evidence].sort()),
+      ...(facts.actions && {
+        actions: Object.fromEntries(facts.actions.map((name) => [name, coverage.actions.has(name)])),
+      }),
+    },
+    reached: coverage.reached,
+    leftOut: facts.leftOut && [...facts.leftOut, ...(skipsJoiners ? ["a replica that joins late (add sync)"] : [])],
     writesLate: facts.writesLate || undefined,
   } satisfies Partial<ConvergeCrdt>;
 }

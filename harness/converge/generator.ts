@@ -4,7 +4,7 @@ import { UsageError } from "../core/errors.ts";
  * The version of the generator, which makes a schedule of a seed and an index. It grows when the same two numbers give
  * an existing adapter another schedule.
  */
-export const GENERATOR = 3;
+export const GENERATOR = 4;
 /** The oldest one that this version still has. */
 export const OLDEST_GENERATOR = 2;
 
@@ -13,7 +13,7 @@ export function refuseOtherGenerator(generator: number | undefined): void {
   if (generator === undefined || (generator >= OLDEST_GENERATOR && generator <= GENERATOR)) return;
   const release = generator === 1 ? "commit acc76cc of Holdfast" : "the version of Holdfast that printed the seed";
   throw new UsageError(
-    `The seed belongs to schedule generator ${generator}. This version has generators ${OLDEST_GENERATOR} and ${GENERATOR}, which make other schedules of it. ` +
+    `The seed belongs to schedule generator ${generator}. This version has generators ${OLDEST_GENERATOR} to ${GENERATOR}, which make other schedules of it. ` +
       `To repeat a failure, run its file in counterexamples/ with harness replay, or use ${release}. For a new run, use --generator ${GENERATOR}.`,
     { code: "OTHER_GENERATOR" },
   );

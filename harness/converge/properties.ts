@@ -2,18 +2,24 @@ import type { OracleName } from "../contracts/crdt-adapter.ts";
 import { sentence, tagOf } from "../results/causes.ts";
 import type { ConvergeCrdt, ConvergeFailure } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
+import { type Support, weighEvidence } from "../verdict/evidence.ts";
+import { type Claim, NEEDS } from "../verdict/needs.ts";
 import type { Property } from "../verdict/property.ts";
+import type { Oracle } from "./oracles/oracle.ts";
 import { ORACLES } from "./oracles/registry.ts";
 import type { World } from "./world/world.ts";
 
 export const RIGHT_VALUES = "right values";
+export const LATE_JOINER = "late joiner";
 const CONFIRMED_WRITES = "confirmed writes";
 export const GARBAGE_COLLECTION = "garbage collection";
 
 interface ConvergeProperty {
   name: string;
   /** The oracles whose failures violate it. */
-  oracles: readonly OracleName[];
+  oracles: readonly Oracle["name"][];
+  /** What must have happened for it to hold. */
+  claim: Claim;
   /** Whether a type has this property. Absent: every type has it. */
   isOffered?(world: World): boolean;
 }
@@ -21,9 +27,12 @@ interface ConvergeProperty {
 const has = ({ adapter }: World, ...types: readonly string[]) =>
   adapter.fields.some(({ type }) => types.includes(type));
 
+const isAdapter = ({ adapter }: World): boolean => adapter.application === undefined;
+
 const PROPERTIES: readonly ConvergeProperty[] = [
   {
     name: "convergence",
+    claim: "replicas: convergence",
     oracles: [
       "DIVERGED",
       "NO-QUIESCENCE",
@@ -36,27 +45,75 @@ const PROPERTIES: readonly ConvergeProperty[] = [
   },
   {
     name: RIGHT_VALUES,
+    claim: "replicas: right values",
+    isOffered: isAdapter,
     oracles: ["LOST-UPDATE", "ADD-LOST", "RESURRECTED", "DOUBLE-COUNT", "CAUSALITY", "VANISHED", "LIVE-RELOAD"],
   },
   // Any oracle can see that an acknowledged write is gone. The steps tell.
-  { name: CONFIRMED_WRITES, oracles: [], isOffered: ({ hasServer }) => hasServer },
-  { name: "order", oracles: ["ORDER", "INTERLEAVED", "CIRCLE"], isOffered: (world) => has(world, "list", "tree") },
-  { name: "undo", oracles: ["UNDO"], isOffered: ({ adapter }) => adapter.fields.some(({ undo }) => undo) },
+  {
+    name: CONFIRMED_WRITES,
+    claim: "replicas: convergence",
+    oracles: [],
+    isOffered: (world) => world.hasServer && isAdapter(world),
+  },
+  {
+    name: "order",
+    claim: "replicas: order",
+    oracles: ["ORDER", "INTERLEAVED", "CIRCLE"],
+    isOffered: (world) => has(world, "list", "tree"),
+  },
+  {
+    name: "undo",
+    claim: "replicas: undo",
+    oracles: ["UNDO"],
+    isOffered: ({ adapter }) => adapter.fields.some(({ undo }) => undo),
+  },
   {
     name: "invariants",
+    claim: "replicas: invariants",
     oracles: ["NEGATIVE", "RIGHTS", "UNIQUENESS"],
     isOffered: (world) => has(world, "bounded-counter", "unique"),
   },
-  { name: "clock", oracles: ["HLC-DRIFT", "HLC-RECEIVE", "HLC-REGRESSED"], isOffered: ({ hasStamps }) => hasStamps },
+  {
+    name: "clock",
+    claim: "replicas: right values",
+    oracles: ["HLC-DRIFT", "HLC-RECEIVE", "HLC-REGRESSED"],
+    isOffered: ({ hasStamps }) => hasStamps,
+  },
   {
     name: GARBAGE_COLLECTION,
+    claim: "replicas: garbage collection",
     oracles: ["GROWTH"],
     isOffered: ({ collects, countsTombstones, writesLate }) => collects && countsTombstones && !writesLate,
   },
-  { name: "no side effects", oracles: ["INPUT-MUTATED", "REJECT-MUTATED"] },
-  { name: "no crash", oracles: ["CRASH"] },
+  {
+    name: LATE_JOINER,
+    claim: "replicas: late joiner",
+    oracles: ["LATE-JOINER"],
+    isOffered: (world) => !isAdapter(world),
+  },
+  {
+    name: "own writes",
+    claim: "replicas: own writes",
+    oracles: ["SYNC-CHANGED"],
+    isOffered: ({ adapter: { application } }) => application !== undefined && !application.definition.syncChangesView,
+  },
+  {
+    name: "check",
+    claim: "replicas: right values",
+    oracles: ["VIEW-CHECK"],
+    isOffered: ({ adapter }) => adapter.application?.definition.check !== undefined,
+  },
+  { name: "each action", claim: "replicas: each action", oracles: [], isOffered: (world) => !isAdapter(world) },
+  {
+    name: "no side effects",
+    claim: "replicas: no crash",
+    isOffered: isAdapter,
+    oracles: ["INPUT-MUTATED", "REJECT-MUTATED"],
+  },
+  { name: "no crash", claim: "replicas: no crash", oracles: ["CRASH"] },
   // Only a schedule that has failed runs twice. So this shows only when it is violated.
-  { name: "determinism", oracles: ["NOT-REPEATABLE"], isOffered: () => false },
+  { name: "determinism", claim: "replicas: no crash", oracles: ["NOT-REPEATABLE"], isOffered: () => false },
 ];
 
 /** The property that an oracle tests. An adapter's own oracle is a property of its own. */
@@ -70,7 +127,9 @@ export const offeredProperties = (world: World): string[] => [
 ];
 
 /** A shard of version 0.1 does not say what its type offers. */
-const COMMON = PROPERTIES.filter(({ isOffered }) => isOffered === undefined).map(({ name }) => name);
+const COMMON = PROPERTIES.filter(({ isOffered }) => isOffered === undefined || isOffered === isAdapter).map(
+  ({ name }) => name,
+);
 
 /** The `class` of an oracle's findings. */
 export const classOfOracle = (oracle: string): string =>
@@ -105,6 +164,14 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
     const message =
       whyNotTested(name) ?? (passed > 0 ? undefined : "Every schedule ended at a failure. Fix that first.");
     if (message !== undefined) return { name, arm, state: "not tested", message };
-    return { name, arm, state: "held", tested: { schedules: passed } };
+    return weighEvidence({ name, arm }, findSupport(crdt, name, passed));
   });
+}
+
+function findSupport({ evidence, events }: ConvergeCrdt, property: string, schedules: number): Support {
+  // A shard of an earlier release has counted only its events.
+  if (evidence === undefined) return { claim: "replicas: earlier release", evidence: { schedules, events } };
+  const claim = PROPERTIES.find(({ name }) => name === property)?.claim ?? "replicas: right values";
+  const needed = Object.entries(evidence).filter(([unit]) => unit in NEEDS[claim]);
+  return { claim, evidence: { schedules, ...Object.fromEntries(needed) } };
 }

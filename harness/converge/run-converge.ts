@@ -120,7 +120,7 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
     crdt: {
       name: ref.name,
       regions,
-      regionIds: REGION_IDS.slice(0, regions),
+      regionIds: report.facts.regionIds?.slice(0, regions + 1) ?? REGION_IDS.slice(0, regions),
       schedules,
       ...coverageOf(report.facts, coverage),
       schedulesPerSecond: elapsedMs > 0 ? Math.round((schedules / elapsedMs) * 1_000) : 0,

@@ -94,7 +94,7 @@ const MAX_LENGTH = 2_000;
  * always gives the same text. Cut after 2,000 characters.
  */
 export function show(value: unknown): string {
-  const text = write(value, 0);
+  const text = write(value, []);
   return text.length <= MAX_LENGTH ? text : `${text.slice(0, MAX_LENGTH)}... (${text.length} characters)`;
 }
 
@@ -104,18 +104,19 @@ const quote = (text: string): string =>
 
 const MAX_SHOWN_DEPTH = 12;
 
-function write(value: unknown, depth: number): string {
+/** @param above the objects that contain it */
+function write(value: unknown, above: readonly object[]): string {
   if (value === ABSENT) return "(absent)";
   if (Object.is(value, -0)) return "-0";
   if (typeof value === "string") return quote(value);
   if (typeof value === "bigint") return `${value}n`;
   if (typeof value !== "object" || value === null) return String(value);
-  if (depth > MAX_SHOWN_DEPTH) return "...";
-  return writeObject(value, depth + 1);
+  if (above.length > MAX_SHOWN_DEPTH || above.includes(value)) return "...";
+  return writeObject(value, [...above, value]);
 }
 
-function writeObject(value: object, depth: number): string {
-  const inner = (item: unknown) => write(item, depth);
+function writeObject(value: object, above: readonly object[]): string {
+  const inner = (item: unknown) => write(item, above);
   if (Array.isArray(value)) return `[${Array.from(value, inner).join(", ")}]`;
   if (value instanceof Set) return `Set[${Array.from(value, inner).join(", ")}]`;
   if (value instanceof Map) return `Map{${Array.from(value, ([k, v]) => `${inner(k)}: ${inner(v)}`).join(", ")}}`;

@@ -1,12 +1,13 @@
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
+import type { Assumption } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
 import type { DecidedPlan } from "./plan.ts";
 import { classOfOracle, propertiesOf, RIGHT_VALUES } from "./properties.ts";
 
-type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "leftOut" | "limits">;
+type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "leftOut" | "limits" | "assumptions">;
 
 /** The verdict on a whole run, and why. */
 export function judgeOutcome(
@@ -16,7 +17,13 @@ export function judgeOutcome(
   const interrupted = runs.some((run) => run.interrupted) || runs.length < crdts.length;
   if (mode === "zoo") return judgeZoo(runs, interrupted);
   const properties = runs.flatMap((run) => propertiesOf(run.crdt, (name) => whyNotTested(run, name)));
-  const table = { properties, leftOut: [...new Set(runs.flatMap(leftOutOf))], limits: runs.flatMap(limitsOf) };
+  const assumptions = runs.flatMap(listAssumptions);
+  const table = {
+    properties,
+    leftOut: [...new Set(runs.flatMap(leftOutOf))],
+    limits: runs.flatMap(limitsOf),
+    ...(assumptions.length > 0 && { assumptions }),
+  };
   const status = verdictOf(properties);
   if (status === "failed") {
     const failed = runs.filter(({ crdt }) => Object.keys(crdt.failed).length > 0);
@@ -58,10 +65,18 @@ const SWITCHED_OFF = {
   overlap: "calls that overlap (--overlap)",
 } as const;
 
-const leftOutOf = ({ crdt: { name, untested = [], switchedOff = [] } }: CrdtRun): string[] => [
+const leftOutOf = ({ crdt: { name, untested = [], switchedOff = [], leftOut = [] } }: CrdtRun): string[] => [
+  ...leftOut,
   ...(untested.length === 0 ? [] : [`what ${name} rules out with ${untested.join(", ")}`]),
   ...switchedOff.map((option) => SWITCHED_OFF[option]),
 ];
+
+function listAssumptions({ crdt: { name, evidence } }: CrdtRun): Assumption[] {
+  const times = evidence?.["exceptions taken for a drift guard"];
+  if (typeof times !== "number") return [];
+  const message = `${name} threw an error about time while the clocks differed (${count(times)} times). That was taken for a drift guard. Otherwise it would be a crash.`;
+  return [{ name: "drift guard", message, override: "maxClockSkewMs" }];
+}
 
 const limitsOf = ({ crdt: { name, writesLate } }: CrdtRun) =>
   writesLate

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import type { Jiti } from "jiti";
 import { messageOf } from "./errors.ts";
 import { builtFile, lastingCacheFolder } from "./folders.ts";
@@ -139,14 +139,16 @@ export function placeOfError(error: unknown, path: string): string | undefined {
   const stack = error.stack ?? "";
   const inModule = placeIn(stack, path);
   if (inModule === undefined) return error.name === "SyntaxError" ? placeIn(checked(path), path) : undefined;
-  const [file = path, line] = firstUserFrame(stack) ?? [];
+  const { file = path, line } = listFrames(stack).find((frame) => !frame.file.includes("node_modules")) ?? {};
   return file === path ? inModule : `${file}:${line}`;
 }
 
-function firstUserFrame(stack: string): string[] | undefined {
-  const isUsers = ([file = ""]: string[]) => !file.includes("node_modules") && !file.startsWith(builtFile(""));
-  const frames = [...stack.matchAll(/^\s+at (?:.*\(|async )?(?:file:\/\/)?(\/.*):(\d+):\d+\)?$/gm)];
-  return frames.map((frame) => frame.slice(1)).find(isUsers);
+/** The frames of a stack outside Node and Holdfast, the innermost first. */
+export function listFrames(stack: string): { file: string; line: string }[] {
+  const frames = [...stack.matchAll(/^\s+at (?:.*?\(|async )?((?:file:\/\/)?\/.*):(\d+):\d+\)?$/gm)];
+  return frames
+    .map(([, file = "", line = ""]) => ({ file: file.startsWith("file:") ? fileURLToPath(file) : file, line }))
+    .filter(({ file }) => !file.startsWith(builtFile("")));
 }
 
 function checked(path: string): string {

@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { addEvidence } from "../verdict/evidence.ts";
 import { envelopeShape } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
@@ -22,6 +23,8 @@ export const convergeStepSchema = z.object({
   sent: z.array(convergeMessageSchema).optional(),
   /** The message that the region receives in this step, or that is lost. */
   received: convergeMessageSchema.optional(),
+  /** What that message holds, as text. */
+  content: z.string().optional(),
   /** True: the region receives a message while the call of this step is under way. */
   overlaps: z.boolean().optional(),
   /** For `cut` and `heal`, the other end of the link. */
@@ -42,6 +45,11 @@ const convergeFailureSchema = z.object({
   about: z.string().optional(),
   /** The type of the wrong field. */
   fieldType: z.string().optional(),
+  /** The file and line of an exception. */
+  place: z.string().optional(),
+  /** For an application: the actions and faults in these steps, and those that the schedule lacked before it was shrunk. */
+  needs: z.array(z.string()).optional(),
+  lacks: z.array(z.string()).optional(),
   seed: z.int(),
   /** The number of the schedule. */
   index: z.int(),
@@ -101,6 +109,12 @@ export const convergeCrdtSchema = z.object({
   offers: z.array(z.string()).optional(),
   /** True: its server may forget a write that it has not acknowledged. */
   writesLate: z.boolean().optional(),
+  /** What the subject did, by unit. Its properties hold only from this. Absent before generator 4. */
+  evidence: z.record(z.string(), z.union([z.int(), z.record(z.string(), z.boolean())])).optional(),
+  /** The most that one schedule had: operations, and keys of one field or rows of one view. */
+  reached: z.object({ operations: z.int(), rows: z.int() }).optional(),
+  /** What an application gives no way to test. */
+  leftOut: z.array(z.string()).optional(),
   /** Only for types that are broken on purpose. */
   mutant: z
     .object({
@@ -141,6 +155,19 @@ export const convergeResultSchema = z.object({
   /** The names of the oracles that ran. */
   oracles: z.array(z.string()),
   crdts: z.array(convergeCrdtSchema),
+  /** If no data type was named: the same short schedules on last-writer-wins rows and on the CRDT. It never changes the verdict. */
+  baseline: z
+    .object({
+      name: z.string(),
+      /** How many schedules each kind of fault has. */
+      schedules: z.int(),
+      /** How many writes each schedule has. */
+      writes: z.int(),
+      /** In how many schedules each of the two showed a wrong value. */
+      faults: z.array(z.object({ fault: z.string(), baseline: z.int(), subject: z.int() })),
+      example: convergeFailureSchema.optional(),
+    })
+    .optional(),
   warnings: z.array(z.string()),
   /** The parts from which this result was merged. */
   shards: z.array(mergedShardSchema).optional(),
@@ -168,5 +195,12 @@ export function withGenerator(result: ConvergeResult): ConvergeResult {
 export const causeOf = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>
   `${oracle}/${about}`;
 
-export const firstOfEachCause = (failures: readonly ConvergeFailure[]): ConvergeFailure[] =>
-  failures.filter((failure) => failures.find((other) => causeOf(other) === causeOf(failure)) === failure);
+/** The evidence and the sizes of several parts of a campaign together. */
+export function uniteEvidence(parts: readonly ConvergeCrdt[]): Pick<ConvergeCrdt, "evidence" | "reached"> {
+  if (parts.some(({ evidence }) => evidence === undefined)) return { evidence: undefined, reached: undefined };
+  const most = (what: "operations" | "rows") => Math.max(...parts.map(({ reached }) => reached?.[what] ?? 0));
+  return {
+    evidence: parts.map(({ evidence }) => evidence!).reduce(addEvidence),
+    reached: { operations: most("operations"), rows: most("rows") },
+  };
+}

@@ -32,9 +32,9 @@ function replaceGlobals(escapes: EscapeOptions | undefined): void {
   syncBuiltinESMExports();
 }
 
-function replaceDate(): void {
+export function replaceDate(wallMs = () => virtualTime().current.wallMs()): void {
   const TrueDate = globalThis.Date;
-  const wallMs = () => virtualTime().current.wallMs();
+
   function VirtualDate(...args: unknown[]): unknown {
     if (!new.target) return new TrueDate(wallMs()).toString();
     return Reflect.construct(TrueDate, args.length === 0 ? [wallMs()] : args, new.target);
@@ -95,7 +95,7 @@ function trackAsyncStorages(): void {
   }
 }
 
-function replaceRandomNumbers(): void {
+export function replaceRandomNumbers(): void {
   const random = () => {
     const simulation = currentSimulation();
     return simulation.randomForBytes?.() ?? simulation.random();

@@ -2,6 +2,8 @@
 export type Needs = Readonly<Record<string, string>>;
 
 export const NEVER_GRANTED = "The lock was never granted.";
+const NOTHING_CHANGED =
+  "No operation changed a value. See that view() or value() shows what the operations do. An adapter gets the name of its own operation in `field`.";
 
 /**
  * What must have happened for each property to hold. A property needs all of its units.
@@ -57,7 +59,22 @@ export const NEEDS = {
   "scenario: serializable": { pairs: "Not each pair of actions ran at the same time." },
 
   // Replicas.
-  "replicas: right values": { "changed values": "No operation changed a value." },
+  "replicas: convergence": { "synced changes": NOTHING_CHANGED },
+  "replicas: right values": { "changed values": NOTHING_CHANGED },
+  "replicas: late joiner": { "late joiners": NOTHING_CHANGED },
+  "replicas: own writes": {
+    "synced changes of an only writer":
+      "No replica changed its view as the only writer. If an action shows only after a sync or a timer, set syncChangesView.",
+  },
+  "replicas: each action": {
+    actions: "An action never ran to its end. Give it something to pick from, or run more schedules.",
+  },
+  "replicas: order": { "placed items": "No item was inserted. Run more schedules." },
+  "replicas: undo": { undos: "Nothing was undone. Run more schedules." },
+  "replicas: invariants": { "guarded operations": "No decrement and no claim was accepted." },
+  "replicas: garbage collection": { collections: "No schedule came to its last collection. Run more schedules." },
+  "replicas: no crash": { operations: "No operation was accepted." },
+  "replicas: earlier release": { events: "No step ran." },
 } as const satisfies Record<string, Needs>;
 
 /** A kind of property. Its row in a table may have another name, as the guarantee has `exactly once`. */

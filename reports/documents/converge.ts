@@ -1,4 +1,5 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
+import { firstOfEachCause } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
   ConvergeFailure,
@@ -6,7 +7,7 @@ import type {
   ConvergeStep,
 } from "../../harness/results/converge-schema.ts";
 import { addCountsByName } from "../../harness/statistics/sums.ts";
-import type { Block, Cell, Paint, ReportDocument, ShownCause, Table } from "../document.ts";
+import type { Block, Cell, Paint, ReportDocument, Section, ShownCause, Table } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
 import { formatDuration, formatNumber, nothing, plural, visible } from "../format.ts";
 import { countBars } from "../html/charts/bars.ts";
@@ -26,6 +27,7 @@ import {
   oraclesOf,
   oracleTitle,
   priceSentences,
+  reachedSentences,
   regionIdsOf,
   type ShownStep,
   shownSteps,
@@ -48,8 +50,11 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
     kind: "convergence report",
     setting: convergeSetting(result),
     evidence: worst ? [{ causes: [exampleOf(worst)] }] : [],
-    causes: examples.first.map(exampleOf).map(({ id: _, ...cause }) => cause),
+    causes: others
+      .flatMap((crdt) => firstOfEachCause(crdt.failures).map((failure) => exampleOf({ crdt, failure })))
+      .map(({ id: _, ...cause }) => cause),
     sections: [
+      ...baselineSections(result),
       {
         id: "types",
         title: "Data types",
@@ -74,6 +79,34 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
   };
 }
 
+function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[] {
+  if (baseline === undefined || crdt === undefined) return [];
+  const { name: rows, schedules, writes, faults, example } = baseline;
+  const cell = (lost: number): Cell => ({ text: formatNumber(lost), tone: lost > 0 ? "bad" : "good" });
+  const table: Table = {
+    head: ["Fault", `Last writer wins (${visible(rows, 60)})`, `CRDT (${visible(crdt.name, 60)})`],
+    align: "lrr",
+    rows: faults.map((each) => [visible(each.fault, 60), cell(each.baseline), cell(each.subject)]),
+  };
+  const steps = example?.steps.map(({ text }, at) => `${at + 1}. ${visible(text, 200)}`) ?? [];
+  const story: Block[] = example
+    ? [
+        "One row replaces the other, with all its fields:",
+        {
+          picture: () => spaceTime(example, regionIdsOf(crdt, example)),
+          instead: {
+            code: [
+              ...steps,
+              `Expected: ${visible(example.expected, 200)}. Shown: ${visible(example.actual, 200)}.`,
+            ].join("\n"),
+          },
+        },
+      ]
+    : [];
+  const lead = `For each fault, both ran the same ${plural(schedules, "schedule")} of ${plural(writes, "write")}.`;
+  return [{ id: "baseline", title: "Schedules that lost an update", lead, blocks: [{ table }, ...story] }];
+}
+
 const folded = (details: string, examples: readonly Example[]): Block[] =>
   examples.length === 0 ? [] : [{ details, blocks: [{ causes: examples.map(exampleOf) }] }];
 
@@ -81,7 +114,7 @@ const folded = (details: string, examples: readonly Example[]): Block[] =>
 export function exampleOf({ crdt, failure }: Example): ShownCause {
   const { oracle, index, seed, replay } = failure;
   // Schedules are counted by oracle. If an oracle has several causes, the count of each is not known.
-  const isOnlyCause = crdt.failures.every((other) => other.oracle !== oracle || other.about === failure.about);
+  const isOnlyCause = counterexamplesOf([crdt]).first.filter((other) => other.failure.oracle === oracle).length <= 1;
   const finding = {
     check: oracle,
     class: oracleTitle(oracle),
@@ -163,7 +196,7 @@ function coverage(result: ConvergeResult): Block[] {
   const all: readonly Counted[] = shown.length > 0 ? shown : [together(crdts)];
   const left = all.length - maxCharts;
   return [
-    { list: [...exhaustiveSentences(result), ...neverMet(result)] },
+    { list: [...exhaustiveSentences(result), ...reachedSentences(result), ...neverMet(result)] },
     ...all.slice(0, maxCharts).flatMap((crdt, index): Block[] => {
       const counts = countsOf(crdt, index);
       return index === 0 ? counts : [{ details: `Coverage of ${visible(crdt.name, 60)}`, blocks: counts }];
@@ -234,7 +267,9 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
         paint.quiet(`${indent}${visible(place, 40)}: ${valueText(before)} → ${valueText(after)}`),
       );
     const lead = `    ${String(index + 1).padStart(3)} ${lanes.join("")} `;
-    return [paragraph(text, width, indent, lead), ...changes].join("\n");
+    const content =
+      step.content === undefined ? [] : [paint.quiet(paragraph(visible(step.content, 220), width, indent, indent))];
+    return [paragraph(text, width, indent, lead), ...content, ...changes].join("\n");
   });
   if (
     failure.failedAt >= failure.steps.length &&
@@ -309,7 +344,7 @@ function touchedRegions(rows: readonly ShownStep[], failed: number): number[] {
 function stepItem(failure: ConvergeFailure, { step, index }: ShownStep, number: number): Markup {
   const clock = clockLabel(step);
   const refused = step.refused !== undefined && html` <span class="quiet">refused: ${name(step.refused)}</span>`;
-  const text = html`<span class="n">${number}</span> ${name(step.text, 160)}${clock !== "" && html` <span class="quiet">${clock}</span>`}${refused}`;
+  const text = html`<span class="n">${number}</span> ${name(step.text, 160)}${clock !== "" && html` <span class="quiet">${clock}</span>`}${refused}${step.content !== undefined && html` <code class="quiet">${name(step.content, 90)}</code>`}`;
   if (index === failure.failedAt) return html`<li class="faulty" data-n="${number}">${expectation(failure, text)}</li>`;
   const changes = changesOfStep(failure, index).slice(0, maxChanges);
   return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${name(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${valueText(before)}</del> → `}<ins>${valueText(after)}</ins></code>`)}</li>`;

@@ -1,11 +1,11 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { NOT_REPEATABLE, REFUSED } from "../../harness/converge/oracles/registry.ts";
-import {
-  type ConvergeCrdt,
-  type ConvergeFailure,
-  type ConvergeResult,
-  type ConvergeStep,
-  firstOfEachCause,
+import { listDistinctCauses } from "../../harness/results/converge-causes.ts";
+import type {
+  ConvergeCrdt,
+  ConvergeFailure,
+  ConvergeResult,
+  ConvergeStep,
 } from "../../harness/results/converge-schema.ts";
 import { titleOfOracle } from "../evidence/describe.ts";
 import { enumerate, formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
@@ -43,7 +43,9 @@ export function convergeHeadline(result: ConvergeResult): string {
     sentences.push(`${visible(worst.name, 60)}: ${oracleTitle(oracle)}${often}.`);
   }
   if (broke.length > 1) sentences.push(`${broke.length} of ${others.length} data types failed.`);
-  const held = others.filter((crdt) => crdtVerdict(crdt) === "held" && crdt.events > 0);
+  const held = others.filter(
+    (crdt) => crdtVerdict(crdt) === "held" && crdt.events > 0 && (!crdt.evidence || "synced changes" in crdt.evidence),
+  );
   if (held.length > 0) {
     const schedules = held.reduce((sum, crdt) => sum + crdt.schedules, 0);
     const who =
@@ -59,11 +61,16 @@ export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? 
 /** The shortest counterexample of the most frequent failure. */
 export function worstExample(result: ConvergeResult): Example | undefined {
   const crdt = result.crdts.find((one) => one.mutant === undefined && crdtVerdict(one) === "broke");
-  const [oracle] = (crdt && oracleCounts(crdt)[0]) ?? [];
-  const failure = crdt?.failures
-    .filter((one) => one.oracle === oracle)
-    .toSorted((a, b) => a.eventsAfter - b.eventsAfter)[0];
+  const failure = crdt && findWorst(crdt);
   return crdt && failure && { crdt, failure };
+}
+
+function findWorst(crdt: ConvergeCrdt): ConvergeFailure | undefined {
+  const [oracle] = oracleCounts(crdt)[0] ?? [];
+  const countNeeds = ({ needs = [] }: ConvergeFailure) => needs.length;
+  return crdt.failures
+    .filter((one) => one.oracle === oracle)
+    .toSorted((a, b) => countNeeds(a) - countNeeds(b) || a.eventsAfter - b.eventsAfter)[0];
 }
 
 /** Introduces the replicas of a counterexample, and says what happened. */
@@ -88,17 +95,27 @@ function replicasSentence({ crdt, failure }: Example): string {
 export function exampleSentence(
   failure: Pick<
     ConvergeFailure,
-    "oracle" | "steps" | "failedAt" | "expected" | "actual" | "region" | "comparedWith" | "valueAtStart"
+    | "oracle"
+    | "steps"
+    | "failedAt"
+    | "expected"
+    | "actual"
+    | "region"
+    | "comparedWith"
+    | "valueAtStart"
+    | "place"
+    | "about"
   >,
   regionIds: readonly string[],
 ): string {
   const { oracle, steps, failedAt, expected, actual } = failure;
   const step = steps[failedAt];
-  const values = `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}.`;
+  const where = failure.place === undefined ? "" : ` (${visible(failure.about ?? failure.place, 300)})`;
+  const values = `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}${where}.`;
   if (steps.length === 0) return values;
   if (step === undefined) return `${endText(failure, regionIds)}. ${values}`;
-  if (oracle === "CRASH" || oracle === REFUSED)
-    return `When ${visible(step.text, 200)}, ${visible(actual, 200)}. Expected: ${visible(expected, 200)}.`;
+  if (oracle === "CRASH" || oracle === "VIEW-CHECK" || oracle === REFUSED)
+    return `When ${visible(step.text, 200)}, ${visible(actual, 200)}${where}. Expected: ${visible(expected, 200)}.`;
   const change = changesOfStep(failure, failedAt).find(({ place }) => place !== "" && expected.startsWith(place));
   const changed =
     change === undefined
@@ -204,7 +221,7 @@ export interface Example {
 /** Splits the counterexamples into the first of each data type and cause, and all others. */
 export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Example[]; others: Example[] } {
   const all = crdts.flatMap((crdt) => crdt.failures.map((failure) => ({ crdt, failure })));
-  const first = new Set(crdts.flatMap(({ failures }) => firstOfEachCause(failures)));
+  const first = new Set(crdts.flatMap((crdt) => listDistinctCauses([findWorst(crdt) ?? [], crdt.failures].flat())));
   const isFirst = ({ failure }: Example) => first.has(failure);
   return { first: all.filter(isFirst), others: all.filter((example) => !isFirst(example)) };
 }
@@ -232,6 +249,16 @@ export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: Con
   if (shrinkingCutShort !== true) return `${events} shrunk to ${formatNumber(eventsAfter)}`;
   if (eventsAfter >= eventsBefore) return `${events}, not shrunk: there was no time left`;
   return `${events} shrunk to ${formatNumber(eventsAfter)}, where shrinking was cut short`;
+}
+
+/** How large the schedules became. A mistake that needs more was out of reach. */
+export function reachedSentences({ crdts, mode }: ConvergeResult): string[] {
+  return crdts.flatMap(({ name, reached, evidence }) => {
+    if (mode !== "fuzz" || !reached?.operations) return [];
+    const [operation, row, where] = evidence?.actions ? ["action", "row", "a view"] : ["operation", "key", "one field"];
+    const rows = reached.rows > 1 ? `, and ${plural(reached.rows, row)} of ${where}` : "";
+    return `${visible(name, 60)}: the largest schedules reached ${plural(reached.operations, operation)}${rows}.`;
+  });
 }
 
 /** Names the situations that never occurred. Data types with the same gaps share one sentence. */

@@ -8,7 +8,7 @@ import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { markSecretsInFile } from "../../core/secrets.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
-import { firstOfEachCause } from "../../results/converge-schema.ts";
+import { firstOfEachCause } from "../../results/converge-causes.ts";
 import { writeAtomically } from "../../results/store.ts";
 import {
   findTestRunner,

@@ -1,6 +1,7 @@
 import { dirname, join, relative } from "node:path";
 import { type AnsweredShard, describeAnswered } from "../../agents/campaign.ts";
 import { type ShardAnswer, type ShardOrder, shardAnswerSchema } from "../../converge/agent-shards.ts";
+import { compareWithBaseline } from "../../converge/baseline.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
 import { GENERATOR } from "../../converge/generator.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
@@ -30,6 +31,8 @@ export interface ConvergeRequest extends ResolvedRequest {
   agents?: Agents | undefined;
   /** The test file for the counterexamples. */
   emitTest?: string | undefined;
+  /** The type beside which the default CRDT is shown. */
+  baseline?: CrdtRef | undefined;
 }
 
 /**
@@ -68,6 +71,7 @@ export async function recordConvergeRun(
       },
     }).finally(stopMarking);
     begin();
+    if (request.baseline && !io.signal.aborted) found.baseline = await compareWithBaseline(request.baseline, plan);
     return convergeResult(request, found, run, io);
   });
 }
@@ -116,7 +120,7 @@ export function convergeResult(
 
 function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"converge">, io: CommandIo): ConvergeResult {
   const { plan, config, replay } = request;
-  const { status, statusReason, mode, threads, warnings, properties, leftOut, limits } = found;
+  const { status, statusReason, mode, threads, warnings, properties, leftOut, limits, assumptions, baseline } = found;
   return {
     schema: "harness.result/1",
     kind: "converge",
@@ -130,6 +134,8 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     properties,
     leftOut,
     limits,
+    assumptions,
+    baseline,
     findings: findingsOf(found),
     mode,
     threads,

@@ -8,9 +8,10 @@ import type { CrdtAdapter, CrdtModule, Encoding, PackageSource, ReplicaContext }
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { HarnessError, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
-import { cacheFolder } from "../../core/folders.ts";
-import { exportedFunction, loadModule, reasonNotLoaded } from "../../core/load-module.ts";
+import { builtFile, cacheFolder } from "../../core/folders.ts";
+import { exportedFunction, loadModule, placeOfError, reasonNotLoaded } from "../../core/load-module.ts";
 import { withinTime } from "../../core/waiting.ts";
+import { adaptApplication, functionSchema as fn, networkSchema } from "../app/definition.ts";
 import type { CrdtRef } from "../plan.ts";
 import { same, show, valueNumber } from "../values.ts";
 import { type LoadedAdapter, withChanges } from "../world/replica.ts";
@@ -20,11 +21,15 @@ const CREATE_LIMIT_MS = 20_000;
 
 /**
  * Loads the module of a CRDT, and creates its adapter.
+ * @param ownsThread false: this is the thread of the caller, whose globals change only for an application
  * @throws UsageError when the module cannot be loaded, or gives no adapter
  * @throws UnavailableError when a package that it imports is not installed
  */
-export async function loadAdapter(ref: CrdtRef): Promise<LoadedAdapter> {
-  const { create, takes } = await loadCreate(ref);
+export async function loadAdapter(ref: CrdtRef, ownsThread = false): Promise<LoadedAdapter> {
+  // Whether a file is an application shows only when it has loaded, and by then its libraries have taken their clocks.
+  if (ownsThread && !ref.path.startsWith(builtFile("workloads"))) await shareGlobals();
+  const { create, takes, isApplication } = await loadCreate(ref);
+  if (isApplication) await shareGlobals();
   refuseUnknownOptions(ref, takes);
   const createFrom = async (source?: PackageSource) => {
     try {
@@ -32,9 +37,14 @@ export async function loadAdapter(ref: CrdtRef): Promise<LoadedAdapter> {
       const adapter = await withinTime(CREATE_LIMIT_MS, created, () => {
         throw new Error(`its promise was still open after ${CREATE_LIMIT_MS / 1_000} s`);
       });
-      return checkAdapter(adapter, ref.path);
+      return isApplication ? ((await adaptApplication(adapter, ref)) as CrdtAdapter) : checkAdapter(adapter, ref.path);
     } catch (error) {
-      throw failure(ref, error, "createAdapter failed");
+      const place = placeOfError(error, ref.path);
+      throw failure(
+        ref,
+        error,
+        isApplication ? `defineReplicas failed${place ? ` (${place})` : ""}` : "createAdapter failed",
+      );
     }
   };
   if (ref.packages === undefined) return await createFrom();
@@ -46,7 +56,11 @@ export async function loadAdapter(ref: CrdtRef): Promise<LoadedAdapter> {
   return mixVersions(versions);
 }
 
+const shareGlobals = async (): Promise<void> => (await import("../app/globals.ts")).shareGlobals();
+
 interface Loaded {
+  /** True: `create` gives the argument of `defineReplicas`. */
+  isApplication?: boolean;
   create: CrdtModule["createAdapter"];
   /** The names of the adapter's options. Undefined: the module does not declare them. */
   takes: readonly string[] | undefined;
@@ -55,6 +69,13 @@ interface Loaded {
 async function loadCreate(ref: CrdtRef): Promise<Loaded> {
   try {
     const module = crdtOf(await loadModule(ref.path), ref.name);
+    if ("definedReplicas" in module) {
+      const { definedReplicas: given } = module;
+      const define = (typeof given === "function" ? given : () => given) as Loaded["create"];
+      return { create: define, takes: hasNoParameter(define) ? [] : undefined, isApplication: true };
+    }
+    if ("actions" in module && !("createAdapter" in module))
+      throw new Error("write `export default defineReplicas({ ... })`");
     const create = exportedFunction<CrdtModule["createAdapter"]>(module, "createAdapter", ref.path);
     const { adapterOptions } = module as Partial<CrdtModule>;
     const declared =
@@ -118,7 +139,6 @@ function missingPackage(error: unknown): string | undefined {
   return undefined;
 }
 
-const fn = z.custom<(...args: never[]) => unknown>((value) => typeof value === "function", "must be a function");
 const name = z.string().min(1);
 const keys = z.array(z.string()).nonempty();
 const mayVanish = z.boolean().optional();
@@ -178,13 +198,7 @@ const adapterSchema = z.looseObject({
     .array(z.strictObject({ name, kind: z.enum(["full", "delta", "operations"]) }))
     .nonempty("needs at least one encoding")
     .default([{ name: "state", kind: "full" }]),
-  network: z
-    .strictObject({
-      order: z.enum(["none", "fifo", "causal"]).optional(),
-      survivesDuplicates: z.boolean().optional(),
-      survivesLoss: z.boolean().optional(),
-    })
-    .optional(),
+  network: networkSchema.optional(),
   server: z.boolean().optional(),
   writesLate: z.boolean().optional(),
   underGaps: z.enum(["applied", "buffered", "partial"]).optional(),
@@ -238,7 +252,10 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
   if (parsed.success && problems.length === 0) {
     const given = adapter as CrdtAdapter;
     const { style, encodings } = parsed.data;
-    return given.style && given.encodings ? given : withChanges(given, { style, encodings });
+    // A property of the user must not make it an application.
+    return given.style && given.encodings && !("application" in given)
+      ? given
+      : withChanges(given, { style, encodings, application: undefined });
   }
   const got = typeof adapter === "object" && adapter !== null ? "" : ` (it gave ${show(adapter)})`;
   throw new UsageError(

@@ -112,7 +112,7 @@ const [FIRST, WRITER, READER] = REGION_IDS as [string, string, string];
 /** A server that writes at every push, at every second one or after some time shows it within this many. */
 const PUSHES = 4;
 /** So many writes wait for one push. The longest schedules of the default length have fewer than the last. */
-const BACKLOGS = [1, 4, 32, 400];
+const BACKLOGS = [1, 4, 32, 640];
 
 type OperationStep = Extract<RecordedStep, { event: "operation" }>;
 
@@ -189,9 +189,14 @@ class Probe {
     const { fields, encodings } = this.adapter;
     const encoding = encodings[0]!.name;
     const inParts = { ...this.traits, sendsInParts: true as const };
-    for (const count of fields[0] === undefined ? [] : BACKLOGS) {
-      const writes = Array.from({ length: count }, (_, number) => write(fields[0]!, number + 1)).flat();
-      const steps = [...writes, ...transfer(WRITER, FIRST, encoding, 0), ...transfer(FIRST, READER, encoding, 1)];
+    // A page counts rows, so the writes go to as many rows as there are.
+    const rows = fields.flatMap((field): Field[] => field.keys?.map((key) => ({ ...field, keys: [key] })) ?? [field]);
+    for (const count of rows.length === 0 ? [] : BACKLOGS) {
+      const writes = Array.from({ length: count }, (_, number) =>
+        write(rows[number % rows.length]!, number + 1),
+      ).flat();
+      const pull = [...transfer(READER, FIRST, encoding, 1), ...transfer(FIRST, READER, encoding, 2)];
+      const steps = [...writes, ...transfer(WRITER, FIRST, encoding, 0), ...pull];
       if ((await this.run(steps, this.traits, false)).failure === undefined) continue;
       // One write has no parts.
       if (count === 1 || (await this.run(steps, inParts, false)).failure !== undefined) return false;
@@ -313,7 +318,14 @@ class Probe {
     );
     const shown: string[] = [];
     const replayed = runner.replay(
-      { cells: cells.slice(0, 1), steps, finish: 0, random: 0, deep: false, startMs: START_MS },
+      {
+        cells: [...new Map(cells.map((cell) => [JSON.stringify(cell), cell])).values()],
+        steps,
+        finish: 0,
+        random: 0,
+        deep: false,
+        startMs: START_MS,
+      },
       { skipsFinish, after: () => void shown.push(show(world.regions[1]!.view)) },
     );
     const failure = await replayed;

@@ -12,6 +12,7 @@ export interface Diagnosis {
  * part of the cause. Most merge mistakes have no diagnosis: several causes give the same steps.
  */
 export function diagnose(failure: ConvergeFailure): Diagnosis | undefined {
+  if (failure.needs) return diagnoseApplication(failure);
   const needed = failure.shrinkingCutShort ? [] : failure.steps;
   for (const rule of failure.oracle === "CRASH" ? CRASH_RULES : RULES) {
     const diagnosis = rule(failure, needed);
@@ -184,3 +185,42 @@ const undeclaredGuard: Rule = ({ actual }, needed) =>
   };
 
 const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
+
+/** By the fault that the counterexample of an application needs. */
+const BY_FAULT: Readonly<Record<string, Diagnosis>> = {
+  overlap: {
+    cause: "It needs two calls that overlap.",
+    fix: "Do not wait between reading the state and writing it, or let the calls of a replica run one after the other.",
+  },
+  restart: {
+    cause: "It needs a restart.",
+    fix: "Save what does not show, too: clocks, counters, tombstones, and changes that are not sent yet.",
+  },
+  duplicate: {
+    cause: "It needs a message that arrives twice.",
+    fix: "Ignore what was applied before. If your transport never repeats a message, declare `network: { survivesDuplicates: false }`.",
+  },
+  loss: {
+    cause: "It needs a lost message.",
+    fix: "Keep a change until it is confirmed, and make it safe to send it again.",
+  },
+  clock: {
+    cause: "It needs clocks that differ or step back.",
+    fix: "Do not order changes by the wall clock alone. If your clocks stay within a limit, declare `maxClockSkewMs`.",
+  },
+  reordering: {
+    cause: "In it, a message overtakes an earlier one.",
+    fix: 'If your transport keeps the order, declare `network: { order: "fifo" }`, or "causal" for a relay.',
+  },
+};
+
+function diagnoseApplication({ needs = [], oracle, shrinkingCutShort }: ConvergeFailure): Diagnosis | undefined {
+  if (shrinkingCutShort) return undefined;
+  const fault = Object.keys(BY_FAULT).find((name) => needs.includes(name));
+  if (fault !== undefined) return BY_FAULT[fault];
+  if (oracle !== "SYNC-CHANGED") return undefined;
+  return {
+    cause: "No other replica has acted.",
+    fix: "Keep local changes until the sync has confirmed them. If the server rightly adds or refuses data, declare `syncChangesView: true`.",
+  };
+}

@@ -8,8 +8,11 @@ import type { Field } from "../../contracts/crdt-fields.ts";
  */
 type Tier = "step" | "end" | "deep";
 
+/** Only applications have these oracles. */
+export type AppOracleName = "LATE-JOINER" | "SYNC-CHANGED" | "VIEW-CHECK";
+
 export interface Oracle {
-  name: OracleName;
+  name: OracleName | AppOracleName;
   /** What broke, in a few words that fit all failures of this oracle. In titles, they follow the name of the data type. */
   title: string;
   tier: Tier;

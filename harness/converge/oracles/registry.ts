@@ -93,6 +93,27 @@ const RUNNER_ORACLES: readonly Oracle[] = [
   },
 ];
 
+const APP_ORACLES: readonly Oracle[] = [
+  {
+    name: "VIEW-CHECK",
+    title: "a view failed its check",
+    tier: "step",
+    summary: "With defineReplicas: check() threw or returned false",
+  },
+  {
+    name: "SYNC-CHANGED",
+    title: "the only writer no longer sees what it wrote",
+    tier: "step",
+    summary: "With defineReplicas: only one replica has acted, and a sync or a restart changed its view",
+  },
+  {
+    name: "LATE-JOINER",
+    title: "a replica that joins late gets another view",
+    tier: "end",
+    summary: "With defineReplicas: a new replica syncs at the end, and shows something else than the others",
+  },
+];
+
 /** All oracles, in the order in which they run. The first oracle that fails names the failure, so specific oracles come before general ones. */
 export const ORACLES: readonly Oracle[] = [
   CRASH,
@@ -101,4 +122,5 @@ export const ORACLES: readonly Oracle[] = [
   ...VALUE_ORACLES,
   ...LAW_ORACLES,
   ...END_ORACLES,
+  ...APP_ORACLES,
 ];

@@ -1,6 +1,6 @@
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Field } from "../../contracts/crdt-fields.ts";
-import type { Group } from "../schedule/pool.ts";
+import { FEW_KEYS, type Group } from "../schedule/pool.ts";
 import type { World } from "../world/world.ts";
 
 /** The value of a field, or of one of its keys, in a view. ABSENT: it has no value. */
@@ -48,7 +48,14 @@ function isUnwritten(world: World, field: Field, key: unknown, shown: unknown): 
   return asItems(shown)?.length === 0;
 }
 
+/** The keys of fields with many rows, where a search for each key would take too long. */
+const keySets = new WeakMap<readonly Group[], ReadonlySet<unknown>>();
+
 function hasKey(groups: readonly Group[], key: unknown): boolean {
+  if (groups.length > FEW_KEYS) {
+    if (!keySets.has(groups)) keySets.set(groups, new Set(groups.map((group) => group.key)));
+    return keySets.get(groups)!.has(key);
+  }
   for (let at = 0; at < groups.length; at++) if (groups[at]!.key === key) return true;
   return false;
 }

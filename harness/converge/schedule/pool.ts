@@ -41,7 +41,7 @@ export interface FieldGroups {
   readonly groups: readonly Group[];
 }
 
-/** The keys and elements of one schedule. There are only a few, because most bugs need two operations on the same key. */
+/** The keys and elements of one schedule. Mostly there are only a few, because most bugs need two operations on the same key. */
 export interface Pool {
   readonly groups: readonly Group[];
   readonly cells: readonly Cell[];
@@ -70,6 +70,38 @@ export function makePool(adapter: Fields, number: number): Pool {
     hasUndo,
     templates: hasUndo ? withMuchUndo(templates) : templates.filter(({ kind }) => kind !== "undo"),
   };
+}
+
+/** A wide schedule of the usual length has at most this many keys of a field. */
+export const FEW_KEYS = 8;
+
+const countNames = (field: Field): number =>
+  Math.max(field.keys?.length ?? 1, field.type === "set" ? elementsOf(field).length : 1);
+
+/** The most keys or elements that a field declares. */
+export const countDeclaredKeys = ({ fields }: Fields): number => Math.max(0, ...fields.map(countNames));
+
+/** A pool in which one field has up to `width` keys or elements. They are drawn anew for each schedule, so all declared ones get their turn. */
+export function makeWidePool(adapter: Fields, width: number, random: Random): Pool {
+  const fills = width > FEW_KEYS;
+  const candidates = adapter.fields.filter((field) => !fills || countNames(field) > FEW_KEYS);
+  const wide = candidates[random.below(candidates.length)];
+  const pool = buildPool(adapter, (field) => {
+    const cells = field === wide ? width : 1;
+    const hasOneKey = field.type === "set" && random.below(2) === 0;
+    const keys = draw(field.keys ?? [""], hasOneKey ? 1 : cells, random);
+    const elements = field.type === "set" ? elementsOf(field) : [""];
+    return keys.map((key) => ({ key, elements: draw(elements, Math.ceil(cells / keys.length), random) }));
+  });
+  const all = pool.templates.filter(({ kind }) => kind !== "undo");
+  const ofWide = all.filter(({ cell }) => cell?.group.field === wide);
+  if (fills)
+    return {
+      ...pool,
+      hasUndo: false,
+      templates: random.below(2) === 0 ? ofWide : ofWide.filter(({ kind }) => !TAKES_AWAY.has(kind)),
+    };
+  return { ...pool, hasUndo: false, templates: random.below(2) === 0 ? all : ofWide };
 }
 
 /** A quarter of the pools keep to the first two keys and elements of each field, the ordinary ones. */
@@ -179,7 +211,11 @@ function chooseElements(field: Field, number: number, random: Random): readonly 
 const elementsOf = (field: SetField): readonly string[] => field.elements ?? DEFAULT_ELEMENTS;
 
 function choose(domain: readonly string[], count: number, number: number, random: Random): readonly string[] {
-  const rest = [...(isOrdinary(number) ? domain.slice(0, 2) : domain)];
+  return draw(isOrdinary(number) ? domain.slice(0, 2) : domain, count, random);
+}
+
+function draw(domain: readonly string[], count: number, random: Random): readonly string[] {
+  const rest = [...domain];
   const chosen: string[] = [];
   while (chosen.length < count && rest.length > 0) chosen.push(...rest.splice(random.below(rest.length), 1));
   return chosen;

@@ -1,4 +1,5 @@
 import { Random } from "../../core/random-stream.ts";
+import { FEW_KEYS } from "./pool.ts";
 
 /**
  * A schedule is one Int32Array: a header, then events of four small integers, [kind, a, b, c]. The integers are reduced
@@ -9,7 +10,7 @@ export const STRIDE = 4;
 
 /** Positions in the header. */
 export const HEAD = {
-  /** Which keys and elements the schedule uses: number of the pool (see pool.ts). */
+  /** Which keys and elements the schedule uses: number of the pool (see pool.ts). A wide schedule has minus its width here. */
   pool: 0,
   /** Encodings and orders of the final exchange. */
   finish: 1,
@@ -94,6 +95,8 @@ export interface GeneratorOptions {
   maxEvents: number;
   /** How many pools of keys and elements the adapter's fields have. */
   pools: number;
+  /** The most keys or elements that a field declares. */
+  declaredKeys?: number;
   /** Kinds that this adapter can do. */
   kinds: ReadonlySet<EventKind>;
   /** Numbers of regions, of which each schedule draws one. */
@@ -114,6 +117,11 @@ export interface GeneratorOptions {
 const TABLES = 32;
 const FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
 const EARLY_SCHEDULES = 2_000;
+const FIRST_WIDE_VERSION = 4;
+/** One of this many schedules is wide. */
+const WIDE_EVERY = 12;
+/** With this many events for each key, a schedule often writes all keys of a field. */
+const EVENTS_PER_KEY = 8;
 /** The kinds of events that every schedule needs. */
 const NEEDED: ReadonlySet<EventKind> = new Set(["operation", "send", "deliver"]);
 
@@ -140,6 +148,45 @@ export class Generator {
 
   /** The schedule with this index. The next call overwrites the array, so copy it to keep it. */
   generate(index: number): Int32Array {
+    const schedule = this.generateNarrow(index);
+    // This draws last, so that the other schedules are those of generator 3.
+    return (this.options.version ?? FIRST_WIDE_VERSION) < FIRST_WIDE_VERSION
+      ? schedule
+      : this.widenSome(schedule, index);
+  }
+
+  /** A wide schedule draws from all keys, arguments and positions. A few of them fill one field with hundreds of rows. */
+  private widenSome(schedule: Int32Array, index: number): Int32Array {
+    const { random, buffer } = this;
+    const { long, declaredKeys = 0, maxEvents } = this.options;
+    if (
+      long &&
+      declaredKeys > FEW_KEYS &&
+      random.below(2 * (index < EARLY_SCHEDULES ? long.everyAtFirst : long.every)) === 0
+    ) {
+      const events = Math.min(long.lateDuplicateEvents, Math.max(maxEvents + 1, EVENTS_PER_KEY * declaredKeys));
+      buffer[HEAD.pool] = -Math.max(FEW_KEYS + 1, events);
+      return buffer.subarray(0, this.drawEvents(this.steady, events));
+    }
+    if (random.below(WIDE_EVERY) === 0) buffer[HEAD.pool] = -(1 + random.below(FEW_KEYS));
+    return schedule;
+  }
+
+  /** Fills the buffer with random events, and returns where they end. */
+  private drawEvents(table: Uint8Array, events: number): number {
+    const { random, buffer } = this;
+    const end = HEADER + STRIDE * events;
+    for (let at = HEADER; at < end; at += STRIDE) {
+      const bits = random.next();
+      buffer[at] = table[bits & 0xff]!;
+      buffer[at + 1] = (bits >>> 8) & 0xff;
+      buffer[at + 2] = (bits >>> 16) & 0xff;
+      buffer[at + 3] = bits >>> 24;
+    }
+    return end;
+  }
+
+  private generateNarrow(index: number): Int32Array {
     const { random, buffer, tables } = this;
     const { seed, minEvents, maxEvents, pools, regions, long } = this.options;
     random.seed(seed, index);
@@ -158,14 +205,7 @@ export class Generator {
         ? long.events
         : minEvents + random.below(maxEvents - minEvents + 1);
     if (isLong) buffer[HEAD.pool] = pools - 1 - random.below(Math.ceil(pools / 4));
-    const end = HEADER + STRIDE * events;
-    for (let at = HEADER; at < end; at += STRIDE) {
-      const bits = random.next();
-      buffer[at] = table[bits & 0xff]!;
-      buffer[at + 1] = (bits >>> 8) & 0xff;
-      buffer[at + 2] = (bits >>> 16) & 0xff;
-      buffer[at + 3] = bits >>> 24;
-    }
+    const end = this.drawEvents(table, events);
     if (hasLateDuplicate) {
       this.repeatFirstMessage(end);
       return end === buffer.length ? buffer : buffer.subarray(0, end);

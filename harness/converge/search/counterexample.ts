@@ -1,5 +1,6 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
+import { Story } from "../app/story.ts";
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { cellNames } from "../schedule/pool.ts";
 import {
@@ -12,7 +13,7 @@ import {
   STRIDE,
 } from "../schedule/schedule.ts";
 import { runTask, type Task, wait } from "../task.ts";
-import { UnstorableValue } from "../values.ts";
+import { show, UnstorableValue } from "../values.ts";
 import { EVENTS } from "../world/events.ts";
 import { type RecordedStep, type Recording, recordStep, StaleStep } from "../world/recorded-steps.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
@@ -45,10 +46,11 @@ export function* shrinkAndDescribe(
 ): Task<Counterexample> {
   const found = yield* describeSchedule(runner, schedule, deep);
   const { recording, about } = found;
+  const { application } = runner.world.adapter;
   if (found.oracle !== oracle || recording === undefined) return found;
   const events = eventCount(schedule);
   // If the failure shows at an event, it must still do so. A shorter schedule could fail in the final exchange, but would explain less.
-  const atEvent = found.eventsBefore < events || found.failedAt < events;
+  const atEvent = application ? runner.world.event < events : found.eventsBefore < events || found.failedAt < events;
   const isLaw = LAW_ORACLES.some(({ name }) => name === oracle);
   const watcher = { skipsFinish: atEvent, skipsExchange: isLaw };
   const runners = new Map([[recording.regions, runner]]);
@@ -66,6 +68,7 @@ export function* shrinkAndDescribe(
     shrink(recording, {
       fields: runner.world.adapter.fields,
       hasServer: runner.world.hasServer,
+      actions: application?.actions,
       stillFails: (candidate) => runTask(stillFails(candidate)),
       isOver,
     }),
@@ -79,6 +82,7 @@ export function* shrinkAndDescribe(
     ...described,
     steps: wasCutShort ? described.steps : withAcknowledgements(described.steps, runner.world.hasServer),
     eventsBefore: found.eventsBefore,
+    ...(found.lacks && { lacks: found.lacks }),
     shrinkingCutShort: wasCutShort || undefined,
   };
 }
@@ -97,7 +101,7 @@ export function* describeRecording(runner: Runner, recording: Recording): Task<C
   const { steps, finish, random, deep } = recording;
   return yield* describe(runner, (each, watcher) => each.replay(recording, watcher), {
     events: steps.length,
-    kindOf: (event) => steps[event]!.event,
+    kindOf: (event) => steps[event]!.event as EventKind,
     ending: { finish, random, deep },
   });
 }
@@ -118,6 +122,8 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
     oracle: failure?.oracle ?? "",
     about: failure?.about,
     fieldType: field?.type,
+    ...(failure?.place && { place: failure.place }),
+    ...(runner.scene && { needs: [...runner.scene.used].sort(), lacks: failure?.lacks }),
     eventsBefore: Math.min(described.events, (failure?.event ?? described.events) + 1),
     eventsAfter: described.events,
     steps,
@@ -125,7 +131,8 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
     region: failure?.region ?? 0,
     comparedWith: failure?.comparedWith,
     expected: failure?.expected ?? "",
-    actual: failure?.thrown ? `${yield* throwerOf(runner, run)}${failure.actual}` : (failure?.actual ?? ""),
+    actual:
+      failure?.thrown && !runner.scene ? `${yield* throwerOf(runner, run)}${failure.actual}` : (failure?.actual ?? ""),
     values,
     valueAtStart,
     recording,
@@ -175,6 +182,32 @@ export function* unfinished(
     kindOf: (each) => EVENT_KINDS[schedule[HEADER + each * STRIDE]!]!,
     ending: { finish: schedule[HEAD.finish]!, random: schedule[HEAD.random]!, deep },
   };
+  if (world.adapter.application) {
+    const {
+      steps,
+      recorded = [],
+      failure,
+      values,
+    } = yield* traceApplication(runner, (each, watcher) =>
+      each.run(schedule, deep, { ...watcher, stopsAt: event, skipsFinish: true }),
+    );
+    const last = event < events ? recorded.at(-1) : undefined;
+    const text = last
+      ? `${last.event === "action" ? `${last.name}()` : `a step (${last.event})`} runs`
+      : "all replicas sync";
+    return {
+      oracle: failure?.oracle ?? "CRASH",
+      eventsBefore: Math.min(event + 1, events),
+      eventsAfter: recorded.length,
+      steps: [...steps, { kind: "hang", region: 0, text }],
+      failedAt: steps.length,
+      region: 0,
+      expected: "it returns",
+      actual: `the application ${reason}`,
+      values,
+      recording: { ...recordingOf(runner, described), steps: recorded },
+    };
+  }
   const run: Run = (each, watcher) => each.run(before, deep, { ...watcher, skipsFinish: true });
   const { steps, failure, values, ...traced } = yield* trace(runner, run, described);
   let { recorded } = traced;
@@ -307,6 +340,7 @@ interface Trace {
 /** Runs a schedule and writes down every step that it takes, up to its failure. */
 function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<Trace> {
   const { world } = runner;
+  if (world.adapter.application) return yield* traceApplication(runner, run);
   const steps: ConvergeStep[] = [];
   let recorded: RecordedStep[] | undefined = [];
   const note = (event: number, didSomething: boolean) => {
@@ -331,6 +365,15 @@ function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<T
   const failedAt = failure !== undefined && failure.event < events ? failure.event : steps.length + ending.failedAt;
   const values = world.regions.map((region) => shownBy(region.replica));
   return { steps: [...steps, ...ending.steps], recorded, failure, failedAt, values, valueAtStart };
+}
+
+function* traceApplication(runner: Runner, run: Run): Task<Trace> {
+  const story = new Story();
+  const recorded: RecordedStep[] = [];
+  const failure = yield* wait(run(runner, { story, recorded }));
+  const { isAtRest, devices } = runner.scene!;
+  const values = devices.all.map(({ view, hasView }) => (hasView ? show(view) : ""));
+  return { ...story.conclude(failure, isAtRest), recorded, failure, values, valueAtStart: story.valueAtStart };
 }
 
 /** Appends the step in `world.action`. Undefined: this step or an earlier step cannot be stored. */

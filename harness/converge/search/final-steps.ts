@@ -4,7 +4,7 @@ import { type Task, wait } from "../task.ts";
 import { receiveMessage } from "../world/messages.ts";
 import type { Region } from "../world/region.ts";
 import type { Failure, FinishWatcher, World } from "../world/world.ts";
-import { shownBy, stateOf } from "./step-texts.ts";
+import { showMessage, shownBy, stateOf } from "./step-texts.ts";
 
 interface Noted {
   step: ConvergeStep;
@@ -44,6 +44,7 @@ export class FinalSteps implements FinishWatcher {
       region: region.index,
       text,
       received: { number, from, to: region.index },
+      content: showMessage(mail.payload[number]),
     };
     const noted: Noted = { step, hasFailed: true };
     this.noted.push(noted);

@@ -9,6 +9,8 @@ export const FAILURES_PER_CAUSE = 5;
 export interface FoundFailure {
   oracle: string;
   about?: string | undefined;
+  /** See `ConvergeFailure.lacks`. */
+  lacks?: readonly string[] | undefined;
   /** Number of the schedule. */
   index: number;
   /** Events up to the failure. */
@@ -56,21 +58,23 @@ const byLength = (a: FoundFailure, b: FoundFailure): number => a.eventsBefore - 
 
 /**
  * The shortest failures of each cause. `rank` is the position within the cause, from 0. If a campaign runs in parts, this function chooses
- * again among the shortest failures of all parts.
+ * again among the shortest failures of all parts. For each action and fault of an application, it also keeps the shortest failure
+ * without it, which may have another cause.
  */
 export function bestOfEachCause<Failure extends FoundFailure>(
   failures: readonly Failure[],
 ): { failure: Failure; rank: number }[] {
   const counts = new Map<string, number>();
-  return failures
-    .toSorted(byLength)
-    .map((failure) => {
-      const cause = causeOf(failure);
-      const rank = counts.get(cause) ?? 0;
-      counts.set(cause, rank + 1);
-      return { failure, rank };
-    })
-    .filter(({ rank }) => rank < FAILURES_PER_CAUSE);
+  const lacked = new Set<string>();
+  return failures.toSorted(byLength).flatMap((failure) => {
+    const cause = causeOf(failure);
+    const rank = counts.get(cause) ?? 0;
+    counts.set(cause, rank + 1);
+    const before = lacked.size;
+    for (const name of failure.lacks ?? []) lacked.add(`${cause}/${name}`);
+    if (lacked.size > before) return { failure, rank: Math.min(rank, 1) };
+    return rank < FAILURES_PER_CAUSE ? { failure, rank } : [];
+  });
 }
 
 /** The order in the report: fewest steps first. Failures with the same steps as an earlier one come last. */

@@ -1,5 +1,6 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
+import { simplifyAppStep } from "../app/steps.ts";
 import { CLOCK_STEPS_MS, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
 import { runTask, type Task, wait } from "../task.ts";
 import { storeValue, valueNumber } from "../values.ts";
@@ -21,6 +22,8 @@ interface ShrinkOptions {
   fields: readonly Field[];
   /** The first region is a server, and stays the first. */
   hasServer?: boolean;
+  /** The names of the actions, if it is an application. */
+  actions?: readonly string[] | undefined;
   /** Whether a recording still fails in the same way. Must always give the same answer. */
   stillFails(recording: Recording): Awaitable<boolean>;
   isOver?: IsOver | undefined;
@@ -46,7 +49,7 @@ export const shrink = (recording: Recording, options: ShrinkOptions): Awaitable<
 function* runPasses(recording: Recording, options: ShrinkOptions): Task<Shrunk> {
   const attempts = new Attempts(options);
   const passes = [removeChunks, simplifyAllAtOnce, simplifySteps, simplifyNames, simplifyRegions, simplifyEnd];
-  const lastPasses = [useEarlierMessages, removePairs];
+  const lastPasses = [useEarlierMessages, removePairs, renumberFresh];
   let current = recording;
   for (let before: Recording | undefined; before !== current && attempts.left > 0; ) {
     before = current;
@@ -64,12 +67,14 @@ class Attempts {
   wasCutShort = false;
   readonly fields: readonly Field[];
   readonly hasServer: boolean;
+  readonly actions: readonly string[];
   private readonly options: ShrinkOptions;
   private readonly answers = new Map<string, boolean>();
 
   constructor(options: ShrinkOptions) {
     this.options = options;
     this.fields = options.fields;
+    this.actions = options.actions ?? [];
     this.hasServer = options.hasServer ?? false;
   }
 
@@ -190,6 +195,24 @@ function* simplifyAllAtOnce(recording: Recording, attempts: Attempts): Task<Reco
   return yield* gatherOperations(simplest, attempts);
 }
 
+/** Tries to call the fresh values of an application v1, v2, and so on. */
+function* renumberFresh(recording: Recording, attempts: Attempts): Task<Recording> {
+  const fresh = recording.steps.flatMap((step) =>
+    step.event === "action" ? step.picks.flatMap((choice) => choice.fresh ?? []) : [],
+  );
+  const rename = (text: string | undefined) =>
+    text?.replaceAll(/\bv\d+(-\d+)?\b/g, (old) => (fresh.includes(old) ? `v${fresh.indexOf(old) + 1}` : "v0"));
+  const steps = recording.steps.map((step) =>
+    step.event === "action"
+      ? {
+          ...step,
+          picks: step.picks.map((choice) => ({ ...choice, name: rename(choice.name), fresh: rename(choice.fresh) })),
+        }
+      : step,
+  );
+  return yield* changed(recording, steps, attempts);
+}
+
 /** Tries to move all operations to one region. This simplifies counterexamples that need many operations. */
 function* gatherOperations(recording: Recording, attempts: Attempts): Task<Recording> {
   const { steps } = recording;
@@ -221,7 +244,7 @@ function* simplifySteps(recording: Recording, attempts: Attempts): Task<Recordin
   for (let at = 0; at < current.steps.length; at++) {
     for (let before: Recording | undefined; before !== current; ) {
       before = current;
-      const candidates = simpler(current, current.steps[at]!).map((step) => ({
+      const candidates = simpler(current, current.steps[at]!, attempts.actions).map((step) => ({
         ...before!,
         steps: before!.steps.with(at, step),
       }));
@@ -232,7 +255,8 @@ function* simplifySteps(recording: Recording, attempts: Attempts): Task<Recordin
 }
 
 /** Simpler forms of a step, the simplest first. */
-function simpler(recording: Recording, step: RecordedStep): RecordedStep[] {
+function simpler(recording: Recording, step: RecordedStep, actions: readonly string[]): RecordedStep[] {
+  if ("id" in step) return simplifyAppStep(step, actions);
   const forms = simplerArguments(recording, step);
   if (!("during" in step) || !step.during) return forms;
   const { during, ...alone } = step;
@@ -295,6 +319,9 @@ function* simplifyNames(recording: Recording, attempts: Attempts): Task<Recordin
   return current;
 }
 
+/** Only the first names of a field are simpler than the others. */
+const SIMPLE_NAMES = 16;
+
 /** @param place where the name stands in a `CellName` */
 function* renameAll(
   recording: Recording,
@@ -307,7 +334,8 @@ function* renameAll(
   const namesOf = ({ cells }: Recording) =>
     new Set(cells.filter(([name]) => name === field).map((cell) => cell[place]));
   for (const name of namesOf(recording)) {
-    const free = domain.slice(0, domain.indexOf(name)).filter((other) => !namesOf(current).has(other));
+    const taken = namesOf(current);
+    const free = domain.slice(0, Math.min(SIMPLE_NAMES, domain.indexOf(name))).filter((other) => !taken.has(other));
     const property = place === 1 ? "key" : "element";
     const renamed = (to: string): Recording => ({
       ...current,

@@ -14,6 +14,10 @@ export const shownBy = (replica: { value(): unknown }): string => {
   }
 };
 
+/** What a message holds. Bytes tell a reader nothing. */
+export const showMessage = (payload: unknown): string =>
+  ArrayBuffer.isView(payload) ? `${payload.byteLength} bytes` : show(payload);
+
 export function describeStep(world: World, kind: EventKind, didSomething: boolean): ConvergeStep {
   const { mail, action } = world;
   const step: ConvergeStep = { kind, region: action.region, text: describeEvent(world, kind, didSomething) };
@@ -25,6 +29,7 @@ export function describeStep(world: World, kind: EventKind, didSomething: boolea
   if (kind === "deliver" || kind === "again" || kind === "lose") step.received = message(action.message);
   if ((kind === "operation" || kind === "deliver") && action.overlap) step.overlaps = true;
   if (kind === "operation" && action.overlap) step.received = message(action.overlap.message);
+  if (step.received) step.content = showMessage(mail.payload[step.received.number]);
   if (kind === "copy") return { ...step, region: action.peer, ...stateOf(world, action.peer) };
   if (kind === "cut" || kind === "heal") step.peer = action.peer;
   if ((kind === "operation" || kind === "deliver" || kind === "again") && action.refusal !== undefined) {

@@ -7,6 +7,8 @@ import { HEARTBEAT } from "../world/heartbeat.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
 
 const heartbeat: Int32Array = workerData;
+// Libraries have many frames of their own above the line of the user.
+Error.stackTraceLimit = 30;
 let clockReads = 0;
 const trueNow = Date.now;
 Date.now = () => {
@@ -25,4 +27,4 @@ function threadId(): number {
   }
 }
 
-new Channel(threadPort(parentPort!), new ReplicaWorker(heartbeat, () => clockReads));
+new Channel(threadPort(parentPort!), new ReplicaWorker(heartbeat, () => clockReads, true));

@@ -1,15 +1,18 @@
 import { closeSync, openSync } from "node:fs";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
-import { messageOf, UsageError } from "../../core/errors.ts";
+import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { unhinderedNowMs } from "../../core/process-state.ts";
 import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
+import { listAppKinds } from "../app/choose.ts";
+import { describeApplication } from "../app/facts.ts";
+import { tryOut } from "../app/try-out.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
-import { POOLS } from "../schedule/pool.ts";
+import { countDeclaredKeys, POOLS } from "../schedule/pool.ts";
 import { EVENT_KINDS, eventCount, Generator, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
 import {
   type Counterexample,
@@ -56,6 +59,10 @@ export interface AdapterFacts {
   warnings: readonly string[];
   /** The kinds of operations of which a warning says that they are refused. */
   knownRefusals: readonly string[];
+  /** Only for an application: the names of its actions, the ids of its replicas, and what it gives no way to test. */
+  actions?: readonly string[];
+  regionIds?: readonly string[];
+  leftOut?: readonly string[];
 }
 
 /**
@@ -65,6 +72,7 @@ export interface AdapterFacts {
 export class ReplicaWorker {
   private readonly heartbeat: Int32Array;
   private readonly clockReads: () => number;
+  private readonly ownsThread: boolean;
   private adapter: PreparedAdapter | undefined;
   private probed = NOTHING_PROBED;
   private plan: DecidedPlan | undefined;
@@ -73,7 +81,8 @@ export class ReplicaWorker {
   private search: Search | undefined;
 
   /** @param clockReads how often the code of this thread has asked for the time of the machine so far */
-  constructor(heartbeat: Int32Array, clockReads: () => number = () => 0) {
+  constructor(heartbeat: Int32Array, clockReads: () => number = () => 0, ownsThread = false) {
+    this.ownsThread = ownsThread;
     this.heartbeat = heartbeat;
     this.clockReads = clockReads;
   }
@@ -84,15 +93,22 @@ export class ReplicaWorker {
    */
   async open(ref: CrdtRef, plan: DecidedPlan, probed = NOTHING_PROBED): Promise<AdapterFacts> {
     this.close();
-    const loaded = await loadAdapter(ref);
-    this.adapter = await prepareAdapter(loaded).catch((error: unknown) => refuseAdapter(ref, error));
+    const loaded = await loadAdapter(ref, this.ownsThread);
+    if (loaded.application) {
+      if (plan.mode !== "fuzz")
+        throw impossible(
+          `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Leave it out.`,
+        );
+      this.adapter = loaded as PreparedAdapter;
+      loaded.application.habits = await tryOut(this.adapter, this.heartbeat);
+    } else this.adapter = await prepareAdapter(loaded).catch((error: unknown) => refuseAdapter(ref, error));
     this.plan = plan;
     if (plan.journal !== undefined) this.journal = new Journal(plan.journal);
     return this.narrow(probed);
   }
 
   probe(): Promise<Probed> {
-    return probeAdapter(this.adapter!, this.heartbeat);
+    return this.adapter!.application ? Promise.resolve(NOTHING_PROBED) : probeAdapter(this.adapter!, this.heartbeat);
   }
 
   /** From now on, schedules leave out what the type does not support. */
@@ -114,6 +130,7 @@ export class ReplicaWorker {
       writesLate: world.writesLate,
       warnings: [...probeWarnings(probed), ...(hlc !== undefined && !world.hasStamps ? [NO_STAMP] : [])],
       knownRefusals: probed.unsupported.filter(({ isRefused }) => isRefused).map(({ kind }) => kind),
+      ...(world.adapter.application && describeApplication(world)),
     };
   }
 
@@ -297,8 +314,9 @@ export class ChunkRunner {
       heartbeat,
       traits,
       coverage: new Coverage(),
+      generator,
     });
-    const kinds = possibleKinds(this.runner.world, copies);
+    const kinds = adapter.application ? listAppKinds(adapter.application) : possibleKinds(this.runner.world, copies);
     const { times, ...often } = LONG[adapter.style];
     const events = Math.min(LONGEST, maxEvents * times);
     const long = { ...often, events, lateDuplicateEvents: Math.min(LONGEST, maxEvents * LATE_DUPLICATE_LENGTH_FACTOR) };
@@ -308,6 +326,7 @@ export class ChunkRunner {
       minEvents,
       maxEvents,
       pools: POOLS,
+      declaredKeys: countDeclaredKeys(adapter),
       kinds,
       regions: regions === undefined ? VARIED_REGIONS : [regions],
       hasServer: this.runner.world.hasServer,
@@ -346,8 +365,14 @@ export class ChunkRunner {
       if (isPromise(failure)) failure = yield* wait(failure);
       if (isLong) this.longMs += performance.now() - beforeMs;
       if (failure !== undefined) {
-        const { oracle, about, event } = failure;
-        found.push({ oracle, about, index, eventsBefore: Math.min(event + 1, eventCount(schedule)) });
+        const { oracle, about, event, lacks } = failure;
+        found.push({
+          oracle,
+          about,
+          index,
+          ...(lacks && { lacks }),
+          eventsBefore: Math.min(event + 1, eventCount(schedule)),
+        });
         if (stopAt?.includes(failure.oracle)) {
           ran++;
           break;
@@ -499,7 +524,7 @@ export function possibleSometimes(world: World): SometimesKey[] {
     vanished: false,
     duplicateLate: world.survivesDuplicates,
     outOfOrder: !causal && !fifo,
-    toFormerLife: sendsState,
+    toFormerLife: sendsState && !world.hasServer,
     gap: !onlyWhole && !causal,
     concurrentWrites: has("register", "map"),
     tie: has("register", "map") && hasClock,

@@ -31,6 +31,20 @@ export const SITUATION = Object.fromEntries(SOMETIMES_KEYS.map((key, index) => [
   Record<SometimesKey, number>
 >;
 
+/** What the subject did. Properties hold only from these counts. */
+export type Unit =
+  | "operations"
+  | "changed values"
+  | "synced changes"
+  | "placed items"
+  | "guarded operations"
+  | "undos"
+  | "collections"
+  | "late joiners"
+  | "skipped joiners"
+  | "synced changes of an only writer"
+  | "exceptions taken for a drift guard";
+
 /** Counts of events and situations over all schedules. They are plain numbers, so the counts of several threads can be added. */
 export class Coverage {
   schedules = 0;
@@ -44,6 +58,20 @@ export class Coverage {
   /** How many operations of each kind were refused. */
   readonly refused = new Float64Array(OPERATION_KINDS.length);
 
+  readonly evidence = new Map<Unit, number>();
+  /** The actions of an application that have run to their end. */
+  readonly actions = new Set<string>();
+  /** The most that one schedule had. */
+  reached = { operations: 0, rows: 0 };
+
+  count(unit: Unit, times = 1): void {
+    if (times > 0) this.evidence.set(unit, (this.evidence.get(unit) ?? 0) + times);
+  }
+
+  reach(what: keyof Coverage["reached"], size: number): void {
+    if (size > this.reached[what]) this.reached[what] = size;
+  }
+
   met(index: number): void {
     this.sometimes[index]!++;
   }
@@ -52,6 +80,10 @@ export class Coverage {
     this.schedules += other.schedules;
     this.deepSchedules += other.deepSchedules;
     this.skipped += other.skipped;
+    for (const [unit, times] of other.evidence) this.count(unit, times);
+    for (const name of other.actions) this.actions.add(name);
+    this.reach("operations", other.reached.operations);
+    this.reach("rows", other.reached.rows);
     this.accepted |= other.accepted;
     for (let index = 0; index < this.refused.length; index++) this.refused[index]! += other.refused[index]!;
     for (let index = 0; index < this.events.length; index++) this.events[index]! += other.events[index]!;
@@ -62,6 +94,9 @@ export class Coverage {
     this.schedules = 0;
     this.deepSchedules = 0;
     this.skipped = 0;
+    this.evidence.clear();
+    this.actions.clear();
+    this.reached = { operations: 0, rows: 0 };
     this.accepted = 0;
     this.refused.fill(0);
     this.events.fill(0);
@@ -93,6 +128,9 @@ export class Coverage {
 
   numbers(): CoverageNumbers {
     return {
+      evidence: [...this.evidence],
+      actions: [...this.actions],
+      reached: { ...this.reached },
       accepted: this.accepted,
       refused: Array.from(this.refused),
       schedules: this.schedules,
@@ -108,6 +146,9 @@ export class Coverage {
 const ENOUGH_REFUSALS = 20;
 
 export interface CoverageNumbers {
+  evidence: readonly [Unit, number][];
+  actions: readonly string[];
+  reached: Coverage["reached"];
   accepted: number;
   refused: readonly number[];
   schedules: number;

@@ -1,4 +1,5 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
+import { GENERATOR } from "../generator.ts";
 import { checkClock } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
 import { checkRights } from "../oracles/rights-and-claims.ts";
@@ -93,7 +94,7 @@ function chooseMessage(world: World, a: number, b: number, c: number): boolean {
   }
   const waiting = region.ownCount - region.broadcast;
   if (waiting === 0) return false;
-  action.operations = 1 + (b % waiting);
+  action.operations = 1 + world.choose(b, waiting);
   return true;
 }
 
@@ -127,7 +128,7 @@ function* sendOperations(world: World, region: Region): Task<boolean> {
 function chooseInFlight(world: World, a: number): boolean {
   const { mail, action } = world;
   const { inFlightCount } = mail;
-  const first = a === NEWEST_MESSAGE ? inFlightCount - 1 : a;
+  const first = a === NEWEST_MESSAGE ? inFlightCount - 1 : world.choose(a, inFlightCount || 1);
   for (let step = 0; step < inFlightCount; step++) {
     action.message = mail.inFlight[(first + step) % inFlightCount]!;
     if (canArrive(world, action.message)) return true;
@@ -157,7 +158,7 @@ function delivered(_: unknown, world: World, region: Region, place: number): tru
   return true;
 }
 
-function overtakes({ mail }: World, place: number): boolean {
+export function overtakes({ mail }: World, place: number): boolean {
   const message = mail.inFlight[place]!;
   for (let earlier = 0; earlier < place; earlier++) {
     const other = mail.inFlight[earlier]!;
@@ -167,9 +168,20 @@ function overtakes({ mail }: World, place: number): boolean {
 }
 
 /** The a-th past message, delivered or lost. */
-function choosePast({ mail, action }: World, a: number): boolean {
+function choosePast(world: World, a: number): boolean {
+  const { mail, action } = world;
   if (mail.pastCount === 0) return false;
-  action.message = mail.past[a % mail.pastCount]!;
+  action.message = mail.past[world.choose(a, mail.pastCount)]!;
+  return !world.fifo || (world.options.generator ?? GENERATOR) < 4 || keepsOrder(world, action.message);
+}
+
+/** In FIFO order, only a duplicate can come after a later message, and a server sends no old answer again. */
+function keepsOrder({ mail, hasServer }: World, message: number): boolean {
+  if (mail.arrivals[message]! > 0 && !(hasServer && mail.from[message] === 0)) return true;
+  for (let later = message + 1; later < mail.count; later++) {
+    if (mail.arrivals[later]! > 0 && mail.from[later] === mail.from[message] && mail.to[later] === mail.to[message])
+      return false;
+  }
   return true;
 }
 
@@ -180,7 +192,7 @@ function deliverAgain(world: World): Awaitable<boolean> {
   // In a shrunk schedule, this may be the first arrival of the message.
   if (placeInFlight(world, message) >= 0) return deliver(world);
   const to = mail.to[message]!;
-  if (!world.reaches(mail.via[message]!, to)) return false;
+  if (message < world.regions[to]!.firstMessage || !world.reaches(mail.via[message]!, to)) return false;
   if (world.causal && !truth.covers(to, mail.needs, message * truth.words)) return false;
   const region = world.regions[to]!;
   action.region = to;
@@ -190,10 +202,12 @@ function deliverAgain(world: World): Awaitable<boolean> {
 }
 
 /** Chooses a message that has arrived, and a third region to which its receiver forwards it. */
-function chooseForwarded({ mail, regions, action }: World, a: number, b: number): boolean {
+function chooseForwarded(world: World, a: number, b: number): boolean {
+  const { mail, regions, action } = world;
   const { pastCount } = mail;
+  const first = world.choose(a, pastCount || 1);
   for (let step = 0; step < pastCount; step++) {
-    const message = mail.past[(a + step) % pastCount]!;
+    const message = mail.past[(first + step) % pastCount]!;
     if (mail.arrivals[message] === 0) continue;
     const via = mail.to[message]!;
     let to = (via + 1 + (b % (regions.length - 1))) % regions.length;
@@ -221,9 +235,10 @@ function* forward(world: World): Task<boolean> {
 }
 
 /** The a-th message in flight. */
-function chooseLost({ mail, action }: World, a: number): boolean {
+function chooseLost(world: World, a: number): boolean {
+  const { mail, action } = world;
   if (mail.inFlightCount === 0) return false;
-  action.message = mail.inFlight[a % mail.inFlightCount]!;
+  action.message = mail.inFlight[world.choose(a, mail.inFlightCount)]!;
   return true;
 }
 
@@ -446,9 +461,7 @@ function* loseEverything(world: World): Task<boolean> {
   if (action.sameId) {
     for (let peer = 0; peer < regions.length; peer++) forgetPeerVersion(world, region.index * regions.length + peer);
   } else {
-    region.earlierIds++;
-    region.session++;
-    forgetLinks(world, region.index);
+    takeNewId(world, region);
   }
   yield* wait(world.create(region));
   return true;
@@ -476,12 +489,22 @@ function* openCopy(world: World): Task<boolean> {
   truth.restore(region.index, truth.knowledgeOf(original.index, adapter.persistsPending !== false));
   if (world.partial && adapter.persistsPending === false) truth.keepOnlyClosed(region.index);
   region.forget();
-  region.earlierIds++;
-  region.session++;
-  forgetLinks(world, region.index);
+  takeNewId(world, region);
   region.replica = yield* wait(adapter.load(saved, world.renew(region), undefined));
   if (checkClock(world, region, "load", false, undefined, undefined)) judge(world, region);
   return true;
+}
+
+function takeNewId(world: World, region: Region): void {
+  const { mail } = world;
+  region.earlierIds++;
+  region.session++;
+  forgetLinks(world, region.index);
+  if (!world.hasServer) return;
+  // An answer goes only to the client that asked.
+  region.firstMessage = mail.count;
+  for (let place = mail.inFlightCount - 1; place >= 0; place--)
+    if (mail.to[mail.inFlight[place]!] === region.index) mail.takeOut(place);
 }
 
 /** The region no longer knows what the others have, and they no longer know what it has. */

@@ -8,6 +8,7 @@ import { unexpectedKey } from "../oracles/views.ts";
 import { isPromise, runTask, type Task, wait } from "../task.ts";
 import { fingerprint, same, show } from "../values.ts";
 import { collect, forgetPeerVersion } from "./events.ts";
+import { watchOwnValue } from "./evidence.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { broadcast, canArrive, isUnchanged, receiveMessage, sendMessage } from "./messages.ts";
 import type { Region } from "./region.ts";
@@ -36,7 +37,8 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
   if ((world.deep && !(yield* judgeLaws(world))) || skipsExchange) return;
   yield* exchange(world, 1);
   if (world.hasServer || world.buffered) yield* exchangeUntilAllKnow(world);
-  if (world.failure !== undefined || !judgeAll(world) || !judgeEnd(world, "after the exchange")) return;
+  if (world.failure !== undefined || !(judgeResult(world) || (yield* judgeAtRest(world)))) return;
+  if (world.blankValue !== undefined) watchOwnValue(world, world.regions[world.action.author]!);
   if (
     stepTierOnly ||
     !judgeUnexpectedKeys(world) ||
@@ -47,8 +49,28 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
   if (!world.deep && world.finishBits >= SECOND_ROUND_BELOW) return;
   remember(world);
   yield* exchange(world, 2);
-  if (world.failure !== undefined || !judgeChanges(world) || !judgeAll(world)) return;
+  if (world.failure !== undefined || !(judgeChanges(world) || (yield* judgeChangesAtRest(world))) || !judgeAll(world))
+    return;
   if (world.deep && world.collects && world.countsTombstones && !world.writesLate) yield* collectAll(world);
+}
+
+const judgeResult = (world: World): boolean => judgeAll(world) && judgeEnd(world, "after the exchange");
+
+/** A merge can itself write, and a server can answer in pages. So what is wrong after the usual rounds counts only if it stays wrong. */
+function* judgeAtRest(world: World): Task<boolean> {
+  if (!world.sendsState) return false;
+  world.failure = undefined;
+  yield* exchangeUntilRest(world);
+  for (const region of world.regions) region.judgeAnew();
+  return world.failure === undefined && judgeResult(world);
+}
+
+/** The second round has changed something. This is a failure only if the changes never end, or end in a wrong value. */
+function* judgeChangesAtRest(world: World): Task<boolean> {
+  if (!(yield* judgeAtRest(world))) return false;
+  remember(world);
+  yield* exchange(world, 2);
+  return world.failure === undefined && judgeChanges(world);
 }
 
 function heal(world: World): void {
@@ -96,7 +118,7 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
     for (const { clock } of world.regions) clock.ms += LATE_ROUND_MS;
     yield* exchange(world, 1);
   }
-  if (world.sendsInParts) yield* exchangeWhileMessagesChange(world);
+  if (world.sendsInParts) yield* exchangeUntilRest(world);
   if (!world.buffered || !world.sendsState) return;
   for (let more = world.regions.length - 1; more > 0 && world.failure === undefined; more--) {
     if (world.truth.isKnownAlike()) return;
@@ -104,19 +126,22 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
   }
 }
 
-/** A part may change no value, such as writes that lose. So progress shows in the messages, and ends when a round repeats the one before. */
-function* exchangeWhileMessagesChange(world: World): Task<void> {
-  const { mail, truth } = world;
-  let before: number | undefined;
+/**
+ * Exchanges until a round repeats an earlier one. A part from a server may change no value, such as writes that lose, so there progress
+ * also shows in the messages. Peers send all that they have, and their messages may differ forever by a timestamp.
+ */
+function* exchangeUntilRest(world: World): Task<void> {
+  const { mail, truth, regions, hasServer } = world;
+  const seen = new Set<number>();
   for (let round = 0; round < mostRoundsInParts(truth.count) && world.failure === undefined; round++) {
     const first = mail.count;
     yield* exchange(world, 1);
-    const sent = fingerprint([
-      mail.payload.slice(first, mail.count),
-      world.regions.map(({ replica }) => replica.value()),
+    const outcome = fingerprint([
+      hasServer && mail.payload.slice(first, mail.count),
+      regions.map(({ replica }) => replica.value()),
     ]);
-    if (sent === before) return;
-    before = sent;
+    if (seen.has(outcome)) return;
+    seen.add(outcome);
   }
 }
 
@@ -258,6 +283,7 @@ function* collectAll(world: World): Task<void> {
     world.finishWatcher?.collected(region);
     if (!judge(world, region)) return;
   }
+  world.coverage.count("collections");
   judgeEnd(world, "after the collection");
 }
 
@@ -300,7 +326,9 @@ function needsVersions({ encodings, stateEncodings, collects, deep }: World, rou
 function* makeFinalMessages(world: World, encoding: number): Task<void> {
   const { regions, finalMessages, encodings } = world;
   const count = regions.length;
-  const forAll = encodings[encoding]!.kind === "full";
+  const isFull = encodings[encoding]!.kind === "full";
+  // A server answers each client by itself.
+  const forAll = isFull && !world.hasServer;
   for (const region of regions) {
     world.action.region = region.index;
     let message = -1;
@@ -314,7 +342,7 @@ function* makeFinalMessages(world: World, encoding: number): Task<void> {
         const sent = sendMessage(world, region, to, encoding, false);
         message = isPromise(sent) ? yield* wait(sent) : sent;
       }
-      if (message < 0 && !forAll && lacksDelta(world, region.index, to))
+      if (message < 0 && !isFull && lacksDelta(world, region.index, to))
         message = yield* wait(postWhole(world, region, to));
       finalMessages[region.index * count + to] = message;
     }

@@ -7,34 +7,34 @@ export class Mailbox {
   readonly payload: unknown[] = [];
   /** The sender's version at the export, for types that have one. */
   readonly version: unknown[] = [];
-  readonly from: Int32Array;
+  from: Int32Array;
   /** `Region.session` of the sender. */
-  readonly fromSession: Int32Array;
-  readonly to: Int32Array;
+  fromSession: Int32Array;
+  to: Int32Array;
   /** The region that sent it last: the original sender, or one that forwarded it. */
-  readonly via: Int32Array;
-  readonly encoding: Int32Array;
+  via: Int32Array;
+  encoding: Int32Array;
   /** The number of the message among those of its sender. A forwarded copy keeps the number of its original. */
-  readonly sequence: Int32Array;
+  sequence: Int32Array;
   /** How often it has arrived. */
-  readonly arrivals: Int32Array;
+  arrivals: Int32Array;
   /** How many messages had reached the receiver before this one arrived for the first time. */
-  readonly firstArrivalAfter: Int32Array;
+  firstArrivalAfter: Int32Array;
   /** The message that this one is a forwarded copy of, else -1. */
-  readonly copyOf: Int32Array;
+  copyOf: Int32Array;
   /** Fingerprint at the export, in schedules that take them. */
-  readonly fingerprint: Float64Array;
+  fingerprint: Float64Array;
   /**
    * Sets of operations, as bit masks. `carried`: surely in the message. `needs`: what the message builds on. `knowledge`: all that the sender
    * may have known. These may be in the message too, because a delta can have more than its receiver lacks.
    */
-  readonly carried: Int32Array;
-  readonly needs: Int32Array;
-  readonly knowledge: Int32Array;
+  carried: Int32Array;
+  needs: Int32Array;
+  knowledge: Int32Array;
   /** Numbers of the messages in flight, and of the past ones (delivered or lost), in order. */
-  readonly inFlight: Int32Array;
+  inFlight: Int32Array;
   inFlightCount = 0;
-  readonly past: Int32Array;
+  past: Int32Array;
   pastCount = 0;
   words = 1;
 
@@ -65,6 +65,7 @@ export class Mailbox {
 
   /** A new message in flight; the caller fills in its masks. Returns its number. */
   post(from: number, fromSession: number, to: number, encoding: number, sequence: number, payload: unknown): number {
+    if (this.count === this.from.length) this.grow();
     const message = this.count++;
     this.payload[message] = payload;
     this.version[message] = undefined;
@@ -79,6 +80,16 @@ export class Mailbox {
     this.copyOf[message] = -1;
     this.inFlight[this.inFlightCount++] = message;
     return message;
+  }
+
+  /** Doubles the capacity. How many messages the final exchange needs is not known in advance. */
+  private grow(): void {
+    for (const [name, column] of Object.entries(this)) {
+      if (!(column instanceof Int32Array || column instanceof Float64Array)) continue;
+      const larger = new (column instanceof Int32Array ? Int32Array : Float64Array)(2 * column.length);
+      larger.set(column);
+      Object.assign(this, { [name]: larger });
+    }
   }
 
   /** Adds a copy of a message, which its receiver forwards to another region. */
@@ -101,6 +112,15 @@ export class Mailbox {
       this.knowledge[message * words + word] = this.knowledge[original * words + word]!;
     }
     return message;
+  }
+
+  /** A refused message is in flight again, at its old place. */
+  putBack(message: number): void {
+    const place = this.past.lastIndexOf(message, this.pastCount - 1);
+    this.past.copyWithin(place, place + 1, this.pastCount--);
+    this.arrivals[message]!--;
+    this.inFlight[this.inFlightCount++] = message;
+    this.inFlight.subarray(0, this.inFlightCount).sort();
   }
 
   /** Removes the message at this index of `inFlight`, because it has arrived or is lost. */

@@ -10,6 +10,7 @@ import { SAME_OPERATION } from "../schedule/schedule.ts";
 import { isPromise, recover, resume, runTask, type Task, wait } from "../task.ts";
 import { fingerprint, same, show, valueNumber } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
+import { watchOwnValue } from "./evidence.ts";
 import type { Region } from "./region.ts";
 import { applyUndo, judgeReturn, noteUndoable } from "./undo.ts";
 import type { World } from "./world.ts";
@@ -21,7 +22,7 @@ export function chooseOperation(world: World, a: number, b: number, c: number): 
   if (b === SAME_OPERATION) return chooseSameOperation(world, region, c);
   action.region = region.index;
   action.author = region.index;
-  action.template = pool.templates[b % pool.templates.length]!;
+  action.template = pool.templates[world.choose(b, pool.templates.length)]!;
   action.operation = makeOperation(world, region, action.template, c);
   return action.operation !== undefined;
 }
@@ -65,6 +66,7 @@ export function performOperation(world: World): Awaitable<boolean> {
   const operation = action.operation!;
   if (operation.kind === "undo") return runTask(performUndo(world, region, operation));
   const { cell } = action.template!;
+  if (cell === undefined) watchOwnValue(world, region);
   const erased = operation.kind === "erase" && operation.value === undefined && cell !== undefined;
   const item = erased ? shownItems(region, cell)[operation.index] : operation.value;
   const replaced = replacedBy(world, region, cell, operation.kind, item);
@@ -109,6 +111,7 @@ function applied(
   }
   if (world.learnedPairs.length > 0 && !learnAfter(world, region)) return true;
   if (!judge(world, region)) return true;
+  if (cell === undefined) watchOwnValue(world, region);
   if (cell?.group.field.type === "list" && operation.kind !== "erase") {
     if (!judgePlace(world, region, cell, operation)) return true;
     if (operation.kind === "insert") noteTyped(world, region, cell, number, operation.index);
@@ -331,7 +334,7 @@ function makeOperation(
   if (kind === "undo") return operation(world, kind, "", "", undefined, "", 0, 0, "");
   if (cell === undefined) {
     const values = own!.arguments ?? [undefined];
-    return operation(world, kind, own!.name, "", values[choice % values.length], "", 0, 0, "");
+    return operation(world, kind, own!.name, "", values[world.choose(choice, values.length)], "", 0, 0, "");
   }
   const { field, key } = cell.group;
   const { element } = cell;
@@ -343,11 +346,21 @@ function makeOperation(
     case "increment":
       return operation(world, kind, field.name, key, undefined, element, chooseDelta(world, cell, choice), 0, "");
     case "decrement":
-      return operation(world, kind, field.name, key, undefined, element, 1 + (choice % 3), 0, "");
+      return operation(world, kind, field.name, key, undefined, element, chooseAmount(world, cell, choice), 0, "");
     case "transfer": {
       // A region sometimes transfers rights to itself. This must change nothing.
       const to = (region.index + 1 + ((choice >>> 2) % world.regions.length)) % world.regions.length;
-      return operation(world, kind, field.name, key, undefined, element, 1 + (choice % 3), 0, world.regions[to]!.id);
+      return operation(
+        world,
+        kind,
+        field.name,
+        key,
+        undefined,
+        element,
+        chooseAmount(world, cell, choice),
+        0,
+        world.regions[to]!.id,
+      );
     }
     case "insert": {
       if (field.type === "tree") return operationOnTree(world, region, cell, kind, choice);
@@ -358,15 +371,15 @@ function makeOperation(
       if (field.type === "tree") return operationOnTree(world, region, cell, kind, choice);
       const items = shownItems(region, cell);
       if (items.length < 2) return undefined;
-      const item = items[choice % items.length];
-      return operation(world, kind, field.name, key, item, element, 0, (choice >>> 4) % items.length, "");
+      const item = items[world.choose(choice, items.length)];
+      return operation(world, kind, field.name, key, item, element, 0, world.choose(choice >>> 4, items.length), "");
     }
     case "erase": {
       if (field.type === "tree") return operationOnTree(world, region, cell, kind, choice);
       const { length } = shownItems(region, cell);
       return length === 0
         ? undefined
-        : operation(world, kind, field.name, key, undefined, element, 0, choice % length, "");
+        : operation(world, kind, field.name, key, undefined, element, 0, world.choose(choice, length), "");
     }
     default:
       return operation(world, kind, field.name, key, undefined, element, 0, 0, "");
@@ -377,12 +390,12 @@ const shownItems = (region: Region, cell: Cell): readonly unknown[] =>
   asItems(readView(region.view ?? region.replica.value(), cell.group)) ?? [];
 
 /** People mostly continue where they typed last. So half of the items go directly after or before the last item that this region typed. */
-function chooseIndex({ typed }: World, region: Region, cell: Cell, choice: number): number {
+function chooseIndex(world: World, region: Region, cell: Cell, choice: number): number {
   const items = shownItems(region, cell);
   const way = choice >>> 6;
-  const last = way < 2 ? undefined : typed.findLast((each) => each.cell === cell && each.author === region.id);
+  const last = way < 2 ? undefined : world.typed.findLast((each) => each.cell === cell && each.author === region.id);
   const place = last === undefined ? -1 : items.indexOf(last.item);
-  return place < 0 ? choice % (items.length + 1) : place + (way === 2 ? 1 : 0);
+  return place < 0 ? world.choose(choice, items.length + 1) : place + (way === 2 ? 1 : 0);
 }
 
 const shownParents = (region: Region, cell: Cell): ReadonlyMap<string, string> =>
@@ -405,9 +418,9 @@ function operationOnTree(
   // Most moves use the same few nodes, because a cycle needs concurrent moves of related nodes.
   const nodes = [...parents.keys()].slice(0, kind === "move" && choice < 192 ? 3 : undefined);
   if (kind !== "insert" && nodes.length === 0) return undefined;
-  const node = kind === "insert" ? freshValue(world, cell) : nodes[choice % nodes.length];
+  const node = kind === "insert" ? freshValue(world, cell) : nodes[world.choose(choice, nodes.length)];
   const places = ["", ...nodes.filter((each) => canHaveParent(String(node), each, parents))];
-  const parent = kind === "erase" ? "" : places[(choice >>> 3) % places.length];
+  const parent = kind === "erase" ? "" : places[world.choose(choice >>> 3, places.length)];
   return operation(world, kind, field.name, key, node, "", 0, 0, "", parent);
 }
 
@@ -436,7 +449,7 @@ function chooseValue(world: World, region: Region, cell: Cell, choice: number): 
   if (world.options.arguments === "unit" || choice % 4 !== 3) return freshValue(world, cell);
   // With undo, most values are fresh, so that a restored value identifies its write. The other writes repeat the present value.
   if (world.pool.hasUndo) return valueInForce(world, region, cell) ?? freshValue(world, cell);
-  const value = special.length === 0 ? NEW_VALUE : special[(choice >>> 2) % special.length];
+  const value = special.length === 0 ? NEW_VALUE : special[world.choose(choice >>> 2, special.length)];
   return value === NEW_VALUE ? freshValue(world, cell) : value;
 }
 
@@ -449,6 +462,12 @@ const valueInForce = (world: World, region: Region, cell: Cell): unknown =>
 function freshValue(world: World, cell: Cell): unknown {
   const { field } = cell.group;
   return valueNumber(field, world.freshValues++);
+}
+
+/** What is taken from a bounded counter. Small amounts would never use up a large stock. */
+function chooseAmount(world: World, { group: { field } }: Cell, choice: number): number {
+  const stock = world.wide && field.type === "bounded-counter" ? (field.initial ?? 0) : 0;
+  return 1 + world.choose(choice, Math.max(3, Math.ceil(stock / 2)));
 }
 
 function chooseDelta(world: World, cell: Cell, choice: number): number {

@@ -2,6 +2,7 @@ import { z } from "zod";
 import type { Loss } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_VALUES, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
 import { UsageError } from "../../core/errors.ts";
+import { appStepSchemas } from "../app/steps.ts";
 import type { OperationTemplate } from "../schedule/pool.ts";
 import { type EventKind, KIND } from "../schedule/schedule.ts";
 import { type Task, wait } from "../task.ts";
@@ -79,6 +80,7 @@ const recordedStepSchema = z.discriminatedUnion("event", [
   step("backup", { region }),
   step("restore", { region }),
   step("copy", { region, to: region }),
+  ...appStepSchemas,
 ]);
 
 export type RecordedStep = z.infer<typeof recordedStepSchema>;
@@ -199,6 +201,7 @@ export class RecordedSteps {
     const step = this.steps[this.count]!;
     const { world, messages } = this;
     const { action } = world;
+    if ("id" in step) this.refuse("it is a step of defineReplicas, and the file has an adapter");
     const isRecalled = this.recall(step);
     action.overlap = isRecalled ? this.recallOverlap(step) : undefined;
     const did = isRecalled && (yield* wait(EVENTS[KIND[step.event]]!.perform(world)));

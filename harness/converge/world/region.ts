@@ -107,6 +107,8 @@ export class Region {
   earlierIds = 0;
   /** How often the region has forgotten something. A message from an earlier session does not show what the region knows now. */
   session = 0;
+  /** The messages before this number were sent to an earlier id. */
+  firstMessage = 0;
   /** Its last backup. */
   backup: Backup | undefined;
   /** The value that it showed last. */
@@ -148,6 +150,7 @@ export class Region {
     this.clock.ms = startMs;
     this.earlierIds = 0;
     this.session = 0;
+    this.firstMessage = 0;
     this.sent = 0;
     this.received = 0;
     this.restartedAt = -1;

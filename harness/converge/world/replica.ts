@@ -8,6 +8,7 @@ import type {
   ReplicaContext,
 } from "../../contracts/crdt-adapter.ts";
 import { UsageError } from "../../core/errors.ts";
+import type { Application } from "../app/application.ts";
 import { show } from "../values.ts";
 
 /** The functions without arguments that only read a replica. */
@@ -23,7 +24,11 @@ export interface PreparedReplica extends Omit<AsyncReplica, Reader | "fork">, Pi
 }
 
 /** An adapter with its defaults filled in. */
-export type LoadedAdapter = AsyncCrdtAdapter & Pick<CrdtAdapter, "style" | "encodings">;
+export type LoadedAdapter = AsyncCrdtAdapter &
+  Pick<CrdtAdapter, "style" | "encodings"> & {
+    /** Only for a file of `defineReplicas`. */
+    application?: Application;
+  };
 
 /** An adapter as the world runs it. Every synchronous adapter is one, and `prepareAdapter` makes one of the others. */
 export interface PreparedAdapter extends Omit<LoadedAdapter, "create" | "load"> {

@@ -1,27 +1,29 @@
 import { setImmediate } from "node:timers/promises";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
-import { messageOf } from "../../core/errors.ts";
+import { Random } from "../../core/random-stream.ts";
 import { StorageError } from "../../core/storage-error.ts";
+import { listUnused } from "../app/facts.ts";
+import { type AppWatcher, runAppSchedule } from "../app/run-schedule.ts";
+import type { Scene } from "../app/scene.ts";
 import { reloadRegion } from "../oracles/end-oracles.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
-import { type Pool, poolOfCells } from "../schedule/pool.ts";
+import { makeWidePool, type Pool, poolOfCells } from "../schedule/pool.ts";
 import { eventCount, HEAD, HEADER, KIND, START_IN_1970_MS, START_MS, STRIDE } from "../schedule/schedule.ts";
 import { isPromise, runTask, type Task, wait } from "../task.ts";
 import { EVENTS } from "./events.ts";
+import { countEvidence } from "./evidence.ts";
+import { failByException } from "./exception.ts";
 import { finish } from "./finish.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { RecordedSteps, type Recording, StaleStep } from "./recorded-steps.ts";
 import { AsyncAdapterError, type PreparedAdapter } from "./replica.ts";
 import { type Failure, type FinishWatcher, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
 
-export interface Watcher {
-  /** Before an event runs. */
-  before?(event: number): void;
-  /** After it ran. */
+export interface Watcher extends AppWatcher {
+  /** After an event ran. */
   after?(event: number, didSomething: boolean): void;
   readonly finish?: FinishWatcher;
-  /** Only the events, without the final exchange. */
-  readonly skipsFinish?: boolean;
+
   /** Ends the schedule after the laws, before the final exchange. */
   readonly skipsExchange?: boolean;
 }
@@ -37,6 +39,8 @@ interface RunnerOptions extends WorldOptions {
 export class Runner {
   readonly world: World;
   readonly allOracles: boolean;
+  /** For an application: how its last schedule ended. */
+  scene: Scene | undefined;
   private readonly options: RunnerOptions;
   private readonly stepTierOnly: boolean;
   /** The setup of the running schedule. All schedules reuse this object. */
@@ -69,10 +73,13 @@ export class Runner {
    */
   run(schedule: Int32Array, deep: boolean, watcher?: Watcher, endMs?: number): Awaitable<Failure | undefined> {
     const { world, setup } = this;
-    setup.pool = world.poolNumber(schedule[HEAD.pool]!);
+    const pool = schedule[HEAD.pool]!;
+    setup.wide = pool < 0 ? new Random().seed(schedule[HEAD.random]!, schedule[HEAD.finish]!) : undefined;
+    setup.pool = setup.wide ? makeWidePool(world.adapter, -pool, setup.wide) : world.poolNumber(pool);
     setup.finishBits = schedule[HEAD.finish]!;
     setup.randomSeed = schedule[HEAD.random]!;
     setup.startMs = START_MS;
+    if (world.adapter.application) return this.runApplication(schedule, watcher, endMs);
     let operations = 0;
     for (let at = HEADER; at < schedule.length; at += STRIDE) if (schedule[at] === KIND.operation) operations++;
     return this.start(this.runEvents(schedule, operations, eventCount(schedule), deep, watcher, endMs));
@@ -96,8 +103,29 @@ export class Runner {
     const { world } = this;
     if (this.replayed?.cells !== cells) this.replayed = { cells, pool: poolOfCells(world.adapter, cells) };
     this.setup = { pool: this.replayed.pool, finishBits: finish, randomSeed: random, startMs };
+    if (world.adapter.application) return this.runApplication(steps, watcher);
     const operations = steps.filter(({ event }) => event === "operation").length;
     return this.start(this.runEvents(new RecordedSteps(world, steps), operations, steps.length, deep, watcher));
+  }
+
+  private async runApplication(
+    source: Int32Array | Recording["steps"],
+    watcher: Watcher | undefined,
+    endMs?: number,
+  ): Promise<Failure | undefined> {
+    const { world } = this;
+    const { coverage, heartbeat } = world;
+    heartbeat[HEARTBEAT.event] = 0;
+    world.begin(this.setup, 0, false);
+    const scene = await runAppSchedule(world, source, watcher, endMs);
+    this.scene = scene;
+    if (world.failure) world.failure.lacks = listUnused(scene);
+    else if (scene.wasCutShort) return undefined;
+    coverage.schedules++;
+    coverage.count("operations", scene.actions);
+    coverage.count("changed values", world.hasChanged ? scene.changes : 0);
+    coverage.reach("operations", scene.actions);
+    return world.failure;
   }
 
   private start(schedule: Task<Failure | undefined>): Awaitable<Failure | undefined> {
@@ -166,12 +194,10 @@ export class Runner {
       // The journal could not be written, or nothing can be judged. This is no failure of the schedule.
       if (thrown instanceof StorageError || thrown instanceof AsyncAdapterError || thrown instanceof StaleStep)
         throw thrown;
-      const actual = describe(thrown);
-      // Numbers in a message differ from schedule to schedule.
-      world.fail("CRASH", world.action.region, "no exception", actual, actual.replaceAll(/\d+/g, "#").slice(0, 100));
-      if (world.failure !== undefined) world.failure.thrown = true;
+      failByException(world, world.action.region, thrown);
     }
     world.coverage.schedules++;
+    countEvidence(world);
     if (world.deep) world.coverage.deepSchedules++;
     return world.failure;
   }
@@ -190,10 +216,4 @@ export class Runner {
       if (wrong !== undefined) world.fail(oracle.name, region, oracle.summary, wrong);
     }
   }
-}
-
-/** Leaves out the stack, so that the text is the same on every machine. */
-function describe(thrown: unknown): string {
-  const name = thrown instanceof Error ? thrown.name : typeof thrown;
-  return `threw ${name}: ${messageOf(thrown)}`;
 }

@@ -9,6 +9,7 @@ import type {
 import type { Field, Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
+import type { Random } from "../../core/random-stream.ts";
 import { type Cell, makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import { isPromise, resume, type Task } from "../task.ts";
@@ -36,6 +37,8 @@ export interface WorldOptions {
    */
   heartbeat?: Int32Array | undefined;
   traits?: Traits | undefined;
+  /** See `GENERATOR`. Default: the current one. */
+  generator?: number | undefined;
 }
 
 /** What a type was seen to do before the search, although it does not declare it. Counterexamples keep this, to be judged the same way again. */
@@ -64,6 +67,8 @@ export interface ScheduleSetup {
   finishBits: number;
   /** Seed of `context.random`. */
   randomSeed: number;
+  /** Only for a wide schedule: see `World.choose`. */
+  wide?: Random | undefined;
   /** Where the wall clocks start. */
   startMs: number;
 }
@@ -76,7 +81,7 @@ export class World implements ScheduleEnvironment {
   readonly adapter: PreparedAdapter;
   readonly options: WorldOptions;
   readonly regions: readonly Region[];
-  readonly truth: Truth;
+  truth: Truth;
   readonly mail: Mailbox;
   readonly lists: ListOrder | undefined;
   readonly coverage: Coverage;
@@ -123,6 +128,12 @@ export class World implements ScheduleEnvironment {
   readonly ownOracles: boolean;
 
   pool!: Pool;
+  /** The random numbers of a wide schedule. */
+  wide: Random | undefined;
+  /** An operation of this schedule has changed what its replica shows. */
+  hasChanged = false;
+  /** The fingerprint of a value before the first operation, for a type whose values no field describes. */
+  blankValue: number | undefined;
   /** This schedule also runs the slow checks: fingerprints of messages, and the laws of a merge. */
   deep = false;
   /** True: the value is checked after each message. In the final exchange it is checked once, after all messages. */
@@ -228,18 +239,13 @@ export class World implements ScheduleEnvironment {
     this.regions = ids.map((_, index) => new Region(index, ids, genesis, maxWords * 32, adapter.fields.length));
     // Operations that only this adapter has are counted in one more cell.
     this.truth = new Truth(regions, maxEvents, cells + 1, adapter.fields.length + 1);
-    const posts = this.sendsOperations ? regions - 1 : 1;
-    const rounds = (this.writesLate ? MAX_LATE_ROUNDS : SERVER_ROUNDS) + (this.buffered ? regions : 1);
-    // In the final exchange of a causal network, each operation may go by itself.
-    const sends = this.causal && this.sendsOperations ? 3 : 1;
-    const inParts = this.sendsInParts ? mostRoundsInParts(maxEvents) * 2 * regions : 0;
-    this.mail = new Mailbox(sends * maxEvents * posts + 2 * rounds * regions * regions + inParts, maxWords);
+    this.mail = new Mailbox(maxEvents + 4 * regions * regions, maxWords);
     this.lists = adapter.fields.some(({ type }) => type === "list") ? new ListOrder(maxEvents) : undefined;
     this.cut = new Uint8Array(regions * regions);
     this.peerVersion = new Array(regions * regions).fill(undefined);
     this.peerSequence = new Int32Array(regions * regions);
     this.peerKnown = new Int32Array(regions * regions * maxWords);
-    const probe = adapter.sample ?? this.probe();
+    const probe: Partial<AsyncReplica> = adapter.application ? {} : (adapter.sample ?? this.probe());
     this.usesVersions = probe.version !== undefined;
     this.hasStamps = adapter.hlc !== undefined && probe.stamp !== undefined;
     this.collects = probe.collect !== undefined;
@@ -271,8 +277,13 @@ export class World implements ScheduleEnvironment {
    * Resets everything. The regions have no replicas yet.
    * @param operations the schedule has at most this many
    */
-  begin({ pool, finishBits, randomSeed, startMs }: ScheduleSetup, operations: number, deep: boolean): void {
+  begin({ pool, finishBits, randomSeed, startMs, wide }: ScheduleSetup, operations: number, deep: boolean): void {
     this.pool = pool;
+    this.wide = wide;
+    this.hasChanged = false;
+    this.blankValue = undefined;
+    if (pool.cells.length >= this.truth.cells)
+      this.truth = new Truth(this.regions.length, this.options.maxEvents, pool.cells.length + 1, this.truth.fields);
     this.finishBits = finishBits;
     this.randomSeed = randomSeed;
     this.startMs = startMs;
@@ -307,6 +318,11 @@ export class World implements ScheduleEnvironment {
     if (this.learnedPairs.length > 0) this.learnedPairs.length = 0;
     if (this.typed.length > 0) this.typed.length = 0;
     for (const region of this.regions) region.begin(startMs);
+  }
+
+  /** One of `count` choices. The few bits of an event reach only the first ones, so a wide schedule draws from all. */
+  choose(bits: number, count: number): number {
+    return this.wide === undefined ? bits % count : this.wide.below(count);
   }
 
   /** Makes an empty replica for a region, with its present id. */
@@ -435,6 +451,10 @@ export interface Failure {
   about: string | undefined;
   /** A replica threw. */
   thrown: boolean;
+  /** The file and line of the exception. */
+  place?: string | undefined;
+  /** For an application: the actions and faults that the schedule has not had. */
+  lacks?: string[];
 }
 
 /** The arguments and the outcome of the running event. All events reuse this object. Each kind reads only its own properties. */

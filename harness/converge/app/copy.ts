@@ -1,0 +1,56 @@
+// `structuredClone` would drop the methods of an application's classes, refuse the proxies of libraries, and take longer than most steps.
+
+/** From this depth on, objects are remembered to find cycles. Doing that for all would double the time. */
+const SHALLOW = 32;
+
+/** A deep copy. Objects of classes keep their methods. */
+export const copyMessage = (value: unknown): unknown => copy(value, false, 0, undefined);
+
+/** A deep copy, in which an object of a class stands as its `toJSON()`, as the rows and maps of libraries do. */
+export const copyView = (value: unknown): unknown => copy(value, true, 0, undefined);
+
+function copy(value: unknown, usesJson: boolean, depth: number, above: Set<unknown> | undefined): unknown {
+  if (typeof value !== "object" || value === null) return usesJson && typeof value === "function" ? undefined : value;
+  if (depth < SHALLOW) return copyObject(value, usesJson, depth + 1, undefined);
+  const path = above ?? new Set();
+  if (path.has(value))
+    throw new TypeError("the value refers to itself. A view, a message and a save must be plain data");
+  const copied = copyObject(value, usesJson, depth + 1, path.add(value));
+  path.delete(value);
+  return copied;
+}
+
+function copyObject(value: object, usesJson: boolean, depth: number, above: Set<unknown> | undefined): unknown {
+  const inner = (item: unknown) => copy(item, usesJson, depth, above);
+  if (Array.isArray(value)) return value.map(inner);
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype !== Object.prototype) {
+    if (value instanceof Map) return new Map(Array.from(value, ([key, item]) => [inner(key), inner(item)]));
+    if (value instanceof Set) return new Set(Array.from(value, inner));
+    if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value);
+    if (ArrayBuffer.isView(value) || BUILT_IN.some((type) => value instanceof type)) return structuredClone(value);
+    if (usesJson && "toJSON" in value && typeof value.toJSON === "function") return inner(value.toJSON());
+  }
+  // The spread also keeps a key `__proto__`.
+  const copied: Record<string, unknown> = { ...value };
+  for (const key in copied) copied[key] = inner(copied[key]);
+  return prototype === Object.prototype ? copied : Object.setPrototypeOf(copied, prototype);
+}
+
+const BUILT_IN = [Date, RegExp, Error, ArrayBuffer, Blob];
+
+/** The texts, numbers and other simple values within a view, and its keys. */
+export function listLeaves(value: unknown, leaves: unknown[] = []): unknown[] {
+  if (typeof value !== "object" || value === null) leaves.push(value);
+  else
+    for (const item of Symbol.iterator in value ? (value as Iterable<unknown>) : Object.entries(value))
+      listLeaves(item, leaves);
+  return leaves;
+}
+
+/** The length of the largest list, map or object within a view. */
+export function countRows(value: unknown): number {
+  if (typeof value !== "object" || value === null) return 0;
+  const items = value instanceof Map || value instanceof Set ? [...value.values()] : Object.values(value);
+  return items.reduce<number>((most, item) => Math.max(most, countRows(item)), items.length);
+}

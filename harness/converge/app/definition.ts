@@ -1,0 +1,150 @@
+import { readFileSync } from "node:fs";
+import { relative } from "node:path";
+import { z } from "zod";
+import type { ReplicasDefinition } from "../../contracts/replicas.ts";
+import { nearestName } from "../../core/config/nearest.ts";
+import { UsageError } from "../../core/errors.ts";
+import { show } from "../values.ts";
+import type { LoadedAdapter } from "../world/replica.ts";
+import { loadTransfer } from "./transfers.ts";
+
+export const functionSchema = z.custom<(...args: never[]) => unknown>(
+  (value) => typeof value === "function",
+  "must be a function",
+);
+export const networkSchema = z.strictObject({
+  order: z.enum(["none", "fifo", "causal"]).optional(),
+  survivesDuplicates: z.boolean().optional(),
+  survivesLoss: z.boolean().optional(),
+});
+
+const optional = functionSchema.optional();
+const definitionSchema = z.object({
+  create: functionSchema,
+  actions: z
+    .record(z.string(), functionSchema, "must be an object of functions")
+    .refine((actions) => Object.keys(actions).length > 0, "needs at least one action"),
+  view: functionSchema,
+  check: optional,
+  yjs: optional,
+  automerge: optional,
+  loro: optional,
+  state: optional,
+  merge: optional,
+  receive: optional,
+  server: optional,
+  sync: optional,
+  save: optional,
+  load: optional,
+  close: optional,
+  network: networkSchema.optional(),
+  maxClockSkewMs: z.number().nonnegative().optional(),
+  syncChangesView: z.boolean().optional(),
+});
+
+/** The error for a mistake in the user's file, with the line on which the member stands. */
+export function describeMistake(
+  path: string,
+  member: string,
+  problem: string,
+  place = locateMember(path, member),
+): UsageError {
+  return new UsageError(`${place}: ${problem}`, { code: "BAD_ADAPTER" });
+}
+
+function locateMember(path: string, member: string): string {
+  const lines = readFileSync(path, "utf8").split("\n");
+  const start = Math.max(
+    0,
+    lines.findIndex((line) => /defineReplicas\s*[(<]/.test(line)),
+  );
+  const pattern = new RegExp(`(^|[\\s{,"'])${member.replaceAll(/\W/g, ".")}["']?\\s*[:(,]`);
+  const found = lines.findIndex((line, at) => at >= start && pattern.test(line));
+  return `${relative(process.cwd(), path)}:${Math.max(start, found) + 1}`;
+}
+
+type Problem = [member: string, problem: string];
+
+function findShapeProblem(given: unknown): Problem | undefined {
+  if (typeof given !== "object" || given === null)
+    return ["defineReplicas", `defineReplicas needs an object with create, actions and view, and got ${show(given)}.`];
+  const known = Object.keys(definitionSchema.shape);
+  const unknown = Object.keys(given).find((key) => !known.includes(key));
+  if (unknown !== undefined) {
+    const nearest = nearestName(unknown, known);
+    return [
+      unknown,
+      `defineReplicas has no member "${unknown}". ${nearest ? `Did you mean "${nearest}"?` : `It has ${known.join(", ")}.`}`,
+    ];
+  }
+  const [issue] = definitionSchema.safeParse(given).error?.issues ?? [];
+  if (issue === undefined) return undefined;
+  const value = issue.path.reduce<unknown>((part, key) => Object(part)[key], given);
+  const name = issue.path.join(".");
+  return [
+    String(issue.path.at(-1)),
+    value === undefined ? `\`${name}\` is missing.` : `\`${name}\` is ${show(value)}: ${issue.message}.`,
+  ];
+}
+
+const PARTNERS = [
+  ["state", "merge"],
+  ["merge", "state"],
+  ["save", "load"],
+  ["load", "save"],
+] as const;
+
+function findWayProblem(definition: ReplicasDefinition): Problem | undefined {
+  for (const [member, partner] of PARTNERS) {
+    if (definition[member] && !definition[partner]) return [member, `\`${member}\` needs \`${partner}\` beside it.`];
+  }
+  // A server may also send messages.
+  const own = definition.server ? "server" : "receive";
+  const [way, other] = (["yjs", "automerge", "loro", "state", own] as const).filter((member) => definition[member]);
+  if (way === undefined)
+    return [
+      "sync",
+      "The replicas have no way to sync. Add `yjs`, `automerge` or `loro`; `state` and `merge`; `receive`; or `server` and `sync`.",
+    ];
+  if (other !== undefined) return [other, `\`${way}\` and \`${other}\` are two ways to sync. Keep one.`];
+  return definition.sync && way !== own
+    ? ["sync", `With \`${way}\`, Holdfast syncs the replicas itself. Leave out \`sync\`.`]
+    : undefined;
+}
+
+/**
+ * Makes the adapter of an application. It tells the world about the network and the server. The replicas themselves are made by `Devices`.
+ * @throws UsageError with the line of the mistake
+ */
+export async function adaptApplication(
+  given: unknown,
+  { name, path }: { name: string; path: string },
+): Promise<LoadedAdapter> {
+  const definition = given as ReplicasDefinition;
+  const problem = findShapeProblem(given) ?? findWayProblem(definition);
+  if (problem) throw describeMistake(path, ...problem);
+  const { network = {}, sync, server } = definition;
+  const refuse = (): never => {
+    throw new UsageError(
+      `${name} uses defineReplicas, and these steps are those of an adapter. Search again with harness converge.`,
+      { code: "STALE_COUNTEREXAMPLE" },
+    );
+  };
+  return {
+    name,
+    style: "mutable",
+    fields: [],
+    encodings: [{ name: "message", kind: "full" }],
+    network,
+    server: server !== undefined,
+    create: refuse,
+    load: refuse,
+    application: {
+      path,
+      definition,
+      actions: Object.keys(definition.actions),
+      transfer: await loadTransfer(definition, path),
+      losesMessages: network.survivesLoss ?? sync !== undefined,
+    },
+  };
+}

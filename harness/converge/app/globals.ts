@@ -1,0 +1,73 @@
+// Gives the code of replicas the simulation's clocks, timers and random numbers. All other code of the thread keeps the real ones.
+import crypto from "node:crypto";
+import { syncBuiltinESMExports } from "node:module";
+import timers from "node:timers";
+import timersPromises from "node:timers/promises";
+import { makeHrtime, replaceDate, replaceRandomNumbers } from "../../simulation/replace-globals.ts";
+import { replaceTimers } from "../../simulation/replace-timers.ts";
+import { digest } from "../../simulation/web-crypto.ts";
+import { runningReplica } from "./time.ts";
+
+let isShared = false;
+
+/** Call it before the application loads, since libraries keep the functions that they find. */
+export function shareGlobals(): void {
+  if (isShared) return;
+  isShared = true;
+  const realNow = Date.now;
+  replaceDate(() => runningReplica()?.wallMs() ?? realNow());
+  Object.defineProperty(Date, "name", { value: "Date" });
+  const { webcrypto } = crypto;
+  const owners = [
+    globalThis,
+    timers,
+    timersPromises,
+    AbortSignal,
+    Math,
+    crypto,
+    webcrypto,
+    webcrypto.subtle,
+    performance,
+    process,
+  ];
+  const originals = owners.map((owner) =>
+    Object.create(Object.getPrototypeOf(owner), Object.getOwnPropertyDescriptors(owner)),
+  );
+  replaceTimers();
+  replaceRandomNumbers();
+  replaceWebCrypto();
+  Object.defineProperty(performance, "now", { configurable: true, value: () => runningReplica()!.time.nowMs });
+  process.hrtime = makeHrtime(() => runningReplica()!.time.nowNs);
+  for (const [at, owner] of owners.entries()) switchReplaced(owner, originals[at]);
+  syncBuiltinESMExports();
+}
+
+/** Web Crypto works on other threads, for which virtual time must wait. */
+function replaceWebCrypto(): void {
+  const { subtle } = crypto.webcrypto;
+  for (const [name, real] of Object.entries<() => Promise<unknown>>(Object.getPrototypeOf(subtle))) {
+    const awaited = (...args: unknown[]) => runningReplica()!.time.awaitRealWork(Reflect.apply(real, subtle, args));
+    Object.assign(subtle, { [name]: name === "digest" ? digest : awaited });
+  }
+}
+
+/** Makes a switch of each member that is no longer the original one. */
+function switchReplaced(owner: object, original: Record<string, unknown>): void {
+  for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(owner))) {
+    if (Object(value) !== value || value === original[name]) continue;
+    Object.defineProperty(owner, name, {
+      configurable: true,
+      writable: true,
+      value: makeSwitch(original[name], value, owner),
+    });
+  }
+}
+
+function makeSwitch(real: unknown, virtual: object, owner: unknown): object {
+  const call = (...args: unknown[]) => Reflect.apply((runningReplica() ? virtual : real) as () => unknown, owner, args);
+  const both = typeof virtual === "function" ? call : {};
+  // These are members such as `hrtime.bigint` and `scheduler.wait`.
+  for (const key of [...Object.keys(virtual), ...Object.getOwnPropertySymbols(virtual)])
+    Reflect.set(both, key, makeSwitch(Object(real)[key], Reflect.get(virtual, key), real));
+  return both;
+}

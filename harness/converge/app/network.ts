@@ -1,0 +1,120 @@
+// What an application sends, in the mailbox of the world.
+import { show } from "../values.ts";
+import { canArrive } from "../world/messages.ts";
+import { REGION_IDS } from "../world/region.ts";
+import type { World } from "../world/world.ts";
+import type { MessageName } from "./steps.ts";
+
+/** A call of `api`. */
+export interface Request {
+  /** The way to the method: `["notes", "push"]`. */
+  path: readonly string[];
+  /** Gives the caller its result. Undefined: it has got one, or has restarted. */
+  settle: ((isError: boolean, result: unknown) => void) | undefined;
+}
+
+export interface Letter {
+  kind: "state" | "message" | "request" | "answer" | "error";
+  body: unknown;
+  request?: Request | undefined;
+  /** What a step shows in place of `body`. */
+  shown?: unknown;
+}
+
+interface Envelope extends Letter {
+  sentIn: number;
+  /** In a causal network, by sender: the last message that this one may depend on. */
+  causes: readonly number[];
+}
+
+/** The caller of `api` gets this if its request or the answer is lost. */
+export class NetworkError extends Error {
+  override readonly name = "NetworkError";
+  readonly code = "ECONNRESET";
+}
+
+const NO_CAUSES: readonly number[] = [];
+
+export class Network {
+  private readonly world: World;
+  private readonly causes: number[][] = [];
+
+  constructor(world: World) {
+    this.world = world;
+  }
+
+  post(from: number, to: number, { kind, body, request, shown }: Letter, sentIn: number): number {
+    const { mail, causal } = this.world;
+    if (causal) this.causesAt(from)[from] = mail.count;
+    const causes = causal ? this.causesAt(from).slice() : NO_CAUSES;
+    return mail.post(from, 0, to, 0, 0, { kind, body, request, shown, sentIn, causes } satisfies Envelope);
+  }
+
+  open(message: number): Envelope {
+    return this.world.mail.payload[message] as Envelope;
+  }
+
+  /** The oldest first. */
+  listInFlight(): number[] {
+    const { inFlight, inFlightCount } = this.world.mail;
+    const messages: number[] = [];
+    for (let place = 0; place < inFlightCount; place++) messages.push(inFlight[place]!);
+    return messages;
+  }
+
+  canArrive(message: number): boolean {
+    const { mail, causal } = this.world;
+    if (!canArrive(this.world, message)) return false;
+    const { causes } = this.open(message);
+    const isCause = (other: number) =>
+      other < message && mail.to[other] === mail.to[message] && other <= (causes[mail.from[other]!] ?? -1);
+    return !causal || !this.listInFlight().some(isCause);
+  }
+
+  noteArrival(message: number): void {
+    const { mail, causal } = this.world;
+    mail.arrivals[message]!++;
+    if (!causal) return;
+    const known = this.causesAt(mail.to[message]!);
+    for (const [from, last = -1] of this.open(message).causes.entries())
+      known[from] = Math.max(known[from] ?? -1, last);
+  }
+
+  name(message: number): MessageName {
+    const { from, to } = this.world.mail;
+    const { sentIn } = this.open(message);
+    let nth = 0;
+    for (let other = message - 1; other >= 0 && this.open(other).sentIn === sentIn; other--) {
+      if (from[other] === from[message] && to[other] === to[message]) nth++;
+    }
+    return { region: REGION_IDS[from[message]!]!, to: REGION_IDS[to[message]!]!, sentIn, nth };
+  }
+
+  /** The message of this name. In a shorter schedule, or after a fix, another step may send it: then the oldest one on its link stands in. */
+  find({ region, to, sentIn, nth }: MessageName): number | undefined {
+    const { mail } = this.world;
+    const isOnLink = (message: number) =>
+      REGION_IDS[mail.from[message]!] === region && REGION_IDS[mail.to[message]!] === to;
+    for (let message = 0, left = nth; message < mail.count; message++) {
+      if (this.open(message).sentIn === sentIn && isOnLink(message) && left-- === 0) return message;
+    }
+    return this.listInFlight().find(isOnLink);
+  }
+
+  /** What the message holds: `the request pull(17)`. */
+  describe(message: number): string {
+    const { kind, body, request, shown } = this.open(message);
+    const method = request?.path.join(".");
+    const { transfer } = this.world.adapter.application!;
+    if (kind === "state")
+      return transfer!.isOpaque ? `the ${transfer!.noun} for ${show(shown)}` : `the state ${show(body)}`;
+    if (kind === "request") return `${method}(${(body as unknown[]).map(show).join(", ")})`;
+    if (kind === "error") return `${method}() threw ${body instanceof Error ? body : show(body)}`;
+    return kind === "answer" ? `${method}() returned${body === undefined ? "" : ` ${show(body)}`}` : show(body);
+  }
+
+  private causesAt(region: number): number[] {
+    this.causes[region] ??= [];
+    return this.causes[region];
+  }
+}

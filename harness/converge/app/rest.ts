@@ -1,0 +1,194 @@
+// The end of an application's schedule: the replicas sync without faults until they are at rest, and a new one joins.
+import { fingerprint, same, show } from "../values.ts";
+import { countRows, listLeaves } from "./copy.ts";
+import type { Device } from "./device.ts";
+import { FAILED, nameReplica } from "./devices.ts";
+import type { Scene } from "./scene.ts";
+
+/** The random numbers of the final exchange are those of a step with this id. */
+const FINAL_STEP = 2 ** 20;
+/** Views that differ get so many rounds without any news. Before each, four times as much time passes, for a sync that backs off. */
+const PATIENT_ROUNDS = 6;
+const FIRST_PAUSE_MS = 60_000;
+/** How far a round follows the timers that are pending: while the views agree, and while they differ. */
+const AGREED = { withinNs: 60e9, timers: 64 };
+const PATIENT = { withinNs: 86_400e9, timers: 10_000 };
+/** The rounds that any application gets, besides those for its actions and its data. */
+const BASE_ROUNDS = 40;
+/** A round may have this many messages for each of those rounds and each link. */
+const MESSAGES_PER_ROUND = 8;
+/** A client that polls without a pause is at rest when so many of its requests and answers in a row were known ones. */
+const IDLE_POLLS = 8;
+
+export async function judgeAtRest(scene: Scene): Promise<void> {
+  const { world, devices } = scene;
+  const { story, application } = devices;
+  scene.step = undefined;
+  devices.time.stepId = FINAL_STEP;
+  world.cut.fill(0);
+  world.cuts = 0;
+  for (const { clock } of world.regions) clock.ms = world.latestMs;
+  if (story) story.isFinal = true;
+  story?.tell("settle", 0, "the final exchange begins: all sync without faults, until nothing changes");
+  const exchange = new Exchange(scene);
+  await exchange.runUntilRest();
+  for (const device of devices.replicas) {
+    const open = device.calls.find(({ role }) => role !== "sync");
+    if (open === undefined) continue;
+    if (!(await devices.complete(device, open))) devices.failByHang(device, open);
+    await exchange.runUntilRest();
+  }
+  compareViews(scene, "DIVERGED");
+  // Without a sync, a new replica cannot ask for what was sent to single replicas.
+  if (application.definition.sync || world.hasServer || !devices.hasAddressedMessages) {
+    await exchange.join();
+    compareViews(scene, "LATE-JOINER");
+    if (world.hasChanged) world.coverage.count("late joiners");
+  } else world.coverage.count("skipped joiners");
+  scene.isAtRest = true;
+  scene.onlyWriter.judgeAtRest(devices.all);
+  if (world.hasChanged) world.coverage.count("synced changes");
+  world.coverage.reach("rows", countRows(devices.replicas[0]!.view));
+}
+
+function compareViews(scene: Scene, oracle: string): void {
+  const { world, devices } = scene;
+  const { replicas } = devices;
+  if (agree(replicas)) return;
+  const votes = replicas.map(({ view }) => replicas.filter((other) => same(view, other.view)).length);
+  const usual = replicas[votes.indexOf(Math.max(...votes))]!;
+  const odd = replicas.find(({ view }) => !same(view, usual.view))!;
+  const stuck = replicas.find((device) => device.isIn("sync"));
+  const actual = `${show(odd.view)}${stuck ? `, and the sync() of ${stuck.id} never ends` : ""}`;
+  scene.isAtRest = true;
+  world.fail(oracle, odd.index, `${odd.id} shows what ${usual.id} shows: ${show(usual.view)}`, actual);
+  world.failure!.comparedWith = usual.index;
+  throw FAILED;
+}
+
+const agree = (replicas: readonly Device[]): boolean =>
+  replicas.every(({ view, isBusy }) => !isBusy && same(view, replicas[0]!.view));
+
+class Exchange {
+  private readonly scene: Scene;
+  /** The fingerprints of the messages so far. */
+  private readonly seen = new Set<number>();
+  /** The views before the exchange. How long it may take depends on their size. */
+  private readonly views: unknown[];
+  private size: number | undefined;
+
+  constructor(scene: Scene) {
+    this.scene = scene;
+    this.views = [scene.devices.application.habits?.seeded?.view, ...scene.devices.replicas.map(({ view }) => view)];
+  }
+
+  async runUntilRest(): Promise<void> {
+    const { scene, seen } = this;
+    const { replicas } = scene.devices;
+    await this.deliverAll();
+    let changing = 0;
+    let unchanged = 0;
+    let silent = 0;
+    for (;;) {
+      const [changesBefore, seenBefore] = [scene.changes, seen.size];
+      await this.runRound();
+      if (scene.changes > changesBefore) {
+        if (this.exceeds(++changing)) this.failToRest(`the views still change after ${changing} rounds`);
+        unchanged = 0;
+        silent = 0;
+        continue;
+      }
+      if (agree(replicas)) return;
+      // A page may change no view. But messages with an id or a time are new forever, so they count only for a while.
+      if (seen.size === seenBefore) silent++;
+      if (silent > PATIENT_ROUNDS || this.exceeds(++unchanged)) return;
+      if (unchanged <= PATIENT_ROUNDS) await this.pause(FIRST_PAUSE_MS * 4 ** (unchanged - 1));
+    }
+  }
+
+  async join(): Promise<void> {
+    const { scene } = this;
+    const { devices, world } = scene;
+    const index = devices.all.length;
+    const missed = devices.application.losesMessages ? [] : devices.broadcasts;
+    devices.story?.tell("join", index, `${nameReplica(index, world.hasServer)} joins as a new replica`);
+    for (const [from, letter] of missed) if (world.isLinked(from, index)) devices.post(from, index, letter);
+    const joiner = await devices.boot(index);
+    await scene.settle();
+    if (devices.application.transfer) await scene.sync(devices.all[world.finishBits % index]!, joiner);
+    else await scene.sync(joiner, devices.all[0]!);
+    await this.deliverAll();
+    if (!agree(devices.replicas)) await this.runUntilRest();
+  }
+
+  private async runRound(): Promise<void> {
+    const { scene } = this;
+    const { all, replicas, application, time } = scene.devices;
+    for (let turn = 0; turn < replicas.length; turn++) {
+      const device = replicas[(turn + scene.world.finishBits) % replicas.length]!;
+      for (const peer of all) {
+        if (peer === device || !scene.world.isLinked(device.index, peer.index)) continue;
+        await scene.sync(device, peer);
+        if (!application.transfer) await this.deliverAll();
+      }
+    }
+    // States cross each other. One after the other, they would hide a merge in which the receiver always gives way.
+    await this.deliverAll();
+    if (time.hadTimers) await this.followTimers();
+  }
+
+  /** Lets each pending timer fire. Messages arrive in between, so that no request times out. */
+  private async followTimers(): Promise<void> {
+    const { time, replicas } = this.scene.devices;
+    const startNs = time.nowNs;
+    const pending = [...time.listTimers()];
+    for (let fired = 0; ; fired++) {
+      const { withinNs, timers } = agree(replicas) ? AGREED : PATIENT;
+      if (fired >= timers || !pending.some(({ run, atNs }) => run && atNs <= startNs + withinNs)) return;
+      await time.advanceTo(time.nextTimerNs());
+      await this.scene.settle();
+      await this.deliverAll();
+    }
+  }
+
+  /** With timers, only the wall clocks go on: a short interval would fire a million times. */
+  private async pause(ms: number): Promise<void> {
+    const { devices, world } = this.scene;
+    if (devices.time.listTimers().length === 0) await devices.time.advanceTo(devices.time.nowNs + ms * 1e6);
+    else for (const { clock } of world.regions) clock.ms += ms;
+  }
+
+  private async deliverAll(): Promise<void> {
+    const { scene, seen } = this;
+    const { mail } = scene.world;
+    const { network, all, application } = scene.devices;
+    const waiting = mail.inFlightCount;
+    const perRound = MESSAGES_PER_ROUND * all.length ** 2;
+    for (let count = 0, idle = 0; mail.inFlightCount > 0 && idle < waiting + IDLE_POLLS * all.length; count++) {
+      if (this.exceeds(count / perRound - waiting))
+        this.failToRest(`${count} messages have arrived, and each leads to another`);
+      const message = mail.inFlight[0]!;
+      const { body, request } = network.open(message);
+      const before = seen.size + scene.changes;
+      if (!application.transfer?.isOpaque)
+        seen.add(fingerprint([mail.from[message], mail.to[message], request?.path, body]));
+      await scene.deliver(message);
+      idle = request && seen.size + scene.changes === before ? idle + 1 : 0;
+    }
+  }
+
+  /** Each action and each value may need a round of its own to the server, and another one back. */
+  private exceeds(rounds: number): boolean {
+    if (rounds <= BASE_ROUNDS) return false;
+    // The try-out does not know yet how much data a server has from the start.
+    this.size ??= listLeaves(this.views).length + (this.scene.devices.application.habits ? 0 : 500);
+    return rounds > BASE_ROUNDS + 2 * (this.scene.actions + this.size);
+  }
+
+  private failToRest(actual: string): never {
+    const { scene } = this;
+    scene.isAtRest = true;
+    scene.world.fail("NO-QUIESCENCE", scene.devices.replicas[0]!.index, "the replicas come to rest", actual);
+    throw FAILED;
+  }
+}

@@ -1,0 +1,352 @@
+// Carries out the steps of one schedule on the replicas of an application, and judges their views after each.
+import { formatDurationMs } from "../../core/config/units.ts";
+import { KIND } from "../schedule/schedule.ts";
+import { same } from "../values.ts";
+import { SITUATION } from "../world/coverage.ts";
+import { EVENTS, overtakes } from "../world/events.ts";
+import { placeInFlight } from "../world/messages.ts";
+import { type RecordedStep, StaleStep } from "../world/recorded-steps.ts";
+import { REGION_IDS } from "../world/region.ts";
+import type { World } from "../world/world.ts";
+import { copyMessage, copyView } from "./copy.ts";
+import type { Call, Device } from "./device.ts";
+import { Devices, FAILED } from "./devices.ts";
+import { OnlyWriter } from "./only-writer.ts";
+import { Choices, NOTHING_TO_PICK } from "./pick.ts";
+import type { ActionStep, Beside } from "./steps.ts";
+import type { Story } from "./story.ts";
+import { andThen } from "./transfers.ts";
+
+/** A wait ends early after so many timers, so that a short interval does not take all the time of the search. */
+const MOST_TIMERS = 100;
+
+export class Scene {
+  readonly world: World;
+  readonly devices: Devices;
+  readonly onlyWriter: OnlyWriter;
+  /** The actions and faults that the schedule has had so far. */
+  readonly used = new Set<string>();
+  /** The running step, as a replay needs it. */
+  step: RecordedStep | undefined;
+  actions = 0;
+  /** How often a view has changed. */
+  changes = 0;
+  /** The views are being compared at rest, so a failure belongs to no single step. */
+  isAtRest = false;
+  /** Its time was over before its end, so it is not judged. */
+  wasCutShort = false;
+
+  constructor(world: World, story: Story | undefined) {
+    this.world = world;
+    this.devices = new Devices(world, story);
+    this.onlyWriter = new OnlyWriter(world);
+  }
+
+  async begin(): Promise<void> {
+    for (const { index } of this.world.regions) await this.devices.boot(index);
+    await this.settle();
+  }
+
+  /** False: there was nothing to do. @throws StaleStep if the application lacks something that the step uses */
+  perform(step: RecordedStep): boolean | Promise<boolean> {
+    this.step = step;
+    if ("id" in step) this.devices.time.stepId = step.id;
+    switch (step.event) {
+      case "action":
+        return this.act(step);
+      case "sync":
+        return this.syncAndDeliver(this.find(step.region), this.find(step.to), step.deliveries);
+      case "arrive":
+      case "repeat":
+      case "drop":
+        return this.moveMessage(step);
+      case "wait":
+        return this.wait(step.ms);
+      case "clock":
+        return this.stepClock(this.find(step.region), step.ms);
+      case "cut":
+      case "heal":
+        return this.setLink(step.event, this.find(step.region), this.find(step.to));
+      case "restart":
+        return this.restart(this.find(step.region));
+      default:
+        return this.refuse("it is a step of an adapter, and the file uses defineReplicas");
+    }
+  }
+
+  /** Runs the calls that were started, and judges each replica whose code has run. */
+  async settle(): Promise<true> {
+    const { devices, world } = this;
+    const { definition } = devices.application;
+    await devices.settle();
+    for (const device of devices.replicas) {
+      if (world.failure) throw FAILED;
+      // A view may wait for a lock that the open call holds, and would then end the overlap.
+      if (!device.process.hasRun || device.isBusy) continue;
+      const view = await devices.ask(device, "view", () => this.readView(device));
+      const isNew = !device.hasView || !same(view, device.view);
+      if (isNew && device.hasView) this.noteChange();
+      device.view = view;
+      device.hasView = true;
+      devices.story?.noteView(device.index, device.id, view);
+      if (isNew && definition.check) await this.check(device);
+      device.process.hasRun = false;
+      this.onlyWriter.judgeView(device);
+    }
+    if (world.failure) throw FAILED;
+    return true;
+  }
+
+  /** Sends the state of a replica, or calls its `sync`. */
+  async sync(device: Device, peer: Device): Promise<boolean> {
+    const { devices } = this;
+    const { transfer } = devices.application;
+    if (transfer === undefined) {
+      if (!this.canSync(device)) return false;
+      device.start(this.prepareSync(device, peer));
+      return await this.settle();
+    }
+    devices.story?.tell("send", device.index, `${device.id} sends m${this.world.mail.count} to ${peer.id}`);
+    const since = transfer.version && (await this.read(peer, () => transfer.version!(peer.app)));
+    const body = await this.read(device, () => transfer.read(device.app, since));
+    devices.post(device.index, peer.index, { kind: "state", body, shown: device.view });
+    return true;
+  }
+
+  deliver(message: number): Promise<true> {
+    this.devices.receiverOf(message).start(this.devices.prepareArrival(message));
+    return this.settle();
+  }
+
+  /** Reading the document of a library changes no view, so that need not be read again. */
+  private async read(device: Device, run: () => unknown): Promise<unknown> {
+    const { hasRun } = device.process;
+    const result = await this.devices.ask(device, "state", run);
+    if (this.devices.application.transfer!.isOpaque && !this.devices.time.hadTimers) device.process.hasRun = hasRun;
+    return result;
+  }
+
+  private noteChange(): void {
+    this.changes++;
+    if (this.actions === 0 || this.world.hasChanged) return;
+    // What a replica gets without any action is no evidence.
+    this.world.hasChanged = this.devices.application.habits?.seeded === undefined || this.step?.event === "action";
+  }
+
+  private readView({ app }: Device): unknown {
+    return andThen(this.devices.application.definition.view(app), copyView);
+  }
+
+  private async check(device: Device): Promise<void> {
+    const { devices, world } = this;
+    // It gets a copy, because a check may sort what it gets.
+    const result = await devices.ask(device, "check", () =>
+      devices.application.definition.check!(copyView(device.view)),
+    );
+    if (result === false) world.fail("VIEW-CHECK", device.index, "check() passes", "check() returned false");
+  }
+
+  private async act(step: ActionStep): Promise<boolean> {
+    const { devices, onlyWriter, world } = this;
+    const { definition, actions } = devices.application;
+    if (!actions.includes(step.name)) this.refuse(`there is no action "${step.name}"`);
+    const device = this.find(step.region);
+    const choices = new Choices(step, devices.story !== undefined);
+    if (devices.story) this.step = { ...step, picks: choices.made };
+    let between: unknown;
+    const readBetween = () =>
+      andThen(this.readView(device), (view) => {
+        between = view;
+      });
+    const run = () => definition.actions[step.name]!(device.app, choices.pick);
+    const prepare = (): Call => {
+      const told = devices.story?.tell("operation", device.index, () => `${device.id}: ${choices.describe()}`);
+      return {
+        name: step.name,
+        role: "action",
+        run: step.beside && onlyWriter.isOn ? () => andThen(run(), readBetween) : run,
+        onResult: () => world.coverage.actions.add(step.name),
+        excuses(error) {
+          if (told && error === NOTHING_TO_PICK) told.refused = "there is nothing to pick from";
+          return error === NOTHING_TO_PICK;
+        },
+      };
+    };
+    const changesBefore = this.changes;
+    const lastTimer = devices.time.listTimers().at(-1)?.order ?? 0;
+    this.actions++;
+    this.used.add(`${step.name}()`);
+    onlyWriter.beginAction(device);
+    this.startBeside(device, prepare, step.beside);
+    await this.settle();
+    if (between !== undefined)
+      onlyWriter.judgeOverlap(
+        device,
+        between,
+        choices.made.flatMap(({ fresh }) => fresh ?? []),
+      );
+    if (this.changes === changesBefore && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
+      onlyWriter.giveUp();
+    return true;
+  }
+
+  /** Starts a call. With `beside`, a sync or the oldest message for the replica overlaps it, if there is one. */
+  private startBeside(device: Device, prepare: () => Call, beside: Beside | undefined): void {
+    const earlier = beside?.isFirst ? this.prepareOther(device, beside) : undefined;
+    const own = prepare();
+    const later = beside && !beside.isFirst ? this.prepareOther(device, beside) : undefined;
+    if (earlier ?? later) {
+      this.used.add("overlap");
+      this.devices.story?.noteOverlap();
+    }
+    device.start(earlier ?? own, earlier ? own : later, beside?.turns);
+  }
+
+  private prepareOther(device: Device, { call }: Beside): Call | undefined {
+    const { devices } = this;
+    if (call === "sync")
+      return this.canSync(device) ? this.prepareSync(device, devices.all[device.index === 0 ? 1 : 0]!) : undefined;
+    const message = devices.network
+      .listInFlight()
+      .find((each) => devices.receiverOf(each) === device && devices.network.canArrive(each));
+    return message === undefined ? undefined : devices.prepareArrival(message);
+  }
+
+  /** Few applications expect a second sync while the first still runs. */
+  private canSync(device: Device): boolean {
+    return this.devices.application.definition.sync !== undefined && !device.isIn("sync");
+  }
+
+  private prepareSync(device: Device, peer: Device): Call {
+    const { story, application } = this.devices;
+    story?.tell("send", device.index, `${device.id}: sync(${this.world.hasServer ? "" : `"${peer.id}"`})`);
+    return { name: "sync", role: "sync", run: () => application.definition.sync!(device.app, peer.id) };
+  }
+
+  private async syncAndDeliver(device: Device, peer: Device, deliveries: number): Promise<boolean> {
+    const { network, application } = this.devices;
+    const { mail } = this.world;
+    const first = application.transfer ? mail.count : 0;
+    let did = await this.sync(device, peer);
+    const isEnd = (region: number | undefined) => region === device.index || region === peer.index;
+    const tried = new Set<number>();
+    const isNext = (message: number) =>
+      message >= first &&
+      isEnd(mail.from[message]) &&
+      isEnd(mail.to[message]) &&
+      !tried.has(message) &&
+      network.canArrive(message);
+    while (tried.size < deliveries) {
+      const message = network.listInFlight().find(isNext);
+      if (message === undefined) break;
+      tried.add(message);
+      did = await this.deliver(message);
+    }
+    return did;
+  }
+
+  private moveMessage(step: Extract<RecordedStep, { sentIn: number }>): boolean | Promise<boolean> {
+    const { devices, world } = this;
+    const message = devices.network.find(step);
+    if (message === undefined) return false;
+    const place = placeInFlight(world, message);
+    if (step.event === "drop") return place >= 0 && this.lose(message, place);
+    if (place < 0) return step.event === "repeat" && this.repeat(message);
+    if (!devices.network.canArrive(message)) return false;
+    if (overtakes(world, place)) {
+      world.coverage.met(SITUATION.outOfOrder);
+      this.used.add("reordering");
+    }
+    const beside = step.event === "arrive" ? step.beside : undefined;
+    this.startBeside(
+      devices.receiverOf(message),
+      () => devices.prepareArrival(message),
+      beside && { ...beside, isFirst: false },
+    );
+    return this.settle();
+  }
+
+  /** A request arrives at most once, but perhaps after its caller has given up. An answer comes in time or never. */
+  private repeat(message: number): boolean | Promise<boolean> {
+    const { mail, survivesDuplicates, fifo, causal, coverage } = this.world;
+    const { kind, request } = this.devices.network.open(message);
+    const isDuplicate = mail.arrivals[message]! > 0;
+    const isPossible = isDuplicate
+      ? survivesDuplicates && !request
+      : !fifo && !causal && (!request || kind === "request");
+    if (!isPossible || !this.world.reaches(mail.from[message]!, mail.to[message]!)) return false;
+    if (isDuplicate) coverage.met(SITUATION.duplicateLate);
+    this.used.add(isDuplicate ? "duplicate" : "reordering");
+    return this.deliver(message);
+  }
+
+  private lose(message: number, place: number): boolean | Promise<boolean> {
+    const { devices, world } = this;
+    const { kind, request } = devices.network.open(message);
+    if (!(kind === "message" ? devices.application.losesMessages : world.survivesLoss)) return false;
+    const [from, to] = [devices.all[world.mail.from[message]!]!, devices.receiverOf(message)];
+    const affected = kind === "request" ? from : to;
+    devices.story?.tell("lose", affected.index, `m${message} from ${from.id} to ${to.id} is lost`, {
+      received: { number: message, from: from.index, to: to.index },
+      content: devices.network.describe(message),
+    });
+    this.used.add("loss");
+    world.mail.takeOut(place);
+    if (request?.settle) devices.failRequest(affected, request);
+    return this.settle();
+  }
+
+  private async wait(ms: number): Promise<boolean> {
+    const { time, story, replicas } = this.devices;
+    const startNs = time.nowNs;
+    const endNs = startNs + ms * 1e6;
+    let passedMs = 0;
+    story?.tell("wait", replicas[0]!.index, () => `${formatDurationMs(passedMs)} pass`);
+    for (let timers = 0; timers < MOST_TIMERS && time.nowNs < endNs; timers++) {
+      await time.advanceTo(Math.min(endNs, time.nextTimerNs()));
+      passedMs = Math.round((time.nowNs - startNs) / 1e6);
+    }
+    return await this.settle();
+  }
+
+  private stepClock({ index, id }: Device, ms: number): boolean {
+    const { world, devices } = this;
+    const { maxClockSkewMs = Number.POSITIVE_INFINITY } = devices.application.definition;
+    const clocksMs = world.regions.map((region) => region.clock.ms + (region.index === index ? ms : 0));
+    if (ms === 0 || Math.max(world.latestMs, ...clocksMs) - Math.min(...clocksMs) > maxClockSkewMs) return false;
+    devices.story?.tell("clock", index, `${id}'s wall clock steps by ${ms > 0 ? "+" : ""}${ms} ms`);
+    this.used.add("clock");
+    Object.assign(world.action, { region: index, stepMs: ms });
+    return EVENTS[KIND.clock]!.perform(world) === true;
+  }
+
+  private setLink(event: "cut" | "heal", one: Device, other: Device): boolean {
+    Object.assign(this.world.action, { region: one.index, peer: other.index });
+    if (!EVENTS[KIND[event]]!.perform(this.world)) return false;
+    const text = `the link between ${one.id} and ${other.id} ${event === "cut" ? "breaks" : "heals"}`;
+    this.devices.story?.tell(event, one.index, text, { peer: other.index });
+    return true;
+  }
+
+  private async restart(device: Device): Promise<boolean> {
+    const { devices } = this;
+    const { definition } = devices.application;
+    if (!definition.save) this.refuse("there is no save()");
+    // Nobody would send a half applied message again.
+    if (device.isBusy) return false;
+    devices.story?.tell("restart", device.index, `${device.id} restarts from what it saved`);
+    this.used.add("restart");
+    const saved = await devices.ask(device, "save", () => andThen(definition.save!(device.app), copyMessage));
+    await devices.shutDown(device);
+    this.onlyWriter.noteRestart(await devices.boot(device.index, { saved }));
+    return await this.settle();
+  }
+
+  private find(region: string): Device {
+    return this.devices.all[REGION_IDS.indexOf(region)] ?? this.refuse(`there is no region ${region}`);
+  }
+
+  private refuse(why: string): never {
+    throw new StaleStep(this.world.event, why);
+  }
+}

@@ -1,0 +1,101 @@
+// The ways to sync in which Holdfast carries the data itself: whole states, and the documents of three libraries.
+import { createRequire } from "node:module";
+import { pathToFileURL } from "node:url";
+import type { ReplicasDefinition } from "../../contracts/replicas.ts";
+import { typeScriptLoader } from "../../core/load-module.ts";
+import { isPromise } from "../task.ts";
+import type { StateTransfer } from "./application.ts";
+import { copyMessage } from "./copy.ts";
+
+/** Goes on at once if the value is no promise. */
+export const andThen = <Value>(value: unknown, next: (value: Value) => unknown): unknown =>
+  isPromise(value) ? value.then(next as (value: unknown) => unknown) : next(value as Value);
+
+export async function loadTransfer(definition: ReplicasDefinition, path: string): Promise<StateTransfer | undefined> {
+  const { yjs, automerge, loro, state } = definition;
+  if (yjs) return transferYjs(yjs, await importAsUser("yjs", path));
+  if (automerge) return transferAutomerge(automerge, await importAsUser("@automerge/automerge", path));
+  if (loro) return transferLoro(loro);
+  return (
+    state && {
+      member: "state",
+      noun: "state",
+      isOpaque: false,
+      read: (app) => andThen(definition.state!(app), copyMessage),
+      merge: (app, theirs) => definition.merge!(app, copyMessage(theirs)),
+    }
+  );
+}
+
+/** Loads the build of a package that the application has loaded. Another build would not know the classes of its documents. */
+async function importAsUser<Library>(name: string, path: string): Promise<Library> {
+  const load = createRequire(path);
+  if (load.resolve(name) in load.cache) return load(name);
+  return await import((await typeScriptLoader()).esmResolve(name, { parentURL: pathToFileURL(path) }));
+}
+
+type FindDocument = (app: unknown) => unknown;
+
+function transferYjs(find: FindDocument, Y: typeof import("yjs")): StateTransfer {
+  type Doc = InstanceType<typeof Y.Doc>;
+  return {
+    member: "yjs",
+    noun: "Yjs update",
+    isOpaque: true,
+    prepare: (app) =>
+      andThen(find(app), (doc) => {
+        if (!(doc instanceof Y.Doc)) throw new TypeError("`yjs` must return the Y.Doc of the application");
+      }),
+    version: (app) => andThen<Doc>(find(app), Y.encodeStateVector),
+    read: (app, since) => andThen<Doc>(find(app), (doc) => Y.encodeStateAsUpdate(doc, since as Uint8Array)),
+    // An origin keeps the update out of the undo history, as that of a provider does.
+    merge: (app, update) => andThen<Doc>(find(app), (doc) => Y.applyUpdate(doc, update as Uint8Array, "remote")),
+  };
+}
+
+function transferLoro(find: FindDocument): StateTransfer {
+  type Doc = import("loro-crdt").LoroDoc;
+  return {
+    member: "loro",
+    noun: "Loro update",
+    isOpaque: true,
+    prepare: (app) =>
+      andThen<Doc | undefined>(find(app), (doc) => {
+        if (typeof doc?.import !== "function") throw new TypeError("`loro` must return the LoroDoc of the application");
+      }),
+    read: (app) => andThen<Doc>(find(app), (doc) => doc.export({ mode: "update" })),
+    merge: (app, update) => andThen<Doc>(find(app), (doc) => doc.import(update as Uint8Array)),
+  };
+}
+
+/** What Holdfast uses of a `DocHandle` of automerge-repo. */
+interface Handle {
+  doc(): unknown;
+  update(change: (doc: object) => object): void;
+}
+
+/** A document of Automerge never changes, so a merge must put the new one where the old one was. */
+function findHandle(app: unknown, found: unknown): Handle {
+  if (typeof (found as Handle | undefined)?.update === "function") return found as Handle;
+  const owner = app as Record<string, object>;
+  const key = Object.keys(owner).find((name) => owner[name] === found);
+  if (key === undefined)
+    throw new TypeError(
+      "`automerge` must return a DocHandle, or a property of the application, as in (app) => app.doc",
+    );
+  return { doc: () => found, update: (change) => Object.assign(owner, { [key]: change(owner[key]!) }) };
+}
+
+function transferAutomerge(find: FindDocument, automerge: typeof import("@automerge/automerge")): StateTransfer {
+  const use = (app: unknown, work: (handle: Handle) => unknown) =>
+    andThen(find(app), (found) => work(findHandle(app, found)));
+  return {
+    member: "automerge",
+    noun: "Automerge document",
+    isOpaque: true,
+    prepare: (app) => use(app, () => {}),
+    read: (app) => use(app, (handle) => andThen<object>(handle.doc(), automerge.getAllChanges)),
+    merge: (app, changes) =>
+      use(app, (handle) => handle.update((doc) => automerge.applyChanges(doc, changes as Uint8Array[])[0])),
+  };
+}

@@ -1,0 +1,78 @@
+// Shows what a CRDT is for: the same short schedules run on it and on last-writer-wins rows, with one kind of fault at a time.
+import { Random } from "../core/random-stream.ts";
+import type { ConvergeResult } from "../results/converge-schema.ts";
+import { loadAdapter } from "./adapter/load-adapter.ts";
+import { prepareAdapter } from "./adapter/prepare-adapter.ts";
+import type { ConvergePlan, CrdtRef } from "./plan.ts";
+import { CLOCK_STEPS_MS, HEAD, HEADER, KIND, NEWEST_MESSAGE } from "./schedule/schedule.ts";
+import { shrinkAndDescribe } from "./search/counterexample.ts";
+import { runTask } from "./task.ts";
+import { Runner } from "./world/runner.ts";
+
+type Baseline = NonNullable<ConvergeResult["baseline"]>;
+
+const FAULTS = ["none", "late or lost messages", "a partition", "a clock 1 s ahead", "duplicates"] as const;
+const WRITES = 4;
+const SCHEDULES = 200;
+/** A fault of messages meets one of this many. */
+const ONE_IN = 4;
+
+/** Runs in the caller's thread: both types are built in, and need a fraction of a second. */
+export async function compareWithBaseline(
+  baseline: CrdtRef,
+  { crdts, seed, regions = 3 }: ConvergePlan,
+): Promise<Baseline> {
+  const open = async (ref: CrdtRef) =>
+    new Runner(await prepareAdapter(await loadAdapter(ref)), {
+      regions,
+      maxEvents: 4 * WRITES * regions,
+      arguments: "unit",
+    });
+  const [rows, subject] = [await open(baseline), await open(crdts[0]!)];
+  const result: Baseline = { name: baseline.name, schedules: SCHEDULES, writes: WRITES, faults: [] };
+  for (const fault of FAULTS) {
+    const counts = { fault, baseline: 0, subject: 0 };
+    result.faults.push(counts);
+    for (let index = 0; index < SCHEDULES; index++) {
+      const schedule = makeSchedule(new Random().seed(seed, index), regions, fault);
+      if (await subject.run(schedule, false)) counts.subject++;
+      const failure = await rows.run(schedule, false);
+      if (failure) counts.baseline++;
+      if (result.example || failure?.oracle !== "LOST-UPDATE") continue;
+      const {
+        recording: _,
+        steps,
+        ...example
+      } = await runTask(shrinkAndDescribe(rows, schedule, failure.oracle, false));
+      result.example = {
+        ...example,
+        seed,
+        index,
+        replay: "",
+        steps: steps.map(({ content: _content, ...step }) => step),
+      };
+    }
+  }
+  return result;
+}
+
+/** Without a fault, each write reaches all regions before the next one, which comes 10 ms later. All faults get the same writes. */
+function makeSchedule(random: Random, regions: number, fault: (typeof FAULTS)[number]): Int32Array {
+  const integers = Array<number>(HEADER).fill(0).with(HEAD.regions, regions);
+  const add = (kind: number, a: number, b = 0) => integers.push(kind, a, b, 0);
+  const victim = random.below(regions);
+  if (fault === "a clock 1 s ahead") add(KIND.clock, victim, CLOCK_STEPS_MS.indexOf(1_000));
+  if (fault === "a partition") for (let peer = 0; peer < regions - 1; peer++) add(KIND.cut, victim, peer);
+  for (let write = 0; write < WRITES; write++) {
+    const writer = random.below(regions);
+    for (let region = 0; region < regions; region++) add(KIND.clock, region, CLOCK_STEPS_MS.indexOf(10));
+    add(KIND.operation, writer, random.below(256));
+    for (let peer = 0; peer < regions - 1; peer++) {
+      const met = random.below(ONE_IN) === 0 ? fault : "none";
+      add(KIND.send, writer, peer);
+      if (met !== "late or lost messages") add(KIND.deliver, NEWEST_MESSAGE);
+      if (met === "duplicates") add(KIND.again, write);
+    }
+  }
+  return Int32Array.from(integers);
+}

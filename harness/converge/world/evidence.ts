@@ -1,0 +1,44 @@
+// What the schedule of an adapter has put to the test.
+import { fingerprint } from "../values.ts";
+import type { Region } from "./region.ts";
+import type { World } from "./world.ts";
+
+/** Without fields, only the value itself shows whether an operation has done something. */
+export function watchOwnValue(world: World, { replica }: Region): void {
+  if (world.hasChanged || world.adapter.fields.length > 0) return;
+  const value = fingerprint(replica.value());
+  world.blankValue ??= value;
+  world.hasChanged = value !== world.blankValue;
+}
+
+/** Counts a schedule that has ended. The oracles have seen the effect of each operation of a field, so each write is a changed value. */
+export function countEvidence(world: World): void {
+  const { coverage, truth, operations, pool } = world;
+  if (world.failure !== undefined) return;
+  let changed = Number(world.hasChanged);
+  let placed = 0;
+  let guarded = 0;
+  for (let at = 0; at < truth.count; at++) {
+    const { kind, amount } = operations[at]!;
+    if (kind === "insert" || kind === "move") placed++;
+    else if (kind === "decrement" || kind === "claim") guarded++;
+    else if (kind === "set" || kind === "add" || (kind === "increment" && amount !== 0)) changed++;
+  }
+  changed += placed + guarded;
+  coverage.count("operations", truth.count);
+  coverage.count("changed values", changed);
+  coverage.count("synced changes", changed);
+  coverage.count("placed items", placed);
+  coverage.count("guarded operations", guarded);
+  coverage.count("undos", world.undos);
+  coverage.reach("operations", truth.count);
+  if (pool.cells.length - pool.fields.length >= coverage.reached.rows) coverage.reach("rows", countUsedCells(world));
+}
+
+/** The most keys or elements of one field that had an operation. */
+function countUsedCells({ truth, pool }: World): number {
+  const counts = pool.fields.map(() => 0);
+  for (const cell of new Set(truth.cell.subarray(0, truth.count)))
+    if (cell < pool.cells.length) counts[pool.cellFields[cell]!]!++;
+  return Math.max(0, ...counts);
+}

@@ -1,0 +1,38 @@
+import { relative } from "node:path";
+import { messageOf } from "../../core/errors.ts";
+import { listFrames } from "../../core/load-module.ts";
+import type { World } from "./world.ts";
+
+/** The file and line of an exception in the user's code, or else in a library. The file is relative, and so the same on every machine. */
+export function locateError(error: unknown): string | undefined {
+  const frames = listFrames(String(Object(error).stack));
+  const frame = frames.find(({ file }) => !file.includes("node_modules")) ?? frames[0];
+  return frame && `${relative(process.cwd(), frame.file)}:${frame.line}`;
+}
+
+/**
+ * Ends the schedule with an exception of the code under test.
+ * @param thrower the start of the sentence, such as `merge() `
+ * @param isCheck it comes from the `check` of an application
+ */
+export function failByException(world: World, region: number, error: unknown, thrower = "", isCheck = false): void {
+  if (world.failure !== undefined) {
+    world.failure.thrown ||= thrower === "";
+    return;
+  }
+  const threw = `threw ${error instanceof Error ? error.name : typeof error}: ${messageOf(error)}`;
+  const [top] = listFrames(String(Object(error).stack));
+  // Keys and numbers in a message differ from schedule to schedule. The line that threw does not.
+  const about = top ? `${relative(process.cwd(), top.file)}:${top.line}` : threw.replaceAll(/\d+/g, "#").slice(0, 100);
+  const place = locateError(error);
+  world.failure = {
+    oracle: isCheck ? "VIEW-CHECK" : "CRASH",
+    event: world.event,
+    region,
+    expected: isCheck ? "check() passes" : "no exception",
+    actual: `${thrower}${threw}`,
+    about: place === undefined || place === about ? about : `${about}, called from ${place}`,
+    place,
+    thrown: true,
+  };
+}
