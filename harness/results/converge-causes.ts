@@ -1,5 +1,5 @@
 // Which counterexamples show the same mistake. A shrunk one needs each of its steps, so its faults and actions say much about the cause.
-import { type ConvergeFailure, causeOf } from "./converge-schema.ts";
+import { type ConvergeFailure, type ConvergeStep, causeOf } from "./converge-schema.ts";
 
 const FAULT_STEPS: ReadonlySet<string> = new Set([
   "clock",
@@ -11,20 +11,32 @@ const FAULT_STEPS: ReadonlySet<string> = new Set([
   "copy",
 ]);
 
-const listNeeds = ({ needs, steps }: ConvergeFailure): readonly string[] =>
-  needs ?? steps.flatMap(({ kind, overlaps }) => (overlaps ? "overlap" : FAULT_STEPS.has(kind) ? kind : []));
+function nameNeed({ kind, overlaps, text }: ConvergeStep): string[] {
+  if (overlaps) return ["overlap"];
+  // The second word of an operation is its verb.
+  return kind === "operation" ? text.split(" ").slice(1, 2) : FAULT_STEPS.has(kind) ? [kind] : [];
+}
+
+const listNeeds = ({ needs, steps }: ConvergeFailure): readonly string[] => needs ?? steps.flatMap(nameNeed);
 
 const needsAllOf = (failure: ConvergeFailure, other: ConvergeFailure): boolean =>
   listNeeds(other).every((need) => listNeeds(failure).includes(need));
 
-/** What is wrong: a kind of field, a line that throws, or the view of an application. */
-const nameSubject = (failure: ConvergeFailure): string =>
-  failure.fieldType ?? (failure.needs && failure.about === undefined ? "view" : causeOf(failure));
+/** If so many fields of one type fail, the mistake is in code that they share. */
+const SHARED_BY_FIELDS = 3;
 
-/** Whether a failure adds nothing to another: it needs the same, or it shows the same with more. */
+/** What is wrong: a field or its type, a line that throws, or the view of an application. */
+function nameSubject(failure: ConvergeFailure, all: readonly ConvergeFailure[]): string {
+  const { about, fieldType, needs } = failure;
+  if (about === undefined && needs) return "the view";
+  if (about === undefined || fieldType === undefined) return causeOf(failure);
+  const fields = new Set(all.filter((other) => other.fieldType === fieldType).map((other) => other.about));
+  return fields.size >= SHARED_BY_FIELDS ? `each ${fieldType}` : about;
+}
+
+/** Whether a failure adds nothing to another of its subject: it needs the same, or it shows the same with more. */
 function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
-  if (nameSubject(failure) !== nameSubject(other)) return false;
-  if (failure.oracle === other.oracle && (failure.place !== undefined || failure.shrinkingCutShort || !failure.needs))
+  if (failure.oracle === other.oracle && (failure.oracle === "CRASH" || !failure.needs || failure.shrinkingCutShort))
     return true;
   return needsAllOf(failure, other) && (failure.oracle === other.oracle || needsAllOf(other, failure));
 }
@@ -32,7 +44,10 @@ function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
 /** One counterexample for each mistake, however many oracles and fields show it. Of equal ones, the earlier is kept. */
 export function listDistinctCauses(failures: readonly ConvergeFailure[]): ConvergeFailure[] {
   const kept: ConvergeFailure[] = [];
-  for (const failure of failures) if (!kept.some((other) => repeats(failure, other))) kept.push(failure);
+  for (const failure of failures) {
+    const subject = nameSubject(failure, failures);
+    if (!kept.some((other) => nameSubject(other, failures) === subject && repeats(failure, other))) kept.push(failure);
+  }
   return kept;
 }
 

@@ -95,10 +95,7 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[
         {
           picture: () => spaceTime(example, regionIdsOf(crdt, example)),
           instead: {
-            code: [
-              ...steps,
-              `Expected: ${visible(example.expected, 200)}. Shown: ${visible(example.actual, 200)}.`,
-            ].join("\n"),
+            list: [...steps, `Expected: ${visible(example.expected, 200)}. Shown: ${visible(example.actual, 200)}.`],
           },
         },
       ]
@@ -264,7 +261,7 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
     const changes = changesOfStep(failure, index)
       .slice(0, 2)
       .map(({ place, before, after }) =>
-        paint.quiet(`${indent}${visible(place, 40)}: ${valueText(before)} → ${valueText(after)}`),
+        paint.quiet(`${indent}${visible(place || "value", 40)}: ${valueText(before)} → ${valueText(after)}`),
       );
     const lead = `    ${String(index + 1).padStart(3)} ${lanes.join("")} `;
     const content =

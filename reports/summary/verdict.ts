@@ -44,7 +44,8 @@ function speakByKind(result: Result): SpokenVerdict {
     }
     case "converge": {
       const example = result.status === "failed" ? worstExample(result) : undefined;
-      const own = saysMore(result) ? reason : undefined;
+      const next = result.baseline && result.status === "passed" ? ` ${NEXT_AFTER_BASELINE}` : "";
+      const own = saysMore(result) ? `${reason}${next}` : undefined;
       return {
         word: undefined,
         headline: convergeHeadline(result),
@@ -100,6 +101,9 @@ const checkOutcomes = {
   unknown: "This check does not pass (exit code 2). ",
   interrupted: "",
 };
+
+const NEXT_AFTER_BASELINE =
+  "Next, test your own sync code: `npx harness init` writes my-replicas.ts, an example to begin with.";
 
 /** Readers might take exit code 0 to mean that all locks held. */
 const exitCodeSentence = "This does not fail the command. With `--fail-on`, it can.";

@@ -7,7 +7,7 @@ import {
   convergeThreads,
   convergeZoo,
 } from "./converge/campaigns.ts";
-import { convergeLibraries, convergeRunner } from "./converge/runner.ts";
+import { convergeApplication, convergeLibraries, convergeRunner } from "./converge/runner.ts";
 import { due } from "./due.ts";
 import type { Benchmark } from "./figure.ts";
 import { largeService } from "./large-service.ts";
@@ -40,6 +40,7 @@ export const benchmarks: readonly Benchmark[] = [
   modelScripts,
   convergeRunner,
   convergeLibraries,
+  convergeApplication,
   convergeThreads,
   convergeShrink,
   convergeZoo,

@@ -1,3 +1,5 @@
+import { replicasExample } from "./replicas.ts";
+
 /** The files of `harness init`, by their path. */
 export interface Template {
   path: string;
@@ -20,7 +22,7 @@ export default defineConfig({
     faults: "article",
   },
   converge: {
-    crdt: ["./my-crdt.ts"],
+    crdt: ["./my-replicas.ts", "./my-crdt.ts"],
     time: "10s",
   },
 });
@@ -170,6 +172,7 @@ jobs:
 export const templates: readonly Template[] = [
   { path: "harness.config.ts", does: "the configuration", contents: configuration },
   { path: "my-lock.ts", does: "an adapter for your lock", contents: lock },
+  { path: "my-replicas.ts", does: "a test of your application's sync", contents: replicasExample },
   { path: "my-crdt.ts", does: "an adapter for your replicated data type", contents: crdt },
-  { path: ".github/workflows/harness.yml", does: "tests both on pull requests and on main", contents: workflow },
+  { path: ".github/workflows/harness.yml", does: "tests them on pull requests and on main", contents: workflow },
 ];

@@ -130,6 +130,7 @@ interface Outcome {
   hadEffect: boolean;
   /** Whether a call returned a promise. */
   waited: boolean;
+  wasProlonged: boolean;
 }
 
 class Probe {
@@ -197,7 +198,8 @@ class Probe {
       ).flat();
       const pull = [...transfer(READER, FIRST, encoding, 1), ...transfer(FIRST, READER, encoding, 2)];
       const steps = [...writes, ...transfer(WRITER, FIRST, encoding, 0), ...pull];
-      if ((await this.run(steps, this.traits, false)).failure === undefined) continue;
+      const { failure, wasProlonged } = await this.run(steps, this.traits, false);
+      if (failure === undefined && !wasProlonged) continue;
       // One write has no parts.
       if (count === 1 || (await this.run(steps, inParts, false)).failure !== undefined) return false;
       this.traits = inParts;
@@ -330,7 +332,13 @@ class Probe {
     );
     const failure = await replayed;
     const hadEffect = shown.at(-1) !== shown.at(-2);
-    return { failure, refusal: world.action.refusal, hadEffect, waited: isPromise(replayed) };
+    return {
+      failure,
+      refusal: world.action.refusal,
+      hadEffect,
+      waited: isPromise(replayed),
+      wasProlonged: world.wasProlonged,
+    };
   }
 }
 

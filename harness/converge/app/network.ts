@@ -38,14 +38,18 @@ const NO_CAUSES: readonly number[] = [];
 export class Network {
   private readonly world: World;
   private readonly causes: number[][] = [];
+  private lastLetter: Letter | undefined;
 
   constructor(world: World) {
     this.world = world;
   }
 
-  post(from: number, to: number, { kind, body, request, shown }: Letter, sentIn: number): number {
+  post(from: number, to: number, letter: Letter, sentIn: number): number {
+    const { kind, body, request, shown } = letter;
     const { mail, causal } = this.world;
-    if (causal) this.causesAt(from)[from] = mail.count;
+    // The copies of a message for all count as one cause.
+    if (causal && letter !== this.lastLetter) this.causesAt(from)[from] = mail.count;
+    this.lastLetter = letter;
     const causes = causal ? this.causesAt(from).slice() : NO_CAUSES;
     return mail.post(from, 0, to, 0, 0, { kind, body, request, shown, sentIn, causes } satisfies Envelope);
   }
@@ -67,7 +71,9 @@ export class Network {
     if (!canArrive(this.world, message)) return false;
     const { causes } = this.open(message);
     const isCause = (other: number) =>
-      other < message && mail.to[other] === mail.to[message] && other <= (causes[mail.from[other]!] ?? -1);
+      other < message &&
+      mail.to[other] === mail.to[message] &&
+      this.open(other).causes[mail.from[other]!]! <= (causes[mail.from[other]!] ?? -1);
     return !causal || !this.listInFlight().some(isCause);
   }
 

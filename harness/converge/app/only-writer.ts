@@ -8,6 +8,8 @@ export class OnlyWriter {
   private readonly world: World;
   private writer: number | undefined;
   private expected: unknown;
+  /** The view right after its last action, while another call was under way, and the new values of that action. */
+  private between: { view: unknown; fresh: readonly string[] } | undefined;
   /**
    * - `acting`: its action is under way, so its view may change.
    * - `restarted`: it may show less until it has synced.
@@ -28,6 +30,7 @@ export class OnlyWriter {
     const seeded = this.world.adapter.application!.habits?.seeded;
     const lacksSeed = this.writer === undefined && seeded !== undefined && !same(view, seeded.view);
     this.writer ??= index;
+    this.between = undefined;
     this.state = !this.isOn || this.state === "restarted" || lacksSeed || this.writer !== index ? "off" : "acting";
   }
 
@@ -40,16 +43,23 @@ export class OnlyWriter {
     if (this.isOn && index === this.writer) this.state = "restarted";
   }
 
+  noteBetween(view: unknown, fresh: readonly string[]): void {
+    this.between = { view, fresh };
+  }
+
   judgeView(device: Device): void {
     if (!this.isOn || device.index !== this.writer || device.isBusy) return;
+    this.judgeOverlap(device);
     if (this.state === "acting") this.expected = device.view;
     if (same(device.view, this.expected)) this.state = "steady";
     else if (this.state === "steady") this.fail(device, this.expected);
   }
 
   /** A view between two overlapping calls may be half done. But the new values that the action had shown in it must stay. */
-  judgeOverlap(device: Device, between: unknown, fresh: readonly string[]): void {
-    if (!this.isOn || device.isBusy) return;
+  private judgeOverlap(device: Device): void {
+    if (this.between === undefined) return;
+    const { view: between, fresh } = this.between;
+    this.between = undefined;
     const [before, after] = [listLeaves(between), listLeaves(device.view)];
     if (fresh.some((value) => before.includes(value) && !after.includes(value))) this.fail(device, between);
   }

@@ -11,8 +11,12 @@ const FINAL_STEP = 2 ** 20;
 const PATIENT_ROUNDS = 6;
 const FIRST_PAUSE_MS = 60_000;
 /** How far a round follows the timers that are pending: while the views agree, and while they differ. */
-const AGREED = { withinNs: 60e9, timers: 64 };
-const PATIENT = { withinNs: 86_400e9, timers: 10_000 };
+const AGREED = { withinNs: 60e9, timers: 1_000 };
+const PATIENT = { withinNs: 86_400e9, timers: 200_000 };
+/** A timer that sends something takes as long as this many others, and counts so. */
+const SENDING_TIMER = 16;
+/** A timer may only start the next one, as in a retry. So a round also follows this many that begin in it. */
+const CHAINED_TIMERS = 8;
 /** The rounds that any application gets, besides those for its actions and its data. */
 const BASE_ROUNDS = 40;
 /** A round may have this many messages for each of those rounds and each link. */
@@ -142,13 +146,20 @@ class Exchange {
     const { time, replicas } = this.scene.devices;
     const startNs = time.nowNs;
     const pending = [...time.listTimers()];
+    let isAgreed = agree(replicas);
     for (let fired = 0; ; fired++) {
-      const { withinNs, timers } = agree(replicas) ? AGREED : PATIENT;
-      if (fired >= timers || !pending.some(({ run, atNs }) => run && atNs <= startNs + withinNs)) return;
+      const { withinNs, timers } = isAgreed ? AGREED : PATIENT;
+      const awaited = fired < CHAINED_TIMERS ? time.listTimers() : pending;
+      if (fired >= timers || !awaited.some(({ run, atNs }) => run && atNs <= startNs + withinNs)) break;
+      // No view is read here, because reading may start a timer again.
       await time.advanceTo(time.nextTimerNs());
-      await this.scene.settle();
+      if (this.scene.world.mail.inFlightCount === 0) continue;
       await this.deliverAll();
+      fired += SENDING_TIMER;
+      isAgreed = agree(replicas);
     }
+    await this.scene.settle();
+    await this.deliverAll();
   }
 
   /** With timers, only the wall clocks go on: a short interval would fire a million times. */
@@ -165,7 +176,7 @@ class Exchange {
     const waiting = mail.inFlightCount;
     const perRound = MESSAGES_PER_ROUND * all.length ** 2;
     for (let count = 0, idle = 0; mail.inFlightCount > 0 && idle < waiting + IDLE_POLLS * all.length; count++) {
-      if (this.exceeds(count / perRound - waiting))
+      if (this.exceeds(Math.max(count / perRound, mail.inFlightCount / all.length ** 2) - waiting))
         this.failToRest(`${count} messages have arrived, and each leads to another`);
       const message = mail.inFlight[0]!;
       const { body, request } = network.open(message);

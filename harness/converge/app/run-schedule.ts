@@ -3,6 +3,7 @@ import { HEARTBEAT } from "../world/heartbeat.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import type { World } from "../world/world.ts";
 import { Chooser } from "./choose.ts";
+import { describeMistake } from "./definition.ts";
 import { FAILED } from "./devices.ts";
 import { judgeAtRest } from "./rest.ts";
 import { Scene } from "./scene.ts";
@@ -71,7 +72,7 @@ export function playScene(scene: Scene, play: (scene: Scene) => Promise<void>): 
   const { devices } = scene;
   return devices.time.drive(async () => {
     try {
-      await scene.begin();
+      await scene.begin().catch((error: unknown) => refuseLeftovers(scene, error));
       await play(scene);
     } catch (error) {
       if (error !== FAILED) throw error;
@@ -80,4 +81,11 @@ export function playScene(scene: Scene, play: (scene: Scene) => Promise<void>): 
     }
     return scene;
   });
+}
+
+/** If a new replica worked in the try-out and throws now, the earlier ones have used something up, such as a library's open databases. */
+function refuseLeftovers({ world: { failure }, devices: { application, thrown } }: Scene, error: unknown): never {
+  if (!failure || thrown?.call?.name !== "create" || !application.habits || application.definition.close) throw error;
+  const problem = `create() worked at first, and fails now. Add \`close\`, which frees what a replica holds. ${failure.actual}`;
+  throw describeMistake(application.path, "create", problem, failure.place);
 }

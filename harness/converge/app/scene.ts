@@ -153,10 +153,15 @@ export class Scene {
     const device = this.find(step.region);
     const choices = new Choices(step, devices.story !== undefined);
     if (devices.story) this.step = { ...step, picks: choices.made };
-    let between: unknown;
+    const number = ++this.actions;
+    const isOverlapped = (step.beside !== undefined || device.isBusy) && !device.isIn("action");
     const readBetween = () =>
       andThen(this.readView(device), (view) => {
-        between = view;
+        if (this.actions === number)
+          onlyWriter.noteBetween(
+            view,
+            choices.made.flatMap(({ fresh }) => fresh ?? []),
+          );
       });
     const run = () => definition.actions[step.name]!(device.app, choices.pick);
     const prepare = (): Call => {
@@ -164,7 +169,7 @@ export class Scene {
       return {
         name: step.name,
         role: "action",
-        run: step.beside && onlyWriter.isOn ? () => andThen(run(), readBetween) : run,
+        run: isOverlapped && onlyWriter.isOn ? () => andThen(run(), readBetween) : run,
         onResult: () => world.coverage.actions.add(step.name),
         excuses(error) {
           if (told && error === NOTHING_TO_PICK) told.refused = "there is nothing to pick from";
@@ -174,17 +179,12 @@ export class Scene {
     };
     const changesBefore = this.changes;
     const lastTimer = devices.time.listTimers().at(-1)?.order ?? 0;
-    this.actions++;
+
     this.used.add(`${step.name}()`);
     onlyWriter.beginAction(device);
     this.startBeside(device, prepare, step.beside);
     await this.settle();
-    if (between !== undefined)
-      onlyWriter.judgeOverlap(
-        device,
-        between,
-        choices.made.flatMap(({ fresh }) => fresh ?? []),
-      );
+
     if (this.changes === changesBefore && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
       onlyWriter.giveUp();
     return true;
@@ -192,6 +192,7 @@ export class Scene {
 
   /** Starts a call. With `beside`, a sync or the oldest message for the replica overlaps it, if there is one. */
   private startBeside(device: Device, prepare: () => Call, beside: Beside | undefined): void {
+    if (device.isBusy) this.used.add("overlap");
     const earlier = beside?.isFirst ? this.prepareOther(device, beside) : undefined;
     const own = prepare();
     const later = beside && !beside.isFirst ? this.prepareOther(device, beside) : undefined;

@@ -12,7 +12,7 @@ interface Line {
 }
 
 /** Of the final exchange, so many steps are shown that changed no view, and so many that did. */
-const MOST_IDLE = 6;
+const MOST_IDLE = 12;
 const MOST_EFFECTIVE = 20;
 
 export class Story {
@@ -67,10 +67,12 @@ export class Story {
       if (!isFinal || step.kind === "settle" || step.kind === "join" || (!isAtRest && line === this.lines.at(-1)))
         return true;
       if (hadEffect) return effective++ < MOST_EFFECTIVE;
-      // A message without an effect matters if the wrong replica sends it or gets it.
+      // A message without an effect matters if one of the compared replicas sends it or gets it.
       const { from, to } = step.received ?? {};
-      const content = step.text.replace(/ m\d+/, "");
-      if ((from !== failure?.region && to !== failure?.region) || told.has(content)) return false;
+      const content = `${from} ${to} ${step.content}`;
+      const isInvolved =
+        step.received && [failure?.region, failure?.comparedWith].some((region) => region === from || region === to);
+      if (!isInvolved || told.has(content)) return false;
       return told.add(content).size <= MOST_IDLE;
     });
     return { steps: kept.map(({ step }) => step), failedAt: isAtRest ? kept.length : Math.max(0, kept.length - 1) };

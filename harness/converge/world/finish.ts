@@ -59,6 +59,7 @@ const judgeResult = (world: World): boolean => judgeAll(world) && judgeEnd(world
 /** A merge can itself write, and a server can answer in pages. So what is wrong after the usual rounds counts only if it stays wrong. */
 function* judgeAtRest(world: World): Task<boolean> {
   if (!world.sendsState) return false;
+  world.wasProlonged = true;
   world.failure = undefined;
   yield* exchangeUntilRest(world);
   for (const region of world.regions) region.judgeAnew();

@@ -132,6 +132,8 @@ export class World implements ScheduleEnvironment {
   wide: Random | undefined;
   /** An operation of this schedule has changed what its replica shows. */
   hasChanged = false;
+  /** The final exchange has needed more than its usual rounds. */
+  wasProlonged = false;
   /** The fingerprint of a value before the first operation, for a type whose values no field describes. */
   blankValue: number | undefined;
   /** This schedule also runs the slow checks: fingerprints of messages, and the laws of a merge. */
@@ -281,6 +283,7 @@ export class World implements ScheduleEnvironment {
     this.pool = pool;
     this.wide = wide;
     this.hasChanged = false;
+    this.wasProlonged = false;
     this.blankValue = undefined;
     if (pool.cells.length >= this.truth.cells)
       this.truth = new Truth(this.regions.length, this.options.maxEvents, pool.cells.length + 1, this.truth.fields);

@@ -52,7 +52,7 @@ export class BareLoop {
   /** Whether all replicas are equal at the end. */
   run(schedule: Int32Array): boolean {
     const { adapter, regions, wallMs } = this;
-    const { templates } = this.pool(schedule[HEAD.pool]!);
+    const { templates } = this.pool(Math.abs(schedule[HEAD.pool]!));
     wallMs.fill(START_MS);
     this.contexts = wallMs.map((_, index) => this.context(index, index + 1));
     this.replicas = this.contexts.map((context) => adapter.create(context));

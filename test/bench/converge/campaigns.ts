@@ -1,3 +1,4 @@
+import { resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { execa } from "execa";
 import { builtFile } from "../../../harness/core/folders.ts";
@@ -153,11 +154,18 @@ export const convergeMemory: Benchmark = {
   method: `The heap after garbage collection, extrapolated from ${MEMORY_SCHEDULES.toLocaleString("en")} warm schedules`,
   async run() {
     const program = await bundleProgram("test/bench/converge/memory-program.ts");
-    const { stdout } = await execa(process.execPath, ["--expose-gc", program, String(MEMORY_SCHEDULES)]);
-    const heaps = JSON.parse(stdout) as number[];
-    const grows = (slope(heaps) * 10 * 10_000_000) / MEMORY_SCHEDULES;
-    const measured = `${grows.toFixed(2)} MB`;
-    return [{ name: "growth in 10,000,000 schedules", measured }];
+    const measureGrowth = async (inSchedules: number, schedules: number, ...file: string[]) => {
+      const { stdout } = await execa(process.execPath, ["--expose-gc", program, String(schedules), ...file]);
+      return `${((slope(JSON.parse(stdout) as number[]) * 10 * inSchedules) / schedules).toFixed(2)} MB`;
+    };
+    const board = resolve("test/fixtures/converge/apps/board.mjs");
+    return [
+      { name: "growth in 10,000,000 schedules", measured: await measureGrowth(10_000_000, MEMORY_SCHEDULES) },
+      {
+        name: "defineReplicas on Yjs, growth in 20,000 schedules",
+        measured: await measureGrowth(20_000, sized(20_000, 100), board),
+      },
+    ];
   },
 };
 

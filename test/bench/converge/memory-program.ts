@@ -1,24 +1,28 @@
-// Runs schedules of the reference document in one thread. After the warm-up, and after every tenth of the schedules, it forces a
+// Runs schedules of the reference document, or of the given file. After the warm-up, and after every tenth of the schedules, it forces a
 // garbage collection and notes the size of the heap. Prints the sizes in MB. It must be started with --expose-gc.
+
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
+import { tryOut } from "../../../harness/converge/app/try-out.ts";
 import { ChunkRunner } from "../../../harness/converge/threads/replica-worker.ts";
 import { builtFile } from "../../../harness/core/folders.ts";
 
 const schedules = Number(process.argv[2]);
-const adapter = await loadAdapter({ name: "document", path: builtFile("workloads/crdts/types/document.js") });
+const path = process.argv[3] ?? builtFile("workloads/crdts/types/document.js");
+const adapter = await loadAdapter({ name: "subject", path }, true);
+if (adapter.application) adapter.application.habits = await tryOut(adapter, undefined);
 const runner = new ChunkRunner(adapter, { seed: 1, regions: 3, ops: 20, mode: "fuzz" });
 const heaps: number[] = [];
 let first = 0;
-run(schedules / 10);
+await run(schedules / 10);
 note();
 for (let part = 0; part < 10; part++) {
-  run(schedules / 10);
+  await run(schedules / 10);
   note();
 }
 console.log(JSON.stringify(heaps));
 
-function run(count: number): void {
-  runner.run({ first, stride: 1, count }, () => {});
+async function run(count: number): Promise<void> {
+  await runner.run({ first, stride: 1, count }, () => {});
   first += count;
 }
 

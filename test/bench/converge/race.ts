@@ -1,4 +1,5 @@
 import { type ChildProcess, fork } from "node:child_process";
+import { isAbsolute } from "node:path";
 import { builtFile } from "../../../harness/core/folders.ts";
 import { bundleProgram } from "../../bundle.ts";
 import { median } from "../figure.ts";
@@ -6,7 +7,7 @@ import { sized } from "../size.ts";
 import type { Batch, Contestant } from "./contestant.ts";
 
 export interface Race {
-  /** Name of a module of workloads/crdts. */
+  /** Name of a module of workloads/crdts, or the absolute path of an application. */
   module: string;
   contestants: readonly Contestant[];
   events: number;
@@ -29,10 +30,10 @@ const WARM_UP = 0.3;
  * slow all contestants equally.
  */
 export async function race({ module, contestants, events, durationMs }: Race): Promise<Record<Contestant, Place>> {
-  const program = await bundleProgram("test/bench/converge/contestant.ts");
-  const racers = await Promise.all(
-    contestants.map((name) => start(program, [builtFile(`workloads/crdts/${module}.js`), name, String(events)])),
-  );
+  const isApplication = isAbsolute(module);
+  const program = await bundleProgram(`test/bench/converge/${isApplication ? "app-contestant" : "contestant"}.ts`);
+  const path = isApplication ? module : builtFile(`workloads/crdts/${module}.js`);
+  const racers = await Promise.all(contestants.map((name) => start(program, [path, name, String(events)])));
   const speeds = racers.map((): number[] => []);
   const counts = racers.map(() => 16);
   const from = racers.map(() => 0);

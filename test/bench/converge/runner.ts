@@ -1,3 +1,4 @@
+import { resolve } from "node:path";
 import type { Benchmark, Figure } from "../figure.ts";
 import { type Race, race } from "./race.ts";
 
@@ -35,8 +36,18 @@ export const convergeLibraries: Benchmark = {
   },
 };
 
-async function library(of: Pick<Race, "module" | "durationMs">, atLeast: number): Promise<Figure> {
-  const places = await race({ ...of, contestants: ["bare loop", "default tiers"], events: EVENTS });
+export const convergeApplication: Benchmark = {
+  name: "converge: defineReplicas",
+  method:
+    "Schedules of up to 60 events on 3 replicas, by CPU time. The bare loop does the same actions, updates and checks of the view, without virtual time",
+  async run() {
+    const module = resolve("test/fixtures/converge/apps/board.mjs");
+    return [{ ...(await library({ module, durationMs: 12_000 }, 0.7, 60)), name: "a board on Yjs" }];
+  },
+};
+
+async function library(of: Pick<Race, "module" | "durationMs">, atLeast: number, events = EVENTS): Promise<Figure> {
+  const places = await race({ ...of, contestants: ["bare loop", "default tiers"], events });
   const { perSecond, ratio } = places["default tiers"];
   return {
     name: of.module.replace("libraries/", ""),

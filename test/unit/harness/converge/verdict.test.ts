@@ -43,7 +43,12 @@ test("the status follows from the properties", () => {
   const offers = ["convergence", "right values", "clock"];
   const passed = outcomeOf({ offers, untested: ["survivesLoss: false"] });
   expect(passed).toMatchObject({ status: "passed", leftOut: ["what document rules out with survivesLoss: false"] });
-  expect(passed.properties[2]).toEqual({ name: "clock", arm: "document", state: "held", tested: { schedules: 100 } });
+  expect(passed.properties[2]).toEqual({
+    name: "clock",
+    arm: "document",
+    state: "held",
+    tested: { schedules: 100, events: 12_890_112 },
+  });
   const failed = outcomeOf({ offers, failed: { "HLC-DRIFT": 3, MINE: 1 } });
   expect(failed.status).toBe("failed");
   expect(statesOf(failed)).toEqual({

@@ -1,0 +1,94 @@
+// Like contestant.ts, for an application on Yjs. The bare loop does the same steps, final exchange and checks by hand, in real time.
+import { isDeepStrictEqual } from "node:util";
+import type { Doc } from "yjs";
+import type { Picker } from "../../../harness/contracts/replicas.ts";
+import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
+import { listAppKinds } from "../../../harness/converge/app/choose.ts";
+import { Story } from "../../../harness/converge/app/story.ts";
+import { tryOut } from "../../../harness/converge/app/try-out.ts";
+import { POOLS } from "../../../harness/converge/schedule/pool.ts";
+import { Generator } from "../../../harness/converge/schedule/schedule.ts";
+import type { RecordedStep } from "../../../harness/converge/world/recorded-steps.ts";
+import { REGION_IDS } from "../../../harness/converge/world/region.ts";
+import type { PreparedAdapter } from "../../../harness/converge/world/replica.ts";
+import { Runner } from "../../../harness/converge/world/runner.ts";
+import type { Batch } from "./contestant.ts";
+
+/** Both contestants run these schedules again and again. */
+const SCHEDULES = 200;
+const [path = "", contestant, events] = process.argv.slice(2);
+const isBare = contestant === "bare loop";
+const maxEvents = Number(events);
+const adapter = (await loadAdapter({ name: "board", path }, !isBare)) as PreparedAdapter;
+const application = adapter.application!;
+application.habits = await tryOut(adapter, undefined);
+const { definition, transfer } = application;
+const runner = new Runner(adapter, { regions: 3, maxEvents });
+const generator = new Generator({
+  seed: 1,
+  minEvents: maxEvents,
+  maxEvents,
+  pools: POOLS,
+  kinds: listAppKinds(application),
+  regions: [3],
+});
+const recordings: RecordedStep[][] = [];
+for (let index = 0; index < SCHEDULES; index++) {
+  recordings.push([]);
+  await runner.run(generator.generate(index), false, { story: new Story(), recorded: recordings[index]! });
+}
+
+process.on("message", async ({ first, count }: Batch) => {
+  const start = process.cpuUsage();
+  for (let index = first; index < first + count; index++) {
+    const hasFailed = isBare
+      ? !runBare(recordings[index % SCHEDULES]!)
+      : await runner.run(generator.generate(index % SCHEDULES), false);
+    if (hasFailed) throw new Error(`Schedule ${index} failed in a benchmark`);
+  }
+  const { user, system } = process.cpuUsage(start);
+  process.send!(user + system);
+});
+process.send!("ready");
+
+function runBare(steps: readonly RecordedStep[]): boolean {
+  const create = () => definition.create(undefined as never) as Doc;
+  const docs = [create(), create(), create()];
+  const find = (region: string) => docs[REGION_IDS.indexOf(region)]!;
+  const check = (doc: Doc) => definition.check!(definition.view(doc));
+  const send = (from: Doc, to: Doc) => {
+    const update = transfer!.read(from, transfer!.version!(to));
+    return () => {
+      transfer!.merge(to, update);
+      check(to);
+    };
+  };
+  const sent = new Map<number, () => void>();
+  const flying = new Set<number>();
+  for (const step of steps) {
+    if (step.event === "action" && step.picks.length > 0) {
+      let at = 0;
+      const pick = (items: unknown[]) => items[step.picks[at++]!.index! % items.length];
+      pick.fresh = () => step.picks[at++]!.fresh;
+      definition.actions[step.name]!(find(step.region), pick as unknown as Picker);
+      check(find(step.region));
+    } else if (step.event === "sync") {
+      sent.set(step.id, send(find(step.region), find(step.to)));
+      if (step.deliveries > 0) sent.get(step.id)!();
+      else flying.add(step.id);
+    } else if ("sentIn" in step) {
+      flying.delete(step.sentIn);
+      if (step.event !== "drop") sent.get(step.sentIn)!();
+    }
+  }
+  for (const id of flying) sent.get(id)!();
+  for (let before: unknown, views = docs.map(definition.view); !isDeepStrictEqual(before, views); ) {
+    for (const deliver of docs.flatMap((from) => docs.filter((to) => to !== from).map((to) => send(from, to))))
+      deliver();
+    [before, views] = [views, docs.map(definition.view)];
+  }
+  const joiner = create();
+  send(docs[0]!, joiner)();
+  const joined = definition.view(joiner);
+  return docs.every((doc) => isDeepStrictEqual(definition.view(doc), joined));
+}

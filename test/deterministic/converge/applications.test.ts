@@ -1,0 +1,71 @@
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { counterexampleText, parseReplayFile } from "../../../harness/converge/replay-file.ts";
+import { runReplay } from "../../../harness/converge/run-converge.ts";
+import { refOf, search } from "../../fixtures/converge/search-fixture.ts";
+
+const locate = (name, text) =>
+  `${name}.mjs:${
+    readFileSync(refOf(name).path, "utf8")
+      .split("\n")
+      .findIndex((line) => line.includes(text)) + 1
+  }`;
+
+test.each([
+  ["board", {}],
+  ["notes", { page: 2 }],
+  ["states", { storageMs: 5 }],
+  ["messages", { order: "causal" }],
+])("the sound %s pass", async (name, options) => {
+  expect(await search(`apps/${name}`, options)).toMatchObject({ causes: [], status: "passed" });
+});
+
+test("a counterexample reads as the user wrote it, and replays until the bug is fixed", async () => {
+  const { causes, files } = await search("apps/notes", { bug: "clears" });
+  expect(causes).toMatchObject([{ oracle: "SYNC-CHANGED", needs: ["write()"] }]);
+  const [{ steps, file }] = causes;
+  expect(steps.map(({ text }) => text)).toContain('cai: write("a", "v1")');
+  expect(steps.map(({ content }) => content).join()).toContain("notes.push([");
+  const stored = parseReplayFile(counterexampleText(files[file]), file);
+  expect((await runReplay(refOf("apps/notes", { bug: "clears" }), stored)).steps).toEqual(steps);
+  expect((await runReplay(refOf("apps/notes"), stored)).oracle).toBe("");
+  await expect(runReplay(refOf("apps/states"), stored)).rejects.toThrow('there is no action "write"');
+});
+
+test("a frequent cause does not hide a rare one, and each is listed once", async () => {
+  const { causes } = await search("apps/states", { bug: "tie deaf" }, { schedules: 150 });
+  expect(causes.map(({ needs }) => needs)).toEqual([["tag()"], ["rename()"]]);
+});
+
+test("an exception has its line, and is one cause whatever its message", async () => {
+  const { causes } = await search("apps/states", { mostTags: 3 });
+  expect(causes).toMatchObject([
+    { oracle: "CRASH", place: `test/fixtures/converge/${locate("apps/states", "no room")}` },
+  ]);
+});
+
+test.each([
+  ["misspelt", "misspelt:", 'Did you mean "check"?'],
+  ["half", "half:", "`save` needs `load`"],
+  ["slip", "slip:", "set.push is not a function"],
+  ["noList", "noList:", "pick needs a list, and got 3"],
+  ["noObject", "create:", "must return an object"],
+  ["shared", "create:", "they share their data"],
+  ["file", "file:", "waits for a file"],
+  ["leak", "leak:", "Add `close`"],
+])("the mistake %s gets exit 64 and its line", async (kind, line, words) => {
+  const error = await search("apps/odd", { kind }).catch((thrown) => thrown);
+  expect(error).toMatchObject({ exitCode: 64, message: expect.stringContaining(words) });
+  expect(error.message).toContain(`${locate("apps/odd", line)}: `);
+});
+
+test.each([
+  ["apps/odd", { kind: "idle" }, "No operation changed a value"],
+  ["apps/odd", { kind: "never" }, "1 of 2 actions (remove)"],
+  ["bounds", { kind: "maximum", isIdle: true }, "No operation changed a value"],
+])("%s with %o has not earned a pass", async (name, options, words) => {
+  expect(await search(name, options, { schedules: 20 })).toMatchObject({
+    status: "unknown",
+    statusReason: expect.stringContaining(words),
+  });
+});

@@ -1,0 +1,15 @@
+import { expect, test } from "vitest";
+import { compareWithBaseline } from "../../../../harness/converge/baseline.ts";
+import { builtFile } from "../../../../harness/core/folders.ts";
+
+const refOf = (name) => ({ name, path: builtFile(`workloads/crdts/${name}.js`) });
+
+test("rows lose updates under the faults that make writes concurrent or misordered, and the CRDT loses none", async () => {
+  const { faults, example } = await compareWithBaseline(refOf("policies/row-lww"), {
+    crdts: [refOf("types/document")],
+    seed: 1,
+  });
+  expect(faults.filter(({ baseline }) => baseline === 0).map(({ fault }) => fault)).toEqual(["none", "duplicates"]);
+  expect(faults.map(({ subject }) => subject)).toEqual([0, 0, 0, 0, 0]);
+  expect(example.steps.filter(({ kind }) => kind === "operation")).toHaveLength(2);
+});
