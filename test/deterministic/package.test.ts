@@ -165,7 +165,7 @@ import("holdfast").then(async (imported) => {
     const { stdout } = await harness("init");
     // It is there because holdfast needs it, and the user's package does not name it.
     expect(stdout).toContain("npm i -D ioredis\n");
-    expect(await compilerSays("harness.config.ts", "my-lock.ts", "my-crdt.ts")).toBe("");
+    expect(await compilerSays("harness.config.ts", "my-lock.ts", "my-crdt.ts", "my-replicas.ts")).toBe("");
     const cost = ["--duration", "1s", "--rounds", "1", "--faults", "none", "--job-time", "5ms", "--quiet"];
     const lock = await harness("lock", "--lock", "./my-lock.ts", ...cost);
     expect(lock.stderr).toBe("");
