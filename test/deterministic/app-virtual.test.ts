@@ -89,8 +89,8 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect((await app(...once, ...worker)).exitCode).toBe(0);
   });
 
-  test("a job that waits in a sorted set is stuck, unless it comes back within an hour", async () => {
-    const { cwd, app } = project();
+  test("a job that waits in a sorted set is stuck, unless it comes back within a day", async () => {
+    const { cwd, app, harness } = project();
     const source = readFileSync("test/fixtures/app/hour.mjs", "utf8").replace("sleep(40)", "sleep(2_000)");
     writeFileSync(join(cwd, "hour.mjs"), source.replaceAll('"waiting"', '"jobs"'));
     writeFileSync(join(cwd, "never.mjs"), source.replaceAll('"waiting"', '"jobs"').replace("3_600", "1e9"));
@@ -98,8 +98,18 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     const stuck = await app(...killed, "never.mjs");
     expect(stuck.violated).toEqual(["recovery"]);
     expect(stuck.result.counterexample.message).toContain("work still waited in unacked_index");
-    const late = await app(...killed, "hour.mjs");
-    expect([late.exitCode, late.result.limits[0].message]).toEqual([0, expect.stringContaining("in unacked_index")]);
+    const late = await harness([
+      "app",
+      "--virtual",
+      "--json",
+      "--seed",
+      "1",
+      "--schedules",
+      "12",
+      ...killed,
+      "hour.mjs",
+    ]);
+    expect([late.exitCode, late.result.limits[0].message]).toEqual([0, expect.stringContaining("late, but not lost")]);
   });
 
   test("the receiver of effects gets every request, but its answer may be lost", async () => {
@@ -308,7 +318,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     [["--", "python3", "worker.py"], "starts python3 in place of node or tsx"],
     [["--", "node worker.mjs | tee log"], "needs a shell"],
     [["--topology", "cluster", ...worker], "--topology cluster"],
-    [["--only-faults", "managed-failover", ...worker], "--only-faults managed-failover"],
+    [["--only-faults", "drop-idle", ...worker], "--only-faults drop-idle"],
     [["--effect-command", "cat rows", ...worker], "--effect-command"],
   ] as const)("refuses %j by name", async ([args, named]) => {
     const { exitCode, stderr } = await project().app(...queue, ...args);

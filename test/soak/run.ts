@@ -11,6 +11,7 @@
 // npm run soak -- simulated-bugs [PACKAGE[@VERSION] ...] [--real]
 // npm run soak -- depth [PAIR ...] [--seeds N] [--bin PATH] [--fixed] [--schedules N] [--shards N]
 // npm run soak -- node-tests [WORD ...] [--from CHECKOUT]
+// npm run soak -- schedulers [NAME ...]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
@@ -23,6 +24,7 @@ import { soakFaults } from "./random-faults.ts";
 import { soakDepth } from "./simulations/depth.ts";
 import { soakNodeTests } from "./simulations/node-tests.ts";
 import { soakPublicBugs } from "./simulations/public-bugs.ts";
+import { soakSchedulers } from "./simulations/schedulers.ts";
 import { soakShipped } from "./simulations/shipped.ts";
 import { soakVirtual } from "./virtual.ts";
 
@@ -38,6 +40,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   "known-bugs": soakKnownBugs,
   simulations: soakShipped,
   "simulated-bugs": soakPublicBugs,
+  schedulers: soakSchedulers,
   depth: soakDepth,
   "node-tests": soakNodeTests,
 };

@@ -11,7 +11,7 @@ import type { FaultSchedule } from "../../simulation/search/strategy.ts";
 import { EPOCH_MS } from "../../simulation/virtual-time.ts";
 import type { AppPlan, Timetable } from "../plan.ts";
 import { chooseSkewMs, findNextTick, findPreviousTick, listClockChanges } from "../program/timetable.ts";
-import { listWorkerEvents } from "../record/events.ts";
+import { listEffects, listWorkerEvents } from "../record/events.ts";
 import type { Downtime } from "../record/tick-ledger.ts";
 import { msToNs } from "../trial/testbed.ts";
 import { type Service, START_WITHIN_MS } from "./service.ts";
@@ -29,6 +29,8 @@ const LEAD_MS = 17_300;
 const MOST_TICKS_AT_CHANGE = 61;
 /** The first commands of a run come within this time after its tick. */
 const AT_TICK_MS = 100;
+/** One of so many commands before an effect is taken to be its claim. */
+const LAST_COMMANDS = 4;
 
 export const chooseLongFaultMs = (gapMs: number): number => Math.round(Math.min(LONG_FAULT_MS, 0.7 * gapMs));
 
@@ -56,6 +58,20 @@ export function listTickFaults({ workers }: Service, gapMs: number): Offered[] {
     atEach("(tick)", { name: "postgres-restart", ms: longMs })[0]!,
   ];
   return [...singles.map((fault) => ({ faults: [fault] })), { faults: deploy }];
+}
+
+/** Kills between claim and work. Where workers poll, the claim is one of many commands of its kind, and the search would begin with an idle one. */
+export function listKillsAtClaim({ recorder, nameWorker, place }: Service, opensNs: number): Offered[] {
+  const effect = listEffects(recorder.events).find(({ atNs }) => atNs >= opensNs);
+  if (!effect) return [];
+  return place.scene.traffic
+    .commands(true)
+    .filter(
+      ({ at, atMs = 0 }) =>
+        msToNs(atMs) < effect.atNs && (effect.worker === 0 || at.process === nameWorker(effect.worker)),
+    )
+    .slice(-LAST_COMMANDS)
+    .map(({ at }) => ({ faults: [{ at, name: "worker-kill" }] }));
 }
 
 const clockChanges = new Map<string, Offered[]>();

@@ -7,7 +7,13 @@ import { msToNs, nsToMs, waitUntil } from "../trial/testbed.ts";
 import { isFaultOn, WINDOW_MS } from "./loads.ts";
 import { passUntil } from "./pass-time.ts";
 import type { Service } from "./service.ts";
-import { chooseLongFaultMs, JUST_BEFORE_MS, listClockChangeLoads, listTickFaults } from "./tick-faults.ts";
+import {
+  chooseLongFaultMs,
+  JUST_BEFORE_MS,
+  listClockChangeLoads,
+  listKillsAtClaim,
+  listTickFaults,
+} from "./tick-faults.ts";
 
 /** A scheduler that wakes at a tick sends its first command within this time. */
 const WAKES_WITHIN_MS = 200;
@@ -67,6 +73,7 @@ export class TickLoad {
       await clock.sleep(AFTER_EFFECT_MS);
       await waitUntil(clock, () => !isFaultOn(service), 2 * WINDOW_MS);
     });
+    scene.schedules?.push(...listKillsAtClaim(service, opensNs));
   }
 
   /** @throws UsageError if the program has another timetable */
