@@ -13,3 +13,12 @@ export function callerOf(callee: Callee): Caller {
   Error.stackTraceLimit = limit;
   return caller;
 }
+
+/** The stack of the running code, deep enough to pass through a client library. */
+export function takeStack(): string {
+  const { stackTraceLimit, prepareStackTrace } = Error;
+  Object.assign(Error, { stackTraceLimit: 40, prepareStackTrace: undefined });
+  const { stack = "" } = new Error();
+  Object.assign(Error, { stackTraceLimit, prepareStackTrace });
+  return stack;
+}

@@ -1,6 +1,7 @@
 import { relative } from "node:path";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import { remembered } from "../../core/remembered.ts";
+import { takeStack } from "../caller.ts";
 import { findOwnPlace, isHoldfastFile } from "../places.ts";
 import type { Scene } from "../scene/scene.ts";
 import { withTitles } from "../scene/timeline.ts";
@@ -12,15 +13,6 @@ const MOST_FRAMES = 8;
 const MOST_COMMANDS = 4;
 /** A command that a process has sent less often is no part of its loop. */
 const LEAST_REPEATS = 100;
-
-/** The stack of the running code, deep enough to pass through a client library. */
-export function takeStack(): string {
-  const { stackTraceLimit, prepareStackTrace } = Error;
-  Object.assign(Error, { stackTraceLimit: 40, prepareStackTrace: undefined });
-  const { stack = "" } = new Error();
-  Object.assign(Error, { stackTraceLimit, prepareStackTrace });
-  return stack;
-}
 
 /** The frames of the code under test, from the stack that says most: one with a file of the user, or else the longest. */
 export function showStack(stacks: readonly string[]): { frames: string[]; place: string | undefined } {

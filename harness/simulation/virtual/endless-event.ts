@@ -2,9 +2,10 @@ import { once } from "node:events";
 import { writeSync } from "node:fs";
 import { promiseHooks, serialize } from "node:v8";
 import { Worker } from "node:worker_threads";
+import { takeStack } from "../caller.ts";
 import { onDisk } from "../disk.ts";
 import { LAST_WORDS } from "../last-words.ts";
-import { STACKS, showStack, takeStack, violateBusyLoop } from "./busy-loop.ts";
+import { STACKS, showStack, violateBusyLoop } from "./busy-loop.ts";
 import { trueExit } from "./process-globals.ts";
 import type { VirtualStage } from "./stage.ts";
 

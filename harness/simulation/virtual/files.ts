@@ -1,11 +1,12 @@
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
-import { dirname, resolve } from "node:path";
+import { dirname, isAbsolute, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { takeStack } from "../caller.ts";
 import { confinement } from "../confinement.ts";
 import { isOnDisk, offDisk, onDisk } from "../disk.ts";
 import { refuseCall, replace } from "../escapes.ts";
-import { Overlay } from "./overlay.ts";
+import { Overlay, TRUE_CWD } from "./overlay.ts";
 
 // Each schedule reads the real disk and writes into memory. The asynchronous functions and the streams of `node:fs` call the synchronous
 // ones (see `escapes.ts`), so only those are replaced.
@@ -43,13 +44,23 @@ export function refuseChangedModule(file: string): void {
 
 const isSimulated = (): boolean => !isOnDisk() && !confinement.isHarness();
 
+const READ_BY_NODE = /\(node:fs:.*\n +at .*node:internal\/modules\//;
+
+/**
+ * Node loads what a shared package imports late. Its loader has kept the true `readFileSync`, which calls the replaced `openSync`, but
+ * then hands the descriptor to the system.
+ */
+const opensModule = (name: string): boolean => name === "open" && READ_BY_NODE.test(takeStack());
+
 /** Does what the synchronous function of `node:fs` with this name does. @param real the true function */
 export type FileCalls = (name: string, args: unknown[], real: (...args: unknown[]) => unknown) => unknown;
 
 export function simulateFiles(call: FileCalls = callInOverlay): void {
   const route = (owner: object, key: string, name: string) => {
     const real = Reflect.get(owner, key) as (...args: unknown[]) => unknown;
-    replace(owner, key, (args, asCalled) => (isSimulated() ? onDisk(() => call(name, args, real)) : asCalled()));
+    replace(owner, key, (args, asCalled) =>
+      isSimulated() && !opensModule(name) ? onDisk(() => call(name, anchorPaths(name, args), real)) : asCalled(),
+    );
   };
   route(fs.realpathSync, "native", "realpath");
   for (const [key, value] of Object.entries(fs))
@@ -57,6 +68,18 @@ export function simulateFiles(call: FileCalls = callInOverlay): void {
   simulateStatfs();
   refuseOtherWriters();
   syncBuiltinESMExports();
+}
+
+/** Makes the paths of a call absolute, if the process has a working folder of its own. */
+function anchorPaths(name: string, args: unknown[]): unknown[] {
+  const cwd = process.cwd();
+  if (cwd === TRUE_CWD) return args;
+  if (name === "glob") return [args[0], { ...Object(args[1]), cwd: toAbsolute(Object(args[1]).cwd) ?? cwd }];
+  const positions = name === "symlink" ? [1] : WITH_TWO_PATHS.has(name) ? [0, 1] : [0];
+  // `join` keeps a slash at the end, which has a meaning for `mkdtemp`.
+  const anchor = (path: unknown) =>
+    typeof path === "string" && path !== "" ? (isAbsolute(path) ? path : join(cwd, path)) : (toAbsolute(path) ?? path);
+  return args.map((argument, position) => (positions.includes(position) ? anchor(argument) : argument));
 }
 
 /** A path that is only in memory lies on the file system of its nearest folder on the disk. */

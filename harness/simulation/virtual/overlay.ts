@@ -4,6 +4,8 @@ import { devNull } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { refuseCall, replace } from "../escapes.ts";
 
+/** A simulated process may have another working folder than the system knows. */
+export const TRUE_CWD = process.cwd();
 const MOST_COPIED_BYTES = 64 * 2 ** 20;
 const MOST_LINKS = 40;
 
@@ -17,7 +19,7 @@ function lstatIn(files: typeof fs, path: string): fs.Stats | undefined {
 }
 
 function makeMemory(): typeof fs {
-  const made = createRequire(import.meta.url)("memfs").memfs({}, process.cwd());
+  const made = createRequire(import.meta.url)("memfs").memfs({}, TRUE_CWD);
   const memory: typeof fs = made.fs;
   // memfs knows no umask, so everyone could write to a new file. Programs check that for their keys and settings.
   replace(made.vol._core, "createNode", (args, create) => {

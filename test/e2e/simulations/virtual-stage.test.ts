@@ -382,6 +382,18 @@ describe("Node as it behaves", () => {
 describe("packages", () => {
   const linked = (name) => JSON.stringify(createRequire(import.meta.url).resolve(name));
 
+  test("a shared ES module may import a package late, which requires another ES module", async () => {
+    const files = {
+      "node_modules/@nestjs/late/index.mjs": 'export const load = () => import("./old.cjs");',
+      "node_modules/@nestjs/late/old.cjs": 'module.exports = require("./older.cjs");',
+      "node_modules/@nestjs/late/older.cjs": 'exports.word = require("./new.mjs").word;',
+      "node_modules/@nestjs/late/new.mjs": 'export { word } from "./word.mjs";',
+      "node_modules/@nestjs/late/word.mjs": 'export const word = "loaded";',
+    };
+    const main = 'import { load } from "@nestjs/late/index.mjs"; console.log((await load()).word);';
+    expect(await printedBy("a.mjs", main, { files })).toEqual(["loaded"]);
+  });
+
   test("the transports of pino print and write, also right before process.exit", async () => {
     const main = `const pino = require(${linked("pino")}); const options = { base: null, timestamp: false };
       const pretty = { target: ${linked("pino-pretty")}, options: { colorize: false } };
