@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { SourceMap } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import { compileFunction } from "node:vm";
 import { remembered } from "../core/remembered.ts";
 import type { StackFrame } from "../results/common-schema.ts";
 import { onDisk } from "./disk.ts";
@@ -53,7 +54,7 @@ export function findPlace(file: string, line: number, column: number): string {
   const { lines, map } = readSource(file);
   const text = lines[line - 1];
   // The translation of an ES module moves its columns, and in a minified one only they tell the line.
-  if (!map || text === undefined || (text.length > LONGEST_WRITTEN_LINE && isEsm(lines))) return `${file}:${line}`;
+  if (!map || text === undefined || (text.length > LONGEST_WRITTEN_LINE && isEsm(file))) return `${file}:${line}`;
   for (const at of [Math.max(column - 1, text.search(/\S/)), text.length]) {
     const entry = map.entries.findEntry(line - 1, at);
     if (!("originalSource" in entry) || entry.generatedLine !== line - 1 || !entry.originalSource) continue;
@@ -87,8 +88,18 @@ export const listFrames = (stack?: string): StackFrame[] =>
 export const findOwnPlace = (stack?: string): string | undefined =>
   listFrames(stack).find(({ place }) => !findPackage(place))?.place;
 
-const isEsm = (lines: readonly string[]): boolean =>
-  lines.some((line) => /(^|[;}])\s*(import\s*[\w{*"]|export\s*[{*]|export )/.test(line));
+const esModules = new Map<string, boolean>();
+
+/** As for the loader, a file is an ES module if it does not compile as CommonJS. */
+const isEsm = (file: string): boolean =>
+  remembered(esModules, file, () => {
+    try {
+      compileFunction(readSource(file).lines.join("\n").replace(/^#!.*/, ""));
+      return file.endsWith(".mjs");
+    } catch {
+      return true;
+    }
+  });
 
 function readMap(file: string, lines: readonly string[]): SourceFile["map"] {
   const name = lines.findLast((line) => line.startsWith("//# sourceMappingURL="))?.replace(/^.*?=/, "");

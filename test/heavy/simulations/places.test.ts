@@ -137,9 +137,13 @@ test("a fault in a wrapper names its caller", async () => {
 test.each([
   ["an ES module with a map beside it", { format: "esm", sourcemap: "linked" }],
   ["minified CommonJS with an inline map", { format: "cjs", sourcemap: "inline", minify: true }],
+  [
+    "a long line of CommonJS that has the word export in a string",
+    { format: "cjs", sourcemap: "linked", minify: true, define: { TEXT: JSON.stringify(";export {}".repeat(200)) } },
+  ],
 ])("the lines of %s are those of its source", async (_, options) => {
   const source = numbered(
-    `${IOREDIS}\ninterface Gone {\n  is: true;\n}\nasync function main() {\n${CALLS}\n}\nmain();`,
+    `${IOREDIS}\ninterface Gone {\n  is: true;\n}\nasync function main() {\n${CALLS}\n}\nmain(${options.define ? "TEXT" : ""});`,
   );
   const built = `dist/app.${options.format === "esm" ? "mjs" : "cjs"}`;
   const folder = project({ "src/app.ts": source });
