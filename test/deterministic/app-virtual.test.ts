@@ -27,6 +27,25 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(asTest.stdout).toContain("was accepted, and had no effect");
   });
 
+  test("a package of a workspace reads and writes in its own folder, in virtual time and for real", async () => {
+    const { cwd, harness, app } = project();
+    mkdirSync(join(cwd, "api"));
+    for (const [path, text] of Object.entries({
+      "pnpm-workspace.yaml": "packages: [api]",
+      "api/package.json": JSON.stringify({ name: "api", scripts: { start: "node main.mjs" } }),
+      "api/word.txt": "inside",
+      "api/main.mjs": `import fs from "node:fs/promises";
+        await fs.copyFile("word.txt", "copy.txt");
+        console.log(await fs.readFile(process.cwd() + "/copy.txt", "utf8"));
+        await import("../server.mjs");`,
+    }))
+      writeFileSync(join(cwd, path), text);
+    const found = await app(...orders, "--faults", "none", "--never", "^inside$", "--", "pnpm --filter api start");
+    expect(found.violated, found.stderr).toEqual(["never"]);
+    expect((await harness(["replay", "--real", "--json"])).violated).toEqual(["never"]);
+    expect(existsSync(join(cwd, "api/copy.txt"))).toBe(false);
+  });
+
   test("a further address of Redis in .env leads to the same server", async () => {
     const { cwd, app } = project();
     writeFileSync(join(cwd, ".env"), "QUEUE_URL=redis://queue.invalid:7000\n");

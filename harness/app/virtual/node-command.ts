@@ -2,10 +2,10 @@ import { existsSync, readFileSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { parseEnv } from "node:util";
 import { parse } from "shell-quote";
-import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
-import { parseJson, readTextFile } from "../../core/text-file.ts";
+import { UnavailableError, UsageError } from "../../core/errors.ts";
 import { resolveFile } from "../../simulation/scene/loader.ts";
 import type { Environment } from "../program/shell.ts";
+import { findNodeProgram, type ManagerCall, type Refuse, readManagerCall, readScripts } from "./package-manager.ts";
 import { notVirtual } from "./refusal.ts";
 
 /** A command as a process of a simulation. */
@@ -15,10 +15,15 @@ export interface NodeCommand {
   /** The files of `--require` and `--import`. */
   preloads: string[];
   env: Environment;
+  /** Its working folder, if the command chooses one, as `pnpm --filter` does. */
+  cwd?: string;
 }
 
 const RUNS_FILE = /^(node|nodejs|tsx|ts-node)$/;
-const RUNS_SCRIPT = /^(npm|pnpm|yarn)$/;
+const PACKAGE_MANAGER = /^(npm|npx|pnpm|yarn)$/;
+/** A simulation would refuse these anyway, but only after they have built the project. */
+const STARTS_PROCESSES = /^(nest|nodemon|pm2(-runtime)?|turbo|nx|concurrently|npm-run-all|run-[sp]|dotenvx?)$/;
+const ADVICE = "Leave out --virtual, or give the command of the service itself, such as `node dist/main.js`.";
 /** The loader of a simulation does what these ask for. */
 const NEEDLESS_FLAG =
   /^(-T|--transpile-only|--enable-source-maps|--no-(warnings|deprecation)|--trace-warnings|--experimental-(strip|transform)-types|--max-old-space-size=\d+)$/;
@@ -26,51 +31,68 @@ const NEEDLESS_PRELOAD = /^(tsx|ts-node|tsconfig-paths|source-map-support)(\/|$)
 const MOST_NESTED_SCRIPTS = 10;
 
 /**
- * Reads `node FILE`, `tsx FILE`, or an npm script that is one of these.
+ * Reads `node FILE`, `tsx FILE`, a Node script such as `next start`, or a script of package.json that is one of these.
  * @param command as for a real process: a single word is a line for the shell
  * @throws UsageError for any other command
  * @throws UnavailableError for a loader. It is a part of the program, so the run is UNKNOWN
  */
 export function readNodeCommand(command: readonly string[], cwd: string, given: Environment): NodeCommand {
   const env = { ...given };
-  const refuse = (why: string) => notVirtual(`The command \`${command.join(" ")}\` ${why}, which`);
+  const refuse = (why: string) => notVirtual(`The command \`${command.join(" ")}\` ${why}, which`, ADVICE);
   const split = (line: string): string[] =>
     parse(line, (name) => env[name] ?? process.env[name] ?? "").map((word) => {
       if (typeof word !== "string") throw refuse("needs a shell");
       return word;
     });
   let words = command.length === 1 ? split(command[0]!) : [...command];
+  let folder = cwd;
   for (let nested = 0; nested <= MOST_NESTED_SCRIPTS; ) {
     const [first = "", ...rest] = words;
     const [, name, value] = /^([A-Za-z_]\w*)=(.*)$/s.exec(first) ?? [];
     const program = basename(first);
     if (name !== undefined) env[name] = value;
-    if (name !== undefined || /^(npx|env|cross-env|exec)$/.test(program)) words = rest;
-    else if (RUNS_FILE.test(program)) return readNodeArguments(rest, cwd, env, refuse);
-    else if (RUNS_SCRIPT.test(program)) {
-      const [script = "", ...args] = rest.filter(
-        (word, at) => !(at === 0 && /^run(-script)?$/.test(word)) && word !== "--",
+    if (name !== undefined || /^(env|cross-env|exec|corepack)$/.test(program)) {
+      words = rest;
+      continue;
+    }
+    const isManager = PACKAGE_MANAGER.test(program);
+    const call = isManager ? readManagerCall(program, rest, folder, refuse) : readNodeRun(words, folder);
+    if (!call) {
+      if (STARTS_PROCESSES.test(program)) throw refuse(`lets ${program} start another process`);
+      const script = RUNS_FILE.test(program) ? [] : findNodeProgram(first, folder);
+      if (!script) throw refuse(`starts ${first} in place of node or tsx, or a Node script of node_modules/.bin`);
+      return {
+        ...readNodeArguments([...script, ...rest], folder, env, refuse),
+        ...(folder !== cwd && { cwd: folder }),
+      };
+    }
+    folder = call.folder;
+    const scripts = call.calls === "program" ? {} : readScripts(folder);
+    // `node --run` leaves out such a script.
+    if (isManager && scripts[`pre${call.name}`]) throw refuse(`first runs the script pre${call.name}`);
+    const line = scripts[call.name];
+    if (typeof line !== "string" && !callsProgram(call))
+      throw new UsageError(
+        `${join(folder, "package.json")} has no script "${call.name}". Name another, or give \`node FILE\`.`,
       );
-      const scripts = readScripts(cwd);
-      if (scripts[`pre${script}`]) throw refuse(`first runs the script pre${script}`);
-      const line = scripts[script];
-      if (typeof line !== "string")
-        throw new UsageError(
-          `${join(cwd, "package.json")} has no script "${script}". Name another, or give \`node FILE\`.`,
-        );
-      words = [...split(line), ...args];
-      nested += 1;
-    } else throw refuse(`starts ${first} in place of node or tsx`);
+    words = [...(typeof line === "string" ? split(line) : [call.name]), ...call.args];
+    nested += 1;
   }
   throw refuse("has scripts that call each other");
 }
 
-function readNodeArguments(
-  words: string[],
-  cwd: string,
-  env: Environment,
-  refuse: (why: string) => UsageError,
-): NodeCommand {
+const callsProgram = ({ calls, name, folder }: ManagerCall): boolean =>
+  calls === "program" || (calls === "either" && (RUNS_FILE.test(name) || findNodeProgram(name, folder) !== undefined));
+
+/** Reads `node --run SCRIPT`. Undefined: the words are another command. */
+function readNodeRun([program = "", flag = "", ...rest]: readonly string[], folder: string): ManagerCall | undefined {
+  const match = /^--run(?:=(.*))?$/s.exec(flag);
+  if (!match || !RUNS_FILE.test(basename(program))) return undefined;
+  const name = match[1] ?? rest.shift() ?? "";
+  return { folder, calls: "script", name, args: rest.slice(rest[0] === "--" ? 1 : 0) };
+}
+
+function readNodeArguments(words: string[], cwd: string, env: Environment, refuse: Refuse): NodeCommand {
   const fromFiles: Record<string, string | undefined> = {};
   const preloads: string[] = [];
   while (words[0]?.startsWith("-")) {
@@ -84,7 +106,7 @@ function readNodeArguments(
       if (NEEDLESS_PRELOAD.test(value)) continue;
       if (flag === "--loader") throw new UnavailableError(describeLoader(value));
       preloads.push(resolveFile(value, join(cwd, "package.json"), flag === "--import" ? "import" : "require"));
-      // All processes of a simulation have one working folder, which need not be that of the command.
+      // The working folder of a simulation need not be that of the command.
       if (value === "dotenv/config" && cwd !== process.cwd()) fromFiles.DOTENV_CONFIG_PATH = join(cwd, ".env");
     } else if (existsSync(resolve(cwd, value)))
       Object.assign(fromFiles, parseEnv(readFileSync(resolve(cwd, value), "utf8")));
@@ -110,12 +132,3 @@ function readNodeArguments(
 
 const describeLoader = (file: string): string =>
   `The program has the loader ${file}, whose hooks cannot be simulated. Test it with \`harness app\`, without --virtual.`;
-
-function readScripts(cwd: string): Record<string, unknown> {
-  const path = join(cwd, "package.json");
-  try {
-    return Object(Object(parseJson(readTextFile(path))).scripts);
-  } catch (error) {
-    throw new UsageError(`${path} cannot be read: ${messageOf(error)}. Give \`node FILE\` in place of the script.`);
-  }
-}

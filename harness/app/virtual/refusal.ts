@@ -1,4 +1,4 @@
 import { UsageError } from "../../core/errors.ts";
 
-export const notVirtual = (what: string): UsageError =>
-  new UsageError(`${what} does not work in virtual time. Leave out --virtual.`, { code: "NOT_VIRTUAL" });
+export const notVirtual = (what: string, advice = "Leave out --virtual."): UsageError =>
+  new UsageError(`${what} does not work in virtual time. ${advice}`, { code: "NOT_VIRTUAL" });

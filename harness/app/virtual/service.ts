@@ -254,12 +254,12 @@ export class Service {
     const [words, variables] = [command.map(fill), { ...given, ...more }];
     const read = () =>
       onDisk(() => readNodeCommand(words, dirname(from), { ...this.redirectRedis(words, variables), ...variables }));
-    const { file, args, preloads, env } = remembered(commands, JSON.stringify([words, variables, from]), read);
+    const { file, args, preloads, env, cwd } = remembered(commands, JSON.stringify([words, variables, from]), read);
     spawn(
       scene,
       file,
       { name, args, env, restart: worker > 0 },
-      { isSpared: worker === 0, graceMs: GRACE_MS, preloads },
+      { isSpared: worker === 0, graceMs: GRACE_MS, preloads, cwd },
     );
     const actor = scene.switchboard.actors.at(-1)!;
     actor.onLine = (line) => {

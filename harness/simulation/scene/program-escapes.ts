@@ -11,7 +11,7 @@ export const PROGRAM_ESCAPES: EscapeOptions = {
 /** Refuses what a lock may use, but a program may not. */
 export function closeProgramEscapes(): void {
   replace(globalThis, "BroadcastChannel", () => refuseCall("BroadcastChannel"));
-  // All processes share one working folder. Many programs only make sure that it is their own.
+  // A process keeps its working folder. Many programs only make sure that it is their own.
   replace(process, "chdir", ([folder]) =>
     resolve(String(folder)) === process.cwd() ? undefined : refuseCall("process.chdir"),
   );

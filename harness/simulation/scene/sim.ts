@@ -151,7 +151,7 @@ export function spawn(
   scene: Scene,
   file: string,
   options: SpawnOptions,
-  { preloads, ...own }: Pick<ActorOptions, "isSpared" | "graceMs"> & Pick<Launch, "preloads"> = {},
+  { preloads, cwd, ...own }: Pick<ActorOptions, "isSpared" | "graceMs"> & Pick<Launch, "preloads" | "cwd"> = {},
 ): ProcessGroup {
   const { count = 1, env, args = [], restart = true } = options;
   if (!Number.isInteger(count) || count < 1 || count > MOST_PROCESSES)
@@ -163,7 +163,7 @@ export function spawn(
     const name = `${group}-${actors.filter((other) => other.group === group).length + 1}`;
     const number = actors.length + 1;
     const environment = { HOSTNAME: name, PORT: HTTP_PORT, ...listVariables(scene.stage), ...env };
-    const launch = { name, file, args, preloads, env: environment, seed: scene.seed + 2 ** 32 * number };
+    const launch = { name, file, args, preloads, cwd, env: environment, seed: scene.seed + 2 ** 32 * number };
     const actor = new Actor(launch, { group, number, restarts: restart, ...own }, scene.stage, scene.actorEvents);
     actors.push(actor);
     actor.start();

@@ -10,6 +10,8 @@ export interface Launch {
   args: readonly string[];
   /** The files of `--require` and `--import`. */
   preloads?: readonly string[] | undefined;
+  /** Its working folder, if that is not the one of the run. */
+  cwd?: string | undefined;
   env: Readonly<Record<string, string | undefined>>;
   /** Decides its random numbers. */
   seed: number;

@@ -75,6 +75,7 @@ export function separateProcesses(): void {
     return calledBack(rest);
   });
   route(process, "disconnect", (program) => void program.listeners.removeAllListeners("message"));
+  replace(process, "cwd", (_, real) => currentProgram()?.cwd ?? real());
   route(os, "hostname", (program) => program.hostname);
   const print = (program: Program, text: unknown) => {
     if (program.state !== "ended" || isTransportWriting())

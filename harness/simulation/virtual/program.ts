@@ -14,6 +14,7 @@ const IDLE_NS = 1.5e6;
 export class Program extends VirtualProcess implements StagedProcess {
   readonly env: Record<string, string | undefined>;
   readonly argv: string[];
+  readonly cwd: string | undefined;
   readonly hostname: string;
   /** The listeners of its `process`. */
   readonly listeners = new EventEmitter().setMaxListeners(0);
@@ -31,7 +32,7 @@ export class Program extends VirtualProcess implements StagedProcess {
   private hasWarnedOfExit = false;
 
   constructor(
-    { name, file, args, env, seed }: Launch,
+    { name, file, args, env, cwd, seed }: Launch,
     inherited: Launch["env"],
     time: VirtualTime,
     events: ProcessEvents,
@@ -40,6 +41,7 @@ export class Program extends VirtualProcess implements StagedProcess {
     // A spread would make new hidden classes for each process.
     this.env = watchTimeZone(Object.assign({}, inherited, env), learnVariables);
     this.argv = [process.execPath, file, ...args];
+    this.cwd = cwd;
     this.hostname = env.HOSTNAME ?? name;
     this.numbers = new Random().seed(seed, 1);
     this.bytes = new Random().seed(seed, 2);

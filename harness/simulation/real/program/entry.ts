@@ -23,7 +23,7 @@ let usesNodeLoader = false;
 
 const clock = installWallClock({ shiftsTimeOrigin: false });
 
-async function launch({ file, args, env, seed, ...rest }: Launch): Promise<void> {
+async function launch({ file, args, env, cwd, seed, ...rest }: Launch): Promise<void> {
   name = rest.name;
   for (const [key, value] of Object.entries(env)) {
     if (value === undefined) delete process.env[key];
@@ -31,6 +31,7 @@ async function launch({ file, args, env, seed, ...rest }: Launch): Promise<void>
   }
   process.env.TZ = env.TZ ?? "UTC";
   process.argv = [process.execPath, file, ...args];
+  if (cwd !== undefined) process.cwd = () => cwd;
   os.hostname = () => env.HOSTNAME ?? name;
   syncBuiltinESMExports();
   // The same jitter as in virtual time.
