@@ -19,16 +19,16 @@ const maxWorkers = 3;
 const longest = [
   "real-time/app",
   "real-time/lock",
-  "compatibility/services",
+  "deterministic/documentation",
   "compatibility/simulations",
+  "compatibility/stored",
+  "compatibility/services",
   "heavy/explore",
-  "deterministic/app-virtual",
+  "heavy/app-virtual",
   "heavy/simulations/explore",
   "deterministic/package",
-  "deterministic/reports-in-browser",
   "heavy/regression-tests",
-  "deterministic/documentation",
-  "e2e/cli-converge",
+  "e2e/app",
   "e2e/lock",
 ];
 

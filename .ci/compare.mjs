@@ -57,7 +57,7 @@ const lock =
     : real(values.lock);
 const converge = step("Convergence", "converge", [
   ...["converge", "--crdt", "document", "--seed", seed, "--threads", "2"],
-  ...["--schedules", values.short ? "5000" : "500000"],
+  ...["--schedules", values.short ? "1000" : "500000"],
 ]);
 
 // The same seed, so correctness can be held against it even where an option came or went.

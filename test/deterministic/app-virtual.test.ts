@@ -1,10 +1,9 @@
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { globSync } from "tinyglobby";
 import { describe, expect, test } from "vitest";
-import { parse } from "yaml";
-import { bin, latestRun } from "../e2e/run-harness.ts";
+import { latestRun } from "../e2e/run-harness.ts";
 import { project } from "./virtual-project.ts";
 
 const queue = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs {id}"];
@@ -99,154 +98,6 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(allowed.result.leftOut.join()).toContain("failovers");
   });
 
-  test("finds one stuck worker although the other does all the work", async () => {
-    const { app } = project();
-    const once = [...queue, "--guarantee", "at-most-once", "--only-faults", "reset"];
-    const stuck = await app(...once, "--env", "GIVES_UP=1", ...worker);
-    expect(stuck.violated).toEqual(["recovery"]);
-    expect(stuck.result.counterexample.schedule.faults).toHaveLength(1);
-    expect((await app(...once, ...worker)).exitCode).toBe(0);
-  });
-
-  test("a job that waits in a sorted set is stuck, unless it comes back within a day", async () => {
-    const { cwd, app, harness } = project();
-    const source = readFileSync("test/fixtures/app/hour.mjs", "utf8").replace("sleep(40)", "sleep(2_000)");
-    writeFileSync(join(cwd, "hour.mjs"), source.replaceAll('"waiting"', '"jobs"'));
-    writeFileSync(join(cwd, "never.mjs"), source.replaceAll('"waiting"', '"jobs"').replace("3_600", "1e9"));
-    const killed = [...queue, "--guarantee", "at-least-once", "--only-faults", "worker-kill", "--", "node"];
-    const stuck = await app(...killed, "never.mjs");
-    expect(stuck.violated).toEqual(["recovery"]);
-    expect(stuck.result.counterexample.message).toContain("work still waited in unacked_index");
-    const late = await harness([
-      "app",
-      "--virtual",
-      "--json",
-      "--seed",
-      "1",
-      "--schedules",
-      "12",
-      ...killed,
-      "hour.mjs",
-    ]);
-    expect([late.exitCode, late.result.limits[0].message]).toEqual([0, expect.stringContaining("late, but not lost")]);
-  });
-
-  test("the receiver of effects gets every request, but its answer may be lost", async () => {
-    const { cwd, app } = project();
-    const source = readFileSync(join(cwd, "worker.mjs"), "utf8");
-    const sends = (send) => source.replace(/console\.log\(.*\);/, send);
-    const post = 'fetch(process.env.EFFECTS_URL + "/" + job, { method: "POST"';
-    writeFileSync(
-      join(cwd, "once.mjs"),
-      sends(`await ${post}, headers: { "Idempotency-Key": job } }).catch(() => {});`),
-    );
-    writeFileSync(join(cwd, "again.mjs"), sends(`await ${post} }).catch(() => ${post} }));`));
-    const mail = [
-      "--effect-http",
-      "path",
-      ...queue.slice(2),
-      "--env",
-      "SAFE=1",
-      "--only-faults",
-      "reset,delay-request",
-      "--",
-      "node",
-    ];
-    const once = await app(...mail, "once.mjs");
-    expect(once.exitCode, once.stdout).toBe(0);
-    expect((await app(...mail, "again.mjs")).result.counterexample.message).toMatch(/was done twice/);
-  });
-
-  test("SIGTERM excuses no repeat, unless the worker outlasts its grace and is killed", async () => {
-    const { cwd, app } = project();
-    const afterEffect = 'await redis.get("tax"); while (globalThis.isTold) await sleep(1_000); if (SAFE) await';
-    const source = readFileSync(join(cwd, "worker.mjs"), "utf8").replace("if (SAFE) await", afterEffect);
-    writeFileSync(join(cwd, "ends.mjs"), source);
-    writeFileSync(join(cwd, "stays.mjs"), `process.on("SIGTERM", () => (globalThis.isTold = true));\n${source}`);
-    const told = [...queue, "--env", "SAFE=1", "--guarantee", "at-least-once", "--only-faults", "worker-terminate"];
-    expect((await app(...told, "--", "node", "ends.mjs")).result.counterexample.message).toContain("sends SIGTERM");
-    const killed = await app(...told, "--", "node", "stays.mjs");
-    expect(killed.exitCode, killed.stdout).toBe(0);
-  });
-
-  test("says why a lost job has no name if its effects have none", async () => {
-    const { cwd, app } = project();
-    const source = readFileSync(join(cwd, "worker.mjs"), "utf8");
-    writeFileSync(join(cwd, "nameless.mjs"), source.replace("sent invoice ", `sent invoice \${crypto.randomUUID()} `));
-    const { result } = await app(...queue, "--only-faults", "worker-kill", "--", "node", "nameless.mjs");
-    expect(result.counterexample.message).toMatch(/^A job was accepted.*\nThe effects were only counted/);
-  });
-
-  test("counts the jobs of a batch that repeats its names", async () => {
-    const { app } = project();
-    const batch = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs", "--only-faults", "worker-kill"];
-    expect((await app(...batch, ...worker)).result.counterexample.message).toMatch(/^Job [abc] was accepted/);
-    expect((await app(...batch, "--env", "SAFE=1", "--guarantee", "at-least-once", ...worker)).exitCode).toBe(0);
-  });
-
-  test("judges answers, forbidden lines and roles, of an npm script too", async () => {
-    const { app } = project();
-    const within = [...orders, "--answer-within", "2s"];
-    expect((await app(...within, "--env", "TIMEOUT_MS=9000", "--", "npm", "start")).violated).toEqual([
-      "answer within 2 s",
-    ]);
-    expect((await app(...within, "--role", "api:2=npm start", "--role", "worker=node worker.mjs")).exitCode).toBe(0);
-    expect((await app(...orders, "--never", "stored /orders/5", "--", "npm start")).violated).toEqual(["never"]);
-  });
-
-  test("breaks no connection of a process to itself", async () => {
-    const { cwd, app } = project();
-    const asksItself = `process.env.PORT = "4100";
-      await import("./server.mjs");
-      for (let id = 1; ; id++) {
-        await fetch(\`http://127.0.0.1:4100/\${process.env.HOSTNAME}-\${id}\`, { method: "POST" });
-        await new Promise((resolve) => setTimeout(resolve, 500));
-      }`;
-    writeFileSync(join(cwd, "asks-itself.mjs"), asksItself);
-    const { exitCode, stdout } = await app(
-      "--effect",
-      "stored (\\S+)",
-      "--only-faults",
-      "reset",
-      "--",
-      "node asks-itself.mjs",
-    );
-    expect(exitCode, stdout).toBe(0);
-  });
-
-  test("the check waits for writes that a client holds back, and one that cannot load is bad input", async () => {
-    const { cwd, app } = project();
-    const client = `import { Redis } from "ioredis";
-      const redis = new Redis({ maxRetriesPerRequest: null, retryStrategy: () => 20_000 }).on("error", () => {});`;
-    writeFileSync(
-      join(cwd, "behind.mjs"),
-      `${client} import { createServer } from "node:http";
-      createServer(({ url }, response) => { redis.sadd("orders", url); console.log("stored", url); response.end(); }).listen(process.env.PORT);`,
-    );
-    writeFileSync(
-      join(cwd, "all.mjs"),
-      `${client} import { readFileSync } from "node:fs";
-      const effects = readFileSync(process.env.EFFECTS_FILE, "utf8").trim().split("\\n");
-      process.exit((await redis.scard("orders")) === effects.length ? 0 : 1);`,
-    );
-    writeFileSync(join(cwd, "typo.mjs"), "const = 1;");
-    const checked = (file: string) =>
-      app(
-        ...orders,
-        "--effect",
-        "stored (\\S+)",
-        "--only-faults",
-        "reset",
-        "--check",
-        `node ${file}`,
-        "--",
-        "node behind.mjs",
-      );
-    const { exitCode, stdout } = await checked("all.mjs");
-    expect(exitCode, stdout).toBe(0);
-    expect(await checked("typo.mjs")).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("typo.mjs") });
-  });
-
   test("gives a service the addon whose error it logs, and passes its work without commands", async () => {
     const { cwd, app } = project();
     cpSync(globSync("node_modules/@parcel/watcher-*/watcher.node")[0]!, join(cwd, "addon.node"));
@@ -262,35 +113,6 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(refused.exitCode).toBe(64);
     expect(refused.stderr).toContain("Without any fault, no work was accepted");
     expect(refused.stderr).toContain('POST /orders/3: status 401, "log in first"');
-  });
-
-  test("the exit code of --start decides whether its job was accepted, and only without a fault is an error a mistake", async () => {
-    const { cwd, app } = project();
-    const client = `const post = (path) => fetch(process.env.APP_URL + path, { method: "POST" });
-      const [taken, order] = [await post("/taken"), await post("/orders/" + process.argv[2])];
-      process.exit(taken.status === 409 && order.ok ? 0 : 1);`;
-    writeFileSync(join(cwd, "client.mjs"), client);
-    const load = ["--http", "--start", "node client.mjs {id}", "--only-faults", "refuse"];
-    const { exitCode, stdout } = await app(...load, "--", "npm start");
-    expect(exitCode, stdout).toBe(0);
-    const refused = await app(...load, "--env", "TOKEN=wanted-token", "--", "npm start");
-    expect([refused.exitCode, refused.stderr]).toEqual([64, expect.stringContaining("POST /taken: status 401")]);
-  });
-
-  test("an end by a signal is a crash, and one key for all jobs loses them", async () => {
-    const { cwd, app } = project();
-    const source = readFileSync(join(cwd, "server.mjs"), "utf8");
-    writeFileSync(join(cwd, "aborts.mjs"), `${source}\nredis.on("close", () => process.abort());`);
-    const crashed = await app(...orders, "--only-faults", "reset", "--", "node aborts.mjs");
-    expect(crashed.result.counterexample).toMatchObject({
-      property: "no crash",
-      message: expect.stringContaining("SIGABRT"),
-    });
-    const charge =
-      'await fetch(process.env.EFFECTS_URL + url, { method: "POST", headers: { "Idempotency-Key": "k" } });';
-    writeFileSync(join(cwd, "one-key.mjs"), source.replace(/console\.log\(.*\);/, charge));
-    const shared = await app(...orders, "--effect-http", "path", "--", "node one-key.mjs");
-    expect(shared.result.counterexample.message).toContain("Different jobs share one Idempotency-Key");
   });
 
   test("rows are effects, in virtual time and for real", async () => {
@@ -311,28 +133,6 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(real.result?.jobs, real.stderr).toMatchObject({ expected: 5, done: 5, twice: 0 });
   });
 
-  test("with --postgres, a check reads the rows, in virtual time and for real", async () => {
-    const { harness, app } = project();
-    const rows = [...orders, "--postgres", "schema.sql", "--env", "ROWS=1", "--check", "node check.mjs"];
-    const found = await app(...rows, "--only-faults", "reset", "--", "npm start");
-    expect(found.result.counterexample.message).toMatch(/two rows for \/orders\/\d/);
-    expect((await harness(["replay", "--real", "--json"])).violated).toEqual(["check"]);
-    const real = await harness([
-      "app",
-      "--json",
-      "--listen",
-      "0",
-      "--faults",
-      "none",
-      "--jobs",
-      "5",
-      ...rows,
-      "--",
-      "npm start",
-    ]);
-    expect(real.held, real.stderr).toContain("check");
-  });
-
   test.for([
     [["--", "python3", "worker.py"], "starts python3 in place of node or tsx"],
     [["--", "node worker.mjs | tee log"], "needs a shell"],
@@ -344,33 +144,5 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(exitCode).toBe(64);
     expect(stderr.replace(/\s+/g, " ")).toContain(named);
     expect(stderr.replace(/\s+/g, " ")).toContain("Leave out --virtual");
-  });
-
-  test("init writes the run as a simulation and as a workflow, without its secret", async () => {
-    const { cwd, harness, app } = project();
-    expect((await harness(["init", "--ci"])).exitCode).toBe(64);
-    const secret = "s3cr3t-of-the-test";
-    const login = ["--env", `TOKEN=${secret}`, "--header", `Authorization: Bearer ${secret}`];
-    const late = [...orders, ...login, "--answer-within", "2s", "--env", "TIMEOUT_MS=9000"];
-    expect((await app(...late, "--", "node", "server.mjs")).violated).toEqual(["answer within 2 s"]);
-    await harness(["init", "--from-app", "--dir", "sims"]);
-    await harness(["init", "--ci"]);
-    const workflow = readFileSync(join(cwd, ".github/workflows/holdfast.yml"), "utf8");
-    expect(workflow + readFileSync(join(cwd, "sims/service.sim.mjs"), "utf8")).not.toContain(secret);
-    const { env, jobs } = parse(workflow);
-    const secrets = Object.fromEntries(Object.keys(env).map((name) => [name, secret]));
-    const explored = await harness(["explore", "sims/service.sim.mjs", "--json", "--seed", "1"], secrets);
-    expect(explored.violated, explored.stderr).toEqual(["answer within 2 s"]);
-
-    mkdirSync(join(cwd, "counterexamples"));
-    cpSync(join(latestRun(cwd), "counterexample.json"), join(cwd, "counterexamples/late.json"));
-    const steps = jobs.gate.steps.filter(({ run }) => run?.includes("harness"));
-    expect(steps).toHaveLength(2);
-    for (const { run } of steps) {
-      const line = run.replaceAll("npx --no-install harness", `node ${bin}`);
-      const { exitCode, stdout } = await execa("bash", ["-ec", line], { cwd, env: secrets, reject: false });
-      expect([exitCode, stdout]).toEqual([1, expect.stringContaining('"answer within 2 s" is violated')]);
-    }
-    expect(existsSync(join(cwd, "harness.config.ts"))).toBe(false);
   });
 });

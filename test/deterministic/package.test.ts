@@ -46,7 +46,7 @@ const inFolder = (...args: [command: string, ...rest: string[]]) => {
   const [command, ...rest] = args;
   return execa(command, rest, { cwd: join(folder, "user"), reject: false, stdin: "ignore" });
 };
-const harness = (...args: string[]) => inFolder("npx", "--no-install", "harness", ...args);
+const harness = (...args: string[]) => inFolder(join(folder, "user/node_modules/.bin/harness"), ...args);
 
 /** What a strict TypeScript says of files in the user's folder, with the declarations of the packages checked as well. */
 async function compilerSays(...files: string[]): Promise<string> {
@@ -117,7 +117,9 @@ describe("installed", () => {
   });
 
   test("the command starts, and converges", async () => {
-    expect((await harness("--version")).stdout).toBe(JSON.parse(readFileSync("package.json", "utf8")).version);
+    expect((await inFolder("npx", "--no-install", "harness", "--version")).stdout).toBe(
+      JSON.parse(readFileSync("package.json", "utf8")).version,
+    );
     expect((await harness("--help")).stdout).toContain("harness lock");
     const { stdout, stderr, exitCode } = await harness("converge", "--time", "1s");
     expect(stdout).toMatch(/^PASSED/m);

@@ -12,7 +12,9 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-const harness = (...args: string[]) => execa(process.execPath, [bin, ...args], { cwd: folder, reject: false });
+// Each further thread would only load and warm up the same code again.
+const env = { HARNESS_THREADS: "1" };
+const harness = (...args: string[]) => execa(process.execPath, [bin, ...args], { cwd: folder, env, reject: false });
 
 test("a correct type passes; plan, result and report are stored", async () => {
   const { stdout, exitCode } = await harness(

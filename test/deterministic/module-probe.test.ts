@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { probeModule } from "../../harness/api/module-probe.ts";
 import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
-import { childrenIn, startChildren } from "./daemons.ts";
-import { folderForTest, until } from "./run-harness.ts";
+import { childrenIn, startChildren } from "../e2e/daemons.ts";
+import { folderForTest, until } from "../e2e/run-harness.ts";
 
 const limits = { processorS: 2, waitMs: 60_000 };
 
