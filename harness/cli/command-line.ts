@@ -108,9 +108,10 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
 /** The help, the version, or the completion of a word. Undefined: the command line asks for none of them. */
 async function informationFor([name = "", ...rest]: readonly string[], width: number): Promise<string | undefined> {
   if (["", "--help", "--help-all", "-h", "help"].includes(name)) {
-    const topic = name === "help" ? rest[0] : undefined;
+    const topic = name === "help" ? rest.find((word) => word !== "--help-all") : undefined;
+    const isFull = [name, ...rest].includes("--help-all");
     const { formatStartPage } = await import("./help.ts");
-    return topic === undefined ? formatStartPage(width) : await helpOf(topic, width, rest.includes("--help-all"));
+    return topic === undefined ? formatStartPage(width, isFull) : await helpOf(topic, width, isFull);
   }
   if (name === "--version" || name === "-V") {
     const { version } = await import("../api/version.ts");

@@ -3,28 +3,41 @@ import { flagName, flagText, type OptionData, variableName } from "../core/confi
 import type { Command, Positional } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
 
-/** The text of `harness` and `harness --help`. */
-export function formatStartPage(width: number): string {
-  const tries: Row[] = [
-    ["harness app --help", "shows how to test your service"],
-    ["harness lock", "tests a lock; starts its own Redis, and takes about a minute"],
-    ["harness lock --dry-run", "prints the plan, and starts nothing"],
-    ["harness lock --lock ./my-lock.ts", "tests your own lock"],
-    ["harness converge --regions 3", "tests replicas"],
-    ["harness init", "writes examples: a configuration, a lock, a CRDT, a CI workflow"],
+/** The commands of a first week. Each row fits into 80 columns. */
+const FIRST_COMMANDS: readonly Row[] = [
+  ["lock", "Does a Redis lock prevent duplicates, and what does it cost?"],
+  ["converge", "Do replicas end with the same, right data? (CRDTs, Yjs, sync code)"],
+  ["compare", "Did a change break or slow down anything? Takes two reports"],
+  ["app", "Does your service, worker or cron job survive faults and races?"],
+  ["explore", "What breaks your own lock, or a simulation that you wrote?"],
+  ["replay", "Runs a finding again"],
+  ["init", "Writes examples, or a workflow for CI"],
+  ["doctor", "Checks this machine"],
+];
+
+const FIRST_TRIES: readonly Row[] = [
+  ["harness lock", "starts its own Redis, and takes about a minute"],
+  ["harness lock --dry-run", "prints the plan, and starts nothing"],
+  ["harness app --help", "shows how to test your own program"],
+];
+
+/** The text of `harness` and `harness --help`. `isFull` lists every command. */
+export function formatStartPage(width: number, isFull: boolean): string {
+  const groups = ["Run", "Look", "Set up"].map((title) => ({
+    title,
+    rows: commandIndex.filter(({ group }) => group === title).map(({ name, summary }): Row => [name, summary]),
+  }));
+  const sections = [
+    ...(isFull ? groups : [{ title: "Commands", rows: FIRST_COMMANDS }]),
+    { title: "Try", rows: FIRST_TRIES },
   ];
-  const sections: { title: string; rows: Row[] }[] = [{ title: "Try", rows: tries }];
-  for (const group of ["Run", "Look", "Set up"] as const) {
-    const rows = commandIndex.filter((command) => command.group === group);
-    sections.push({ title: group, rows: rows.map(({ name, summary }) => [name, summary]) });
-  }
-  const column = columnOf(sections.flatMap(({ rows }) => rows));
   const lines = [
-    "Tests services on Redis and PostgreSQL, Redis locks, and replicas (CRDTs) under faults.",
-    ...sections.flatMap(({ title, rows }) => ["", `${title}:`, ...table(rows, width, column)]),
+    "Tests Redis locks, replicas, and services on Redis or PostgreSQL under faults.",
+    ...sections.flatMap(({ title, rows }) => ["", `${title}:`, ...table(rows, width, columnOf(rows))]),
     "",
+    "`harness COMMAND --help` explains a command.",
+    isFull ? "`harness --version` shows the version." : "`harness --help-all` lists all commands.",
     "If Holdfast is installed in your project, the command is `npx harness`.",
-    "`harness COMMAND --help` explains a command; `harness --version` shows the version.",
   ];
   return `${lines.join("\n")}\n`;
 }
@@ -121,7 +134,7 @@ export async function complete(words: readonly string[], current: string): Promi
 
 async function candidates(words: readonly string[], current: string): Promise<string[]> {
   const [name, ...rest] = words;
-  if (name === undefined) return [...commandIndex.map((entry) => entry.name), "--help", "--version"];
+  if (name === undefined) return [...commandIndex.map((entry) => entry.name), "--help", "--help-all", "--version"];
   const command = await commandIndex.find((entry) => entry.name === name)?.load();
   if (!command) return name === "help" ? commandIndex.map((entry) => entry.name) : [];
   const values = await valuesOf(command, rest.at(-1));

@@ -5,7 +5,7 @@ interface CommandEntry {
   name: string;
   /** What the command does, without a full stop at the end. */
   summary: string;
-  /** The heading under which the start page lists it. */
+  /** The heading under which `--help-all` lists it. */
   group: "Run" | "Look" | "Set up";
   load(): Promise<Command>;
 }
@@ -13,11 +13,11 @@ interface CommandEntry {
 /** Erases the types of the command's options, so that all commands have one type. */
 const loaded = async (module: Promise<{ command: unknown }>): Promise<Command> => (await module).command as Command;
 
-/** Every command, in the order of the start page. */
+/** Every command, in the order of `--help-all`. */
 export const commandIndex: readonly CommandEntry[] = [
   {
     name: "app",
-    summary: "Does your service survive Redis trouble? Runs it unchanged, under the faults of production",
+    summary: "Does your service, worker or cron job survive faults and races? Runs it unchanged",
     group: "Run",
     load: () => loaded(import("./app.ts")),
   },
@@ -29,7 +29,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "matrix",
-    summary: "Which lock holds in which scenario? Makes a table, with the evidence for each mistake",
+    summary: "Which lock holds in which case? Makes a table, with the evidence for each mistake",
     group: "Run",
     load: () => loaded(import("./matrix.ts")),
   },

@@ -20,8 +20,18 @@ describe.each(commandIndex.map((entry) => [entry.name, entry] as const))("the he
   });
 });
 
-test("the start page shows what to try and every command", () => {
-  const page = formatStartPage(80);
+test("the start page fits 24 lines of 80 columns, and names only commands that exist", () => {
+  const page = formatStartPage(80, false);
+  expect(page.split("\n").length).toBeLessThanOrEqual(24);
+  expect(page).not.toMatch(/.{81}/);
+  expect(page).toContain("--help-all");
+  const names = page.match(/(?<=^ {2})\w+(?= {2})/gm);
+  expect(names.slice(0, 3)).toEqual(["lock", "converge", "compare"]);
+  expect(commandIndex.map(({ name }) => name)).toEqual(expect.arrayContaining(names));
+});
+
+test("--help-all shows what to try and every command", () => {
+  const page = formatStartPage(80, true);
   expect(page).toContain("harness lock --dry-run");
   for (const { name } of commandIndex) expect(page).toMatch(new RegExp(`^ {2}${name} `, "m"));
 });
