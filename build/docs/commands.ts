@@ -1,7 +1,7 @@
 import { commonOptions } from "../../harness/api/config/common-options.ts";
 import type { Command } from "../../harness/cli/command.ts";
 import { commandIndex } from "../../harness/cli/commands/index.ts";
-import { flagText, type OptionData, variableName } from "../../harness/core/config/option.ts";
+import { flagText, listVariableNames, type OptionData } from "../../harness/core/config/option.ts";
 import { code, page, sentence, table } from "./markdown.ts";
 
 /** Every command with its arguments, options and examples. */
@@ -60,7 +60,9 @@ function optionTable(options: readonly (readonly [string, OptionData])[]): strin
     ["flag", "variable", "default", "what it does"],
     options.map(([key, option]) => [
       code(option.boolean ? flagText(key, option) : `${flagText(key, option)} ${option.argument ?? "VALUE"}`),
-      code(variableName(key)),
+      listVariableNames(key, option)
+        .map((name) => code(name))
+        .join(", or else "),
       defaultOf(option),
       meaningOf(option),
     ]),

@@ -54,6 +54,7 @@ export const appOptions = {
       "private: the run has a network of its own, in which localhost:5432 and localhost:6379 are its private servers. Needs Linux",
   }),
   scenario: option({
+    variable: "HARNESS_SCENARIO_FILE",
     group: program,
     type: text("FILE"),
     examples: ["checkout.scenario.mjs", "scenarios.mjs#coupon"],
@@ -105,6 +106,7 @@ export const appOptions = {
     summary: "How often a job may have its effect after a fault. A graceful stop excuses nothing",
   }),
   check: option({
+    variable: "HARNESS_CHECK_COMMAND",
     group: properties,
     type: text("COMMAND"),
     examples: ["node check-balances.js"],

@@ -6,11 +6,11 @@ import {
   flagName,
   fromEnvironment,
   fromFlags,
+  listVariableNames,
   type OptionTable,
   type Origin,
   type Resolved,
   resolveOptions,
-  variableName,
 } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { blankSecretsIn, learnSecrets } from "../core/secrets.ts";
@@ -191,14 +191,15 @@ async function unknownVariables(
   command: Command,
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<string[]> {
-  const own = new Set(Object.keys(command.options).map(variableName));
+  const listRead = ({ options }: Command) => Object.entries(options).flatMap((entry) => listVariableNames(...entry));
+  const own = new Set(listRead(command));
   const strange = Object.keys(environment).filter(
     (name) => name.startsWith("HARNESS_") && !own.has(name) && environment[name]?.trim() !== "",
   );
   // The other commands are loaded only if there is an unknown variable.
   if (strange.length === 0) return [];
   const commands = await Promise.all(commandIndex.map((entry) => entry.load()));
-  const known = new Set(commands.flatMap(({ options }) => Object.keys(options).map(variableName)));
+  const known = new Set(commands.flatMap(listRead));
   const unknown = strange.filter((name) => !known.has(name)).sort();
   const warnings = unknown.slice(0, MAX_VARIABLES).map((name) => {
     const nearest = nearestName(

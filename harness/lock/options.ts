@@ -154,6 +154,7 @@ export const lockOptions = {
     summary: "The lock of --call renews its key while a job runs, and fails if it does not",
   }),
   check: listOption({
+    variable: "HARNESS_CHECK_FILE",
     group: lock,
     type: text("FILE"),
     examples: ["./my-check.ts"],

@@ -54,8 +54,8 @@ export async function surfaceOf(root: string): Promise<string[]> {
 /** The reference of the package is made from its options, and a test keeps it current. */
 function variablesOf(root: string): string[] {
   const reference = readFileSync(join(root, "docs/reference/commands.md"), "utf8");
-  return [...reference.matchAll(/^\| `(--[a-z-]+).*?` \| `(HARNESS_\w+)`/gm)].map(
-    ([, flag, name]) => `variable ${name} ${flag}`,
+  return [...reference.matchAll(/^\| `(--[a-z-]+).*?` \| (`HARNESS_[^|]+)/gm)].flatMap(([, flag, cell]) =>
+    cell.match(/HARNESS_\w+/g).map((name) => `variable ${name} ${flag}`),
   );
 }
 

@@ -169,6 +169,7 @@ export const matrixOptions = {
   call: { ...lockOptions.call, group: tested },
   renews: { ...lockOptions.renews, group: tested },
   scenario: listOption({
+    variable: "HARNESS_MATRIX_CASE",
     group: tested,
     type: text("NAME"),
     whenAbsent: "every scenario",

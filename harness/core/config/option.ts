@@ -33,6 +33,8 @@ export interface OptionData {
   boolean: boolean;
   /** Set if the option has another key in the configuration file. Its `name=value` pairs are an object there. */
   inFile?: { key: string; map: true };
+  /** Set if another command has an unrelated option of this name. This variable sets only this one. */
+  variable?: string;
   /** Set if the value of the option is the name of a preset. */
   presets?: readonly Preset[];
 }
@@ -116,6 +118,10 @@ export const flagName = (key: string): string => key.replace(/[A-Z]/g, (letter) 
 
 /** `jobTime` -> `HARNESS_JOB_TIME` */
 export const variableName = (key: string): string => `HARNESS_${flagName(key).replaceAll("-", "_").toUpperCase()}`;
+
+/** The variables of an option. The first that is set counts. */
+export const listVariableNames = (key: string, { variable }: OptionData): string[] =>
+  variable === undefined ? [variableName(key)] : [variable, variableName(key)];
 
 /** The key of an option in the configuration file. */
 export const fileKey = (key: string, { inFile }: OptionData): string => inFile?.key ?? key;
@@ -377,12 +383,14 @@ export const fromFlags = (texts: Given["texts"]): Given => ({
 /** The `HARNESS_*` variables. An empty one counts as absent. */
 export function fromEnvironment(table: OptionTable, environment: Readonly<Record<string, string | undefined>>): Given {
   const texts: Record<string, readonly string[]> = {};
-  for (const key of Object.keys(table)) {
-    const value = environment[variableName(key)];
-    if (value === undefined || value.trim() === "") continue;
-    texts[key] = [value];
+  const names: Record<string, string> = {};
+  for (const [key, option] of Object.entries(table)) {
+    const name = listVariableNames(key, option).find((candidate) => environment[candidate]?.trim());
+    if (name === undefined) continue;
+    names[key] = name;
+    texts[key] = [environment[name]!];
   }
-  return { kind: "environment", nameOf: variableName, texts };
+  return { kind: "environment", nameOf: (key) => names[key] ?? variableName(key), texts };
 }
 
 function readOrExplain<Value>(name: string, given: readonly string[] | undefined, read: () => Value): Value {

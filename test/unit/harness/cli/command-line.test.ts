@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { type Command, defineCommand } from "../../../../harness/cli/command.ts";
 import { parseArgv, resolveCommand } from "../../../../harness/cli/command-line.ts";
 import { command } from "../../../../harness/cli/commands/converge.ts";
+import { commandIndex } from "../../../../harness/cli/commands/index.ts";
 import { flag, listOption, option, text, whole } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
@@ -18,6 +19,23 @@ test("a variable that no command reads is told, with the nearest that one does",
 test("variables of any command, and empty ones, are nothing to tell", async () => {
   const environment = { HARNESS_SEED: "7", HARNESS_WORKERS: "4", HARNESS_JOIN_TOKEN: "x", HARNESS_BOGUS: " " };
   expect(await warningsWith(environment)).toEqual([]);
+});
+
+test.each([
+  ["app", "scenario", "HARNESS_SCENARIO_FILE"],
+  ["matrix", "scenario", "HARNESS_MATRIX_CASE"],
+  ["app", "check", "HARNESS_CHECK_COMMAND"],
+  ["lock", "check", "HARNESS_CHECK_FILE"],
+])("%s --%s reads %s, or else the variable that it shares", async (name, key, variable) => {
+  const loaded = await commandIndex.find((entry) => entry.name === name).load();
+  const read = async (environment) => {
+    const argv = name === "app" ? ["--", "node"] : [];
+    const { options, warnings } = await resolveCommand(loaded, argv, { environment, cwd: tmpdir() });
+    return [...options.texts[key], options.origins[key].detail, ...warnings];
+  };
+  const shared = `HARNESS_${key.toUpperCase()}`;
+  expect(await read({ [shared]: "old" })).toEqual(["old", shared]);
+  expect(await read({ [shared]: "old", [variable]: "own" })).toEqual(["own", variable]);
 });
 
 test("of many that another program sets, the first are told and the others counted", async () => {
