@@ -1,4 +1,4 @@
-# The harness with a Redis inside: `docker run --rm holdfast lock` needs nothing else.
+# The harness with Redis and PostgreSQL inside: `docker run --rm holdfast lock` needs nothing else.
 #   docker build -f docker/Dockerfile -t holdfast .
 ARG NODE_IMAGE=docker.io/library/node:24-slim
 
@@ -12,7 +12,7 @@ RUN npm run build && npm pack --ignore-scripts --pack-destination /tmp
 FROM ${NODE_IMAGE}
 # tini passes signals on and takes in the processes that a killed run leaves behind.
 RUN apt-get update \
-  && apt-get install --yes --no-install-recommends redis-server libfaketime tini \
+  && apt-get install --yes --no-install-recommends redis-server postgresql libfaketime tini \
   && rm -rf /var/lib/apt/lists/*
 COPY --from=build /tmp/holdfast-*.tgz /tmp/
 # Libraries under test are loaded when they are asked for: name those that are wanted, with their versions.

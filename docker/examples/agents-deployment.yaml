@@ -16,7 +16,9 @@ spec:
       securityContext: { runAsNonRoot: true, runAsUser: 1000 }
       containers:
         - name: agent
+          # Build it from docker/Dockerfile. Load it into the nodes, or push it and name your registry here.
           image: holdfast:latest
+          imagePullPolicy: IfNotPresent
           args: ["agent", "--threads", "2"]
           env:
             - name: HARNESS_REDIS

@@ -25,7 +25,9 @@ spec:
       securityContext: { runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000 }
       containers:
         - name: harness
+          # Build it from docker/Dockerfile. Load it into the nodes, or push it and name your registry here.
           image: holdfast:latest
+          imagePullPolicy: IfNotPresent
           # -g: SIGTERM reaches the harness too, and the shell waits until it has ended in good order.
           command: ["tini", "-g", "--", "sh", "-c"]
           args:

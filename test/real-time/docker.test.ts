@@ -7,7 +7,6 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import { findRedis } from "../../harness/redis/find.ts";
 import { freePort } from "../../harness/redis/server.ts";
-import { topologies } from "../../harness/redis/topologies/shapes.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { bin, folderForTest, startHarness, until } from "../e2e/run-harness.ts";
 
@@ -16,12 +15,12 @@ interface Compose {
 }
 const compose = (file: string): Compose => parse(readFileSync(join("docker/compose", file), "utf8"));
 
-test.each(topologies)("servers of the compose file of $name start with their directives", async ({ name }) => {
+test.each(["single", "replicated", "redlock"])("the servers of %s.yaml start with their directives", async (name) => {
   const redis = await findRedis();
   const confs = Object.values(compose(`${name}.yaml`).services).flatMap(
     ({ environment }) => environment?.REDIS_CONF ?? [],
   );
-  const distinct = [...new Set(confs.map((conf) => conf.replaceAll(/(node|sentinel)-\d/g, "127.0.0.1")))];
+  const distinct = [...new Set(confs.map((conf) => conf.replaceAll(/node-\d/g, "127.0.0.1")))];
   for (const conf of distinct) {
     const folder = folderForTest();
     const file = join(folder, "redis.conf");
@@ -33,17 +32,14 @@ test.each(topologies)("servers of the compose file of $name start with their dir
         .replace('"/data"', `"${folder}"`)
         .replace("bind 0.0.0.0", "bind 127.0.0.1"),
     );
-    const args = [file, ...(conf.includes("sentinel ") ? ["--sentinel"] : [])];
-    const server = execa(redis.server, args, { env: redis.env, reject: false });
+    const server = execa(redis.server, [file], { env: redis.env, reject: false });
     onTestFinished(() => void server.kill("SIGKILL"));
     let log = "";
     server.stdout.on("data", (text) => {
       log += text;
     });
-    await until(
-      () => /Ready to accept connections|Sentinel ID is|FATAL|Bad directive/.test(log) || server.exitCode !== null,
-    );
-    expect(log).toMatch(/Ready to accept connections|Sentinel ID is/);
+    await until(() => /Ready to accept connections|FATAL|Bad directive/.test(log) || server.exitCode !== null);
+    expect(log).toMatch(/Ready to accept connections/);
   }
 });
 

@@ -23,7 +23,7 @@ export const SHARDS = 3;
  * Only `redis-failover` promotes a replica, so that a run has no failover that its plan lacks. And a node that is away takes only its
  * own slots with it.
  */
-export const CLUSTER_CONFIG = {
+const CLUSTER_CONFIG = {
   "cluster-enabled": "yes",
   "cluster-replica-no-failover": "yes",
   "cluster-allow-replica-migration": "no",

@@ -77,7 +77,7 @@ describe.each(files)("%s", (file) => {
 
   test("runs servers as nobody special, with nothing to write on but memory, from an image of a version", () => {
     const servers = Object.values(services).filter(({ image }) => image !== "holdfast");
-    expect(servers.length).toBeGreaterThan(0);
+    expect(servers.length === 0).toBe(/sentinel|cluster/.test(file));
     for (const server of servers) {
       expect(server).toMatchObject({ image: REDIS_IMAGE, user: "redis", read_only: true });
       expect(server.tmpfs).toEqual(["/data:mode=0777"]);
@@ -97,30 +97,34 @@ test("what writes results runs as the owner of their folder, which no engine mak
     expect(read("compose", file)).toContain("mkdir -p harness-results && export HOLDFAST_USER=");
 });
 
-describe.each(topologies)("$name", ({ name, nodes, sentinels, clientNodes }) => {
+const INSIDE = ["sentinel", "cluster"];
+
+test.each(INSIDE)("%s.yaml starts no server that the harness would ignore", (name) => {
+  const { services } = compose(`${name}.yaml`);
+  expect(Object.keys(services)).toEqual(["harness"]);
+  expect(services.harness.command.slice(0, 3)).toEqual(["lock", "--topology", name]);
+});
+
+describe.each(topologies.filter(({ name }) => !INSIDE.includes(name)))("$name", ({ name, nodes, clientNodes }) => {
   const { services } = compose(`${name}.yaml`);
   const confOf = (service: string) => services[service]?.environment?.REDIS_CONF?.replaceAll("$$", "$") ?? "";
 
   test("has as many servers as the local one", () => {
     const names = Object.keys(services);
     expect(names.filter((service) => service.startsWith("node-"))).toHaveLength(nodes);
-    expect(names.filter((service) => service.startsWith("sentinel-"))).toHaveLength(sentinels);
   });
 
   test("gives the harness the nodes that a client of the local one is given", () => {
     const command = services.harness?.command ?? [];
     const urls = command.filter((_, index) => command[index - 1] === "--redis");
-    expect(command.includes("--topology")).toBe(name === "cluster");
-    expect(urls).toEqual(
-      Array.from({ length: name === "cluster" ? 0 : clientNodes }, (_, index) => `redis://node-${index + 1}:6379`),
-    );
+    expect(urls).toEqual(Array.from({ length: clientNodes }, (_, index) => `redis://node-${index + 1}:6379`));
   });
 
   test("keeps nothing on disk, and replicas follow node 1", () => {
     for (let number = 1; number <= nodes; number++) {
       expect(confOf(`node-${number}`)).toContain('save ""\nappendonly no\n');
       const follows = /^replicaof node-1 6379$/m.test(confOf(`node-${number}`));
-      expect(follows).toBe((name === "replicated" || name === "sentinel") && number > 1);
+      expect(follows).toBe(name === "replicated" && number > 1);
     }
   });
 });
@@ -184,6 +188,15 @@ describe("the examples", () => {
     expect(container.command).toEqual(["tini", "-g", "--", "sh", "-c"]);
     expect(script).toMatch(/^trap : TERM INT; /);
   });
+
+  test.each(["indexed-job.yaml", "agents-deployment.yaml"])(
+    "%s takes an image that was loaded into the node",
+    (file) => {
+      expect(parse(read("examples", file)).spec.template.spec.containers).toMatchObject([
+        { imagePullPolicy: "IfNotPresent" },
+      ]);
+    },
+  );
 
   test("a Deployment of agents takes its URL from a secret", () => {
     const deployment = parse(read("examples", "agents-deployment.yaml"));
