@@ -68,6 +68,12 @@ module.exports = {
       to: { path: "^harness/(simulation|faults|redis|postgres)/" },
     },
     {
+      name: "history-and-redis-know-no-faults",
+      severity: "error",
+      from: { path: "^harness/(history|redis)/" },
+      to: { path: "^harness/faults/" },
+    },
+    {
       name: "real-servers-know-no-simulation",
       severity: "error",
       from: { path: "^harness/(postgres|redis)/" },

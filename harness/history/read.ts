@@ -1,10 +1,9 @@
 import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import type { ArmRound } from "../contracts/check.ts";
-import type { FaultDetail, HistoryEvent, HistoryHeader } from "../contracts/history.ts";
+import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import { historyHeaderSchema, OPERATIONS, PHASES } from "../contracts/history-schema.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
-import { faultNamed } from "../faults/registry.ts";
 import { decodeHistory } from "./export/binary.ts";
 import { binary } from "./export/registry.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, readLines } from "./journal.ts";
@@ -37,7 +36,6 @@ export async function readStoredHistory(folder: string): Promise<StoredHistory> 
     const notes: ReadNotes = { torn };
     for await (const batch of readEvents(each, notes, { lenient: !merged })) {
       events += batch.length;
-      addMissingEffects(batch, each);
       rounds.add(batch);
     }
     header ??= notes.header;
@@ -66,29 +64,9 @@ export const tornWarnings = ({ torn }: StoredHistory): string[] =>
 /** Reads the file of `harness export --format binary`, for a run whose history was deleted to save space. */
 function readBinary(file: string): StoredHistory {
   const { header, events } = decodeHistory(readFileSync(file), file);
-  addMissingEffects(events, file);
   const rounds = collectRounds();
   rounds.add(events);
   return { armRounds: rounds.rounds(), header, torn: [], merged: true, events: events.length };
-}
-
-/**
- * Adds the effects of faults to a history of an older version, which did not record them.
- * @throws UsageError for a fault that this version does not have: its effects are not known, so the run cannot be judged
- */
-function addMissingEffects(events: readonly HistoryEvent[], file: string): void {
-  for (const { op, detail } of events) {
-    if (op !== "fault" || detail === undefined || detail.effects !== undefined) continue;
-    const { name = "", params = {} }: Partial<FaultDetail> = detail;
-    const fault = faultNamed(name);
-    if (!fault) {
-      throw new UsageError(
-        `${file} names the fault ${JSON.stringify(name)}, which this version does not have. Use the version of holdfast that wrote it.`,
-        { code: "BAD_HISTORY" },
-      );
-    }
-    detail.effects = fault.effects(params);
-  }
 }
 
 /** Groups events by round and arm. Batches may come in any order, since each group is sorted by time at the end. */

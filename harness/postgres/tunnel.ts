@@ -2,8 +2,9 @@
 // What is large passes in pieces. The last piece stands for the whole, so a fault still meets the end of a statement or of its reply.
 
 import type { Accept, Wire } from "../core/wire.ts";
-import { encodeRequest, requestArguments } from "../faults/proxy/resp/command.ts";
+import { requestArguments } from "../faults/proxy/resp/command.ts";
 import { ReplyFramer, RequestFramer } from "../faults/proxy/resp/framers.ts";
+import { encodeRequest } from "../redis/encode-request.ts";
 import { Batcher, HEAD_BYTES, ReplyCutter } from "./batches.ts";
 import { Framer } from "./protocol.ts";
 import { classifyStatement } from "./statement-log.ts";

@@ -1,7 +1,7 @@
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { NodeAddress } from "../core/redis-url.ts";
-import { encodeRequest } from "../faults/proxy/resp/command.ts";
+import { encodeRequest } from "./encode-request.ts";
 
 /** A connection that receives the lines of MONITOR, and connects again whenever it is lost. */
 export interface MonitorConnection {

@@ -64,6 +64,7 @@ const planted = [
   ["no-subject-imports-another", "harness/app/bad-lock.ts", 'export { run } from "../lock/run.ts";\n'],
   ["shared-parts-know-no-subject", "harness/simulation/bad.ts", 'export { run } from "../lock/run.ts";\n'],
   ["core-and-results-know-no-engine", "harness/core/bad-engine.ts", 'export { pause } from "../faults/pause.ts";\n'],
+  ["history-and-redis-know-no-faults", "harness/redis/bad.ts", 'export { pause } from "../faults/pause.ts";\n'],
   ["real-servers-know-no-simulation", "harness/postgres/bad.ts", 'export { now } from "../simulation/clock.ts";\n'],
   ["only-the-command-line-imports-the-api", "harness/lock/bad-api.ts", 'export { run } from "../api/run.ts";\n'],
   ["cli-is-imported-by-nobody", "harness/api/bad.ts", 'export { default } from "../cli/bin.ts";\n'],

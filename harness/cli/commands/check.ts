@@ -20,7 +20,8 @@ import { appPlanSchema } from "../../app/plan.ts";
 import { assembleAppResult } from "../../app/result/assemble-result.ts";
 import { flag } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
-import { readStoredHistory, tornWarnings, whatIsMissing } from "../../history/read.ts";
+import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
+import { tornWarnings, whatIsMissing } from "../../history/read.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckCells } from "../../lock/matrix/judge-stored.ts";
 import { lockOptions } from "../../lock/options.ts";
@@ -101,7 +102,7 @@ async function recheckAny(
   if (stored.kind === "matrix") return await recheckMatrix(folder, stored);
   if (stored.kind === "app") {
     const plan = readStoredPlan(join(folder, PLAN_FILE), "app", (value) => appPlanSchema.parse(value));
-    const history = await readStoredHistory(folder);
+    const history = await readHistoryOfAnyVersion(folder);
     const interrupted = stored.status === "interrupted" ? stored.statusReason : undefined;
     const gap = interrupted === undefined ? whatIsMissing(history) : undefined;
     if (gap !== undefined)

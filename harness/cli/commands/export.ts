@@ -7,9 +7,9 @@ import { didYouMean } from "../../core/config/nearest.ts";
 import { listOption, option, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { makeFolders } from "../../core/storage-error.ts";
+import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import type { WholeHistory } from "../../history/export/binary.ts";
 import { type ExportFormat, exportFormats } from "../../history/export/registry.ts";
-import { readStoredHistory } from "../../history/read.ts";
 import { histogramLog } from "../../results/histogram-log.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { readResult } from "../../results/store.ts";
@@ -74,7 +74,7 @@ export const command = defineCommand({
 const isOfHistory = (format: (typeof formats)[number]): format is ExportFormat => format !== histogramLog;
 
 async function readWholeHistory(folder: string, io: CommandIo): Promise<WholeHistory> {
-  const { armRounds, header, torn } = await readStoredHistory(folder);
+  const { armRounds, header, torn } = await readHistoryOfAnyVersion(folder);
   for (const { file, line } of torn)
     io.stderr(`The last line of ${file} (line ${line}) is incomplete, and is left out.\n`);
   return { header, events: armRounds.flatMap((armRound) => armRound.events) };

@@ -3,8 +3,9 @@ import { join } from "node:path";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { loadModule } from "../../core/load-module.ts";
+import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, mergeJournals } from "../../history/journal.ts";
-import { readStoredHistory, whatIsMissing } from "../../history/read.ts";
+import { whatIsMissing } from "../../history/read.ts";
 import { whyTooLate } from "../checks/as-planned.ts";
 import { readPlan } from "../result/recheck.ts";
 import type { Cell, CellOutcome } from "./cells.ts";
@@ -30,7 +31,7 @@ async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Pro
   if (!existsSync(join(folder, HISTORY_FILE))) return stored;
   const plan = readPlan(folder);
   const { durationMs } = stored;
-  const history = await readStoredHistory(folder);
+  const history = await readHistoryOfAnyVersion(folder);
   const gap = whatIsMissing(history);
   if (gap !== undefined) return { verdict: "unknown", reason: `${gap}.`, checks: [], findings: [], durationMs };
   const { armRounds } = history;
@@ -50,7 +51,7 @@ export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): 
   const { scenarios, durationMs } = judge;
   const scenario = await scenarioNamed(judge.scenario, scenarios);
   const plan = readPlan(folder);
-  const { armRounds } = await readStoredHistory(folder);
+  const { armRounds } = await readHistoryOfAnyVersion(folder);
   const late = whyTooLate(armRounds, plan);
   const outcome = judgeCell({ plan, scenario, armRounds, durationMs });
   return {

@@ -3,7 +3,8 @@ import type { ArmRound, CheckedRun } from "../../contracts/check.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
-import { readStoredHistory, type StoredHistory, whatIsMissing } from "../../history/read.ts";
+import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
+import { type StoredHistory, whatIsMissing } from "../../history/read.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
@@ -16,7 +17,7 @@ export type StoredRun = CheckedRun & StoredHistory;
 
 /** Reads a stored run, so that it can be checked again. It can also be an interrupted run. */
 export async function readStoredRun(folder: string): Promise<StoredRun> {
-  return { plan: readPlan(folder), ...(await readStoredHistory(folder)) };
+  return { plan: readPlan(folder), ...(await readHistoryOfAnyVersion(folder)) };
 }
 
 interface Rechecked {
@@ -84,7 +85,7 @@ function recordedMs(armRounds: readonly ArmRound[]): number {
 export async function withKnownLength<Any extends Result>(result: Any, folder: string): Promise<Any> {
   if (!lacksLength(result)) return result;
   try {
-    const { armRounds } = await readStoredHistory(folder);
+    const { armRounds } = await readHistoryOfAnyVersion(folder);
     return { ...result, durationMs: recordedMs(armRounds) };
   } catch {
     // There are no readable journals, so the length stays unknown.

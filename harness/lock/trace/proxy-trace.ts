@@ -1,8 +1,8 @@
 import type { TraceDetail } from "../../contracts/history.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import { type Answer, readAnswer } from "../../faults/proxy/connection/flow.ts";
-import { encodeRequest } from "../../faults/proxy/resp/command.ts";
 import { findKeys } from "../../redis/commands.ts";
+import { encodeRequest } from "../../redis/encode-request.ts";
 import { type CommandLine, type Connection, RedisModel } from "../../simulation/redis/model.ts";
 import { createInterpreter, type RecordTrace, workerOf } from "./interpreter.ts";
 import { type KeyTemplate, keyReader } from "./key-templates.ts";

@@ -1,10 +1,10 @@
 import type { Socket } from "node:net";
+import { encodeRequest } from "../../../redis/encode-request.ts";
 import type { ActiveFault, CommandAction, Direction, LinkFault, ReplyAction, Shaper } from "../network-fault.ts";
 import {
   Command,
   type CommandKind,
   commandKind,
-  encodeRequest,
   type KnownScripts,
   renamedRequest,
   requestArguments,

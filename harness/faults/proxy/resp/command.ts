@@ -79,13 +79,6 @@ export class KnownScripts {
 
 const maxScripts = 10_000;
 
-/** A request as clients send it. */
-export function encodeRequest(words: readonly string[]): Buffer {
-  return Buffer.from(
-    `*${words.length}\r\n${words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`).join("")}`,
-  );
-}
-
 /** The same request under another name. */
 export function renamedRequest(frame: Buffer, name: string): Buffer {
   const words = [Buffer.from(name), ...requestArguments(frame).slice(1)];

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
-import { readStoredHistory } from "../../../../harness/history/read.ts";
+import { readHistoryOfAnyVersion } from "../../../../harness/faults/older-history.ts";
 
 let folder: string;
 beforeEach(() => {
@@ -32,7 +32,7 @@ const store = (text: string) => writeFileSync(join(folder, "history.ndjson"), te
 
 test("a merged history: header and events by round and arm, in the order of time", async () => {
   store(lines(header, event(5, { arm: "none" }), event(9), event(7), event(11, { round: 2 }), event(6, { round: 0 })));
-  const stored = await readStoredHistory(folder);
+  const stored = await readHistoryOfAnyVersion(folder);
   expect(stored.header).toEqual(header);
   expect(stored).toMatchObject({ merged: true, torn: [], events: 5 });
   expect(stored.armRounds.map(({ round, arm, events }) => [round, arm, events.map(({ atNs }) => atNs)])).toEqual([
@@ -55,7 +55,7 @@ test("a fault of an older history, which does not say what it did, is told from 
       fault({ name: "not known here, but it says what it does", effects: kept }),
     ),
   );
-  const { armRounds } = await readStoredHistory(folder);
+  const { armRounds } = await readHistoryOfAnyVersion(folder);
   expect(armRounds[0]?.events.map(({ detail }) => detail?.effects)).toEqual([
     { server: "gone", takesKeys: "amnesia" },
     { server: "gone" },
@@ -63,31 +63,33 @@ test("a fault of an older history, which does not say what it did, is told from 
     kept,
   ]);
   store(lines(header, fault({ name: "earthquake", params: {} })));
-  await expect(readStoredHistory(folder)).rejects.toThrow(/names the fault "earthquake", which this version does not/);
+  await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(
+    /names the fault "earthquake", which this version does not/,
+  );
 });
 
 test("a torn last line is left out and reported; a whole one without its newline counts", async () => {
   store(`${lines(header, event(1))}{"atNs":2,"rou`);
-  const stored = await readStoredHistory(folder);
+  const stored = await readHistoryOfAnyVersion(folder);
   expect(stored.events).toBe(1);
   expect(stored.torn).toEqual([{ file: join(folder, "history.ndjson"), line: 3, text: '{"atNs":2,"rou' }]);
   store(lines(header, event(1), event(2)).trimEnd());
-  expect(await readStoredHistory(folder)).toMatchObject({ events: 2, torn: [] });
+  expect(await readHistoryOfAnyVersion(folder)).toMatchObject({ events: 2, torn: [] });
 });
 
 test("broken JSON inside a history, or an event that is none, is refused with file, line and field", async () => {
   store(`${lines(header, event(1))}{"atNs":\n${lines(event(3))}`);
-  await expect(readStoredHistory(folder)).rejects.toThrow(/history\.ndjson cannot be read: line 3: /);
+  await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/history\.ndjson cannot be read: line 3: /);
   store(lines(header, event(1), { ...event(2), phase: "maybe" }));
-  await expect(readStoredHistory(folder)).rejects.toThrow(
+  await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(
     /history\.ndjson cannot be read: line 3: phase is "maybe", not invoke, ok, fail or info/,
   );
-  await expect(readStoredHistory(folder)).rejects.toBeInstanceOf(UsageError);
+  await expect(readHistoryOfAnyVersion(folder)).rejects.toBeInstanceOf(UsageError);
 });
 
 test("a newer history is refused with what to do", async () => {
   store(lines({ ...header, schema: "harness.history/2" }));
-  await expect(readStoredHistory(folder)).rejects.toThrow(/Use the version of holdfast that wrote it/);
+  await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/Use the version of holdfast that wrote it/);
 });
 
 test("an interrupted run is read from its journals, torn lines and all", async () => {
@@ -95,19 +97,19 @@ test("an interrupted run is read from its journals, torn lines and all", async (
   writeFileSync(join(folder, "journals", "worker-1.1.ndjson"), lines(event(1), event(4)));
   writeFileSync(join(folder, "journals", "worker-2.1.ndjson"), lines(event(2), event(3)));
   appendFileSync(join(folder, "journals", "worker-1.1.ndjson"), '{"atNs":5,"roun\n{"atNs"');
-  const stored = await readStoredHistory(folder);
+  const stored = await readHistoryOfAnyVersion(folder);
   expect(stored.merged).toBe(false);
   expect(stored.armRounds[0]?.events.map(({ atNs }) => atNs)).toEqual([1, 2, 3, 4]);
   expect(stored.torn.map(({ line }) => line)).toEqual([3, 4]);
 });
 
 test("a folder without a history says what it looked for", async () => {
-  await expect(readStoredHistory(folder)).rejects.toThrow(/neither history\.ndjson nor journals/);
+  await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/neither history\.ndjson nor journals/);
 });
 
 test("lines longer than a chunk, and text beyond ASCII, are read whole", async () => {
   const long = "ä€😀".repeat(1_000_000);
   store(lines(header, event(1, { error: long }), event(2, { error: "kurz – ß" })));
-  const stored = await readStoredHistory(folder);
+  const stored = await readHistoryOfAnyVersion(folder);
   expect(stored.armRounds[0]?.events.map(({ error }) => error)).toEqual([long, "kurz – ß"]);
 });

@@ -1,7 +1,8 @@
 import { describe, expect, it } from "vitest";
 import { PendingReplies, type ReplyFault } from "../../../../../../harness/faults/proxy/connection/pending-replies.ts";
-import { commandKind, encodeRequest } from "../../../../../../harness/faults/proxy/resp/command.ts";
+import { commandKind } from "../../../../../../harness/faults/proxy/resp/command.ts";
 import { ReplyFramer, RequestFramer } from "../../../../../../harness/faults/proxy/resp/framers.ts";
+import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
 
 /**
  * Sends commands (words in a string) and replies (RESP). Tells which command each frame answers; `undefined` for none.

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { extensionRecognizer } from "../../../../../../harness/faults/proxy/network/command-faults.ts";
-import { Command, encodeRequest, KnownScripts } from "../../../../../../harness/faults/proxy/resp/command.ts";
+import { Command, KnownScripts } from "../../../../../../harness/faults/proxy/resp/command.ts";
+import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
 
 const TOKEN = "5f9a1c0e-77";
 const EXTEND = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) end return 0";

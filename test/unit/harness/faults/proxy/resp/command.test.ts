@@ -1,11 +1,11 @@
 import { describe, expect, it } from "vitest";
 import {
   Command,
-  encodeRequest,
   KnownScripts,
   keyMatcher,
   requestArguments,
 } from "../../../../../../harness/faults/proxy/resp/command.ts";
+import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
 
 const command = (...words: string[]) => new Command(encodeRequest(words), new KnownScripts());
 

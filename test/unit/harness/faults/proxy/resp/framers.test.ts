@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
-import { encodeRequest } from "../../../../../../harness/faults/proxy/resp/command.ts";
 import { ReplyFramer, RequestFramer } from "../../../../../../harness/faults/proxy/resp/framers.ts";
+import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
 
 function framesOf(FramerClass: typeof ReplyFramer | typeof RequestFramer, chunks: readonly Buffer[]) {
   const found: string[] = [];
