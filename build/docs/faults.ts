@@ -1,3 +1,4 @@
+import { IN_SEARCH } from "../../harness/app/virtual/faults.ts";
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-fault.ts";
 import { type FaultDescription, type FaultParameter, TRIGGER_EVENTS } from "../../harness/contracts/fault.ts";
@@ -30,9 +31,18 @@ function shortForms(): string {
       "command) and the length, here 30 ms. Its faults also meet HTTP requests, and spare the simulation's own connections. " +
       "In the fault language, give the place with `target=`, and with `command=` and `nth=`, `on=` or `at=`.",
     table(
-      ["short form", "in the fault language", "what still differs"],
-      COMMAND_FAULTS.map((name) => [code(name), code(writeFault({ name, ms: 30 })), SEARCH_FAULTS[name].differs ?? ""]),
+      ["short form", "as a report says it", "in the fault language", "what differs", "in `app --virtual`, a part of"],
+      COMMAND_FAULTS.map((name) => [
+        code(name),
+        SEARCH_FAULTS[name].effect({ length: "30 ms", isBack: false, isBefore: false }),
+        code(writeFault({ name, ms: 30 })),
+        SEARCH_FAULTS[name].differs ?? "",
+        Object.entries(IN_SEARCH)
+          .flatMap(([trial, names]) => (names.includes(name) ? code(trial) : []))
+          .join(", "),
+      ]),
     ),
+    "The last column has the names for `--only-faults` and `--skip-faults`. A kill also comes before the command leaves, and a clock also steps back.",
   ].join("\n\n");
 }
 

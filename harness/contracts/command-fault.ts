@@ -35,6 +35,8 @@ export interface SearchFault {
   differs?: string;
 }
 
+const KEEPS_KEYS =
+  "Redis keeps its keys, and forgets its scripts. In the fault language, this name alone empties Redis.";
 const ONLY_IN_SEARCH = "The fault language does not have it. A simulation tries it only if `faults` names it.";
 
 /** A name here is a short form: `written` says what it means in the fault language. The order decides what a seed draws. */
@@ -56,6 +58,7 @@ const table = {
     command: "unanswered",
     effect: () => "the command was carried out, but the connection broke before the reply",
     written: { name: "reset-after-apply" },
+    differs: "In the fault language, this name leaves the connection silent.",
   },
   reset: {
     // As in a real run, every request reaches the receiver. The jobs of --bullmq get one attempt, so a lost request would always lose a job.
@@ -77,11 +80,13 @@ const table = {
     command: "lost if for Redis",
     effect: ({ length }) => `Redis went down for ${length} before the command arrived`,
     written: { parameters: ["emptied=no"], ms: "for" },
+    differs: KEEPS_KEYS,
   },
   "redis-restart": {
     refusesConnections: true,
     effect: () => "Redis answered, and restarted with its keys",
     written: { name: "redis-kill", parameters: ["emptied=no", `for=${DOWN_MS}ms`] },
+    differs: KEEPS_KEYS,
   },
   "redis-failover": {
     refusesConnections: true,
@@ -135,7 +140,6 @@ const table = {
     needs: "postgres",
     effect: ({ length }) => `PostgreSQL restarted before the statement arrived, and refused connections for ${length}`,
     written: { ms: "for" },
-    differs: "Of the fault language, only `sim.inject` has it.",
   },
   "postgres-close": {
     isOptional: true,

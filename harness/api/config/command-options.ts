@@ -55,7 +55,7 @@ export const compareOptions = {
 
   run: flag({
     group: runs,
-    summary: "Run both sides now, in turns. Only then does a slowdown fail the comparison",
+    summary: "Run both sides now, in turns. Then a slowdown in real time fails the comparison, too",
   }),
   calibrate: flag({
     group: runs,

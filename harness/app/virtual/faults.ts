@@ -5,7 +5,7 @@ import { notVirtual } from "./refusal.ts";
 type DefaultFault = (typeof DEFAULT_FAULTS)[number];
 
 /** The faults of the search that stand for each default fault. The search has nothing for the others. */
-const IN_SEARCH: Partial<Record<DefaultFault, readonly CommandFaultName[]>> = {
+export const IN_SEARCH: Partial<Record<DefaultFault, readonly CommandFaultName[]>> = {
   refuse: ["redis-kill"],
   "reset-handshake": ["reset-handshake", "close-handshake"],
   "redis-restart": ["redis-restart"],
