@@ -136,7 +136,9 @@ export function listLostProperties(
       return [{ ...describe(row, old), change: "appeared", head: "violated", fails: true }];
     if (row.state !== "not tested" || lacksOnlyControl(row, head)) return [];
     // Rounds in turns are short, and in a run that failed, the failure may hide the rest. Neither is excused where the base did better.
-    const isExcused = paired ? row.name !== "progress" && head.kind === "lock" : head.status === "failed";
+    const isExcused = paired
+      ? old?.state === "not tested" && row.name !== "progress" && head.kind === "lock"
+      : head.status === "failed";
     return isExcused && old?.state !== "held" ? [] : [{ ...describe(row, old), ...untested }];
   });
   const gone = before.filter(

@@ -3,6 +3,7 @@ import { relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
 import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
+import { hasRivalLoops } from "../../contracts/lock-plan.ts";
 import { isGiven, type Resolved, withDefaults } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
@@ -15,6 +16,7 @@ import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
 import { callIn } from "../../lock/as-written/call.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import {
   atSweptValue,
   chooseHotKeyDefaults,
@@ -28,6 +30,7 @@ import {
 import { findChecks } from "../../lock/own-checks.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
+import { costOnly } from "../../lock/result/status.ts";
 import type { WrittenSweep } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
@@ -61,7 +64,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
   const options = completeOptions(given);
   const { values, origins } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
-  const { plan, parts, sweep, searchedLocks } = await planRun(options, context, seed);
+  const { plan, parts, sweep, searchedLocks, locks } = await planRun(options, context, seed);
   refuseEncrypted(plan, values.redis);
   if (values.virtual) refuseNotSimulated(plan);
   const request = await resolveRequest("lock", lockTable, options, context, { seed });
@@ -77,6 +80,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     parts,
     sweep,
     searchedLocks,
+    uncontestedLocks: costOnly(plan) && !hasRivalLoops(plan) ? locks.filter(({ family }) => family === "own") : [],
     measuresFullLoad: hasTrials(options),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
@@ -99,7 +103,7 @@ async function planRun(
   options: LockOptions,
   context: RequestContext,
   seed: number,
-): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "searchedLocks">> {
+): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "searchedLocks"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockTable) => baseFolder(origins[key], context);
   const count = countParts(values, isGiven(origins.rounds));
@@ -135,17 +139,17 @@ async function planRun(
     faultContext,
   };
   const plan = makeLockPlan(experiment);
+  const tried = locks.map(matrixLockOf);
   if (values.sweep) {
     const sweep = planSweep(values.sweep, options, experiment, plan);
-    return { plan: sweep.planOf(sweep.first), sweep, searchedLocks: [] };
+    return { plan: sweep.planOf(sweep.first), sweep, searchedLocks: [], locks: tried };
   }
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
-  const tried = locks.map(matrixLockOf);
   const searchedLocks = isSpecial(options) ? [] : tried.filter((lock) => lock.queue === undefined);
-  if (!hasTrials(options)) return { plan, parts, searchedLocks };
+  if (!hasTrials(options)) return { plan, parts, searchedLocks, locks: tried };
   const toPlan = { scenarios: trialScenarios, locks: tried, seed, rounds: values.rounds };
   const trials = planTrials(toPlan, await matrixWorkloads());
-  return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks };
+  return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks, locks: tried };
 }
 
 /** @param unswept the plan that the options give without the sweep */

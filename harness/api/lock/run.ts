@@ -48,6 +48,8 @@ export interface LockRequest extends ResolvedRequest {
   sweep?: PlannedSweep | undefined;
   /** These locks are also searched in virtual time, beside the rounds. */
   searchedLocks: readonly MatrixLock[];
+  /** The user's locks, if the plan only measures their cost. Each meets rivals once after the rounds, in virtual time. */
+  uncontestedLocks?: readonly MatrixLock[] | undefined;
   /** True: the run ends with a short measurement at full load. */
   measuresFullLoad?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
@@ -64,10 +66,13 @@ export interface LockRequest extends ResolvedRequest {
 
 /** Runs `harness lock` without its reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
-  const { virtual, sweep, amend = (result) => result } = request;
-  if (sweep) return await recordRun({ kind: "lock", request, io }, (run) => recordInPieces(sweep, request, run, io));
+  const { virtual, sweep, uncontestedLocks = [], amend = (result) => result } = request;
   const record = virtual ? recordSimulation : recordOnServers;
-  return await recordRun({ kind: "lock", request, io }, async (run) => amend(await record(request, run, io)));
+  return await recordRun({ kind: "lock", request, io }, async (run) => {
+    const result = sweep ? await recordInPieces(sweep, request, run, io) : amend(await record(request, run, io));
+    if (result.status !== "passed" || uncontestedLocks.length === 0) return result;
+    return await (await import("./search.ts")).doubtOpenLocks(result, uncontestedLocks, run, io);
+  });
 }
 
 /** Gives a sweep the means to run and judge each of its plans. */

@@ -3,12 +3,14 @@ import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
-import { type Explored, explore } from "../../lock/explore/explore.ts";
+import { type Explored, explore, letsRivalsIn } from "../../lock/explore/explore.ts";
 import { planOf } from "../../lock/explore/play.ts";
 import { stepsOf } from "../../lock/explore/schedule.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { turnsOf } from "../../lock/run/run.ts";
-import type { ExploredLock } from "../../results/lock-schema.ts";
+import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
+import type { Property } from "../../verdict/property.ts";
+import { verdictOf } from "../../verdict/verdict.ts";
 import { gravestDefectsFirst, lockTextIn, subjectOf } from "../explore/explore.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
@@ -60,7 +62,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
       schedules: explored.tried.schedules,
       mistakes: [...new Set(titles)],
       ...tableOf({ ...explored, defects }),
-      command: `npx harness explore --lock ${shellQuote(lockTextIn(lock, io.cwd))} --seed ${seed}`,
+      command: writeCommand(lock, seed, io),
     });
     found.warnings.push(...explored.warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
     if (explored.doubt) found.doubts.push(explored.doubt);
@@ -96,6 +98,34 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
       return { ...found, trials: replayed };
     },
   };
+}
+
+const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo): string =>
+  `npx harness explore --lock ${shellQuote(lockTextIn(lock, cwd))} --seed ${seed}`;
+
+/** Where no two workers want one key, a lock that locks nothing is the fastest of all. Its figures must not pass. */
+export async function doubtOpenLocks(
+  result: LockResult,
+  locks: readonly MatrixLock[],
+  run: Run<"lock">,
+  io: CommandIo,
+): Promise<LockResult> {
+  const owner = { signal: io.signal, supervisor: await run.supervisor() };
+  const rows: Extract<Property, { state: "not tested" }>[] = [];
+  for (const lock of locks) {
+    // A lock that cannot be simulated stays as the run has judged it.
+    if (!(await letsRivalsIn(await subjectOf(lock), owner).catch(() => false))) continue;
+    const message = `This run gave ${lock.name} no chance to fail. In virtual time, it let two workers hold one key without any fault: ${writeCommand(lock, result.seed, io)}`;
+    rows.push({ arm: lock.name, name: "mutual exclusion", state: "not tested", message });
+  }
+  if (rows.length === 0) return result;
+  const doubts = rows.map(({ message }) => message);
+  const others = (result.properties ?? []).filter(
+    ({ arm, name }) => !rows.some((row) => row.arm === arm && row.name === name),
+  );
+  const properties = [...rows, ...others];
+  const leftOut = result.leftOut?.filter((line) => !line.startsWith("mutual exclusion: "));
+  return { ...result, properties, leftOut, doubts, status: verdictOf(properties), statusReason: doubts.join(" ") };
 }
 
 /** What the search adds to the table of the run. Its counts stand apart from those of the rounds. */

@@ -2,6 +2,7 @@ import { availableParallelism } from "node:os";
 import { isGap } from "../../simulation/redis/gaps.ts";
 import type { Budget } from "../../simulation/search/pool.ts";
 import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../../simulation/simulation-process.ts";
+import { contention } from "./aimed-schedules.ts";
 import type { Defect } from "./defects.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";
 import { withRenewal } from "./observe.ts";
@@ -132,3 +133,15 @@ type RunnerProcess = WatchedProcess<ScheduleRunner>;
 
 const startRunner = (owner: ProcessOwner): RunnerProcess =>
   startWatchedProcess("harness/lock/explore/entry.js", "inherit", owner);
+
+/** Plays one schedule without faults. True: two workers held one key at once. */
+export async function letsRivalsIn(subject: Subject, owner: ProcessOwner): Promise<boolean> {
+  const { call, end } = startRunner(owner);
+  try {
+    await call("load", subject);
+    const { outcome } = await call("run", contention(withRenewal(subject.lock, "none")));
+    return outcome?.properties.some(({ name, state }) => name === "mutual exclusion" && state === "violated") === true;
+  } finally {
+    end();
+  }
+}

@@ -1,0 +1,20 @@
+import { resolve } from "node:path";
+import { expect, test } from "vitest";
+import { folderForTest, startHarness } from "../e2e/run-harness.ts";
+
+test.each([
+  ["ttlMs: 30000", [], []],
+  ["ttlMs: 6000000", [], []],
+  ["ttlMs: 300000, renews: true", ["--renews"], []],
+  ["ttlMs: 30000", ["--renews"], ["renewal"]],
+  ["ttlMs, tries: 10", [], []],
+  ["ttlMs, tries: 150, forgets: true", [], ["release"]],
+])("a lock that waits, with { %s } and %j, violates %j", async (options, flags, violated) => {
+  const lock = ["--lock", resolve("test/fixtures/locks/waiting.mjs"), "--call", `withLock(name, work, { ${options} })`];
+  const { stdout } = await startHarness(
+    ["explore", ...lock, ...flags, "--seed", "1", "--time", "1ms", "--json"],
+    folderForTest(),
+  );
+  const others = JSON.parse(stdout).properties.filter(({ state }) => state !== "held");
+  expect(others).toMatchObject(violated.map((name) => ({ name, state: "violated" })));
+});

@@ -1,0 +1,34 @@
+import { attempt, hold } from "../hand-written.ts";
+import { has, row, rule } from "./rule.ts";
+
+const hotKeys = { count: 1, holdMs: 10, retryAfterMs: 10 };
+const state = (history, workers = 2) => {
+  const found = row("progress", history, {
+    plan: { workers, roundMs: 1_000, load: { kind: "max", inFlight: 1, hotKeys } },
+  });
+  return typeof found === "number" ? "held" : found;
+};
+const [first, refusal, second] = [hold(1, 10, 50), attempt(2, [20, 21]), hold(3, 60, 70)];
+
+rule(
+  "progress needs a grant, and among rivals one after a refusal",
+  ([history, workers]) => state(history, workers),
+  [[[refusal]], "not tested: The lock was never granted."],
+  [[[first, refusal]], has("No worker got the lock after")],
+  [[[first, second]], has("No worker got the lock after")],
+  [[[first, refusal, second]], "held"],
+  [[[first], 1], "held"],
+);
+
+rule(
+  "a free key may not be refused ten times, for the last tenth of a round",
+  ([length, everyMs]) => {
+    const last = Array.from({ length }, (_, at) =>
+      attempt(4, [100 + at * everyMs, 101 + at * everyMs], { job: `late${at}` }),
+    );
+    return state([first, refusal, second, last]);
+  },
+  [[9, 20], "held"],
+  [[10, 11], "held"],
+  [[10, 12], has("nobody held k1")],
+);
