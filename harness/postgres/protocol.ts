@@ -91,12 +91,12 @@ export const isFatal = (message: Buffer): boolean => readType(message) === "E" &
 export type Row = (string | null)[];
 
 /** The values of a row or of a Bind, from the offset of their count. */
-export function readValues(message: Buffer, from = 5): Row {
+export function readValues(message: Buffer, from = 5, decode: (bytes: Buffer, column: number) => string = String): Row {
   let at = from + 2;
-  return Array.from({ length: message.readUInt16BE(from) }, () => {
+  return Array.from({ length: message.readUInt16BE(from) }, (_, column) => {
     const length = message.readInt32BE(at);
     at += 4 + Math.max(0, length);
-    return length < 0 ? null : message.toString("utf8", at - length, at);
+    return length < 0 ? null : decode(message.subarray(at - length, at), column);
   });
 }
 

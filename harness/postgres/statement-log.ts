@@ -44,6 +44,7 @@ export function showStatement(sql: string, values?: readonly (string | null)[]):
     .replace(/^\w+/, (verb) => verb.toUpperCase())
     // The columns that an ORM lists would hide the table and the condition.
     .replace(/^SELECT (?:(?! from ).){40,}?(?= from )/i, "SELECT …")
+    .replace(/^(INSERT into [^ (]+ ?)\([^)]{45,}\)/i, "$1(…)")
     .replace(/\b(password )'[^']*'/gi, "$1'***'")
     .replace(/\$(\d+)/g, (whole, nth: string) => (values ? showValue(values[Number(nth) - 1] ?? null, 12) : whole));
   return cut(text, 90);
@@ -58,10 +59,18 @@ function showReply(reply: readonly Buffer[], columnTypes: readonly number[] = []
   const [[error], [row, ...further], tag] = [ofType("E"), ofType("D"), ofType("C").at(-1)];
   if (error) return cut(`${readField(error, "C")} ${readField(error, "M")}`, 60);
   if (!row) return tag ? readTexts(tag)[0]!.replace(/^SELECT 0$/, "no rows") : "";
-  const values = readValues(row).map((value, at) =>
+  const values = readValues(row, undefined, (bytes, at) => decodeValue(bytes, columnTypes[at])).map((value, at) =>
     OID_TYPES.has(columnTypes[at]!) ? "an OID" : showValue(value, 40),
   );
   return `(${cut(values.join(", "), 40)})${further.length > 0 ? ` and ${further.length} more` : ""}`;
+}
+
+/** The types bigint, smallint and integer, with their sizes. Some clients ask for them in binary. */
+const INTEGER_BYTES: Readonly<Record<number, number>> = { 20: 8, 21: 2, 23: 4 };
+
+function decodeValue(bytes: Buffer, type = 0): string {
+  if (bytes.length !== INTEGER_BYTES[type] || (bytes[0] !== 0 && bytes[0] !== 0xff)) return String(bytes);
+  return String(bytes.length === 8 ? bytes.readBigInt64BE() : bytes.readIntBE(0, bytes.length));
 }
 
 /** The types oid and oid[]. A table that a schedule makes gets another OID each time. */
