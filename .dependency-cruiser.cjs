@@ -94,6 +94,12 @@ module.exports = {
       to: { pathNot: "^harness/(app/judge/|verdict/|core/(collections|words)[.]ts)" },
     },
     {
+      name: "scenarios-are-played-and-judged-on-any-testbed",
+      severity: "error",
+      from: { path: "^harness/app/scenario/(play|judge)/" },
+      to: { path: "^harness/(simulation|app/(virtual|real|scenario/(virtual|warm|search)))/" },
+    },
+    {
       name: "checks-and-statistics-do-no-io",
       severity: "error",
       from: { path: "^harness/(lock/checks|statistics|verdict)/" },

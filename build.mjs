@@ -50,6 +50,8 @@ const bundledPackages = new Set([
   "d3-scale",
   "d3-shape",
   "ioredis",
+  "postal-mime",
+  "tough-cookie",
 ]);
 
 /** What the package exports; vitest's own helper is for ES modules only, as vitest is. */

@@ -17,6 +17,8 @@ export type {
   ScenarioClient,
   ScenarioRequestInit,
   ScenarioTools,
+  StandIn,
+  StandInTools,
 } from "../contracts/app-scenario.ts";
 export { defineScenario } from "../contracts/app-scenario.ts";
 export type { Check, Evidence, Finding } from "../contracts/check.ts";
@@ -66,6 +68,7 @@ export type {
   SimulationRunOptions,
   SimulationsRunOptions,
   VirtualAppRunOptions,
+  WarmAppRunOptions,
 } from "./runs.ts";
 export type { Config, ProcessAdapterOptions };
 

@@ -168,6 +168,11 @@ export interface VirtualAppRunOptions extends AppRunOptions, CodeSection<typeof 
   readonly virtual: true;
 }
 
+/** The options of `harness app --scenario` or `--tests` on real processes. */
+export type WarmAppRunOptions = AppRunOptions &
+  CodeSection<typeof virtualOptions> &
+  ({ readonly scenario: string } | { readonly tests: string });
+
 /** The options of `harness app` that describe the service. */
 export interface SimulateAppOptions extends Pick<CodeSection<typeof appOptions>, (typeof SERVICE_OPTIONS)[number]> {
   /** `"node worker.js"`, or its words. With `role`, it may be left out. */
@@ -180,7 +185,7 @@ export interface SimulateAppOptions extends Pick<CodeSection<typeof appOptions>,
  * Runs `harness app`: your program as it is, on a real Redis, under faults.
  * Resolves with the result, even if the program failed. Rejects with a `UsageError` if an option is wrong or the program cannot be tested.
  */
-export function runApp(given: VirtualAppRunOptions): Promise<SimulationResult>;
+export function runApp(given: VirtualAppRunOptions | WarmAppRunOptions): Promise<SimulationResult>;
 export function runApp(given: AppRunOptions): Promise<AppResult>;
 export async function runApp(given: AppRunOptions): Promise<AppResult | SimulationResult> {
   givenOptions(given, "runApp");

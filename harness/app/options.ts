@@ -49,7 +49,7 @@ export const appOptions = {
   network: option({
     group: program,
     type: oneOf("host", "private"),
-    whenAbsent: "host",
+    whenAbsent: "private for --tests, and for --scenario without --virtual. Otherwise host",
     summary:
       "private: the run has a network of its own, in which localhost:5432 and localhost:6379 are its private servers. Needs Linux",
   }),
@@ -58,7 +58,20 @@ export const appOptions = {
     group: program,
     type: text("FILE"),
     examples: ["checkout.scenario.mjs", "scenarios.mjs#coupon"],
-    summary: "With --virtual: let the requests of this file overlap and fail, and compare the outcome with serial runs",
+    summary: "Let the requests of this file overlap and fail, and compare the outcome with serial runs",
+  }),
+  tests: option({
+    group: program,
+    type: text("COMMAND"),
+    examples: ["npm run test:e2e", "pytest tests/api"],
+    summary:
+      "Your own tests, which send HTTP to BASE_URL. Each request that writes then overlaps with itself, and fails",
+  }),
+  backgroundWithin: option({
+    group: program,
+    type: duration(),
+    whenAbsent: "2 s, and 300 ms with --tests",
+    summary: "For --scenario and --tests on real processes: how long the work of a request may go on after its answer",
   }),
   showOutput: flag({
     group: program,

@@ -104,8 +104,12 @@ export const appPlanSchema = z.object({
   guarantee: z.enum(GUARANTEES).optional(),
   /** The user's command that says whether the data is right. */
   check: z.string().optional(),
-  /** `FILE` or `FILE#name`. Only a run in virtual time has it. */
+  /** `FILE` or `FILE#name`. */
   scenario: z.string().optional(),
+  /** The command of the user's tests, whose requests become actions. */
+  tests: z.string().optional(),
+  /** How long warm processes are watched after an answer. */
+  backgroundWithinMs: z.number().optional(),
   /** Patterns that no line of the output may match. */
   never: z.array(z.string()).optional(),
   /** True: each worker serves HTTP, behind a balancer. */
@@ -168,6 +172,6 @@ export const roleOf = (plan: AppPlan, worker: number): Role =>
 /** Every command of the user that a run starts, as a line for the shell. */
 export function listCommands(plan: AppPlan): string[] {
   const { work, effects, check } = plan;
-  const others = ["command" in work && work.command, effects?.in === "command" && effects.command, check];
+  const others = ["command" in work && work.command, effects?.in === "command" && effects.command, check, plan.tests];
   return [...listRoles(plan).map(({ command }) => command.join(" ")), ...others.flatMap((line) => line || [])];
 }

@@ -21,6 +21,17 @@ export interface ScenarioTools {
   received: readonly ReceivedCall[];
 }
 
+export interface StandInTools {
+  /**
+   * Sends the service a request, as a provider sends a webhook. Its method is POST by default.
+   * The search sends it before and after the stand-in's own answer, twice, and again after an error.
+   */
+  callBack(path: string, init?: ScenarioRequestInit): void;
+}
+
+/** Answers in the place of an outside service. */
+export type StandIn = (request: Request, tools: StandInTools) => Response | Promise<Response>;
+
 /** Requests to a service that may overlap or fail. The service itself, with one request at a time, says what is right. */
 export interface AppScenario<State = ScenarioTools> {
   /** Runs alone and without faults. The others get what it returns. Without it, they get the tools. */
@@ -30,14 +41,14 @@ export interface AppScenario<State = ScenarioTools> {
   /** Reads at the end. What it returns is compared: a response, data, or a list of them. */
   observe?(state: State): unknown;
   /** Stand-ins for outside services, by host. `"smtp"` takes mails. */
-  services?: Record<string, "smtp" | ((request: Request) => Response | Promise<Response>)>;
+  services?: Record<string, "smtp" | StandIn>;
   /** The actions whose second call must change nothing. */
   idempotent?: readonly string[];
-  /** Tables, or `table.column`, that are not compared. */
+  /** Tables, `table.column` or hosts that are not compared. */
   ignore?: readonly string[];
 }
 
-/** An export of a file for `harness app --virtual --scenario FILE`. */
+/** An export of a file for `harness app --scenario FILE`. */
 export function defineScenario<State = ScenarioTools>(scenario: AppScenario<State>): AppScenario<State> {
   return scenario;
 }

@@ -85,7 +85,7 @@ export function refuseStandardDecorators(path: string): void {
  * Loads a file with jiti. jiti is loaded only if a file needs it, because this takes longer than everything else that a worker loads. The file can
  * import holdfast, even if this package is installed globally or run by npx.
  */
-async function importTypeScript(path: string): Promise<unknown> {
+export async function importTypeScript(path: string): Promise<unknown> {
   refuseStandardDecorators(path);
   try {
     return await (await typeScriptLoader()).import(path);

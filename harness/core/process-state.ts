@@ -9,6 +9,17 @@ export async function processState(pid: number): Promise<ProcessState> {
   return letter === "T" || letter === "t" ? "stopped" : "running";
 }
 
+/** True: a thread of the process runs, or waits for a processor or the disk. Only Linux tells. */
+export function hasRunnableThread(pid: number): boolean {
+  try {
+    return readdirSync(`/proc/${pid}/task`).some((thread) =>
+      /[RD]/.test(fieldsFromProc(`${pid}/task/${thread}`)?.[0] ?? ""),
+    );
+  } catch {
+    return false;
+  }
+}
+
 /** The processor time that a process has used, in ms. Undefined: the process is gone. */
 export async function processorTimeMs(pid: number): Promise<number | undefined> {
   if (process.platform === "linux") {
@@ -47,7 +58,7 @@ export function isOrphan(): boolean {
 }
 
 /** The fields of a process in /proc after its name. The name is in parentheses, and can have any characters. */
-function fieldsFromProc(pid: number): string[] | undefined {
+function fieldsFromProc(pid: number | `${number}/task/${string}`): string[] | undefined {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
     return stat.slice(stat.lastIndexOf(")") + 2).split(" ");

@@ -23,3 +23,6 @@ export function withArticle(noun: string): string {
 
 /** Whether a line of a program's output names an error, as the runtimes of most languages print one. */
 export const looksLikeError = (line: string): boolean => /(Error|Exception)\b|fatal|panic/.test(line);
+
+/** Replaces each part that has a digit, or that is too long for a word. */
+export const withoutIds = (text: string): string => text.replace(/[^:/.]*\d[^:/.]*|[^:/.]{21,}/g, "*").slice(0, 80);

@@ -46,6 +46,8 @@ export const faultScheduleSchema = z.strictObject({
 const counterexampleSchema = z.object({
   property: z.string(),
   kind: findingKeySchema.shape.kind,
+  /** The other kinds that have the same cause, and so get no finding of their own. */
+  alike: z.array(z.string()).optional(),
   message: z.string(),
   /** `file:line` of the assertion or the error. */
   place: z.string().optional(),
@@ -82,6 +84,14 @@ const shareSchema = z.object({
   leftOut: z.array(z.string()),
 });
 
+/** The gravest comes first. */
+const ROUTE_GRADES = ["wrong data", "only an error", "left out", "held"] as const;
+
+const routeRowSchema = z.object({ route: z.string(), grade: z.enum(ROUTE_GRADES), detail: z.string().optional() });
+
+export const sortRoutes = (routes: readonly RouteRow[]): RouteRow[] =>
+  routes.toSorted((a, b) => ROUTE_GRADES.indexOf(a.grade) - ROUTE_GRADES.indexOf(b.grade));
+
 const oneSimulationSchema = z.object({
   ...envelopeShape,
   kind: z.literal("simulation"),
@@ -89,6 +99,10 @@ const oneSimulationSchema = z.object({
   simulation: z.string(),
   /** True: it is a run of `harness app --virtual`, and `simulation` is the command of the program. */
   isApp: z.boolean().optional(),
+  /** True: it is a scenario on real, warm processes. */
+  isWarm: z.boolean().optional(),
+  /** Only `harness app --tests` has them. */
+  routes: z.array(routeRowSchema).optional(),
   mode: z.enum(["search", "replay", "real"]),
   schedules: z.int(),
   /** How deep a search looked: at each index, the schedules in which so many of its faults struck. */
@@ -142,6 +156,7 @@ export const simulationResultSchema = oneSimulationSchema.extend({
   simulations: z.array(oneSimulationSchema.extend({ folder: z.string().regex(/^simulations\/\w[\w.-]*$/) })).optional(),
 });
 
+export type RouteRow = z.infer<typeof routeRowSchema>;
 export type Share = z.infer<typeof shareSchema>;
 export type TimelineEntry = z.infer<typeof timelineEntrySchema>;
 export type SimulationCounterexample = z.infer<typeof counterexampleSchema>;

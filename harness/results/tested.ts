@@ -61,14 +61,26 @@ function readSimulation(result: SimulationResult): Tested {
   const { simulation: subject, counterexample, passedOver = [], covered, struck, schedules, status } = result;
   const found: KeyedFinding[] = passedOver.map((one) => ({ ...one, subject }));
   for (const one of counterexample ? [counterexample, ...(result.further ?? [])].reverse() : []) {
-    const { property, kind, schedule, message, foundAfter } = one;
-    found.unshift({ subject, property, kind, faults: nameFaults(schedule.faults), message, foundAfter });
+    const { property, alike = [], schedule, message, foundAfter } = one;
+    // On warm processes, a finding is known by its actions or its route, whichever fault shows it first.
+    const faults = result.isWarm ? undefined : nameFaults(schedule.faults);
+    found.unshift(...[one.kind, ...alike].map((kind) => ({ subject, property, kind, faults, message, foundAfter })));
   }
   return {
-    command: result.isApp ? "app --virtual" : "explore",
+    command: result.isWarm ? "app" : result.isApp ? "app --virtual" : "explore",
     subjects: [subject],
     found,
-    hasTried({ faults = [], foundAfter }, origin) {
+    hasTried({ property, kind, faults = [], foundAfter }, origin) {
+      if (result.isWarm) {
+        const isTested = (route: string) =>
+          result.routes?.some((row) => row.route === route && row.grade !== "left out") ?? true;
+        return (
+          result.mode === "search" &&
+          status === "passed" &&
+          isJudged(result, { subject, property }) &&
+          (kind?.split(" + ") ?? []).every(isTested)
+        );
+      }
       // A search ends at its first new violation. An assertion has a new name when its code changes, so no row is asked for.
       if (status !== "passed" || result.mode !== "search") return false;
       const isEnough = (together: readonly string[] | undefined) => faults.every((name) => together?.includes(name));

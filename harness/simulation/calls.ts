@@ -4,7 +4,6 @@ import { promiseHooks } from "node:v8";
 import { matchRequests, type Receipt, type SentRequest, type Waiter, type Write } from "./match-requests.ts";
 import type { SocketWatcher, VirtualNetwork } from "./network.ts";
 import { type Origin, OriginReader } from "./origins.ts";
-import type { VirtualTime } from "./virtual-time.ts";
 
 // Finds the line of code behind each request, without knowing any client. The stack of a write seldom has it, because clients queue,
 // batch and resend. But a client makes a promise for each request when it is called, and settles it when the reply arrives.
@@ -29,12 +28,18 @@ export function noteRequest(packet: Buffer, bytes: Buffer, name = ""): SentReque
   return request;
 }
 
+/** Counts the turns of the event loop, and tells which process runs. */
+interface Events {
+  readonly eventsRun: number;
+  readonly current: { readonly name: string };
+}
+
 type OnPacket = (socket: object, packet: Buffer) => void;
 
 /** Watches the calls of one run, from its construction until `finish`. */
 export class Calls implements SocketWatcher {
   private readonly reader = new OriginReader();
-  private readonly time: VirtualTime;
+  private readonly time: Events;
   private readonly onPacket: OnPacket | undefined;
   private readonly requests: SentRequest[] = [];
   private readonly waiters = new Map<Promise<unknown>, Waiter>();
@@ -50,7 +55,7 @@ export class Calls implements SocketWatcher {
   private tick = 0;
   private looks = 0;
 
-  constructor(time: VirtualTime, network: VirtualNetwork, onPacket?: OnPacket) {
+  constructor(time: Events, network: Partial<Pick<VirtualNetwork, "watcher">>, onPacket?: OnPacket) {
     this.time = time;
     this.onPacket = onPacket;
     network.watcher = this;

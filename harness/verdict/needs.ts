@@ -57,6 +57,8 @@ export const NEEDS = {
 
   // Scenarios.
   "scenario: serializable": { pairs: "Not each pair of actions ran at the same time." },
+  "scenario: atomic": { actions: "Not each action met a fault." },
+  "scenario: replay": { trials: "The pause or the fault of the schedule did not come." },
 
   // Replicas.
   "replicas: convergence": { "synced changes": NOTHING_CHANGED },

@@ -2,6 +2,7 @@ import { ATOMIC, SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
 import { NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
 import { shardText } from "../../harness/results/shards.ts";
 import type {
+  RouteRow,
   SimulationCounterexample,
   SimulationResult,
   TimelineEntry,
@@ -16,33 +17,68 @@ import { coverageSection, describeCoverage, describeShallowSearch } from "../sum
 /** The report on a simulation: its counterexample, or what the search covered. */
 export function simulationDocument(result: SimulationResult): ReportDocument {
   const { simulation, mode, seed, durationMs, counterexample, further = [] } = result;
-  const where = mode === "real" ? "on real processes and a real Redis" : "in virtual time";
+  const where = result.isWarm
+    ? "on warm processes"
+    : mode === "real"
+      ? "on real processes and a real Redis"
+      : "in virtual time";
   return {
     kind: "simulation",
     setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${describeShards(result)}${formatLength(durationMs)}.`,
-    evidence: counterexample ? showFindings([counterexample, ...further], result.isApp) : [],
+    evidence: [
+      ...(counterexample ? showFindings([counterexample, ...further], result.isApp) : []),
+      ...(result.routes ? [{ table: showRoutes(result.routes) }] : []),
+    ],
+    hasOwnEvidence: isOfScenario(counterexample, result.isApp),
     sources: counterexample?.sources,
     sections: [coverageSection(describeCoverage(result))],
   };
 }
 
-/** Several findings get numbers. A timeline is shown once, also if it breaks several properties or comes again with other requests. */
+const isOfScenario = (finding: SimulationCounterexample | undefined, isApp = false): boolean =>
+  isApp && [SERIALIZABLE, ATOMIC].includes(finding?.property ?? "");
+
+const GRADE_TONES: Record<RouteRow["grade"], Tone> = {
+  "wrong data": "bad",
+  "only an error": "strong",
+  "left out": "quiet",
+  held: "good",
+};
+
+const showRoutes = (routes: readonly RouteRow[]): Table => ({
+  head: ["route", "result", "why"],
+  align: "tlt",
+  rows: routes.map(({ route, grade, detail = "" }) => [
+    visible(route, 200),
+    { text: grade, tone: GRADE_TONES[grade] },
+    visible(detail, 400),
+  ]),
+});
+
+/** A suite of tests may have many findings. The terminal shows the rows of each, and the statements of the first ones. */
+const MOST_OPEN_TIMELINES = 3;
+
+/** Several findings get numbers. A timeline is shown once, also if it breaks several properties. */
 function showFindings(findings: readonly SimulationCounterexample[], isApp?: boolean): Block[] {
-  if (findings.length === 1) return counterexampleBlocks(findings[0]!, isApp);
+  const beginsWithHarm = isOfScenario(findings[0], isApp);
+  if (findings.length === 1 && !beginsWithHarm) return counterexampleBlocks(findings[0]!, isApp);
   return findings.flatMap((finding, index): Block[] => {
     const { property, message, replay } = finding;
     const findFirst = (name: (one: SimulationCounterexample) => string) =>
       findings.findIndex((other) => name(other) === name(finding));
     const [summary, ...evidence] = message.split("\n");
-    const isInTable = findFirst((one) => one.property) === index;
-    const [sameSchedule, sameCode] = [findFirst(nameSchedule), property === SERIALIZABLE ? findFirst(nameRace) : index];
+    const isInTable = !beginsWithHarm && findFirst((one) => one.property) === index;
+    const sameSchedule = findFirst(nameSchedule);
     function showTimeline(): Block[] {
       if (sameSchedule < index) return [{ list: [`It has the schedule of finding ${sameSchedule + 1}.`] }];
-      if (sameCode < index) return [{ list: [`It passes the same lines of code as finding ${sameCode + 1}.`] }];
-      return counterexampleBlocks(finding, isApp);
+      const blocks = counterexampleBlocks(finding, isApp);
+      return beginsWithHarm && index >= MOST_OPEN_TIMELINES ? [{ details: "Its statements", blocks }] : blocks;
     }
     return [
-      visible(`Finding ${index + 1} of ${findings.length}, "${property}": ${summary}`, 1_000),
+      visible(
+        `Finding ${index + 1} of ${findings.length}${beginsWithHarm ? "" : `, "${property}"`}: ${summary}`,
+        1_000,
+      ),
       ...(isInTable || evidence.length === 0 ? [] : [{ list: evidence.map((line) => visible(line, 400)) }]),
       ...showTimeline(),
       ...(index === 0 ? [] : [{ list: [`Again: ${replay}`] }]),
@@ -53,12 +89,6 @@ function showFindings(findings: readonly SimulationCounterexample[], isApp?: boo
 const nameSchedule = ({ schedule: { faults, trial, startMs } }: SimulationCounterexample): string =>
   JSON.stringify([faults, trial, startMs]);
 
-/** The lines of the service that a finding passes. If it has none, it is like no other finding. */
-function nameRace(finding: SimulationCounterexample): string {
-  const places = finding.timeline.flatMap(({ process, place }) => (process === "test" ? [] : (place ?? [])));
-  return places.length === 0 ? nameSchedule(finding) : [finding.property, ...new Set(places.sort())].join();
-}
-
 function describeShards({ shard, shards }: SimulationResult): string {
   if (shard) return `shard ${shardText(shard)}, `;
   return shards ? `${whoRan({ shards, threads: 0 })}, ` : "";
@@ -67,17 +97,21 @@ function describeShards({ shard, shards }: SimulationResult): string {
 export function simulationVerdict(result: SimulationResult): SpokenVerdict {
   const { status, statusReason, counterexample, mode } = result;
   if (status === "interrupted") return { word: undefined, headline: interruptedHeadline, reason: statusReason };
-  const found = counterexample && mode !== "real" && foundSentences(counterexample, result.shards !== undefined);
+  const found = counterexample && mode !== "real" && foundSentences(counterexample, result);
   const reason = (status === "passed" ? describeShallowSearch(result) : found) || undefined;
+  const harm =
+    isOfScenario(counterexample, result.isApp) && mode === "search"
+      ? counterexample!.message.split("\n", 1)[0]
+      : undefined;
   const inAll = result.further ? ` The search has ${result.further.length + 1} findings in all.` : "";
-  return { word: undefined, headline: visible(statusReason, 400) + inAll, reason };
+  return { word: undefined, headline: visible(harm ?? statusReason, 400) + inAll, reason };
 }
 
 export function counterexampleBlocks(
   { property, schedule, steps, timeline, place, sources }: SimulationCounterexample,
   isApp = false,
 ): Block[] {
-  const faults = describeSteps(steps, isApp ? property : undefined);
+  const faults = describeSteps(steps, schedule, isApp ? property : undefined);
   if (schedule.startMs !== undefined)
     faults.push(`Start: the clocks began at ${new Date(schedule.startMs).toISOString()}.`);
   if (!isApp && schedule.faults.some((fault) => writeFault(fault) !== fault.name))
@@ -91,11 +125,15 @@ export function counterexampleBlocks(
 }
 
 /** @param property that of `harness app` */
-function describeSteps(steps: readonly string[], property: string | undefined): string[] {
+function describeSteps(
+  steps: readonly string[],
+  { faults }: SimulationCounterexample["schedule"],
+  property: string | undefined,
+): string[] {
   // The error of an outside service is a fault that is no step. The finding's message names it.
   if (property === ATOMIC && steps.length === 0) return [];
-  // The steps of a race only hold commands back, so that two requests come in a certain order.
-  if (property === SERIALIZABLE)
+  // The steps of a race only pause commands, so that two requests come in a certain order.
+  if (property === SERIALIZABLE && faults.every(({ name }) => name === "delay-request"))
     return ["This needs no fault, only two requests at once.", ...steps.map((step) => `Order: ${step}`)];
   return steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
 }
@@ -112,14 +150,14 @@ function showStacks(timeline: readonly TimelineEntry[]): Block[] {
 
 function foundSentences(
   { property, foundAfter, needsExactTiming, test }: SimulationCounterexample,
-  isMerged: boolean,
+  { shards, isWarm }: SimulationResult,
 ): string {
   return [
     foundAfter &&
-      `Found by schedule ${formatNumber(foundAfter)}${isMerged ? " of a shard" : ""}, and confirmed in a fresh process.`,
+      `Found by schedule ${formatNumber(foundAfter)}${shards ? " of a shard" : ""}, and confirmed ${isWarm ? "by repeats" : "in a fresh process"}.`,
     needsExactTiming
       ? "It needs exact timing, so a replay with --real may miss it."
-      : property !== NO_BUSY_LOOP && "Add --real to replay it on real servers.",
+      : property !== NO_BUSY_LOOP && !isWarm && "Add --real to replay it on real servers.",
     test && `The run's folder has a regression test, ${test}.`,
   ]
     .filter(Boolean)

@@ -59,7 +59,7 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
 /** Undefined: this kind of result has no properties, such as a comparison. */
 export function propertyTableOf(
   result: Pick<Result, "properties" | "leftOut" | "limits" | "assumptions" | "findings" | "known">,
-  { causes }: Pick<ReportDocument, "causes"> = {},
+  { causes, hasOwnEvidence }: Pick<ReportDocument, "causes" | "hasOwnEvidence"> = {},
 ): PropertyTable | undefined {
   const { properties = [], leftOut = [], limits = [], assumptions = [] } = result;
   if (properties.length === 0) return undefined;
@@ -72,7 +72,10 @@ export function propertyTableOf(
     state: isKnownViolation(property) ? "known violation" : property.state,
     detail: property.state === "held" ? testedText([property]) : visible(property.message, 1500),
     causes: causesFor(property, known).slice(0, MAX_CAUSES),
-    evidence: property.state === "violated" ? (property.evidence ?? []).map((line) => visible(line, 1000)) : [],
+    evidence:
+      property.state === "violated" && (property.isKnown || !hasOwnEvidence)
+        ? (property.evidence ?? []).map((line) => visible(line, 1000))
+        : [],
     limits: limits
       .filter(({ arm = property.arm, property: name }) => arm === property.arm && name === property.name)
       .map(({ message }) => visible(message, 1000)),

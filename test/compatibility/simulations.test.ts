@@ -8,7 +8,10 @@ import { failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack 
  * Below the message of an assertion, Node may add a comparison, whose form depends on its version. A program that never recovers has no time of
  * its own: the message says when the run stopped asking, which is at its first look after the bound.
  */
-const ownPart = (message: string) => message.split("\n")[0].replace(/^[\d.]+ s (?=after the faults were healed)/, "");
+const firstLine = (message: string) => message.split("\n")[0].replace(/^[\d.]+ s (?=after the faults were healed)/, "");
+
+/** The finding of a scenario is the rows that differ. */
+const ownPart = (message: string) => message.match(/^[+-] (?!answer)\w+: \w+=.*/gm)?.join(" ") ?? firstLine(message);
 
 /** Of these releases, only the scenarios are replayed before each change. test/heavy replays the rest, whose kinds earlier releases have, too. */
 const SPLIT_RELEASES = ["c265100a"];

@@ -29,6 +29,7 @@ afterAll(() => rmSync(house, { recursive: true, force: true }));
 const accomplice = { "harness/lock/ring-b.ts": 'import { a } from "./ring-a.ts";\nexport const b = () => a;\n' };
 
 const sound = {
+  "harness/app/scenario/warm/bed.ts": "export const bed = 1;\n",
   "harness/contracts/lock.ts": "export interface Lock { name: string }\n",
   "harness/statistics/mean.ts": "export const mean = (a: number, b: number) => (a + b) / 2;\n",
   "harness/lock/checks/exclusion.ts": 'export { mean } from "../../statistics/mean.ts";\n',
@@ -78,6 +79,11 @@ const planted = [
   ],
   ["checks-and-statistics-use-no-io-library", "harness/statistics/bad.ts", 'export { Redis } from "ioredis";\n'],
   ["app-judge-reads-only-its-record", "harness/app/judge/bad.ts", 'export { run } from "../run.ts";\n'],
+  [
+    "scenarios-are-played-and-judged-on-any-testbed",
+    "harness/app/scenario/play/bad.ts",
+    'export { bed } from "../warm/bed.ts";\n',
+  ],
   ["not-to-unresolvable", "harness/lock/bad-gone.ts", 'export { gone } from "./gone.ts";\n'],
   [
     "no-circular",

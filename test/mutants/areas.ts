@@ -32,6 +32,12 @@ export const areas: Area[] = [
     ],
   },
   { sources: ["harness/lock/explore"], tests: [`${unit}/lock/explore/*.test.ts`, `${unit}/lock/virtual/play.test.ts`] },
+  {
+    sources: ["compare", "drift", "idle", "judge", "noise", "orders", "times"].map(
+      (name) => `harness/app/scenario/judge/${name}.ts`,
+    ),
+    tests: [`${unit}/app/scenario-judge.test.ts`],
+  },
   { sources: ["harness/app/judge"], tests: [`${unit}/app/judge.test.ts`] },
   {
     sources: ["harness/app/program/effects.ts", "harness/app/program/effect-lists.ts"],

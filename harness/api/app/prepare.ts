@@ -6,7 +6,7 @@ import type { CommandIo } from "../io.ts";
 import { recordInNetwork } from "../private-network/record.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
-import { type AppOptions, makeAppRequest } from "./request.ts";
+import { type AppOptions, asksForWarmProcesses, makeAppRequest } from "./request.ts";
 
 export interface PreparedApp extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
@@ -19,15 +19,16 @@ export async function prepareApp(
   context: RequestContext,
 ): Promise<PreparedApp> {
   const { network, postgres, redis } = options.values;
-  const needs = { isPrivate: network === "private", hasPostgres: postgres !== undefined };
-  if (needs.isPrivate && redis)
+  const isWarm = asksForWarmProcesses(options);
+  const needs = { isPrivate: isWarm ? network !== "host" : network === "private", hasPostgres: postgres !== undefined };
+  if (network === "private" && redis)
     throw impossible("A run with --network private cannot reach the server of --redis. Leave one of them out.");
-  if (options.values.virtual) {
+  if (options.values.virtual || isWarm) {
     const request = await (await import("./virtual/request.ts")).makeVirtualAppRequest(options, command, context);
     return {
       request,
       planText: () => serializePlan(request.plan),
-      record: (io) => recordInNetwork("simulation", request, io, needs),
+      record: (io) => recordInNetwork("simulation", request, io, { ...needs, redis: request.warm }),
     };
   }
   const request = await makeAppRequest(options, command, context);

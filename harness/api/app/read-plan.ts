@@ -28,7 +28,9 @@ export function readPlan(values: AppValues, command: readonly string[]): AppPlan
     check: values.check,
     never: values.never.map((pattern) => readPattern("never", pattern).source),
     scenario: values.scenario,
-    http: values.http || values.request !== undefined || values.scenario !== undefined,
+    tests: values.tests,
+    backgroundWithinMs: values.backgroundWithin,
+    http: values.http || values.request !== undefined || (values.scenario ?? values.tests) !== undefined,
     answerWithinMs: values.answerWithin,
     recoverWithinMs: values.recoverWithin,
     startWithinMs: values.startWithin,
@@ -39,14 +41,14 @@ export function readPlan(values: AppValues, command: readonly string[]): AppPlan
 }
 
 function refuseContradictions(values: AppValues, { effects, check, never = [], http, command }: AppPlan): void {
-  const { scenario, start, bullmq, request, answerWithin, recoverWithin } = values;
+  const { scenario = values.tests, start, bullmq, request, answerWithin } = values;
   const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
     [
       scenario &&
         (effects ||
           never.length > 0 ||
-          [check, start, bullmq, request, answerWithin, recoverWithin].some((value) => value !== undefined)),
-      "A scenario brings its own requests and properties. Leave out --request, --start, --bullmq, --effect, --check, --never, --answer-within and --recover-within.",
+          [check, start, bullmq, request, answerWithin].some((value) => value !== undefined)),
+      "A scenario, like --tests, brings its own requests and properties. Leave out --request, --start, --bullmq, --effect, --check, --never and --answer-within.",
     ],
     [
       values.due !== undefined && !effects,

@@ -19,6 +19,9 @@ import type { GivenToApp } from "./stored-options.ts";
 export const appTable = { ...appOptions, ...virtualOptions, ...knownOptions, ...commonOptions } as const;
 export type AppOptions = Resolved<typeof appTable>;
 
+export const asksForWarmProcesses = ({ values: { virtual, scenario, tests } }: AppOptions): boolean =>
+  !virtual && (scenario ?? tests) !== undefined;
+
 /**
  * Checks the options, and makes the plan. Starts nothing.
  * @param command the program and its arguments
@@ -35,7 +38,7 @@ export async function makeAppRequest(
     (key) => key !== "virtual" && /^(flag|code)$/.test(origins[key]?.kind ?? ""),
   );
   if (misplaced) throw impossible(`--${misplaced} belongs to a run in virtual time. Add --virtual, or leave it out.`);
-  if (values.scenario !== undefined) throw impossible("A scenario runs in virtual time. Add --virtual.");
+  if (values.backgroundWithin !== undefined) throw impossible("--background-within needs --scenario or --tests.");
   const seed = values.seed ?? randomInt(2 ** 32);
   const plan = makePlan(options, command, seed, context);
   refuseLongGaps(plan);

@@ -1,5 +1,5 @@
-import { existsSync, renameSync, rmSync } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { roleOf } from "../../app/plan.ts";
 import { type ExperimentOptions, runAppExperiment } from "../../app/real/experiment.ts";
 import type { RoundPhase } from "../../app/real/round.ts";
@@ -17,6 +17,7 @@ import { nameProgram } from "../../results/tested.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
+import { keepOutput } from "./output.ts";
 import { openSurroundings, type Surroundings } from "./surroundings.ts";
 
 /** The checked options of `harness app`. */
@@ -90,10 +91,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       surroundings?.guard.check();
       const error = surroundings?.stopped.reason ?? thrown;
       if (error instanceof HarnessError && !io.signal.aborted) {
-        // The program could not be tested. The message says why, and has its last lines. The whole output may say more.
-        const kept = keepOutput(folder.path);
-        if (kept) error.message += `\nThe whole output is in ${relative(io.cwd, kept)}.`;
-        folder.discard();
+        keepOutput(error, folder, io.cwd);
         throw error;
       }
       run.breakOff(error);
@@ -106,19 +104,6 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     const { armRounds } = await readStoredHistory(folder.path);
     return resultOf(armRounds, run.interruption());
   });
-}
-
-function keepOutput(folder: string): string | undefined {
-  const [from, to] = [join(folder, "output"), join(dirname(folder), "failed-start")];
-  if (!existsSync(from)) return undefined;
-  try {
-    rmSync(to, { recursive: true, force: true });
-    renameSync(from, to);
-    return to;
-  } catch {
-    // Another run keeps its output at the same moment. This must not hide why the program could not be tested.
-    return undefined;
-  }
 }
 
 /** @param given the user's faults, which the second round has */

@@ -27,6 +27,8 @@ import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { readPostgresSetup } from "./postgres.ts";
 
+type Owner = Pick<Run<"app">, "supervisor" | "breakOff">;
+
 interface Wanted {
   plan: AppPlan;
   postgres?: string | undefined;
@@ -59,7 +61,7 @@ const POSTGRES_PORT_PLACE = "{pgport}";
 const USUAL_REDIS_PORT = 6_379;
 
 /** @throws UsageError before any command of the user has run, if one of them would reach a server of the user */
-export async function openSurroundings(wanted: Wanted, run: Run<"app">, io: CommandIo): Promise<Surroundings> {
+export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo): Promise<Surroundings> {
   const { plan, postgres, externalServer } = wanted;
   const { cwd, environment, progress } = io;
   const allowed = externalServer ? [externalServer.path ?? nameAddress(externalServer.host, externalServer.port)] : [];
@@ -132,7 +134,7 @@ function listProtectedAddresses(wanted: Wanted, project: Project, { progress }: 
 async function startDatabase(
   written: string,
   hooks: Pick<GatewayOptions, "fail" | "onListen">,
-  run: Run<"app">,
+  run: Owner,
   { cwd, environment, signal, progress }: CommandIo,
 ) {
   const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));

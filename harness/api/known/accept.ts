@@ -8,12 +8,12 @@ import { type AcceptedFinding, isCoveredBy, selectAccepted } from "../../results
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { readResult } from "../../results/store.ts";
 import { type KeyedFinding, readTested } from "../../results/tested.ts";
-import { searchSimulation } from "../../simulation/explore/search.ts";
 import { describeKey, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
 import { KNOWN_FILE } from "../config/common-options.ts";
 import type { CommandIo } from "../io.ts";
 import { searchLine } from "../search-progress.ts";
 import { COUNTEREXAMPLE_FILE, readCounterexample } from "../simulation/counterexample.ts";
+import { searchVirtually } from "../simulation/search.ts";
 import { addToKnownFile, readKnownFile } from "./file.ts";
 
 export interface AcceptRequest {
@@ -42,7 +42,9 @@ export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<
   const entries = selectAccepted(readKnownFile(path), tested.command, tested.subjects);
   const found = [...tested.found];
   const searches = result.kind === "simulation" ? (result.simulations ?? [{ ...result, folder: "." }]) : [];
-  for (const search of searches.filter(({ counterexample, mode }) => counterexample && mode === "search")) {
+  for (const search of searches.filter(
+    ({ counterexample, mode, isWarm }) => counterexample && mode === "search" && !isWarm,
+  )) {
     const known = [...entries, ...found].filter(({ subject }) => subject === search.simulation);
     found.push(...(await searchOn(search, known, { ...request, folder: join(request.folder, search.folder) }, io)));
   }
@@ -82,7 +84,7 @@ async function searchOn(
   const startedMs = performance.now();
   io.progress.note(`Searching ${visible(subject, 200)} for the findings behind the first one.`);
   try {
-    const { passedOver = [] } = await searchSimulation(simulation, {
+    const { passedOver = [] } = await searchVirtually(simulation, {
       ...search,
       seed,
       // The next run may get further in its time, or have another seed.

@@ -37,6 +37,7 @@ export function recordInNetwork<Name extends keyof Recorders>(
 /** A stored service names its private network, because its setup may reach the user's servers in any other. */
 export const readNeeds = (app: Readonly<Record<string, unknown>> = {}, network = app.network): NetworkNeeds => ({
   isPrivate: network === "private",
+  redis: app.warm ? {} : undefined,
   hasPostgres: app.postgres !== undefined,
 });
 

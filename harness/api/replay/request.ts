@@ -116,7 +116,10 @@ export async function makeReplay(
 }
 
 function replayInNetwork(request: ReplayRequest, network: string | undefined, cwd: string): PreparedRun {
-  const needs = { ...readNeeds(readCounterexample(request.path, cwd).simulation.app, network), redis: request.real };
+  const needs = {
+    ...readNeeds(readCounterexample(request.path, cwd).simulation.app, network),
+    ...(request.real && { redis: request.real }),
+  };
   if (needs.isPrivate && (request.debugging || request.real?.runtime === "docker"))
     throw impossible(
       "This replay has a private network, which neither a debugger nor a container can join. If its setup reaches no server of yours, add --network host.",

@@ -6,12 +6,13 @@ import { shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import type { FindRedisOptions } from "../../redis/find.ts";
 import { runOnRealStage } from "../../simulation/explore/real-process.ts";
-import { type Debugging, judgeReplay, runDebugged, runOnce } from "../../simulation/explore/replay.ts";
+import { type Debugging, judgeReplay, runDebugged } from "../../simulation/explore/replay.ts";
 import type { CommandIo } from "../io.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
 import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
 import { COUNTEREXAMPLE_FILE, counterexampleText, isOfSimulation, readCounterexample } from "./counterexample.ts";
 import { recordExplored } from "./run.ts";
+import { replayVirtually } from "./search.ts";
 import { SUITE_FOLDER } from "./suite.ts";
 
 /** The counterexample of a simulation that the user means by a file or a run. Undefined: it is something else. */
@@ -53,47 +54,61 @@ export function simulationReplay({ path, real, debugging, ...output }: ReplayReq
   const { property, ...schedule } = known;
   if (real && property === NO_BUSY_LOOP)
     throw impossible("A busy loop is only counted in virtual time. Replay this counterexample without --real.");
+  const isWarm = Boolean(simulation.app?.warm);
+  if (isWarm && debugging)
+    throw impossible("A debugger joins only a replay in virtual time. Leave --inspect and --break out.");
   const shown = relative(cwd, path);
   const request = {
     ...output,
     simulation,
     seed: known.seed,
-    mode: real ? "real" : "replay",
+    mode: real && !isWarm ? "real" : "replay",
     config: { replay: shown },
     replay: `npx harness replay ${shellQuote(shown)}${real ? " --real" : ""}`,
   } as const;
-  const record = (io: CommandIo) =>
-    recordExplored(request, io, async (owner, run) => {
-      const tell = (text: string) => io.stderr(`${text}\n`);
-      const virtual = await (debugging
-        ? runDebugged(simulation, schedule, owner, { tell, ...debugging })
-        : runOnce(simulation, schedule, owner));
-      if (!real || virtual.gap !== undefined) return judgeReplay(schedule, virtual, property);
-      const redis = await run.findRedis(real);
-      io.progress.note(
-        `Running on real processes. This takes about ${Math.ceil(virtual.endMs / 1_000)} s, as long as the simulation took in virtual time.`,
-      );
-      const observed = await runOnRealStage({ simulation, schedule, virtual, redis }, owner);
-      // Real processes take no stacks, and their faults strike at the same commands.
-      for (const struck of observed.timeline?.faults ?? []) {
-        const same = virtual.timeline?.faults.find(({ fault }) => isDeepStrictEqual(fault.at, struck.fault.at));
-        Object.assign(struck, { place: same?.place, caller: same?.caller });
-      }
-      const why = virtual.violation
-        ? `It happens in virtual time. ${describeDifference(schedule.faults)} timeline.txt in the run's folder has this run.`
-        : "It no longer happens in virtual time either.";
-      // Another violation in a real run may come from a slow machine, and does not confirm this one.
-      const other = observed.violation?.property === property ? undefined : observed.violation;
-      const before = other ? `The run stopped before, at "${other.property}": ${other.message} ` : "";
-      const checked = observed.checked.filter((name) => name !== other?.property);
-      return judgeReplay(
-        schedule,
-        other ? { ...observed, checked, violation: undefined, gap: before.trim() } : observed,
-        property,
-        why,
-      );
+  const recordWarm = (io: CommandIo) =>
+    recordExplored(request, io, async (_owner, run) => {
+      const { replayWarm } = await import("../app/warm.ts");
+      return judgeReplay(schedule, await replayWarm({ ...real, simulation, run, io }, schedule), property);
     });
-  return { request, record, planText: () => counterexampleText(simulation, known) };
+  const record = (io: CommandIo) =>
+    recordExplored(request, io, (owner, run) =>
+      replayVirtually(simulation, schedule, owner, async (replay) => {
+        const tell = (text: string) => io.stderr(`${text}\n`);
+        const virtual = replay.run;
+        if (debugging) {
+          const debugged = await runDebugged(simulation, schedule, owner, { tell, ...debugging }, replay);
+          return judgeReplay(schedule, await replay.judgeOther(debugged), property);
+        }
+        if (!real || virtual.gap !== undefined) return judgeReplay(schedule, virtual, property);
+        const redis = await run.findRedis(real);
+        io.progress.note(
+          `Running on real processes. This takes about ${Math.ceil(virtual.endMs / 1_000)} s, as long as the simulation took in virtual time.`,
+        );
+        const observed = await replay.judgeOther(
+          await runOnRealStage({ simulation, schedule, virtual, redis, hints: replay.realHints }, owner),
+        );
+        // Real processes take no stacks, and their faults strike at the same commands.
+        for (const struck of observed.timeline?.faults ?? []) {
+          const same = virtual.timeline?.faults.find(({ fault }) => isDeepStrictEqual(fault.at, struck.fault.at));
+          Object.assign(struck, { place: same?.place, caller: same?.caller });
+        }
+        const why = virtual.violation
+          ? `It happens in virtual time. ${describeDifference(schedule.faults)} timeline.txt in the run's folder has this run.`
+          : "It no longer happens in virtual time either.";
+        // Another violation in a real run may come from a slow machine, and does not confirm this one.
+        const other = observed.violation?.property === property ? undefined : observed.violation;
+        const before = other ? `The run stopped before, at "${other.property}": ${other.message} ` : "";
+        const checked = observed.checked.filter((name) => name !== other?.property);
+        return judgeReplay(
+          schedule,
+          other ? { ...observed, checked, violation: undefined, gap: before.trim() } : observed,
+          property,
+          why,
+        );
+      }),
+    );
+  return { request, record: isWarm ? recordWarm : record, planText: () => counterexampleText(simulation, known) };
 }
 
 /** Why a real run may lack a violation of virtual time. */

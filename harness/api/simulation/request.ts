@@ -5,6 +5,7 @@ import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts"
 import { impossible } from "../../core/errors.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SearchOptions } from "../../simulation/explore/search.ts";
+import type { WarmRequest } from "../app/warm.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
@@ -26,6 +27,9 @@ export interface SimulationRequest extends ResolvedRequest {
   plan?: AppPlan | undefined;
   /** What the verdict must name as not tested. */
   leftOut?: readonly string[] | undefined;
+  warm?: WarmRequest | undefined;
+  /** The command that runs the same scenario on warm processes. */
+  warmCommand?: string | undefined;
   /** It is run first. Only if it passes, the search follows. */
   known?: KnownCounterexample | undefined;
 }

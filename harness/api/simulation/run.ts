@@ -1,3 +1,4 @@
+import { rmSync } from "node:fs";
 import { join, relative } from "node:path";
 import { timelineText } from "../../../reports/documents/simulation.ts";
 import { plural } from "../../../reports/format.ts";
@@ -9,9 +10,11 @@ import type { SimulationCounterexample, SimulationResult } from "../../results/s
 import { makeInnerFolder, type RunFolder } from "../../results/store.ts";
 import { askRealityBeforeAccusing } from "../../simulation/explore/ask-reality.ts";
 import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
-import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
-import { type Confirmed, type Explored, searchSimulation } from "../../simulation/explore/search.ts";
+import { judgeReplay } from "../../simulation/explore/replay.ts";
+import type { Confirmed, Explored, SearchOptions } from "../../simulation/explore/search.ts";
+import { isBuiltIn, Tally } from "../../simulation/explore/tally.ts";
 import type { RecordedTimeline } from "../../simulation/scene/observed.ts";
+import type { SearchProgress } from "../../simulation/search/pool.ts";
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
 import { pickKey } from "../../verdict/finding-key.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../../verdict/verdict.ts";
@@ -23,6 +26,7 @@ import { searchLine } from "../search-progress.ts";
 import { COUNTEREXAMPLE_FILE, counterexampleText, makeSimulationTest, TIMELINE_FILE } from "./counterexample.ts";
 import type { NamedSimulation } from "./find.ts";
 import type { SimulationRequest } from "./request.ts";
+import { replayVirtually, searchVirtually } from "./search.ts";
 
 /** If no schedule ends for this long, the progress says what the running one does. */
 const LONG_SCHEDULE_MS = 5_000;
@@ -37,19 +41,24 @@ export function recordSimulationRun(
   const { seed, shard } = search;
   return recordExplored({ ...request, seed, shard, mode: "search", folder }, io, async (owner, run, soFar) => {
     if (request.plan) run.folder.writePlan(request.plan);
+    const warm = simulation.app?.warm ? await import("../app/warm.ts") : undefined;
+    const context = { ...request.warm, simulation, run, io };
     if (known) {
       const { property, ...schedule } = known;
-      const observed = await runOnce(simulation, schedule, owner);
+      const observed = await (warm?.replayWarm(context, schedule) ??
+        replayVirtually(simulation, schedule, owner, async (replay) => replay.run));
       if (observed.violation) return judgeReplay(schedule, observed, property);
     }
     const startedMs = performance.now();
-    let violations = 0;
+    const advice =
+      request.warmCommand && `Real, warm processes need no imitation, and start only once: ${request.warmCommand}`;
+    let [violations, hasAdvised] = [0, false];
     let shownMs = startedMs;
-    const searched = searchSimulation(simulation, {
+    const options: SearchOptions = {
       ...search,
       ...owner,
       cwd: io.cwd,
-      known: selectAccepted(request.accepted ?? [], simulation.app ? "app --virtual" : "explore", [
+      known: selectAccepted(request.accepted ?? [], warm ? "app" : simulation.app ? "app --virtual" : "explore", [
         simulation.name,
       ]).map(pickKey),
       onFound({ property }) {
@@ -62,22 +71,38 @@ export function recordSimulationRun(
         if (nowMs - shownMs > LONG_SCHEDULE_MS)
           io.progress.update({ phase: "simulating", done: text, elapsedMs: nowMs - startedMs });
       },
+      onConfirmed(findings) {
+        violations = findings.length;
+        soFar.save(findings);
+      },
       onProgress(progress) {
         shownMs = performance.now();
         soFar.schedules = progress.schedules;
+        if (advice && !hasAdvised && takesMinutes(progress)) {
+          hasAdvised = true;
+          io.progress.note(`This search may take minutes. ${advice}`);
+        }
         run.showAndSave({
           ...searchLine(progress, performance.now() - startedMs),
           schedules: progress.schedules,
           violations,
         });
       },
-    });
+    };
+    if (warm) return await warm.searchWarm(context, options);
+    const searched = searchVirtually(simulation, options);
     const tell = (text: string) => io.progress.note(text);
     const explored = await askRealityBeforeAccusing(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
+    if (advice && explored.properties.some(({ name, state }) => isBuiltIn(name) && state === "not tested"))
+      explored.warnings.push(advice);
     const isCutShort = explored.confirmed && !search.goesOn;
     return isCutShort ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };
   });
 }
+
+/** The runs before the first schedule count, too. So the estimate waits until the search has taken a while. */
+const takesMinutes = ({ cpuMs, schedules, left = 0 }: SearchProgress): boolean =>
+  cpuMs > 15_000 && (cpuMs * left) / (schedules + 1) > 120_000;
 
 interface Recording extends ResolvedRequest {
   simulation: NamedSimulation;
@@ -92,6 +117,8 @@ interface Recording extends ResolvedRequest {
 interface SoFar {
   schedules: number;
   found?: string;
+  /** Stores the findings at once, so that a signal loses none. */
+  save(findings: readonly Confirmed[]): void;
 }
 
 /** The result of a run that has not ended. */
@@ -112,6 +139,7 @@ export function beginResult(
     findings: [],
     simulation: simulation.name,
     isApp: simulation.app && true,
+    isWarm: simulation.app?.warm ? true : undefined,
     mode,
     shard,
     search: search && {
@@ -133,38 +161,63 @@ export function recordExplored(
 ): Promise<RecordedRun<SimulationResult>> {
   const { mode, replay } = request;
   return recordRun({ kind: "simulation", request, io, folder: request.folder }, async (run) => {
-    const soFar: SoFar = { schedules: 0 };
+    let stored: StoredFindings = {};
+    let violated: Pick<SimulationResult, "properties"> = {};
+    const soFar: SoFar = {
+      schedules: 0,
+      save(findings) {
+        stored = storeFindings(findings, stored, request, run, io.cwd);
+        const [first, ...others] = findings.map(({ violation }) => violation);
+        violated = { properties: new Tally().properties(first, others) };
+        run.save();
+      },
+    };
     const unfinished = (statusReason: string): SimulationResult => ({
       ...beginResult(request, run, statusReason),
+      ...stored,
+      ...violated,
       schedules: soFar.schedules,
       warnings: soFar.found ? [`The search saw "${soFar.found}" violated, and had not yet confirmed it.`] : [],
     });
     run.begin(unfinished);
-    const {
-      confirmed,
-      further: others,
-      timeline = confirmed?.timeline,
-      ...explored
-    } = await work({ supervisor: await run.supervisor(), signal: io.signal }, run, soFar);
-    const storeTimeline = (recorded: RecordedTimeline, folder: RunFolder) =>
-      run.storing(() => folder.writeFile(TIMELINE_FILE, timelineText(blankSecretsIn(listEntries(recorded, io.cwd)))));
-    if (timeline) storeTimeline(timeline, run.folder);
-    const counterexample = confirmed && store(confirmed, request, run, run.folder, io.cwd);
-    const further = others?.map((other, index) => {
-      const folder = `finding-${index + 2}`;
-      const inner = makeInnerFolder(run.folder, folder);
-      storeTimeline(other.timeline, inner);
-      return { ...store(other, request, run, inner, io.cwd), folder };
-    });
+    const owner = { supervisor: await run.supervisor(), signal: io.signal };
+    const { confirmed, further = [], timeline, ...explored } = await work(owner, run, soFar);
+    stored = storeFindings(confirmed ? [confirmed, ...further] : [], stored, request, run, io.cwd);
+    if (timeline) storeTimeline(timeline, run, run.folder, io.cwd);
     return {
       ...unfinished(reasonOf(explored, mode)),
       ...explored,
       status: verdictOf(explored.properties),
-      counterexample,
-      ...(further && { further }),
-      replay: mode === "search" && counterexample ? counterexample.replay : replay,
+      replay: mode === "search" && stored.counterexample ? stored.counterexample.replay : replay,
     };
   });
+}
+
+type StoredFindings = Pick<SimulationResult, "counterexample" | "further">;
+
+/** @param earlier their files are removed, because a finding may have moved up or have been withdrawn */
+function storeFindings(
+  [first, ...others]: readonly Confirmed[],
+  earlier: StoredFindings,
+  request: Recording,
+  run: Run<"simulation">,
+  cwd: string,
+): StoredFindings {
+  const files = earlier.counterexample ? [COUNTEREXAMPLE_FILE, TIMELINE_FILE, earlier.counterexample.test ?? []] : [];
+  for (const name of [...files.flat(), ...(earlier.further ?? []).map(({ folder }) => folder)])
+    rmSync(join(run.folder.path, name), { recursive: true, force: true });
+  const further = others.map((other, index) => {
+    const folder = `finding-${index + 2}`;
+    return { ...store(other, request, run, makeInnerFolder(run.folder, folder), cwd), folder };
+  });
+  return {
+    counterexample: first && store(first, request, run, run.folder, cwd),
+    ...(further.length > 0 && { further }),
+  };
+}
+
+function storeTimeline(timeline: RecordedTimeline, run: Run<"simulation">, folder: RunFolder, cwd: string): void {
+  run.storing(() => folder.writeFile(TIMELINE_FILE, timelineText(blankSecretsIn(listEntries(timeline, cwd)))));
 }
 
 export function reasonOf(
@@ -200,6 +253,7 @@ function store(
   const { property, kind, message, place } = violation;
   const known = { property, ...schedule };
   const test = mode === "real" ? undefined : nameTestFile("counterexample", findTestRunner(cwd));
+  storeTimeline(timeline, run, folder, cwd);
   run.storing(() => {
     folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation, known));
     if (test) folder.writeFile(test.name, formatTestFile(test, [makeSimulationTest(simulation, known)]));
@@ -207,6 +261,7 @@ function store(
   return {
     property,
     kind,
+    alike: confirmed.alike,
     message,
     place: place && relative(cwd, place),
     schedule,

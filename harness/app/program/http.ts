@@ -9,6 +9,7 @@ import {
   type ServerResponse,
 } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
+import { pipeline } from "node:stream";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { Work } from "../plan.ts";
 import { quotable } from "./shell.ts";
@@ -73,6 +74,8 @@ interface BalancerOptions {
   /** Undefined: the worker does not listen, or is told to end. As in a deployment, it then gets no new requests. */
   connect(worker: number): Promise<Socket | undefined> | undefined;
   onAnswer(answer: Answer): void;
+  /** A request goes on when this resolves. */
+  admit?(request: IncomingMessage, response: ServerResponse): Promise<void> | undefined;
 }
 
 export interface Balancer extends LocalServer {
@@ -84,7 +87,7 @@ export interface Balancer extends LocalServer {
 }
 
 /** One address for all workers. It takes them in turn, skips those that do not listen, and never sends a request twice. */
-export async function startBalancer({ workers, connect, onAnswer }: BalancerOptions): Promise<Balancer> {
+export async function startBalancer({ workers, connect, onAnswer, admit }: BalancerOptions): Promise<Balancer> {
   let turn = 0;
   async function pick(): Promise<{ worker: number; socket: Socket } | undefined> {
     const first = turn++;
@@ -120,9 +123,11 @@ export async function startBalancer({ workers, connect, onAnswer }: BalancerOpti
     const { method, url: path, headers } = request;
     const gone = new AbortController();
     response.once("close", () => gone.abort());
+    if (admit) await admit(request, response);
     const answer = await forward({ method, path, headers, signal: gone.signal }, (upstream) => request.pipe(upstream));
     if (!answer) return void response.writeHead(502).end();
     response.writeHead(answer.statusCode ?? 502, answer.headers);
+    if (answer.headers["content-type"]?.startsWith("text/event-stream")) response.flushHeaders();
     answer.on("error", () => response.destroy()).pipe(response);
   }
   const server = createServer({ requestTimeout: 0 }, (request, response) => {
@@ -131,8 +136,26 @@ export async function startBalancer({ workers, connect, onAnswer }: BalancerOpti
       response,
     ).catch(() => response.destroy());
   });
+  const upgraded = new Set<Socket>();
+  // A WebSocket passes as its bytes. Any other upgrade is only an offer, which a server may decline.
+  server.on("upgrade", async ({ method, url, headers }: IncomingMessage, client: Socket, head: Buffer) => {
+    const isWebSocket = /websocket/i.test(headers.upgrade ?? "");
+    const kept = Object.entries(headers).filter(([name]) => isWebSocket || !/^(upgrade|connection)$/.test(name));
+    const lines = [`${method} ${url} HTTP/1.1`, ...kept.map((pair) => pair.join(": ")), "\r\n"];
+    client.on("error", () => {}).unshift(Buffer.concat([Buffer.from(lines.join("\r\n"), "latin1"), head]));
+    if (!isWebSocket) return void server.emit("connection", client);
+    upgraded.add(client.on("close", () => upgraded.delete(client)));
+    const { socket } = (await pick()) ?? {};
+    if (socket) pipeline(client, socket, client, () => socket.destroy());
+    else client.destroy();
+  });
+  const { url, close } = await serve(server);
   return {
-    ...(await serve(server)),
+    url,
+    close() {
+      for (const socket of upgraded) socket.destroy();
+      return close();
+    },
     async send(options, body) {
       const answer = await forward(options, (request) => {
         const timer = setTimeout(() => request.destroy(), options.timeout);

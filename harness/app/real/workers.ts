@@ -9,7 +9,7 @@ import type { Recorder } from "../record/recorder.ts";
 
 interface WorkersOptions {
   supervisor: Supervisor;
-  recorder: Recorder;
+  recorder: Pick<Recorder, "noteStart" | "noteEnd" | "noteWorker">;
   cwd: string;
   workers: number;
   programOf(worker: number): Pick<ProgramOptions, "command" | "env">;

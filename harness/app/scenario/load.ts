@@ -1,11 +1,10 @@
-import { dirname, relative } from "node:path";
+import { relative } from "node:path";
 import { z } from "zod";
 import type { AppScenario } from "../../contracts/app-scenario.ts";
 import { HarnessError, messageOf } from "../../core/errors.ts";
 import { findOwnPlace } from "../../simulation/places.ts";
-import type { AppPlace } from "../../simulation/scene/app-driver.ts";
-import { Loader } from "../../simulation/scene/loader.ts";
 import { findScenarioFile, refuseScenario } from "./file.ts";
+import type { Outline } from "./trial.ts";
 
 export type Scenario = AppScenario<unknown>;
 
@@ -19,15 +18,40 @@ const scenarioSchema = z.strictObject({
   ignore: z.array(z.string()).optional(),
 });
 
-/** Evaluates the file anew, and gives its scenarios by the names of their exports. @throws UsageError */
-export async function loadScenarios(written: string, { host, file }: AppPlace): Promise<Map<string, Scenario>> {
-  const cwd = dirname(file);
+/** Gives the exports of a file. */
+type Evaluate = (path: string) => Promise<unknown>;
+
+async function readExports(written: string, cwd: string, evaluate: Evaluate) {
   const { path, member } = findScenarioFile(written, cwd);
-  const loaded: Record<string, unknown> = Object(
-    await new Loader(host).start(path).catch((error: unknown) => {
-      throw explainMistake(`${written} could not be loaded`, error, cwd);
-    }),
-  );
+  const exports = await evaluate(path).catch((error: unknown) => {
+    throw explainMistake(`${written} could not be loaded`, error, cwd);
+  });
+  return { loaded: Object(exports) as Record<string, unknown>, member };
+}
+
+/** Beside the user's tests, a scenario file adds only stand-ins and what to ignore. @throws UsageError */
+export async function loadAdditions(written: string, cwd: string, evaluate: Evaluate): Promise<Additions> {
+  const { loaded, member = "default" } = await readExports(written, cwd, evaluate);
+  const given = loaded[member] ?? (member === "default" ? { ...loaded } : undefined);
+  const { error } = scenarioSchema.pick({ services: true, ignore: true }).safeParse(given);
+  if (!error) return given as Additions;
+  throw refuseScenario(`With --tests, ${written} may export only { services, ignore }: ${messageOf(error)}.`);
+}
+
+export type Additions = Pick<Scenario, "services" | "ignore">;
+
+export const listOutlines = (scenarios: ReadonlyMap<string, Scenario>): Outline[] =>
+  [...scenarios].map(([name, { actions, idempotent = [], ignore = [], services = {} }]) => ({
+    name,
+    actions: Object.keys(actions),
+    idempotent,
+    ignore,
+    hosts: Object.keys(services),
+  }));
+
+/** Evaluates the file anew, and gives its scenarios by the names of their exports. @throws UsageError */
+export async function loadScenarios(written: string, cwd: string, evaluate: Evaluate): Promise<Map<string, Scenario>> {
+  const { loaded, member } = await readExports(written, cwd, evaluate);
   const exports = "actions" in loaded ? { default: loaded } : loaded;
   const objects = Object.keys(exports).filter((name) => typeof exports[name] === "object");
   const withActions = objects.filter((name) => "actions" in Object(exports[name]));

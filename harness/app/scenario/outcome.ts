@@ -4,13 +4,19 @@ export type Row = Record<string, unknown>;
 export interface Table {
   source: "rows" | "calls" | "reads";
   rows: Row[];
-  /** The columns that the database fills with a counter, a time or a random value. */
+  /** With it, `rows` has only the new and the changed rows, and this has the changed and the deleted ones as they were. */
+  before?: Row[] | undefined;
+  /** The columns that the database fills with a counter or a random value. */
   generated?: readonly string[];
   /** The primary key, if it has one column. */
   key?: string | undefined;
   /** The foreign keys, by their column. */
   links?: Readonly<Record<string, { table: string; column: string }>>;
+  /** Only calls have it. */
+  host?: string | undefined;
 }
+
+export type Tables = Record<string, Table>;
 
 export interface Answer {
   action: string;
@@ -19,13 +25,45 @@ export interface Answer {
   /** True: the status tells the client to try again later. */
   isBusy: boolean;
   body: unknown;
+  /** The header `Location`, without its host and its ids. */
+  location?: string | undefined;
 }
 
 /** What a run has left when the service is quiet. It is plain data. */
 export interface Outcome {
   answers: Answer[];
-  tables: Record<string, Table>;
+  tables: Tables;
+  /** The service's clock at its start and at this reading, ms since the Unix epoch. */
+  clock: { fromMs: number; untilMs: number };
+  /** One more call of the action, after the tables were read. `waitedMs` is the time that passed for locks before it. */
+  probe?: { answer: Answer; waitedMs: number } | undefined;
+  /** True: a stand-in has answered with an error, or has called back in an unusual way. */
+  hasStandInFault?: boolean | undefined;
+  /** Only a watched run has it. The times are those of the testbed. */
+  watched?: { sentMs: number; answeredMs: number; hasCallback: boolean } | undefined;
+  idle?: IdleFacts | undefined;
 }
+
+/** What the run without an action shows. It has two halves, because only what happens in both is periodic. */
+export interface IdleFacts {
+  atStart: Tables;
+  atHalf: Tables;
+  halfMs: number;
+  /** The requests of the setup that got an error, each with its answer. */
+  refusals: string[];
+  catalog: Catalog;
+}
+
+export interface Catalog {
+  tables: Record<string, Pick<Table, "generated" | "key" | "links"> & { columns: string[] }>;
+  /** Views, functions, and tables with triggers or policies. A statement that names one may touch any table. */
+  opaque: string[];
+}
+
+export const NO_CATALOG: Catalog = { tables: {}, opaque: [] };
+
+export const isSuccess = ({ status }: Pick<Answer, "status">): boolean => status > 0 && status < 400;
+export const isServerError = ({ status }: Answer): boolean => status === 0 || status >= 500;
 
 /** JSON and forms are compared by value. */
 export function parseBody(text: string, contentType?: string | null): unknown {

@@ -1,10 +1,10 @@
 // A probe shows that the service works now, and not that it is as it was. So the servers' state after a trial is compared with that after the baseline.
 import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
-import { count, duration } from "../../core/words.ts";
+import { count, duration, withoutIds } from "../../core/words.ts";
 import { showStatement } from "../../postgres/statement-log.ts";
 import type { SessionState, StoredKey } from "../../simulation/scene/stage.ts";
-import { withoutIds, withTitles } from "../../simulation/scene/timeline.ts";
+import { withTitles } from "../../simulation/scene/timeline.ts";
 
 /** An open connection of a worker. Times are ms since the start. */
 export interface Connection {

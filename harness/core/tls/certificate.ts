@@ -20,10 +20,11 @@ const COMMON_NAME = objectId("550403");
 const SUBJECT_ALT_NAME = objectId("551d11");
 /** From 1970 to 2049, so that it also holds for a client with a faked clock. */
 const VALIDITY = sequence(utcTime("700101000000Z"), utcTime("491231235959Z"));
-const LOOPBACK_NAMES = sequence(der(0x82, Buffer.from("localhost")), der(0x87, Buffer.from([127, 0, 0, 1])));
+const LOOPBACK_ADDRESS = der(0x87, Buffer.from([127, 0, 0, 1]));
 
-/** A new key, and a self-signed certificate for `localhost` and `127.0.0.1`. Both are PEM. */
-export function makeCertificate(): { key: string; cert: string } {
+/** A new key, and a self-signed certificate for `localhost`, `127.0.0.1` and further hosts. Both are PEM. */
+export function makeCertificate(hosts: readonly string[] = []): { key: string; cert: string } {
+  const names = sequence(...["localhost", ...hosts].map((host) => der(0x82, Buffer.from(host))), LOOPBACK_ADDRESS);
   const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   // The first byte keeps the number positive.
   const serial = Buffer.concat([Buffer.from([1]), randomBytes(8)]);
@@ -37,7 +38,7 @@ export function makeCertificate(): { key: string; cert: string } {
     VALIDITY,
     name,
     publicKey.export({ type: "spki", format: "der" }),
-    der(0xa3, sequence(sequence(SUBJECT_ALT_NAME, der(0x04, LOOPBACK_NAMES)))),
+    der(0xa3, sequence(sequence(SUBJECT_ALT_NAME, der(0x04, names)))),
   );
   const signature = der(0x03, Buffer.from([0]), sign("sha256", body, privateKey));
   return {

@@ -10,8 +10,9 @@ export interface TlsTermination {
   decrypt(socket: Socket): Socket;
 }
 
-export function terminateTls(): TlsTermination {
-  const { key, cert } = makeCertificate();
+/** @param hosts the certificate holds for these, and for the loopback address */
+export function terminateTls(hosts: readonly string[] = []): TlsTermination {
+  const { key, cert } = makeCertificate(hosts);
   const secureContext = createSecureContext({ key, cert });
   return {
     ca: cert,

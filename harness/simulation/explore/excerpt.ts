@@ -1,10 +1,12 @@
 import { exists, hasFlag } from "@ioredis/commands";
 import { groupBy } from "../../core/collections.ts";
+import { withoutIds } from "../../core/words.ts";
 import { findPackage, parseFrames } from "../places.ts";
 import type { Violation } from "../scene/properties.ts";
-import { type RecordedEntry, withoutIds } from "../scene/timeline.ts";
+import type { RecordedEntry } from "../scene/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { BLOCKING, HTTP_REQUEST } from "./join-entries.ts";
+import { chooseRaceEntries } from "./race-excerpt.ts";
 
 /** As many rows as a reader takes in at a glance. */
 const MOST_ROWS = 16;
@@ -144,11 +146,11 @@ function sortByJob(entries: readonly RecordedEntry[], jobs: Violation["jobs"]): 
  */
 export function excerptOf(
   all: readonly RecordedEntry[],
-  { jobs, span }: Pick<Violation, "jobs" | "span"> = {},
+  { jobs, span, subjects }: Pick<Violation, "jobs" | "span" | "subjects"> = {},
 ): RecordedEntry[] {
   const isWithin = ({ atMs, kind }: RecordedEntry) =>
     !span || kind === "violation" || (atMs >= span.fromMs && atMs <= span.untilMs);
-  const shown = chooseEntries(all.filter(isWithin), jobs);
+  const shown = subjects ? chooseRaceEntries(all, subjects) : chooseEntries(all.filter(isWithin), jobs);
   const indexes = all.flatMap((entry, index) => (shown.has(entry) ? [index] : []));
   return indexes.map((index, at) => {
     const skipped = index - (indexes[at - 1] ?? -1) - 1;

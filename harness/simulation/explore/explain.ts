@@ -16,11 +16,11 @@ export const listEntries = ({ entries }: RecordedTimeline, cwd: string): Timelin
 
 /** What a report says about the run of a violation: its faults, an excerpt of its timeline, and the code of both. */
 export function explainViolation(
-  { property, message, place, jobs, span }: Violation,
+  { property, message, place, jobs, span, subjects }: Violation,
   timeline: RecordedTimeline,
   cwd: string,
 ): Pick<SimulationCounterexample, "steps" | "timeline" | "sources"> {
-  const excerpt = excerptOf(lookPastHelpers(joinEntries(timeline.entries)), { jobs, span });
+  const excerpt = excerptOf(lookPastHelpers(joinEntries(timeline.entries)), { jobs, span, subjects });
   const faults = timeline.faults.map((struck) => ({ ...struck, overtakers: findOvertakers(struck, timeline.entries) }));
   const mentions = [
     ...faults.flatMap(({ fault, overtakers, ...where }) => [

@@ -1,6 +1,6 @@
 import { groupBy } from "../../core/collections.ts";
 import { shardText } from "../../results/shards.ts";
-import type { SimulationResult } from "../../results/simulation-schema.ts";
+import { type SimulationResult, sortRoutes } from "../../results/simulation-schema.ts";
 import { addDepths } from "../../results/simulation-suite.ts";
 import { sum } from "../../statistics/sums.ts";
 import { describeKey } from "../../verdict/finding-key.ts";
@@ -17,6 +17,7 @@ type Merged = Required<
 > & {
   properties: Property[];
   leftOut: string[];
+  routes?: SimulationResult["routes"];
   assumptions?: SimulationResult["assumptions"];
 };
 
@@ -40,6 +41,9 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
     properties,
     leftOut: [...new Set(leftOut)],
     ...(assumptions.length > 0 && { assumptions }),
+    ...(parts[0]!.routes && {
+      routes: dropRepeats(sortRoutes(parts.flatMap(({ routes = [] }) => routes)), ({ route }) => route),
+    }),
     limits: dropRepeats(
       parts.flatMap(({ limits = [] }) => limits),
       ({ message }) => message,

@@ -8,7 +8,7 @@ import type { Explored } from "./search.ts";
 import { Tally } from "./tally.ts";
 import { startSimulationProcess } from "./virtual-process.ts";
 
-const makeOrder = (schedule: FaultSchedule): RunOrder => ({
+export const makeReplayOrder = (schedule: FaultSchedule): RunOrder => ({
   schedule,
   isFresh: true,
   keeps: "timeline",
@@ -26,7 +26,7 @@ export async function runOnce(
 ): Promise<VirtualRun> {
   const process = startSimulationProcess(simulation, owner);
   try {
-    return await process.run({ isSuspect: !!schedule.budget, ...makeOrder(schedule) });
+    return await process.run({ isSuspect: !!schedule.budget, ...makeReplayOrder(schedule) });
   } finally {
     process.end();
   }
@@ -42,16 +42,18 @@ export interface Debugging {
   tell(text: string): void;
 }
 
-/** Runs one schedule in a process that waits for a debugger. */
+/**
+ * Runs one schedule in a process that waits for a debugger.
+ * @param first an earlier run of it, because which call a fault meets is known only after the call
+ */
 export async function runDebugged(
   simulation: SimulationRef,
   schedule: FaultSchedule,
   owner: ProcessOwner,
   { port, breaksAtFaults, tell }: Debugging,
+  first: { run: Observed; hints?: unknown },
 ): Promise<VirtualRun> {
-  // Which call a fault meets is known only after the call. So a first run finds out.
-  const first = breaksAtFaults ? await runOnce(simulation, schedule, owner) : undefined;
-  const stopsAt = first?.timeline?.faults.flatMap(({ stop }) => stop ?? []);
+  const stopsAt = breaksAtFaults ? first.run.timeline?.faults.flatMap(({ stop }) => stop ?? []) : undefined;
   if (stopsAt?.length === 0) tell("No fault strikes in this run, so --break has no place to stop. Set a breakpoint.");
   // A copy has no history of events that did not end, whose steps would be counted and timed.
   const process = startSimulationProcess({ ...simulation }, { ...owner, isDebugged: true });
@@ -61,7 +63,7 @@ export async function runDebugged(
         `Waiting for a debugger at ${url}. Attach with VS Code, chrome://inspect or node inspect ${new URL(url).host}.`,
       ),
     );
-    return await process.run({ stopsAt, ...makeOrder(schedule) });
+    return await process.run({ stopsAt, hints: first.hints, ...makeReplayOrder(schedule) });
   } finally {
     process.end();
   }

@@ -8,7 +8,7 @@ import {
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
 import type { Shard } from "../../results/shards.ts";
-import type { Share } from "../../results/simulation-schema.ts";
+import type { RouteRow, Share } from "../../results/simulation-schema.ts";
 import { covers, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import { nameCall } from "../quote-source.ts";
@@ -28,7 +28,6 @@ import {
   Strategy,
   variantsOf,
 } from "../search/strategy.ts";
-import { listSecondHolds, listSingleFaults, type TrialOffer } from "../search/trials.ts";
 import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { makeBudget } from "./budget.ts";
@@ -36,7 +35,7 @@ import { describeMissed, describeNeededTime, describeTooFew, FIRST_PASS } from "
 import { FollowUps, weigh } from "./follow-ups.ts";
 import { KnownFindings, type PassedOver } from "./known-findings.ts";
 import { asShard } from "./shard.ts";
-import { isBuiltIn, Tally } from "./tally.ts";
+import { Tally } from "./tally.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
 export interface SearchOptions extends ProcessOwner {
@@ -64,6 +63,22 @@ export interface SearchOptions extends ProcessOwner {
   onProgress?(progress: SearchProgress): void;
   /** Called for a violation before it is shrunk. */
   onFound?(violation: Violation): void;
+  /** Called with all findings so far, whenever there is a new one. */
+  onConfirmed?(findings: readonly Confirmed[]): void;
+  /** Takes over if the first run shows that the simulation plays scenarios. */
+  searchScenarios?(
+    begun: BegunSearch,
+    options: SearchOptions,
+  ): Promise<{ hasUnconfirmed: boolean; conclude(): Explored }>;
+}
+
+interface BegunSearch {
+  scenarios: unknown;
+  first: SimulationProcess;
+  start(): SimulationProcess;
+  budget: EventBudget | undefined;
+  order: Omit<RunOrder, "schedule">;
+  tally: Tally;
 }
 
 /** A violation as a fresh process showed it. */
@@ -74,6 +89,8 @@ export interface Confirmed {
   residue?: Observed["residue"];
   foundAfter?: number | undefined;
   needsExactTiming?: boolean | undefined;
+  /** The other kinds that have the same cause. */
+  alike?: string[] | undefined;
 }
 
 export interface Explored {
@@ -92,6 +109,7 @@ export interface Explored {
   /** The other violations of a search that went on, the gravest first. */
   further?: Confirmed[] | undefined;
   share?: Share | undefined;
+  routes?: RouteRow[] | undefined;
   /** What happened in a replay, also if nothing was violated. */
   timeline?: RecordedTimeline | undefined;
 }
@@ -102,8 +120,6 @@ const LONGEST_FIRST_PASS_MS = 300_000;
 const LONGEST_SCHEDULE_MS = 120_000;
 /** A search that is over sooner gains nothing from further processes. */
 const MORE_CORES_AFTER_MS = 300;
-/** A further process must first make its own references. */
-const MORE_CORES_FOR_TRIALS_AFTER_MS = 4_000;
 /** Even a short `--time` gives one schedule this much. */
 const LEAST_FOR_A_SCHEDULE_MS = 1_000;
 /** Each warning of a residue costs a run that finds lines of code. */
@@ -175,12 +191,12 @@ class Search {
       plain = await this.runIn(this.first, calm, { keeps: "commands" });
     }
     this.budget = makeBudget(plain);
+    if (plain.scenarios && !plain.violation && plain.gap === undefined) return await this.handOver(calm, plain);
     tally.add(plain);
     await this.known.lookBehind({ schedule: calm, run: plain }, 1);
-    // What fails without a fault is not searched. But the first trial of several says nothing about the others.
-    const isEnded = plain.violation !== undefined && (await this.reportAll(calm, plain, false));
-    const isSearched =
-      !plain.violation || (!isEnded && plain.trials !== undefined && !isBuiltIn(plain.violation.property));
+    if (plain.violation) await this.reportAll(calm, plain, false);
+    // What fails without a fault is not searched.
+    const isSearched = !plain.violation;
     if (isSearched) await this.search(plain);
     const [confirmed, ...further] = this.findings.sort(compareGravity);
     const hasGoneOn = this.options.goesOn === true && isSearched;
@@ -196,8 +212,7 @@ class Search {
       ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
       warnings: [...(await this.describeResidues()), ...tally.warnings(hasCrashed)],
       schedules: tally.schedules,
-      // The holds of a scenario would count as faults.
-      schedulesByFaults: plain.trials ? undefined : tally.schedulesByFaults,
+      schedulesByFaults: tally.schedulesByFaults,
       covered: this.strategy?.covered,
       struck: tally.struck,
       passedOver: this.known.passedOver,
@@ -231,8 +246,6 @@ class Search {
     const schedules = ofAll && countShare(ofAll, shard);
     const chosen = options.faults ?? plain.options?.faults;
     const names = chosen === "none" ? [] : (chosen ?? listDefaultFaults(options.defaultFaults, plain));
-    if (plain.trials && plain.gap === undefined)
-      return await this.searchTrials(plain.trials, plain.cpuMs, names, ofAll);
     if (ofAll === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (ofAll === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0 && !plain.schedules)
@@ -292,57 +305,17 @@ class Search {
       tally.doubt(FIRST_PASS, `No fault was injected. The first pass needs --schedules ${schedules + left}.`);
   }
 
-  /** Plays each trial without faults, then with one hold or fault at each of its commands, and then with two holds while there is time. */
-  private async searchTrials(
-    offers: readonly TrialOffer[],
-    firstCpuMs: number,
-    names: readonly CommandFaultName[],
-    schedules = Number.POSITIVE_INFINITY,
-  ): Promise<void> {
-    const { tally, options } = this;
-    const { seed, timeMs, isTimeGiven } = options;
-    const isCounted = Number.isFinite(schedules);
-    const budget = isCounted ? { schedules } : { timeMs };
-    const { runners, addCores } = this.runners({ seed, faults: [] });
-    const offerOf = new Map(offers.map((offer) => [offer.trial, offer]));
-    // A call that an outside service refuses does not arrive, as with `reset`.
-    const chosen = offers.filter(({ tries }) => tries !== "own fault" || names.includes("reset"));
-    let pass: FaultSchedule[] = chosen.map(({ trial }) => ({ seed, trial, faults: [] }));
-    let cpuMs = 0;
-    let isEnded = false;
-    for (let depth = 0; pass.length > 0; depth++) {
-      const defaultMs = isCounted ? Number.POSITIVE_INFINITY : depth < 2 ? LONGEST_FIRST_PASS_MS : timeMs;
-      const isSpent = () => cpuMs >= (isTimeGiven ? timeMs : defaultMs) || tally.schedules >= schedules;
-      const [waiting, next] = [pass.values(), [] as FaultSchedule[]];
-      let left = pass.length;
-      await runInOrder<FaultSchedule, VirtualRun>(runners, {
-        next: () => (isSpent() ? undefined : waiting.next().value),
-        consume: async (schedule, ran) => {
-          const run = await this.bringUpToDate(schedule, ran);
-          tally.add(run);
-          left -= 1;
-          cpuMs += run.cpuMs;
-          if (firstCpuMs + cpuMs >= MORE_CORES_FOR_TRIALS_AFTER_MS) addCores();
-          options.onProgress?.({ phase: "searching", schedules: tally.schedules, cpuMs, budget });
-          const offer = offerOf.get(schedule.trial!)!;
-          if (depth === 0)
-            next.push(...listSingleFaults(offer, run, names).map((fault) => ({ ...schedule, faults: [fault] })));
-          if (depth === 1 && offer.tries === "holds") next.push(...listSecondHolds(schedule, run.commands));
-          isEnded = await this.reportAll({ ...schedule, faults: run.struck }, run, true);
-          this.isOutOfTime = run.isOutOfTime === true;
-          return isEnded || this.isOutOfTime || isSpent();
-        },
-      });
-      if (isEnded) return;
-      const missed = `${left} of ${pass.length} schedules with ${["no fault", "one hold or fault", "two holds"][depth]}`;
-      if (left > 0 && tally.schedules >= schedules) this.leftOut.push(missed);
-      else if (left > 0 && depth === 2) this.leftOut.push(`${missed}, which need more --time`);
-      else if (left > 0) tally.doubt(FIRST_PASS, `The time was over before ${missed}. Give the search more --time.`);
-      pass = left > 0 ? [] : next;
-    }
-    this.leftOut.push(`orders that need three holds, and ${names.length > 0 ? "two faults at once" : "faults"}`);
-    if (tally.masked.size > 0)
-      this.leftOut.push(`the values of ids, times and tokens (${[...tally.masked].sort().join(", ")})`);
+  /** Hands a simulation that plays scenarios over to their search. Whether its runs repeat is still asked here. */
+  private async handOver(calm: FaultSchedule, plain: VirtualRun): Promise<Explored> {
+    const { first, start, budget, isFresh, mostCpuMs, tally, options } = this;
+    const { faults = plain.options?.faults, schedules = plain.options?.schedules } = options;
+    const { hasUnconfirmed, conclude } = await options.searchScenarios!(
+      { scenarios: plain.scenarios, first, start, budget, tally, order: { isFresh, mostCpuMs } },
+      { ...options, schedules, faults: faults === "none" ? [] : faults },
+    );
+    if (hasUnconfirmed && !isFresh) this.needsFreshPackages = true;
+    else if (tally.schedules > 0 && !conclude().confirmed) await this.checkDeterminism(calm, plain);
+    return conclude();
   }
 
   /** A warning for each residue that no finding has as its cause, with the lines of the faults that leave it. */
@@ -526,7 +499,7 @@ class Search {
   /** Runs a schedule in two processes with fresh packages. They must agree, and must send what the search has seen. */
   private async checkDeterminism(schedule: FaultSchedule, searched: Observed): Promise<void> {
     const [one, other] = await Promise.all([
-      this.recorded(schedule, this.start(), { references: searched.references }),
+      this.recorded(schedule, this.start()),
       this.recorded(schedule, this.first),
     ]);
     const difference = one.gap ?? firstDifference(one.timeline, other.timeline);
@@ -535,11 +508,7 @@ class Search {
     this.tally.doubt(DETERMINISTIC, difference ?? KEEPS_STATE);
   }
 
-  private async recorded(
-    schedule: FaultSchedule,
-    process: SimulationProcess,
-    more?: Pick<RunOrder, "findsPlaces" | "references">,
-  ) {
+  private async recorded(schedule: FaultSchedule, process: SimulationProcess, more?: Pick<RunOrder, "findsPlaces">) {
     const run = await this.runIn(process, schedule, {
       isFresh: true,
       keeps: "timeline",
@@ -571,7 +540,6 @@ function listDefaultFaults(
   plain: VirtualRun,
 ): readonly CommandFaultName[] {
   if (!wanted) return COMMAND_FAULTS.filter((name) => !SEARCH_FAULTS[name].isOptional);
-  if (plain.trials) return wanted;
   const isUsed = (name: CommandFaultName) =>
     name.startsWith("postgres-") ? plain.options?.postgres : !/^(redis|managed)-/.test(name) || plain.usesRedis;
   return wanted.some(isUsed) ? wanted.filter(isUsed) : wanted;

@@ -2,6 +2,7 @@ import { createHash } from "node:crypto";
 import { UnavailableError } from "../../core/errors.ts";
 import { OWN_DATABASE } from "../../postgres/address.ts";
 import { Backend, LoginError } from "../../postgres/backend.ts";
+import { beginJournal, LARGE_TABLE_ROWS } from "../../postgres/journal.ts";
 import { DIRECTORY, type Directory, KEPT_PREFIX, readDirectory } from "../../postgres/logins.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { readField } from "../../postgres/protocol.ts";
@@ -122,11 +123,11 @@ export class Cluster {
     await Promise.all([this.closeIdle(), this.observer.close()]);
   }
 
-  /** What the databases hold now is the start of each schedule. */
-  async keep(): Promise<void> {
+  /** What the databases hold now is the start of each schedule. @param hasJournal true: of large tables, only the changed rows are put back */
+  async keep(hasJournal = false): Promise<void> {
     await this.observer.query(KEEP_SETTINGS);
     for (const database of this.directory.databases) {
-      await (await this.reach(database)).query(KEEP);
+      await (await this.reach(database)).query(...(hasJournal ? [beginJournal(LARGE_TABLE_ROWS)] : []), KEEP);
       await this.closeIdle();
       await this.observer.query(`create database ${nameCopy(database)} template ${quoteName(database)}`);
     }

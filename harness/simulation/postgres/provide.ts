@@ -82,7 +82,7 @@ async function prepare(
       await runSetup(setup, { file: simulation.file, folder, supervisor, signal, rewrite });
     }
     const cluster = await Cluster.open(folder);
-    await cluster.keep().finally(() => cluster.close());
+    await cluster.keep(simulation.app?.scenario !== undefined).finally(() => cluster.close());
     await server.stop();
     return { programs, data: `${folder}/data` };
   } catch (error) {

@@ -29,6 +29,7 @@ begin
     if pg_sequence_last_value('holdfast.ddl') >= ${SURELY_CHANGED} then return false; end if;
     if holdfast.describe_schema() <> (select schema from holdfast.kept) then return false; end if;
   end if;
+  if pg_relation_size(to_regclass('holdfast.journal')) > 0 then perform holdfast.restore(0, 0); truncate holdfast.journal; end if;
   written := array(select t from holdfast.tables where everything or case when refill is null then pg_relation_size(t) > 0
     else not counts or pg_relation_size(t) = 0
       or pg_stat_get_tuples_inserted(t) + pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t) > 0 end);
@@ -52,7 +53,8 @@ export const KEEP = `
 create table holdfast.tables as
   select oid::regclass t, null::text refill, relhastriggers and oid in (select confrelid from pg_constraint) is_referred_to,
     case when oid in (select conrelid from pg_constraint where contype = 'c' and not convalidated) then relchecks end checks from pg_class
-  where relkind = 'r' and relpersistence <> 't' and oid >= 16384 and relnamespace <> 'holdfast'::regnamespace order by oid;
+  where relkind = 'r' and relpersistence <> 't' and oid >= 16384 and relnamespace <> 'holdfast'::regnamespace
+    and oid not in (select tgrelid from pg_trigger where tgname = 'holdfast_rows') order by oid;
 do $$ declare r record; columns text; begin
   for r in select t from holdfast.tables where pg_relation_size(t) > 0 loop
     select string_agg(quote_ident(attname), ',' order by attnum) into columns

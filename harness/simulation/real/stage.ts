@@ -12,6 +12,7 @@ import { namePostgresNode } from "../../postgres/faults.ts";
 import { startPlainPostgres } from "../../postgres/start-plain.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
+import { listKeyCopies, restoreChangedKeys } from "../../redis/key-copies.ts";
 import { arrangeReplication } from "../../redis/node-handle.ts";
 import { startNodes } from "../../redis/topologies/topology.ts";
 import type { Trouble } from "../redis/commands/server.ts";
@@ -38,6 +39,8 @@ export interface RealOrder {
   /** The same schedule in virtual time, with its timeline. */
   virtual: VirtualRun;
   redis: RedisInstallation;
+  /** As in `RunOrder`. */
+  hints?: unknown;
   /** The run ends as soon as it has shown this or the opposite, and Node's own loader starts the programs. */
   tryOut?: TryOut | undefined;
 }
@@ -48,7 +51,7 @@ const CHECK_EVERY_MS = 2;
 
 /** Runs a schedule on real processes and a real Redis. It changes this process for good, and leaves the cleaning up to the supervisor. */
 export async function runReal(
-  { simulation, schedule, virtual, redis, tryOut }: RealOrder,
+  { simulation, schedule, virtual, redis, tryOut, hints }: RealOrder,
   supervisor: Supervisor,
 ): Promise<Observed> {
   const gateway = net.createServer({ noDelay: true, allowHalfOpen: true }).listen(0, LOOPBACK);
@@ -84,7 +87,7 @@ export async function runReal(
     schedule,
     keeps: "timeline",
     follows: virtual.timeline!.order,
-    references: virtual.references,
+    hints,
     joinsAddresses: true,
     ignoresError: tryOut !== undefined,
   });
@@ -258,9 +261,9 @@ class RealStage implements Stage {
 
   async snapshot(server: number): Promise<() => Promise<void>> {
     const { admin } = this.target.nodes[server]!;
-    const copy = (await admin.callBuffer("EVAL", COPY_KEYS, 0)) as Buffer[];
-    const copiedMs = Math.round(Date.now() - this.clockOffsetMs);
-    return async () => void (await admin.call("EVAL", RESTORE_KEYS, 0, copiedMs, ...copy));
+    const copies = await listKeyCopies(admin);
+    const copiedMs = this.nowMs();
+    return () => restoreChangedKeys(admin, copies, this.nowMs() - copiedMs);
   }
 
   async inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>> {
@@ -268,20 +271,3 @@ class RealStage implements Stage {
     return () => asStage(heal);
   }
 }
-
-/** Gives the database, the name, the TTL and the value of each key, in one list. */
-const COPY_KEYS = `local all = {}
-for db = 0, 15 do
-  redis.call("SELECT", db)
-  for _, key in ipairs(redis.call("KEYS", "*")) do
-    for _, part in ipairs({ db, key, redis.call("PTTL", key), redis.call("DUMP", key) }) do all[#all + 1] = part end
-  end
-end
-return all`;
-
-const RESTORE_KEYS = `redis.call("FLUSHALL")
-for at = 2, #ARGV, 4 do
-  local ttl = tonumber(ARGV[at + 2])
-  redis.call("SELECT", ARGV[at])
-  redis.call("RESTORE", ARGV[at + 1], ttl < 0 and 0 or string.format("%d", ARGV[1] + ttl), ARGV[at + 3], "ABSTTL")
-end`;

@@ -1,6 +1,7 @@
 import { type CommandFault, fateOfCommand } from "../../contracts/command-fault.ts";
 import { blankSecretShapes, cut } from "../../core/secrets.ts";
 import type { Accept, Wire } from "../../core/wire.ts";
+import { withoutIds } from "../../core/words.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import { type Batch, Batcher } from "../../postgres/batches.ts";
 import { classifyStatement, StatementLog } from "../../postgres/statement-log.ts";
@@ -9,7 +10,7 @@ import { noteRequest } from "../calls.ts";
 import type { SentRequest } from "../match-requests.ts";
 import { RequestParser } from "../redis/resp.ts";
 import type { Actor } from "./actor.ts";
-import { kindOfCommand, shownCommand, shownReply, withoutIds } from "./timeline.ts";
+import { kindOfCommand, shownCommand, shownReply } from "./timeline.ts";
 
 /** One direction of a link. While it is held, everything waits, and keeps its order. */
 class Gate {

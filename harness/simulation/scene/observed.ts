@@ -3,9 +3,7 @@ import type { Support } from "../../verdict/evidence.ts";
 import type { Assumption, Limit } from "../../verdict/property.ts";
 import type { Stop } from "../origins.ts";
 import type { FaultSchedule, SeenCommand, Times } from "../search/strategy.ts";
-import type { TrialOffer } from "../search/trials.ts";
 import type { Violation } from "./properties.ts";
-import type { References } from "./references.ts";
 import type { TimedCommand } from "./steering.ts";
 import type { RecordedEntry } from "./timeline.ts";
 
@@ -34,8 +32,8 @@ export interface RunOrder {
   mostCpuMs?: number | undefined;
   /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */
   follows?: readonly TimedCommand[] | undefined;
-  /** The runs with which this one may compare itself. */
-  references?: References | undefined;
+  /** What the search of a scenario tells its trial. */
+  hints?: unknown;
 }
 
 /** What a run has to say beside its verdict. */
@@ -59,18 +57,16 @@ export interface LoadOffer {
 export interface Observed {
   /** The credentials of its requests, which the process that reports must hide, too. */
   seenSecrets?: string[] | undefined;
-  /** The trials of a simulation that has several. Only a schedule that names none gets them. */
-  trials?: TrialOffer[] | undefined;
+  /** Only a simulation that plays scenarios has it. It describes them for their search. */
+  scenarios?: unknown;
   /** Only a simulation that offers work for as long as a fault is repeated has them. */
   loads?: LoadOffer[] | undefined;
   /** Schedules that the simulation asks for, such as faults at a tick. They bring their own wrong clocks, so no clock steps at a command. */
   schedules?: Omit<FaultSchedule, "seed">[] | undefined;
   /** What stayed behind in the servers: a sentence for each subject. */
   residue?: Record<string, string> | undefined;
-  /** What a reference has left. */
+  /** What the trial of a scenario has left. */
   outcome?: unknown;
-  /** Only a run that keeps more than usual has them. They spare another process the work. */
-  references?: References | undefined;
   remarks?: Remarks | undefined;
   violation?: Violation | undefined;
   /** The known violations, each with the names of the faults before it. */

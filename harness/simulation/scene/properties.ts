@@ -25,6 +25,8 @@ export interface Violation {
   span?: { fromMs: number; untilMs: number } | undefined;
   /** Where its mistake may be. It is a case of an earlier finding if it has all causes of that one. */
   causes?: string[] | undefined;
+  /** Only the finding of a scenario has them: the tables and hosts that differ, and all that its actions write. They choose the excerpt. */
+  subjects?: { harmed: string[]; written: string[] } | undefined;
 }
 
 const assertions = new Map<string, string>();

@@ -10,13 +10,11 @@ import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { Support } from "../../verdict/evidence.ts";
 import { covers, nameFaults } from "../../verdict/finding-key.ts";
 import { findOwnPlace, listFrames } from "../places.ts";
-import type { FaultSchedule } from "../search/strategy.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
 import { AimedFaults } from "./aimed-faults.ts";
 import { BoundedLog } from "./bounded-log.ts";
 import type { Observed, Remarks, RunOrder } from "./observed.ts";
 import { assertionAt, ENDS, isAssertion, NO_CRASH, placeIn, type Violation, violationOf } from "./properties.ts";
-import { nameReference, ReferencesNeeded } from "./references.ts";
 import type { Stage } from "./stage.ts";
 import { Steering } from "./steering.ts";
 import { Switchboard } from "./switchboard.ts";
@@ -72,7 +70,7 @@ export class Scene {
   /** An error that is not the result of a run, such as a wrong call of `sim`. */
   error: unknown;
   readonly timeline: Timeline | undefined;
-  trials: Observed["trials"];
+  scenarios: unknown;
   loads: Observed["loads"];
   schedules: Observed["schedules"];
   residue: Observed["residue"];
@@ -216,17 +214,6 @@ export class Scene {
     return true;
   }
 
-  /** The outcomes of other runs of this simulation. Undefined: this run is over, because one of them has failed or has yet to run. */
-  findReferences(schedules: readonly FaultSchedule[]): unknown[] | undefined {
-    const found = schedules.map((schedule) => this.order.references?.[nameReference(schedule)]);
-    if (found.includes(undefined)) this.fail(new ReferencesNeeded(schedules));
-    for (const reference of found) {
-      if (reference?.gap !== undefined) this.giveUp(reference.gap);
-      if (reference?.violation) this.violate(reference.violation);
-    }
-    return this.isOver ? undefined : found.map((reference) => reference!.outcome);
-  }
-
   /** The code needs something that is not simulated. */
   giveUp(reason: string): void {
     if (!this.isOver) this.gap = reason;
@@ -293,19 +280,18 @@ export class Scene {
       violation: this.violation,
       ...(this.passedOver.length > 0 && { passedOver: this.passedOver, isCutShort: this.isCutShort }),
       gap: this.gap,
-      trials: this.trials,
+      scenarios: this.scenarios,
       loads: this.loads,
       schedules: this.schedules,
       residue: this.residue && blankSecretsIn(this.residue),
       outcome: this.outcome,
-      references: keeps && this.order.references,
       remarks: blankSecretsIn(this.remarks),
       struck: traffic.struck,
       checked: [...this.checked],
       support: Object.fromEntries(this.support),
       situations: Object.fromEntries(this.situations.map(({ name, wasReached }) => [name, wasReached])),
       crashes: [...this.crashes],
-      commands: traffic.commands(keeps === "commands"),
+      commands: traffic.commands(keeps === "commands", this.scenarios !== undefined),
       times: keeps && { ttlsMs: [...traffic.ttlsMs], timeoutsMs: [...this.timeoutsMs], windowMs },
       usesRedis: this.switchboard.actors.some(({ hasReachedRedis }) => hasReachedRedis),
       shape: traffic.shape,

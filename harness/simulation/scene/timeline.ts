@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { remembered } from "../../core/remembered.ts";
 import { blankSecrets, cut } from "../../core/secrets.ts";
+import { withoutIds } from "../../core/words.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 
 /** Commands by which a client opens and closes its connection. No fault is aimed at them. */
@@ -36,9 +37,6 @@ export function kindOfCommand([word = "", first = "", second = ""]: readonly str
   if (name === "SCRIPT") hashOf(second);
   return first === "" || WITHOUT_KEY.has(name) ? name : `${name} ${withoutIds(first)}`;
 }
-
-/** Replaces each part that has a digit, or that is too long for a word. */
-export const withoutIds = (text: string): string => text.replace(/[^:/.]*\d[^:/.]*|[^:/.]{21,}/g, "*").slice(0, 80);
 
 /** Gives each script in a text its title in place of its hash. A client may send the hash long before the script. */
 export const withTitles = (text: string): string =>

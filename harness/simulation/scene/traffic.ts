@@ -7,6 +7,7 @@ import {
 } from "../../contracts/command-fault.ts";
 import { remembered } from "../../core/remembered.ts";
 import { blankSecretShapes } from "../../core/secrets.ts";
+import { withoutIds } from "../../core/words.ts";
 import type { Batch } from "../../postgres/batches.ts";
 import { canFail } from "../../postgres/faults.ts";
 import { readTtlMs } from "../../redis/commands.ts";
@@ -18,7 +19,7 @@ import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
 import { RequestLog } from "./request-log.ts";
 import type { TimedCommand } from "./steering.ts";
-import { MOST_ENTRIES, type RecordedEntry, type Timeline, withoutIds } from "./timeline.ts";
+import { MOST_ENTRIES, type RecordedEntry, type Timeline } from "./timeline.ts";
 
 /** The lane of the simulation's own code. */
 export const TEST = "test";
@@ -35,6 +36,7 @@ interface Sent {
   link: Link;
   /** Only what goes to PostgreSQL has it. */
   batch: Batch | undefined;
+  words: readonly string[] | undefined;
   before: Sent | undefined;
   /** The names of the commands that its script sent. */
   inner: string;
@@ -123,6 +125,7 @@ export class Traffic implements LinkWatcher {
       name,
       link,
       batch: link.request?.batch,
+      words: link.request?.words,
       before: this.lastOf.get(actor),
       inner: "",
     };
@@ -206,10 +209,10 @@ export class Traffic implements LinkWatcher {
   }
 
   /** The commands since the last fault. @param all false: only the first few of each branch */
-  commands(all: boolean): SeenCommand[] {
+  commands(all: boolean, withTexts = false): SeenCommand[] {
     const counts = new Map<string, number>();
     const seen: SeenCommand[] = [];
-    for (const { at, atMs, actor, name, link, batch, before, inner } of this.sent) {
+    for (const { at, atMs, actor, name, link, batch, words, before, inner } of this.sent) {
       const kind = `${actor.group} ${at.command}`;
       const branch = `${kind}${inner} after ${before?.at.command}${before?.inner}`;
       const count = (counts.get(branch) ?? 0) + 1;
@@ -219,7 +222,15 @@ export class Traffic implements LinkWatcher {
         name === undefined
           ? findTraitsOfLink(link, batch !== undefined && canFail(at.command, batch))
           : findTraits(name, inner, this.options.hasReplicas(link.redisServer));
-      seen.push({ at, kind, branch, traits, atMs, timeZone: actor.timeZone });
+      seen.push({
+        at,
+        kind,
+        branch,
+        traits,
+        atMs,
+        timeZone: actor.timeZone,
+        ...(all && withTexts && { sql: batch?.sql, words }),
+      });
     }
     return seen;
   }

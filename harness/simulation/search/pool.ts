@@ -13,11 +13,13 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
 export type Budget = { timeMs: number } | { schedules: number };
 
 export interface SearchProgress {
-  phase: "searching" | "measuring margins";
+  phase: "searching" | "measuring margins" | "running each action alone" | "confirming";
   /** Schedules that only shrink a defect or measure a margin do not count. */
   schedules: number;
   cpuMs: number;
   budget: Budget;
+  /** The schedules of the first pass that have still to run, if the search knows them all. */
+  left?: number | undefined;
 }
 
 export interface Campaign<Schedule, Outcome> {

@@ -48,6 +48,11 @@ export interface SeenCommand extends Moment {
   /** The kind, with the command before it and what its script did. It stands in for a branch of the code. */
   branch: string;
   traits?: readonly CommandTrait[] | undefined;
+  /** Only the commands of a scenario have their text: that of a statement, or the words of a command to Redis. */
+  sql?: string | undefined;
+  words?: readonly string[] | undefined;
+  /** Only warm processes tell it. True: its transaction is still open after it. */
+  isInTransaction?: boolean | undefined;
 }
 
 /** The times that the code under test has set, ms. */
@@ -106,7 +111,7 @@ export function canStrike({ name }: FaultVariant, { traits = [] }: Pick<SeenComm
 }
 
 /** The first item of each kind, then the second of each kind, and so on. */
-function inTurns<Item>(items: readonly Item[], kindOf: (item: Item) => string): Item[][] {
+export function inTurns<Item>(items: readonly Item[], kindOf: (item: Item) => string): Item[][] {
   const turns: Item[][] = [];
   const counts = new Map<string, number>();
   for (const item of items) {

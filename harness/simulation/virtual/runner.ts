@@ -9,7 +9,6 @@ import { neededAddons } from "../scene/addons.ts";
 import { type CheckedOptions, loadDefinition, optionsOf, type SimulationRef } from "../scene/definition.ts";
 import { filesLoaded } from "../scene/loader.ts";
 import type { Observed, RunOrder } from "../scene/observed.ts";
-import { nameReference, type References, ReferencesNeeded } from "../scene/references.ts";
 import { perform } from "../scene/sim.ts";
 import { withCpuMs } from "../search/pool.ts";
 import { EPOCH_MS } from "../virtual-time.ts";
@@ -40,8 +39,6 @@ type Watch = (stage: VirtualStage, describeRun: () => Run) => void;
 /** The longest event without faults. */
 let usual: EventSize | undefined;
 let cluster: Cluster | undefined;
-/** A process runs one simulation, so each of its references is made once. */
-let references: References | undefined;
 
 /** The functions of a process that runs simulations. */
 export const virtualRunner = {
@@ -102,19 +99,7 @@ const needsPostgres = () => new UnavailableError("This run needs PostgreSQL", { 
 const WITHOUT_REFERENCE: EventSize = { steps: 500_000, cpuMs: 1_500 };
 
 function runWith(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: Watch): Promise<Run> {
-  references ??= order.references;
-  return attempt(setup, simulation, { ...order, references }, watch).catch(async (error: unknown) => {
-    if (error instanceof ReferencesNeeded) {
-      references ??= {};
-      for (const schedule of error.schedules) {
-        if (nameReference(schedule) in references) continue;
-        const { outcome, violation, gap } = await runWith(setup, simulation, { schedule, mostCpuMs: order.mostCpuMs });
-        references[nameReference(schedule)] = { outcome, violation, gap };
-      }
-      // A run starts again for each reference that it lacks. So a faster run with shared packages collects them first.
-      if (order.isFresh) await runWith(setup, simulation, { schedule: order.schedule, mostCpuMs: order.mostCpuMs });
-      return await runWith(setup, simulation, order, watch);
-    }
+  return attempt(setup, simulation, order, watch).catch((error: unknown) => {
     if (!(error instanceof SetupNeeded)) throw error;
     return runWith({ ...setup, ...error.setup }, simulation, order, watch);
   });

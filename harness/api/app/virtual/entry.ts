@@ -2,7 +2,8 @@
 
 import { dirname, resolve } from "node:path";
 import { type AppPlan, findTimetable } from "../../../app/plan.ts";
-import { runScenarioTrial } from "../../../app/scenario/trial.ts";
+import { runScenarioTrial } from "../../../app/scenario/virtual/run-trial.ts";
+import { notVirtual } from "../../../app/virtual/refusal.ts";
 import { chooseStartMs } from "../../../app/virtual/tick-faults.ts";
 import { runVirtualTrial } from "../../../app/virtual/trial.ts";
 import { fillSecretsIn } from "../../../core/config/secret-variables.ts";
@@ -28,6 +29,7 @@ function findStart(plan: AppPlan): { start?: Date } {
 
 export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
   const { plan, folder } = readGiven(given, place);
+  if (plan.tests !== undefined) throw notVirtual("--tests");
   const runTrial = plan.scenario === undefined ? runVirtualTrial : runScenarioTrial;
   return runTrial(sim, plan, { ...place, file: resolve(folder, "package.json") });
 };

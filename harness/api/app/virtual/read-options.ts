@@ -15,19 +15,8 @@ import type { GivenToApp } from "../stored-options.ts";
 export const SERVICE_OPTIONS = [
   ...(["workers", "role", "startWithin", "env", "effect", "effectFile", "effectSql", "effectHttp"] as const),
   ...(["guarantee", "check", "never", "recoverWithin", "answerWithin", "assume"] as const),
-  ...([
-    "due",
-    "start",
-    "bullmq",
-    "jobOptions",
-    "http",
-    "request",
-    "header",
-    "data",
-    "jobs",
-    "rate",
-    "scenario",
-  ] as const),
+  ...(["start", "bullmq", "jobOptions", "http", "request", "header", "data", "jobs", "rate", "scenario"] as const),
+  ...(["due", "tests", "backgroundWithin"] as const),
 ] as const;
 
 /** Each process and each job costs time in every schedule, and two of each show a race. */

@@ -6,21 +6,33 @@ import { notVirtual } from "../../../app/virtual/refusal.ts";
 import { shellCommand } from "../../../core/config/option.ts";
 import { impossible } from "../../../core/errors.ts";
 import { learnSecrets } from "../../../core/secrets.ts";
-import { type RequestContext, resolveRequest } from "../../request.ts";
+import { pathOf } from "../../config/config-file.ts";
+import { type RequestContext, replayCommand, resolveRequest } from "../../request.ts";
 import { findSimulation } from "../../simulation/find.ts";
 import { readShard, type SimulationRequest } from "../../simulation/request.ts";
-import { type AppOptions, appTable, makePlan } from "../request.ts";
+import { type AppOptions, appTable, asksForWarmProcesses, makePlan } from "../request.ts";
 import { describeApp, readVirtualPlan } from "./read-options.ts";
 
 const DEFAULT_TIME_MS = 10_000;
+const WARM_FAULTS = ["reset", "worker-kill", "worker-stop"];
+const ON_BOTH_TESTBEDS = Object.fromEntries(
+  Object.entries(appTable).filter(([key]) => !["virtual", "onlyFaults", "time", "cores"].includes(key)),
+);
 
-/** Checks the options of `harness app --virtual`, which is a search of a simulation. Starts nothing. @throws UsageError */
+const refuseOnWarm = (what: string): Error =>
+  impossible(
+    `${what} does not work on warm processes, which have one private Redis and the faults ${WARM_FAULTS.join(", ")}. Leave it out.`,
+  );
+
+/** Checks the options of `harness app` for a search: in virtual time, or on warm processes. Starts nothing. @throws UsageError */
 export async function makeVirtualAppRequest(
   options: AppOptions,
   command: readonly string[],
   context: RequestContext,
 ): Promise<SimulationRequest & { plan: AppPlan }> {
-  const { values } = options;
+  const { values, origins } = options;
+  const isWarm = asksForWarmProcesses(options);
+  const hasActions = (values.scenario ?? values.tests) !== undefined;
   learnSecrets(command);
   const seed = values.seed ?? randomInt(2 ** 32);
   const plan = makePlan(options, command, seed, context);
@@ -30,33 +42,49 @@ export async function makeVirtualAppRequest(
     "--faults with faults of your own": values.faults.length > 0 && !hasNoFaults,
     [`--topology ${values.topology}`]: values.topology !== "single",
     "--redis": values.redis,
+    "--tests": !isWarm && values.tests,
+    "--background-within": !isWarm && values.backgroundWithin,
+    ...Object.fromEntries(
+      values.onlyFaults.map((name) => [`--only-faults ${name}`, isWarm && !WARM_FAULTS.includes(name)]),
+    ),
   };
-  for (const [what, isThere] of Object.entries(unfit)) if (isThere) throw notVirtual(what);
-  if (values.scenario !== undefined && values.shard)
-    throw impossible("--shard cannot split a scenario. Give each job its own --scenario FILE#name.");
+  for (const [what, isThere] of Object.entries(unfit))
+    if (isThere) throw isWarm ? refuseOnWarm(what) : notVirtual(what);
   const effectFile = plan.effects?.in === "file" && { effectFile: [relative(context.cwd, plan.effects.path)] };
   const app = describeApp({ ...plan.given.options, ...effectFile }, command);
   const { postgres: _, ...service } = app;
   readVirtualPlan(service, context.cwd);
   const request = await resolveRequest("app", appTable, options, context, { seed });
+  const program = command.length > 0 ? ` -- ${shellCommand(command)}` : "";
+  const network = values.network ?? (isWarm ? "private" : "host");
+  const stored = {
+    ...app,
+    ...(network === "private" && { network }),
+    ...(isWarm && { warm: true, listen: values.listen }),
+  };
   return {
     ...request,
     config: { ...request.config, program: [...command] },
-    replay: request.replay + (command.length > 0 ? ` -- ${shellCommand(command)}` : ""),
-    simulation: findSimulation(
-      { app: values.network === "private" ? { ...app, network: "private" } : app },
-      context.cwd,
-    ),
-    leftOut: values.scenario === undefined ? [...listUnowedWork(plan), ...ONLY_REAL] : [],
+    replay: request.replay + program,
+    simulation: findSimulation({ app: stored }, context.cwd),
+    leftOut: hasActions ? [] : [...listUnowedWork(plan), ...ONLY_REAL],
+    ...(isWarm && {
+      warm: {
+        redisBin: pathOf(values.redisBin, origins.redisBin, context),
+        showOutput: values.showOutput,
+        areFaultsNamed: values.onlyFaults.length > 0,
+      },
+    }),
+    ...(hasActions && !isWarm && { warmCommand: replayCommand("app", ON_BOTH_TESTBEDS, options, { seed }) + program }),
     plan,
     search: {
       seed,
       timeMs: values.time ?? DEFAULT_TIME_MS,
       isTimeGiven: values.time !== undefined,
       schedules: hasNoFaults ? 1 : values.schedules,
-      defaultFaults: chooseFaults(values.onlyFaults, values.skipFaults, values.scenario !== undefined),
-      // Without faults, a scenario still has its holds.
-      ...(values.scenario !== undefined && hasNoFaults && { schedules: values.schedules, defaultFaults: [] }),
+      defaultFaults: chooseFaults(values.onlyFaults, values.skipFaults, hasActions),
+      // Without faults, a scenario still has its pauses.
+      ...(hasActions && hasNoFaults && { schedules: values.schedules, defaultFaults: [] }),
       goesOn: !values.bail,
       cores: values.cores,
       shard: readShard(values),

@@ -1,0 +1,82 @@
+// Searches and replays a scenario, or the user's tests, on warm processes.
+import { join } from "node:path";
+import { TestsSource } from "../../app/scenario/recorded/source.ts";
+import { replayScenario } from "../../app/scenario/search/replay.ts";
+import { ScenarioSearch } from "../../app/scenario/search/search.ts";
+import { WarmRunner } from "../../app/scenario/warm/runner.ts";
+import { openScenarioFile } from "../../app/scenario/warm/scenario-source.ts";
+import { fillSecretsIn } from "../../core/config/secret-variables.ts";
+import type { Explored, SearchOptions } from "../../simulation/explore/search.ts";
+import type { SimulationRef } from "../../simulation/scene/definition.ts";
+import type { Observed } from "../../simulation/scene/observed.ts";
+import type { FaultSchedule } from "../../simulation/search/strategy.ts";
+import type { CommandIo } from "../io.ts";
+import type { Run } from "../run.ts";
+import { keepOutput } from "./output.ts";
+import { openSurroundings } from "./surroundings.ts";
+import { readVirtualPlan } from "./virtual/read-options.ts";
+
+/** The options of a run on warm processes that no counterexample stores. */
+export interface WarmRequest {
+  redisBin?: string | undefined;
+  showOutput?: boolean | undefined;
+  /** True: `--only-faults` was given. */
+  areFaultsNamed?: boolean | undefined;
+}
+
+export interface WarmContext extends WarmRequest {
+  simulation: SimulationRef;
+  run: Run<"simulation">;
+  io: CommandIo;
+}
+
+export function searchWarm(context: WarmContext, options: SearchOptions): Promise<Explored> {
+  const { areFaultsNamed = false } = context;
+  const own = { seed: options.seed, findsPlaces: false, killsSlowStarters: areFaultsNamed || options.isTimeGiven };
+  return withRunner(context, own, async (runner, tests) => {
+    const search = new ScenarioSearch(runner, { ...options, areFaultsNamed, unrecorded: tests?.unrecorded });
+    await search.run();
+    const { result } = search;
+    if (tests?.bookkeeping.length)
+      result.leftOut.push(`bookkeeping, which reading requests write, too (${tests.bookkeeping.join(", ")})`);
+    return result;
+  });
+}
+
+export function replayWarm(context: WarmContext, schedule: FaultSchedule): Promise<Observed> {
+  const own = { seed: schedule.seed, findsPlaces: true, killsSlowStarters: true };
+  return withRunner(context, own, async (runner) => (await replayScenario(runner, schedule)).run);
+}
+
+async function withRunner<Result>(
+  { simulation, run, io, redisBin, showOutput }: WarmContext,
+  own: { seed: number; findsPlaces: boolean; killsSlowStarters: boolean },
+  work: (runner: WarmRunner, tests: TestsSource | undefined) => Promise<Result>,
+): Promise<Result> {
+  const { cwd, signal, progress } = io;
+  const { postgres, listen: port, warm: _, network: __, ...service } = fillSecretsIn(simulation.app!);
+  const plan = readVirtualPlan(service, cwd);
+  const listen = port === undefined ? undefined : Number(port);
+  const wanted = { plan, listen, postgres: postgres?.toString(), topology: "single", externalServer: undefined };
+  const tell = (sentence: string) => progress.note(sentence);
+  const tests = plan.tests === undefined ? undefined : await TestsSource.open(plan.tests, plan.scenario, cwd, tell);
+  const runner = new WarmRunner(tests ?? (await openScenarioFile(plan.scenario!, cwd)), {
+    ...{ ...own, plan, cwd, signal, listen, tell },
+    redis: await run.findRedis({ redisBin }),
+    supervisor: await run.supervisor(),
+    outputFolder: join(run.folder.path, "output"),
+    openSurroundings: () => openSurroundings({ ...wanted, listen: listen ?? 0 }, run, io),
+    onLine: showOutput ? (name, line) => tell(`${name} | ${line}`) : undefined,
+  });
+  try {
+    progress.update({
+      phase: tests ? "starting the service, and running the tests" : "starting the service",
+      elapsedMs: 0,
+    });
+    if (tests) await runner.prepare();
+    return await work(runner, tests).finally(() => runner.renew());
+  } catch (error) {
+    if (runner.spentMs === 0 && !signal.aborted) keepOutput(error, run.folder, cwd);
+    throw error;
+  }
+}

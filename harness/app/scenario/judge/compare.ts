@@ -1,0 +1,129 @@
+// Compares the tables of two outcomes without their noise.
+import type { Outcome, Row, Table, Tables } from "../outcome.ts";
+import { isObject, listRows, type Noise } from "./noise.ts";
+
+export interface Masks {
+  noise: Noise;
+  /** Tables, fields and hosts that are left out altogether. */
+  ignored: readonly string[];
+}
+
+/** A row as it is compared. */
+export interface MaskedRow {
+  text: string;
+  cells: Readonly<Record<string, string>>;
+}
+
+/** A row that one of two outcomes has more often than the other. */
+export interface Difference extends MaskedRow {
+  table: string;
+  source: Table["source"] | "answers";
+  host?: string | undefined;
+  /** True: the run under test has it. False: the reference has it. */
+  isExtra: boolean;
+  /** True: it is extra, and the reference has an equal one. */
+  isRepeat?: boolean | undefined;
+}
+
+/** Foreign keys are followed this far. They may run in a circle. */
+const LINK_DEPTH = 2;
+/** A shorter text may equal a primary key by chance. */
+const SHORTEST_ID = 12;
+
+export const isIgnored = (name: string, { host }: Table, { ignored }: Masks): boolean =>
+  ignored.some((entry) => entry === name || entry.replace(/:\d+$/, "") === host);
+
+/** A value as text, with `*` for noise. @param resolve gives the row for which a noisy value stands */
+export function describeValue(
+  value: unknown,
+  field: string,
+  masks: Masks,
+  resolve?: (id: unknown) => string | undefined,
+): string {
+  if (value === null || value === undefined) return "null";
+  if (Array.isArray(value)) return `[${value.map((item) => describeValue(item, field, masks, resolve)).join(", ")}]`;
+  if (masks.noise.has(field)) return resolve?.(value) ?? "*";
+  if (!isObject(value)) return JSON.stringify(value);
+  const names = Object.keys(value).filter((name) => !masks.ignored.includes(`${field}.${name}`));
+  return `{${names
+    .sort()
+    .map((name) => `${name}: ${describeValue(value[name], `${field}.${name}`, masks, resolve)}`)
+    .join(", ")}}`;
+}
+
+export const joinCells = (cells: MaskedRow["cells"]): string =>
+  Object.entries(cells)
+    .map(([column, text]) => `${column}=${text}`)
+    .join(" ");
+
+/** Masks the rows of one outcome. A foreign key, or a copy of a random primary key, stands for the row that it points to. */
+function makeMasker(tables: Tables, schema: Tables, masks: Masks, mostDepth: number) {
+  const indexes = new Map<string, Map<unknown, Row>>();
+  const findRow = (name: string, column: string, value: unknown) => {
+    if (!indexes.has(`${name}.${column}`)) {
+      const index = new Map(tables[name]?.rows.map((row) => [row[column], row]));
+      // A row from before the run has the same key in each outcome, but only some outcomes list it.
+      for (const row of tables[name]?.before ?? []) index.delete(row[column]);
+      indexes.set(`${name}.${column}`, index);
+    }
+    return indexes.get(`${name}.${column}`)!.get(value);
+  };
+  const mask = (name: string, row: Row, depth = 0): MaskedRow => {
+    const follow = (table: string, column: string | undefined, value: unknown) => {
+      const target = column === undefined || masks.ignored.includes(table) ? undefined : findRow(table, column, value);
+      if (!target || target === row) return undefined;
+      return depth < mostDepth ? `${table}(${mask(table, target, depth + 1).text})` : `${table}(…)`;
+    };
+    const resolve = (id: unknown) => {
+      if (typeof id !== "string" || id.length < SHORTEST_ID) return undefined;
+      return Object.entries(tables).flatMap(([table, { key }]) => follow(table, key, id) ?? [])[0];
+    };
+    const columns = Object.keys(row).filter((column) => !masks.ignored.includes(`${name}.${column}`));
+    const cells = Object.fromEntries(
+      columns.map((column) => {
+        const link = schema[name]!.links?.[column];
+        const linked = link && row[column] !== null ? follow(link.table, link.column, row[column]) : undefined;
+        return [column, linked ?? describeValue(row[column], `${name}.${column}`, masks, resolve)];
+      }),
+    );
+    return { cells, text: joinCells(cells) };
+  };
+  return mask;
+}
+
+/** The rows, calls and reads in which two outcomes differ, as multisets. */
+export function findDifferences(
+  { tables: seen }: Pick<Outcome, "tables">,
+  { tables: reference }: Pick<Outcome, "tables">,
+  masks: Masks,
+): Difference[] {
+  const schema = { ...seen, ...reference };
+  const compared = Object.entries(schema).filter(([name, table]) => !isIgnored(name, table, masks));
+  // A changed row also changes all that point to it. So links are followed only if the rows themselves agree.
+  for (const depth of [0, LINK_DEPTH]) {
+    const [maskOwn, maskOther] = [makeMasker(seen, schema, masks, depth), makeMasker(reference, schema, masks, depth)];
+    const differences = compared.flatMap(([table, { source, host }]): Difference[] => {
+      const rows = listRows(table, seen, reference).map((row) => maskOwn(table, row));
+      const expected = listRows(table, reference, seen).map((row) => maskOther(table, row));
+      const written = new Set(expected.slice(0, reference[table]?.rows.length ?? 0).map(({ text }) => text));
+      const about = { table, source, host };
+      return [
+        ...subtract(expected, rows).map((row) => ({ ...about, ...row, isExtra: false })),
+        ...subtract(rows, expected).map((row) => ({
+          ...about,
+          ...row,
+          isExtra: true,
+          isRepeat: written.has(row.text),
+        })),
+      ];
+    });
+    if (differences.length > 0) return differences;
+  }
+  return [];
+}
+
+export function subtract<Item extends { text: string }>(items: readonly Item[], others: readonly Item[]): Item[] {
+  const left = new Map<string, number>();
+  for (const { text } of others) left.set(text, (left.get(text) ?? 0) + 1);
+  return items.filter(({ text }) => left.set(text, (left.get(text) ?? 0) - 1).get(text)! < 0);
+}

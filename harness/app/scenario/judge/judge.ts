@@ -1,0 +1,120 @@
+// Judges one outcome by its references. It knows no testbed, and starts no run.
+import { type Answer, isServerError, isSuccess, type Outcome } from "../outcome.ts";
+import { type Difference, describeValue, findDifferences, type Masks, subtract } from "./compare.ts";
+import { findClockFields, learnNoise, nameAnswer } from "./noise.ts";
+import type { Order } from "./orders.ts";
+import { findTimeDifferences } from "./times.ts";
+
+/** An order that the trial may equal, with its runs. */
+export interface References {
+  order: Order;
+  outcomes: readonly Outcome[];
+}
+
+export interface Rules {
+  ignored: readonly string[];
+  /** The fields that are noise, whatever these references show. */
+  noise: readonly string[];
+  /** True: an outside service may get the same call again. */
+  allowsRepeats: boolean;
+  /** True: nobody chose these requests, so another status alone is seldom a violation. */
+  isGraded: boolean;
+}
+
+export interface Comparison {
+  order: Order;
+  reference: Outcome;
+  /** Of rows, calls and reads. */
+  data: Difference[];
+  statuses: Difference[];
+}
+
+/**
+ * - `repeated call`: only as the rules allow.
+ * - `only an error`: the data is right, and a graded request got 5xx.
+ * - `wrong answers`: the data is right, but no serial run has these statuses.
+ * - `blocked`: the data is right, but the action no longer works.
+ */
+export type Grade = "held" | "repeated call" | "only an error" | "wrong data" | "wrong answers" | "blocked";
+
+export interface Ruling {
+  grade: Grade;
+  nearest: Comparison;
+  /** The nearest first. */
+  comparisons: Comparison[];
+  masks: Masks;
+}
+
+export const isViolation = ({ grade }: Ruling): boolean =>
+  grade === "wrong data" || grade === "wrong answers" || grade === "blocked";
+
+export function judge(seen: Outcome, references: readonly References[], rules: Rules): Ruling {
+  const learned = learnNoise(references.map(({ outcomes }) => outcomes));
+  const masks = { noise: new Set([...learned, ...findClockFields(seen), ...rules.noise]), ignored: rules.ignored };
+  const comparisons = references
+    .flatMap(({ order, outcomes }) =>
+      outcomes.map((reference): Comparison => {
+        const rows = findDifferences(seen, reference, masks);
+        const data = rows.every(isRepeatedCall)
+          ? [...rows, ...findTimeDifferences(seen, reference, outcomes, masks)]
+          : rows;
+        return { order, reference, data, statuses: compareAnswers(order, reference, describeStatus) };
+      }),
+    )
+    .sort((a, b) => a.data.length - b.data.length || a.statuses.length - b.statuses.length);
+  const rule = (grade: Grade, nearest = comparisons[0]!): Ruling => ({ grade, nearest, comparisons, masks });
+  const excusable = (data: readonly Difference[]) =>
+    rules.allowsRepeats ? data.every(isRepeatedCall) : data.length === 0;
+  const right = comparisons.filter(({ data }) => excusable(data));
+  const [nearest] = right;
+  if (!nearest) return rule("wrong data");
+  if (isBlocked(seen, right)) return rule("blocked", nearest);
+  if (nearest.data.length > 0) return rule("repeated call", nearest);
+  if (rules.isGraded && nearest.order.answers) return rule(gradeAnswers(seen.answers, right));
+  return rule(nearest.statuses.length === 0 ? "held" : "wrong answers");
+}
+
+/** A call with another body is another call, such as a second charge with a higher amount. */
+export const isRepeatedCall = ({ source, isRepeat }: Difference): boolean => source === "calls" && isRepeat === true;
+
+/** True: one more call is refused, though it succeeds after each serial run that has left the same data. */
+const isBlocked = ({ probe }: Outcome, right: readonly Comparison[]): boolean =>
+  probe !== undefined &&
+  !isSuccess(probe.answer) &&
+  right.every(({ reference }) => reference.probe !== undefined && isSuccess(reference.probe.answer));
+
+/** Two successes where a serial run refuses one are how a single-use token is used twice. Two DELETEs that succeed harm nobody. */
+function gradeAnswers(answers: readonly Answer[], right: readonly Comparison[]): Grade {
+  if (right.some(({ order, statuses }) => order.actions.length === answers.length && statuses.length === 0))
+    return "held";
+  if (answers.some((answer) => isServerError(answer) && !answer.isBusy)) return "only an error";
+  const isHarmless = (answer: Answer) => isSuccess(answer) || answer.action.startsWith("DELETE ");
+  const isRefusedSerially = right.every(({ reference }) => !reference.answers.every(isHarmless));
+  return answers.every(isSuccess) && isRefusedSerially ? "wrong answers" : "held";
+}
+
+export const describeStatus = ({ action, status }: Answer): string => `${action} → ${status || "no answer"}`;
+
+/** How the bodies of the answers differ from those of the equal serial runs. Empty if one of them has the same. */
+export function compareBodies({ comparisons, masks }: Ruling): Difference[] {
+  const describe = ({ action, body }: Answer) =>
+    `${action} → ${describeValue(body, `${nameAnswer(action)}.body`, masks)}`;
+  const bodies = comparisons
+    .filter(({ data, statuses }) => data.length + statuses.length === 0)
+    .map(({ order, reference }) => compareAnswers(order, reference, describe));
+  return bodies.find((differences) => differences.length === 0) ?? bodies[0] ?? [];
+}
+
+export function compareAnswers(
+  { answers }: Pick<Order, "answers">,
+  reference: Outcome,
+  describe: (answer: Answer) => string,
+): Difference[] {
+  if (!answers) return [];
+  const list = (given: readonly Answer[], isExtra: boolean) =>
+    given.map(
+      (answer): Difference => ({ table: "answer", source: "answers", text: describe(answer), cells: {}, isExtra }),
+    );
+  const [seen, expected] = [list(answers, true), list(reference.answers, false)];
+  return [...subtract(expected, seen), ...subtract(seen, expected)];
+}

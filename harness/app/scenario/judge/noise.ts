@@ -1,0 +1,83 @@
+// Learns which fields are ids, times and tokens, from references that should be equal.
+import type { Outcome, Row, Tables } from "../outcome.ts";
+
+/** The fields whose values are not compared as they are, as `table.column` or `table.column.field`. Whether they are null still counts. */
+export type Noise = ReadonlySet<string>;
+
+/** A time in whole seconds may lie before the start of its run. */
+export const ROUNDING_MS = 2_000;
+
+export const nameAnswer = (action: string): string => `answer of ${action}`;
+export const isObject = (value: unknown): value is Row => typeof value === "object" && value !== null;
+
+/** @param groups each has runs of the same requests, with other random numbers and another clock */
+export function learnNoise(groups: readonly (readonly Outcome[])[]): Noise {
+  const noise = new Set<string>();
+  for (const [first, ...others] of groups) {
+    if (!first) continue;
+    for (const other of others) for (const field of findUnequalFields(first, other)) noise.add(field);
+    for (const field of findClockFields(first)) noise.add(field);
+    for (const [name, { generated = [], rows }] of Object.entries(first.tables))
+      if (rows.length > 0) for (const column of generated) noise.add(`${name}.${column}`);
+  }
+  return noise;
+}
+
+function findUnequalFields(first: Outcome, second: Outcome): string[] {
+  const [own, other] = [listValues(first, second), listValues(second, first)];
+  const join = (values: unknown[]) => String(values.map((value) => JSON.stringify(value)).sort());
+  return [...new Set([...own.keys(), ...other.keys()])].flatMap((field) => {
+    if (own.has(field) && other.has(field)) return join(own.get(field)!) === join(other.get(field)!) ? [] : [field];
+    // The keys of this object are ids themselves.
+    const parent = field.slice(0, field.lastIndexOf("."));
+    return parent in first.tables || parent in second.tables ? [] : [parent];
+  });
+}
+
+/** The fields with a reading of the run's clock. Two references within one second may agree in them. */
+export function findClockFields(outcome: Outcome): string[] {
+  const { fromMs, untilMs } = outcome.clock;
+  const isReading = (value: unknown) => {
+    const ms = readTimeMs(value);
+    return ms !== undefined && ms >= fromMs - ROUNDING_MS && ms <= untilMs + ROUNDING_MS;
+  };
+  return [...listValues(outcome)].filter(([, values]) => values.some(isReading)).map(([field]) => field);
+}
+
+/**
+ * The rows of one outcome, as far as they can differ from those of another. If a table lists only its changes, a row that only the other
+ * one has changed is still as it was. A row that both have changed adds its old form to both sides, which makes no difference.
+ */
+export const listRows = (name: string, own: Tables, other: Tables): Row[] => [
+  ...(own[name]?.rows ?? []),
+  ...(other[name]?.before ?? []),
+];
+
+/** The values of each field. The items of a list share one field. */
+export function listValues({ tables, answers }: Outcome, other?: Outcome): Map<string, unknown[]> {
+  const values = new Map<string, unknown[]>();
+  const visit = (value: unknown, field: string): void => {
+    if (Array.isArray(value)) for (const item of value) visit(item, field);
+    else if (isObject(value)) for (const [name, inner] of Object.entries(value)) visit(inner, `${field}.${name}`);
+    else if (values.has(field)) values.get(field)!.push(value);
+    else values.set(field, [value]);
+  };
+  for (const name of Object.keys({ ...tables, ...other?.tables }))
+    visit(listRows(name, tables, other?.tables ?? {}), name);
+  for (const { action, body, location } of answers) visit({ body, location }, nameAnswer(action));
+  return values;
+}
+
+const ISO_TIME = /^\d{4}-\d\d-\d\d(?<time>[T ]\d\d:\d\d[\d:.]*(?<zone>Z|[+-]\d\d:\d\d)?)?$/;
+/** Numbers from September 2001 to the year 2096 may be Unix times. */
+const UNIX_SECONDS = { least: 1e9, most: 4e9 };
+
+/** Reads a date, a time, or a Unix time in s or ms. A time without a zone is taken as UTC. */
+export function readTimeMs(value: unknown): number | undefined {
+  if (typeof value === "number") {
+    const seconds = [value, value / 1_000].find((one) => one >= UNIX_SECONDS.least && one <= UNIX_SECONDS.most);
+    return seconds && seconds * 1_000;
+  }
+  const parts = typeof value === "string" ? ISO_TIME.exec(value)?.groups : undefined;
+  return parts && (Date.parse(parts.time && !parts.zone ? `${value}Z` : String(value)) || undefined);
+}

@@ -1,0 +1,64 @@
+import type { Answer, Catalog, Tables } from "../outcome.ts";
+import type { Send } from "./client.ts";
+
+/** How long one action takes when it runs alone. */
+export interface Pace {
+  answerMs: number;
+  /** From its answer to its last write. */
+  backgroundMs: number;
+}
+
+/** What the search has learned, and what it asks of one run. It is plain data. */
+export interface Hints {
+  paces: Readonly<Record<string, Pace>>;
+  /** The kinds of commands that the service sends unasked. */
+  idleKinds: readonly string[];
+  /** The action that is called once more, after the tables were read. */
+  probe?: string | undefined;
+  /** True: a refused probe is repeated until the locks have expired. */
+  outwaitsLocks?: boolean | undefined;
+}
+
+export const NO_HINTS: Hints = { paces: {}, idleKinds: [] };
+
+/**
+ * The time to recover from a fault. A queue gives the job of a dead worker to another within about a minute.
+ * Silence does not end it, because a timer that finishes half-done work may run only once a minute.
+ */
+export const RECOVERY_MS = 78_000;
+export const ANSWER_WITHIN_MS = 60_000;
+
+/** A running service whose commands can be paused: in virtual time, or on real processes. It injects the faults of its schedule itself. */
+export interface ScenarioBed {
+  /** Sends a request to the next process in turn. */
+  send: Send;
+  /** The clock of the commands. */
+  nowMs(): number;
+  /** When the service started, ms since the Unix epoch. */
+  readonly startedAtMs: number;
+  /** Commands are noted, and faults are injected, only during this work. */
+  withFaults(work: () => Promise<void>): Promise<void>;
+  readonly faultWasInjected: boolean;
+  /** Starts `second` when a command of `first` is paused. If none is, `second` runs afterwards. */
+  interleave(first: Contender, second: Contender): Promise<Answer[]>;
+  /** Resolves when the request is answered, or cannot go on. */
+  awaitBlocked(request: Promise<unknown>): Promise<unknown>;
+  /** A reference is serial only if the previous action's background work has ended. This waits for that. */
+  settle(backgroundMs: number): Promise<void>;
+  /** The same before the tables are read. Where waiting is cheap, it also covers work that no reference had. */
+  awaitRest(backgroundMs: number): Promise<void>;
+  /** Gives the service its time to repair what a fault has left. */
+  awaitRecovery(backgroundMs: number): Promise<void>;
+  /** The wait of a client before its next try. */
+  backOff(ms: number): Promise<void>;
+  /** Lets the service run on, to learn what it does unasked or after an answer. */
+  watch(subject: "idle" | "background"): Promise<void>;
+  /** Lets ever more time pass for the locks of the service, and yields how much in all. */
+  outwaitLocks(): AsyncIterable<number>;
+  readTables(): Promise<Tables>;
+  readCatalog(): Promise<Catalog>;
+}
+
+export interface Contender extends Pace {
+  start(): Promise<Answer>;
+}

@@ -1,0 +1,120 @@
+// What a search has tried, and what it could not. A property holds only by this record.
+import { ATOMIC, SERIALIZABLE } from "../../../contracts/app-scenario.ts";
+import { groupBy } from "../../../core/collections.ts";
+import { cut } from "../../../core/secrets.ts";
+import type { Tally } from "../../../simulation/explore/tally.ts";
+import { type Answer, isServerError, isSuccess } from "../outcome.ts";
+import { LONG_PAUSE, qualify } from "../trial.ts";
+import { nameProperty } from "./finding.ts";
+import type { Run } from "./runner.ts";
+import type { Task } from "./schedules.ts";
+import type { Study } from "./study.ts";
+
+/** The pair or the action that a schedule tests. Shards split the search by it. */
+export const nameTarget = ({ trial }: Task): string =>
+  qualify(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
+
+const STATE_OUTSIDE = "So the service keeps state that a reset does not reach, as in memory or on disk.";
+
+export class Coverage {
+  /** For each scenario, the actions that could not be tested, each with its reason. */
+  private readonly reasons = new Map<Study, Map<string, string>>();
+  private readonly planned: Task[] = [];
+  private readonly tried = new Set<Task>();
+  private readonly succeeded = new Set<string>();
+  /** How many pauses and faults were not injected, because their command did not come. */
+  missed = 0;
+
+  plan(tasks: readonly Task[]): void {
+    // These two may find nothing to act on: no call to that host, or no lease.
+    const isNeeded = ({ stage, trial, faults }: Task) =>
+      stage !== "further" && trial.mode !== "refused" && faults[0]?.name !== LONG_PAUSE;
+    this.planned.push(...tasks.filter(isNeeded));
+  }
+
+  /** Returns true if the run has tested its property: its pause or fault came. */
+  noteRun(task: Task, { struck, outcome }: Run): boolean {
+    const { trial, faults } = task;
+    for (const answer of outcome?.answers.filter(isSuccess) ?? [])
+      this.succeeded.add(qualify(trial.scenario, answer.action));
+    const needsStandIn = trial.mode === "refused" || trial.mode.endsWith("-callback");
+    const wasInjected = needsStandIn ? outcome?.hasStandInFault === true : struck.length === faults.length;
+    if (!wasInjected && this.planned.includes(task)) this.missed += 1;
+    if (wasInjected && outcome) this.tried.add(task);
+    return this.tried.has(task);
+  }
+
+  leaveOut(study: Study, action: string, reason: string): void {
+    const reasons = this.reasons.get(study) ?? new Map<string, string>();
+    if (!reasons.has(action)) this.reasons.set(study, reasons.set(action, reason));
+  }
+
+  noteDrift(study: Study, action: string, drift: string): void {
+    this.leaveOut(study, action, `On the same data, it ${drift}. ${STATE_OUTSIDE}`);
+  }
+
+  findReason(study: Study, actions: readonly string[] = study.outline.actions): string | undefined {
+    return actions.map((action) => this.reasons.get(study)?.get(action)).find(Boolean);
+  }
+
+  /** Leaves out what the runs of single actions show to be untestable. */
+  checkProfiles(study: Study): void {
+    const { profiles, outline, idle } = study;
+    const all = [...profiles.values()];
+    const problems = [
+      ...idle.refusals,
+      ...all.flatMap(({ answer }) => (isSuccess(answer) ? [] : describeRefusal(answer))),
+    ];
+    const next = problems.join(" ") || "If the service keeps its state in Redis, read it with observe.";
+    for (const [action, { answer }] of profiles) {
+      const { status } = (!outline.isPairOnly && outline.recorded) || answer;
+      if (answer.status !== status)
+        this.noteDrift(study, action, `got ${status} in the tests, and ${answer.status} later`);
+      if (all.some(({ hasEffect }) => hasEffect)) continue;
+      const reason = outline.recorded
+        ? "It changes only what is not compared, such as Redis, times or tokens."
+        : `No action of the scenario "${outline.name}" changes a row, an outside service or a read, so nothing was tested. ${next}`;
+      this.leaveOut(study, action, reason);
+    }
+  }
+
+  /** An action that is always refused agrees with every reference, and proves nothing. Call this after all pairs have run. */
+  checkAnswers(study: Study): void {
+    for (const [action, { answer, hasEffect }] of study.profiles) {
+      const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
+      if (!works && !this.succeeded.has(qualify(study.outline.name, action)))
+        this.leaveOut(study, action, `It succeeded in no run. ${describeRefusal(answer)}`);
+    }
+  }
+
+  /** Whether each target of a property had a schedule whose pause or fault came. A start at once counts only where no pause exists. */
+  listTried(property: string, isWanted: (task: Task) => boolean = () => true): Record<string, boolean> {
+    const own = this.planned.filter(
+      (task) =>
+        nameProperty(task.trial) === property && isWanted(task) && !this.findReason(task.study, task.trial.actions),
+    );
+    const entries = [...groupBy(own, nameTarget)].map(([name, tasks]) => {
+      const pauses = tasks.filter(({ faults }) => faults.length > 0 && property === SERIALIZABLE);
+      return [name, (pauses.length > 0 ? pauses : tasks).some((task) => this.tried.has(task))];
+    });
+    return Object.fromEntries(entries);
+  }
+
+  /** @param isCutShort true: the user has limited the schedules, so each action must have been tried, but not each pair */
+  addEvidence(tally: Tally, isCutShort: boolean): void {
+    const pairs = this.listTried(
+      SERIALIZABLE,
+      (task) => !isCutShort || task.stage === "itself" || this.tried.has(task),
+    );
+    const actions = this.listTried(ATOMIC);
+    if (Object.keys(pairs).length > 0)
+      tally.addSupport(SERIALIZABLE, { claim: "scenario: serializable", evidence: { pairs } });
+    if (Object.keys(actions).length > 0) tally.addSupport(ATOMIC, { claim: "scenario: atomic", evidence: { actions } });
+    for (const [{ outline }, reasons] of this.reasons)
+      for (const [reason, same] of outline.recorded ? [] : groupBy([...reasons], ([, text]) => text))
+        tally.doubt(qualify(outline.name, same.map(([action]) => action).join(", ")), reason);
+  }
+}
+
+export const describeRefusal = ({ action, status, body }: Answer): string =>
+  `Even alone, ${action} → ${status || "no answer"}: ${cut(JSON.stringify(body), 200)}`;

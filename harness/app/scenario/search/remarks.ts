@@ -1,0 +1,82 @@
+// What a search says beside its verdict.
+import { ATOMIC } from "../../../contracts/app-scenario.ts";
+import { blankSecretsIn } from "../../../core/secrets.ts";
+import type { Remarks } from "../../../simulation/scene/observed.ts";
+import { describeDifferences, describeOrder } from "../judge/harm.ts";
+import { compareBodies } from "../judge/judge.ts";
+import { findClockFields } from "../judge/noise.ts";
+import { describeLength } from "../judge/times.ts";
+import { isSuccess } from "../outcome.ts";
+import { isRetried } from "../trial.ts";
+import { describeRefusal } from "./coverage.ts";
+import type { Examined } from "./examine.ts";
+import type { Study } from "./study.ts";
+
+export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run, ruling }: Examined): Remarks {
+  const remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
+  if (!ruling) return remarks;
+  const { grade, nearest, masks } = ruling;
+  const { answers, probe } = run.outcome!;
+  const played = trial.actions.toSorted().join(" and ");
+  const noteLimit = (text: string) =>
+    remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.` });
+  // The list has only guesses. A generated column and a reading of the clock are none.
+  const generated = Object.entries(idle.catalog.tables).flatMap(([name, table]) =>
+    (table.generated ?? []).map((column) => `${name}.${column}`),
+  );
+  const obvious = new Set([
+    ...generated,
+    ...[run.outcome!, ...ruling.comparisons.map(({ reference }) => reference)].flatMap(findClockFields),
+  ]);
+  remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
+  if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
+  if (grade !== "held") return blankSecretsIn(remarks);
+  if (probe && probe.waitedMs > 0)
+    noteLimit(`is refused until its lock expires. It worked again ${describeLength(probe.waitedMs)} later`);
+  const equal = ruling.comparisons.filter(({ data }) => data.length === 0);
+  const seeming = answers.filter(isSuccess);
+  if (isRetried(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
+    remarks.warnings[`${outline.name} ${played} failed`] =
+      `After a fault, ${played} got ${seeming[0]!.status} and had no effect. That was taken for an error, because its body or Location differs from that of a success.`;
+  const bodies = outline.recorded ? [] : compareBodies(ruling);
+  if (bodies.length > 0)
+    remarks.warnings[`${outline.name} ${played}`] =
+      `${played} overlapped, and left the right state. But their answers differ from those of ${describeOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`;
+  return blankSecretsIn(remarks);
+}
+
+export function warnOfScenario(study: Study): string[] {
+  const { idle, profiles, outline } = study;
+  const refused = outline.recorded ? [] : [...profiles.values()].filter(({ answer }) => !isSuccess(answer));
+  return [
+    ...idle.refusals,
+    ...refused.map(({ answer }) => describeRefusal(answer)),
+    ...outline.ignore
+      .filter((entry) => !matchesAnything(entry, study))
+      .map((entry) => `ignore has "${entry}", which is no table, column or host of this run. Check its spelling.`),
+  ];
+}
+
+function matchesAnything(entry: string, { idle, outline, seenNames }: Study): boolean {
+  const { tables } = idle.catalog;
+  const fields = [
+    ...Object.entries(tables).flatMap(([name, { columns }]) => columns.map((column) => `${name}.${column}`)),
+    ...[...seenNames].filter((name) => !Object.hasOwn(tables, name)),
+  ];
+  return (
+    Object.hasOwn(tables, entry) ||
+    outline.hosts.some((host) => host === entry || host.startsWith(`${entry}:`)) ||
+    fields.some((field) => `${entry}.`.startsWith(`${field}.`))
+  );
+}
+
+/** What the judge has left out of its comparisons. */
+export function listUncompared(studies: readonly Study[], masked: ReadonlySet<string>): string[] {
+  const unasked = new Set(studies.flatMap(({ idle: { habits } }) => [...habits.calls, ...habits.tables]));
+  return [
+    "the values of generated ids and past times",
+    ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
+    ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),
+    ...(studies.some(({ outline }) => outline.hosts.length > 0) ? ["reports to Sentry and OpenTelemetry"] : []),
+  ];
+}

@@ -1,0 +1,173 @@
+// What the search learns of one scenario from runs without faults: what the service does unasked, what each action sends, and the references.
+import { remembered } from "../../../core/remembered.ts";
+import type { SeenCommand } from "../../../simulation/search/strategy.ts";
+import { findDifferences } from "../judge/compare.ts";
+import { findDrift } from "../judge/drift.ts";
+import { dropIdleCalls, type Habits, learnHabits } from "../judge/idle.ts";
+import type { Rules } from "../judge/judge.ts";
+import { learnNoise } from "../judge/noise.ts";
+import type { Order } from "../judge/orders.ts";
+import { findTimeDifferences } from "../judge/times.ts";
+import type { Answer, IdleFacts, Outcome } from "../outcome.ts";
+import { type Hints, NO_HINTS, type Pace } from "../play/bed.ts";
+import type { Mode, Outline, Schedule } from "../trial.ts";
+import { type Access, joinAccesses, nameTable, readAccess } from "./access.ts";
+import type { PlayOptions, Run, ScenarioRunner } from "./runner.ts";
+
+export interface Command extends SeenCommand, Access {
+  /** True: it comes after the action's last write, as a poll does. */
+  isAfterWork: boolean;
+}
+
+/** One action, as it runs alone. */
+export interface Profile {
+  answer: Answer;
+  pace: Pace;
+  commands: Command[];
+  access: Access;
+  shortestTtlMs: number;
+  /** As subjects of an access. A table in which only noise changes is not among them. */
+  changedTables: string[];
+  hasEffect: boolean;
+  hasCallback: boolean;
+}
+
+export interface Idle extends Pick<IdleFacts, "refusals" | "catalog"> {
+  kinds: string[];
+  habits: Habits;
+}
+
+/** A run without faults has ended early, so nothing can be compared with it. */
+export class EndedEarly extends Error {
+  readonly run: Run;
+  /** Plays it again, for a report. */
+  readonly show: () => Promise<Run>;
+
+  constructor(run: Run, show: () => Promise<Run>) {
+    super(run.gap ?? run.violation?.message);
+    this.run = run;
+    this.show = show;
+  }
+}
+
+async function requireOutcome(play: (options?: PlayOptions) => Promise<Run>): Promise<Run & { outcome: Outcome }> {
+  const run = await play();
+  if (!run.outcome) throw new EndedEarly(run, () => play({ isShown: true }));
+  return { ...run, outcome: run.outcome };
+}
+
+/** Equal runs have left different results. */
+export class Drifted extends Error {}
+
+/** Warm processes are watched a second time if an action seems to work on for this long, because a rare poll looks the same. */
+const DOUBTFUL_BACKGROUND_MS = 100;
+
+export async function learnIdle(runner: ScenarioRunner, scenario: string): Promise<Idle> {
+  const schedule: Schedule = { trial: { scenario, mode: "idle", actions: [] }, faults: [] };
+  const run = await requireOutcome((options) => runner.play(schedule, NO_HINTS, options));
+  const { halfMs, refusals, catalog } = run.outcome.idle!;
+  const listKinds = (isLate: boolean) =>
+    new Set(run.commands.filter(({ atMs = 0 }) => atMs > halfMs === isLate).map(({ kind }) => kind));
+  const late = listKinds(true);
+  const kinds = [...listKinds(false)].filter((kind) => late.has(kind));
+  return { kinds, habits: learnHabits(run.outcome), refusals, catalog };
+}
+
+export class Study {
+  readonly runner: ScenarioRunner;
+  readonly outline: Outline;
+  readonly idle: Idle;
+  readonly profiles = new Map<string, Profile>();
+  readonly rules: Pick<Rules, "ignored" | "noise">;
+  /** The names of the tables, calls and reads that any run had. */
+  readonly seenNames = new Set<string>();
+  private readonly paces: Record<string, Pace> = {};
+  private readonly references = new Map<string, Outcome[]>();
+
+  constructor(runner: ScenarioRunner, outline: Outline, idle: Idle) {
+    this.runner = runner;
+    this.outline = outline;
+    this.idle = idle;
+    this.rules = { ignored: [...outline.ignore, ...idle.habits.tables], noise: idle.habits.fields };
+  }
+
+  async play(schedule: Schedule, hints?: Partial<Hints>, options?: PlayOptions): Promise<Run> {
+    const { paces, idle } = this;
+    const run = await this.runner.play(schedule, { paces, idleKinds: idle.kinds, ...hints }, options);
+    for (const name of Object.keys(run.outcome?.tables ?? {})) this.seenNames.add(name);
+    return { ...run, outcome: run.outcome && dropIdleCalls(run.outcome, idle.habits) };
+  }
+
+  /** @throws EndedEarly */
+  private async playCalmly(mode: Mode, actions: readonly string[], variant?: number, probe?: string) {
+    const trial = { scenario: this.outline.name, mode, actions };
+    return await requireOutcome((options) => this.play({ trial, faults: [], variant }, { probe }, options));
+  }
+
+  /** @throws EndedEarly, Drifted */
+  async learnAction(action: string): Promise<Profile> {
+    const { warm } = this.runner;
+    let watched = await this.watch(action);
+    if (warm && watched.pace.backgroundMs > DOUBTFUL_BACKGROUND_MS) {
+      const again = await this.watch(action);
+      if (again.pace.backgroundMs < watched.pace.backgroundMs / 2) watched = again;
+    }
+    this.paces[action] = watched.pace;
+    // On warm processes, each must get the action twice, or what it remembers would not show.
+    const alone = await this.findReferences({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
+    const drift = warm && findDrift([watched.outcome, ...alone], this.rules);
+    if (drift) throw new Drifted(drift);
+    const none = await this.findReferences({ mode: "serial", actions: [] }, 2);
+    const masks = { ...this.rules, noise: new Set([...learnNoise([alone, none]), ...this.rules.noise]) };
+    const changes = findDifferences(alone[0]!, none[0]!, masks);
+    // A cascade or a trigger writes tables that no statement names.
+    const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => nameTable(table));
+    const own = watched.commands.filter(({ isAfterWork }) => !isAfterWork);
+    const profile = {
+      ...watched,
+      answer: alone[0]!.answers[0]!,
+      access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
+      changedTables: writes,
+      hasEffect: changes.length > 0 || findTimeDifferences(alone[0]!, none[0]!, none, masks).length > 0,
+    };
+    this.profiles.set(action, profile);
+    return profile;
+  }
+
+  private async watch(action: string) {
+    const { outcome, commands: seen, times } = await this.playCalmly("watched", [action]);
+    const { sentMs, answeredMs, hasCallback } = outcome.watched!;
+    const sent = seen.map((command) => ({ ...command, ...readAccess(command, this.idle.catalog) }));
+    const lastWrite = sent.findLast(({ isWrite, kind }) => isWrite && !this.idle.kinds.includes(kind));
+    const endMs = Math.max(answeredMs, lastWrite?.atMs ?? 0);
+    return {
+      outcome,
+      hasCallback,
+      pace: { answerMs: answeredMs - sentMs, backgroundMs: endMs - answeredMs },
+      commands: sent.map((command): Command => ({ ...command, isAfterWork: command.atMs! > endMs })),
+      shortestTtlMs: Math.min(...(times?.ttlsMs ?? [])),
+    };
+  }
+
+  /**
+   * At least so many runs of an order. With "one more", a new run comes beside the first ones.
+   * @param probe the action that each run calls once more at its end
+   * @throws EndedEarly, Drifted
+   */
+  async findReferences({ mode, actions }: Order, count: number | "one more", probe?: string): Promise<Outcome[]> {
+    const { warm } = this.runner;
+    await warm?.prepare(this.outline.name);
+    const key = JSON.stringify([warm?.generation, mode, actions, probe]);
+    const known = remembered(this.references, key, (): Outcome[] => []);
+    const wanted = count === "one more" ? Math.max(2, known.length + 1) : count;
+    if (known.length >= wanted) return known;
+    while (known.length < wanted) known.push((await this.playCalmly(mode, actions, known.length, probe)).outcome);
+    if (known.length > MOST_REFERENCES) known.splice(1, 1);
+    const drift = warm && findDrift(known, this.rules);
+    if (!drift) return known;
+    this.references.delete(key);
+    throw new Drifted(drift);
+  }
+}
+
+const MOST_REFERENCES = 4;

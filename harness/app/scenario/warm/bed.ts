@@ -1,0 +1,227 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Answer, Catalog, Tables } from "../outcome.ts";
+import { type Contender, RECOVERY_MS, type ScenarioBed } from "../play/bed.ts";
+import type { Send } from "../play/client.ts";
+import { mayTakeLease } from "../search/schedules.ts";
+import { LONG_PAUSE } from "../trial.ts";
+import type { Checkpoint, WarmData } from "./data.ts";
+import type { Processes } from "./processes.ts";
+import type { Pause, WarmCommand, WarmTraffic } from "./traffic.ts";
+
+export interface BedParts {
+  processes: Processes;
+  traffic: WarmTraffic;
+  data: WarmData;
+  signal: AbortSignal;
+  /** How long an action is watched for background work. */
+  watchMs: number;
+  recoverWithinMs: number | undefined;
+}
+
+const IDLE_HALF_MS = 1_100;
+/** A request that rests this much longer than it takes alone waits for a lock within its process, or blocks in Redis. */
+const INNER_LOCK_MS = 250;
+/** A service that never stops sending is read after this time. */
+const LONGEST_SETTLE_MS = 12_000;
+/** A client of Redis may send a command again when it has reconnected, which it does after a delay of its own. */
+const RECONNECT_MS = 500;
+const LOOK_FOR_REPAIR_MS = 1_000;
+
+/** The user's service on real processes, which outlive a schedule. */
+export class WarmBed implements ScenarioBed {
+  readonly startedAtMs = Date.now();
+  /** With it, requests go to this proxy, which chooses the process. */
+  frontUrl: string | undefined;
+  /** What the rival has sent during the first pause. */
+  duringPause: WarmCommand[] | undefined;
+  private readonly parts: BedParts;
+  private checkpoint: Checkpoint | undefined;
+  private isRepaired: (() => Promise<boolean>) | undefined;
+  private redisConnections = 0;
+
+  constructor(parts: BedParts) {
+    this.parts = parts;
+  }
+
+  /** @param isRepaired with it, the service gets its whole time to recover, until this is true */
+  async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<void> {
+    const { processes, data, traffic } = this.parts;
+    await processes.awaitAllUp();
+    await data.restore(checkpoint);
+    this.checkpoint = checkpoint;
+    this.isRepaired = isRepaired;
+    this.duringPause = undefined;
+    this.redisConnections = traffic.redisConnections;
+  }
+
+  readonly send: Send = (path, init) => {
+    // A kept connection could break by a kill before this request.
+    const headers = new Headers(init.headers);
+    if (!headers.has("connection")) headers.set("connection", "close");
+    return fetch((this.frontUrl ?? this.nameNextServer()) + path, { ...init, headers });
+  };
+
+  private nameNextServer(): string {
+    const { host = "", port } = this.parts.processes.nextServer();
+    return `http://${host.includes(":") ? `[${host}]` : host}:${port}`;
+  }
+
+  nowMs(): number {
+    return this.parts.traffic.nowMs();
+  }
+
+  async withFaults(work: () => Promise<void>): Promise<void> {
+    const { traffic } = this.parts;
+    traffic.isOpen = true;
+    await work().finally(() => (traffic.isOpen = false));
+  }
+
+  get faultWasInjected(): boolean {
+    return this.parts.traffic.log.struck.length > 0;
+  }
+
+  async interleave(first: Contender, second: Contender): Promise<Answer[]> {
+    const { traffic, processes } = this.parts;
+    const { pauses, commands } = traffic.log;
+    const nextPause = () => new Promise<void>((resolve) => (traffic.onPause = resolve));
+    const useLane = (lane?: string) => (traffic.lane = processes.members.length === 1 ? lane : undefined);
+    const answers: Promise<Answer>[] = [];
+    const run = async ({ start, backgroundMs }: Contender) => {
+      answers.push(start());
+      await answers.at(-1)!.catch(() => {});
+      if (backgroundMs > 0) await this.settle(backgroundMs).catch(() => {});
+    };
+    await this.withFaults(async () => {
+      useLane("request 1");
+      const firstRun = run(first);
+      await Promise.race([firstRun, nextPause()]);
+      const pause = pauses.shift();
+      if (!pause) return;
+      if (pause.fault.name === LONG_PAUSE) await this.expireLeases(pause);
+      const sentBefore = commands.length;
+      useLane("request 2");
+      const isOutOfTheWay = await this.awaitBlocked(Promise.race([run(second), nextPause()]), second);
+      this.duringPause = commands.slice(sentBefore);
+      traffic.endFaults();
+      useLane(isOutOfTheWay ? "request 1" : undefined);
+      pause.release();
+      if (pauses.length > 0) useLane((await this.awaitBlocked(firstRun, first)) ? "request 2" : undefined);
+      pauses.shift()?.release();
+      await Promise.all(answers);
+    });
+    if (answers.length === 1) answers.push(second.start());
+    return await Promise.all(answers);
+  }
+
+  /** The pause counts as long as the leases had left. Without a lease, it has not happened. */
+  private async expireLeases({ fault }: Pause): Promise<void> {
+    const { commands, struck } = this.parts.traffic.log;
+    const words = new Set(commands.filter(mayTakeLease).flatMap((command) => command.words!));
+    fault.ms = await this.parts.data.expire(this.checkpoint!, (key) => words.has(key));
+    if (fault.ms === 0) struck.pop();
+  }
+
+  /** Resolves with true if the request has ended, and with false if it waits for another. */
+  async awaitBlocked(
+    request: Promise<unknown>,
+    { answerMs, backgroundMs } = { answerMs: 0, backgroundMs: 0 },
+  ): Promise<boolean> {
+    const { traffic, processes, data } = this.parts;
+    const ended = request.then(() => true);
+    const startMs = this.nowMs();
+    let [restedMs, kinds] = [0, traffic.log.counts.size];
+    while (restedMs < INNER_LOCK_MS + 2 * (answerMs + backgroundMs)) {
+      const { packets } = traffic;
+      const lookAfterMs = Math.min(25, 3 + (this.nowMs() - startMs) / 10);
+      if (await Promise.race([ended, this.sleep(lookAfterMs)])) return true;
+      if (traffic.isPolling(startMs)) return false;
+      // A poll that is not recognised sends nothing new, so it counts as a rest.
+      if (kinds < traffic.log.counts.size) [restedMs, kinds] = [0, traffic.log.counts.size];
+      if (
+        traffic.isWaiting("postgres") &&
+        (traffic.packets === packets || lookAfterMs > 10) &&
+        (await data.hasLockWaiter())
+      )
+        return false;
+      if (lookAfterMs > 10 && (await processes.rests())) restedMs += lookAfterMs;
+    }
+    return false;
+  }
+
+  /** A rest shows that all work has ended but that of timers. Those get as long as they took in the watched run. */
+  async settle(backgroundMs: number): Promise<void> {
+    const { traffic, processes } = this.parts;
+    const endMs = performance.now() + LONGEST_SETTLE_MS + 2 * backgroundMs;
+    await processes.awaitRest();
+    for (let work = -1; backgroundMs > 0 && work < traffic.work && performance.now() < endMs; ) {
+      work = traffic.work;
+      await this.sleep(1.2 * backgroundMs + 5);
+      await processes.awaitRest();
+    }
+  }
+
+  awaitRest(backgroundMs: number): Promise<void> {
+    return this.settle(backgroundMs);
+  }
+
+  async awaitRecovery(backgroundMs: number): Promise<void> {
+    await this.awaitReconnect();
+    await this.settle(backgroundMs);
+    const endMs = performance.now() + (this.parts.recoverWithinMs ?? RECOVERY_MS);
+    while (this.isRepaired && performance.now() < endMs && !(await this.isRepaired())) {
+      await this.sleep(LOOK_FOR_REPAIR_MS);
+      await this.settle(0);
+    }
+  }
+
+  /** A client tries again as soon as the service is back, because a real wait in each schedule would take hours. */
+  async backOff(): Promise<void> {
+    await this.awaitReconnect();
+  }
+
+  private async awaitReconnect(): Promise<void> {
+    const { traffic, processes } = this.parts;
+    await processes.awaitRest();
+    await processes.awaitAllUp();
+    for (
+      let restedMs = 0;
+      restedMs < RECONNECT_MS && traffic.redisConnections < this.redisConnections;
+      restedMs += 10
+    ) {
+      await this.sleep(10);
+      await processes.awaitRest();
+    }
+    this.redisConnections = traffic.redisConnections;
+  }
+
+  async watch(subject: "idle" | "background"): Promise<void> {
+    await this.parts.processes.awaitRest();
+    await this.sleep(subject === "idle" ? IDLE_HALF_MS : this.parts.watchMs);
+    await this.parts.processes.awaitRest();
+  }
+
+  /** Leases in Redis expire with no real wait. Any other lock gets the time to recover, in the run that has it. */
+  async *outwaitLocks(): AsyncIterable<number> {
+    const leftMs = await this.parts.data.expire(this.checkpoint!, () => true);
+    if (leftMs > 0) yield leftMs;
+    const limitMs = this.isRepaired ? (this.parts.recoverWithinMs ?? RECOVERY_MS) : 0;
+    for (let waitedMs = 0; waitedMs < limitMs; ) {
+      const stepMs = Math.min(limitMs - waitedMs, Math.max(LOOK_FOR_REPAIR_MS, waitedMs));
+      await this.sleep(stepMs);
+      waitedMs += stepMs;
+      yield waitedMs;
+    }
+  }
+
+  readTables(): Promise<Tables> {
+    return this.parts.data.readChanges();
+  }
+
+  readCatalog(): Promise<Catalog> {
+    return this.parts.data.readCatalog();
+  }
+
+  private sleep(ms: number): Promise<void> {
+    return sleep(ms, undefined, { signal: this.parts.signal });
+  }
+}

@@ -1,0 +1,44 @@
+// By default, Node's clients do not read the proxy variables. So their sockets are led to the stand-ins.
+import dns from "node:dns";
+import { syncBuiltinESMExports } from "node:module";
+import net from "node:net";
+import { TLSSocket } from "node:tls";
+import type { Redirect } from "./settings.ts";
+
+type Callback = (error: null, ...results: unknown[]) => void;
+
+export function redirectHosts(redirects: readonly Redirect[]): void {
+  // Some clients, such as nodemailer, look a name up themselves. Each host gets a loopback address, by which it is known again.
+  const hosts = redirects.map(({ place }) => place.split(":", 1)[0]!);
+  const addresses = new Map(hosts.map((host, index) => [host, `127.77.${index >> 7}.${1 + (index & 127)}`]));
+  const answer = (owner: object, name: string, results: (address: string, options: unknown) => unknown[]) => {
+    const apply = (original: () => unknown, self: unknown, args: unknown[]) => {
+      const address = addresses.get(String(args[0]));
+      if (!address) return Reflect.apply(original, self, args);
+      process.nextTick(args.at(-1) as Callback, null, ...results(address, args[1]));
+    };
+    Reflect.set(owner, name, new Proxy(Reflect.get(owner, name), { apply }));
+  };
+  answer(dns, "lookup", (address, options) => (Object(options).all ? [[{ address, family: 4 }]] : [address, 4]));
+  for (const owner of [dns, dns.Resolver.prototype]) {
+    answer(owner, "resolve4", (address) => [[address]]);
+    answer(owner, "resolve6", () => [[]]);
+  }
+  syncBuiltinESMExports();
+
+  const { connect } = net.Socket.prototype;
+  net.Socket.prototype.connect = function (this: net.Socket, ...given: unknown[]) {
+    const args = given.flat();
+    const options = Object(typeof args[0] === "object" ? args[0] : { port: args[0], host: args[1] });
+    const host = hosts.find((name) => name === options.host || addresses.get(name) === options.host);
+    const [redirect] = [`${host}:${options.port}`, host].flatMap((name) =>
+      redirects.filter(({ place }) => place === name),
+    );
+    if (!redirect) return Reflect.apply(connect, this, given);
+    const port = this instanceof TLSSocket ? redirect.tlsPort : redirect.plainPort;
+    return Reflect.apply(connect, this, [
+      { ...options, host: "127.0.0.1", port },
+      args.find((arg) => typeof arg === "function"),
+    ]);
+  };
+}

@@ -1,0 +1,43 @@
+// Copies all keys of a private server, and brings them back.
+import type { Redis } from "ioredis";
+
+interface KeyCopy {
+  db: number;
+  key: Buffer;
+  /** Negative: it has none. */
+  ttlMs: number;
+  dump: Buffer;
+}
+
+/** By the database and the name. */
+export type KeyCopies = ReadonlyMap<string, KeyCopy>;
+
+const COPY_KEYS = `local all = {}
+for db = 0, 15 do
+  redis.call("SELECT", db)
+  for _, key in ipairs(redis.call("KEYS", "*")) do all[#all + 1] = { db, key, redis.call("PTTL", key), redis.call("DUMP", key) } end
+end
+return all`;
+
+export async function listKeyCopies(redis: Redis): Promise<KeyCopies> {
+  const rows = (await redis.callBuffer("EVAL", COPY_KEYS, 0)) as [number, Buffer, number, Buffer][];
+  return new Map(rows.map(([db, key, ttlMs, dump]) => [`${db} ${key.toString("latin1")}`, { db, key, ttlMs, dump }]));
+}
+
+/**
+ * Only the keys that differ are written, so that a client which blocks on another key is not disturbed.
+ * @param elapsedMs this much of each TTL has passed
+ */
+export async function restoreChangedKeys(redis: Redis, copies: KeyCopies, elapsedMs = 0): Promise<void> {
+  const now = await listKeyCopies(redis);
+  if (now.size + copies.size === 0) return;
+  const transaction = redis.multi();
+  for (const [id, { db, key }] of now) if (!copies.has(id)) transaction.select(db).del(key);
+  for (const [id, { db, key, ttlMs, dump }] of copies) {
+    const present = now.get(id);
+    if (!present?.dump.equals(dump) || (ttlMs < 0 && present.ttlMs >= 0))
+      transaction.select(db).restore(key, 0, dump, "REPLACE");
+    if (ttlMs >= 0) transaction.select(db).pexpire(key, Math.round(ttlMs - elapsedMs));
+  }
+  await transaction.select(0).exec();
+}

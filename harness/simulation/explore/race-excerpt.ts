@@ -1,0 +1,45 @@
+// The excerpt of a scenario's finding: the reads and writes of what was harmed. Lines of a log would push them out.
+import { withoutIds } from "../../core/words.ts";
+import type { Violation } from "../scene/properties.ts";
+import type { RecordedEntry } from "../scene/timeline.ts";
+import { TEST } from "../scene/traffic.ts";
+
+const MOST_ROWS = 14;
+const ENDS_TRANSACTION = /^(COMMIT|ROLLBACK|EXEC)\b/;
+const ERROR_OF_POSTGRES = /^\d[\dA-Z]{4} /;
+
+export function chooseRaceEntries(
+  entries: readonly RecordedEntry[],
+  { harmed, written }: NonNullable<Violation["subjects"]>,
+): Set<RecordedEntry> {
+  // An empty name stands for any table or key.
+  const isAbout = ({ touches = [] }: RecordedEntry, names: readonly string[]) =>
+    touches.some((touched) =>
+      ["", touched, touched.split(".").at(-1)!, withoutIds(touched)].some((name) => names.includes(name)),
+    );
+  const rank = (entry: RecordedEntry): number | undefined => {
+    const { kind, process, text, fault, reply = "" } = entry;
+    if (kind === "fault" || kind === "life" || fault !== undefined || ERROR_OF_POSTGRES.test(reply)) return 0;
+    if (kind !== "command" || process === TEST) return undefined;
+    if (isAbout(entry, harmed)) return 1;
+    if (isAbout(entry, written)) return 2;
+    return ENDS_TRANSACTION.test(text) ? 3 : undefined;
+  };
+  const faultAt = entries.findIndex(({ kind, fault }) => kind === "fault" || fault !== undefined);
+  // Of a read that a process repeats, the one nearest to the fault says the most.
+  const seen = new Set<string>();
+  const ranked = entries
+    .map((entry, index) => ({ entry, rank: rank(entry), distance: Math.abs(index - faultAt) }))
+    .filter((item) => item.rank !== undefined)
+    .sort((a, b) => a.distance - b.distance)
+    .map(({ entry, rank: own }) => {
+      const name = `${entry.process} ${entry.text} ${entry.reply}`;
+      const isRepeatedRead = seen.has(name) && /^(SELECT|H?GET|EVAL)/.test(entry.text);
+      seen.add(name);
+      return { entry, rank: own! + (isRepeatedRead ? 3 : 0) };
+    })
+    .sort((a, b) => a.rank - b.rank);
+  const chosen =
+    ranked.length > 0 ? ranked.map(({ entry }) => entry) : entries.filter(({ kind }) => kind === "command");
+  return new Set(chosen.slice(0, MOST_ROWS));
+}

@@ -1,0 +1,67 @@
+import { beforeAll, expect, test } from "vitest";
+import { createClient } from "../../../../harness/app/scenario/play/client.ts";
+import { findBookkeeping, readFootprint } from "../../../../harness/app/scenario/recorded/changes.ts";
+import { nameOperation, nameRoute } from "../../../../harness/app/scenario/recorded/route.ts";
+import { conflict, readAccess } from "../../../../harness/app/scenario/search/access.ts";
+import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
+
+beforeAll(loadSqlParser);
+
+test("a client keeps its cookies by their path until they expire, beside those that it was given", async () => {
+  const given = [
+    ["a=1; Path=/; Secure; Domain=shop.example", "a=2; Path=/admin", "b=2"],
+    ["b=; Max-Age=0", "a=; Path=/old; Max-Age=0"],
+    [],
+    [],
+  ];
+  const sent = [];
+  const send = async (_, { headers }) => {
+    sent.push(headers.get("cookie"));
+    return new Response(null, { headers: given.shift().map((cookie) => ["set-cookie", cookie]) });
+  };
+  const client = createClient(send, { headers: { cookie: "l=en" } });
+  for (const path of ["/1", "/2", "/3", "/admin"]) await client(path);
+  expect(sent).toEqual(["l=en", "l=en; a=1; b=2", "l=en; a=1", "l=en; a=2; a=1"]);
+});
+
+test.each([
+  ["update a set n = 1", 'select from b join public."a" on true', true],
+  ["with gone as (delete from a returning *) select 1", "select from a", true],
+  ["update a set n = 1", "update b set n = 1", false],
+  ["select from a", "select from a", false],
+  ["insert into child values (1)", "delete from a", true],
+  ["insert into triggered values (1)", "select from a", true],
+  ["select from a_view", "update a set n = 1", true],
+  ["select own_function()", "select from a", true],
+  ["select now()", "update a set n = 1", false],
+  ["call anything()", "select from a", true],
+  [["SET", "cart:1", "x"], ["GET", "cart:2"], true],
+  [["SET", "cart:1", "x"], ["GET", "user:1"], false],
+  [["EVALSHA", "f00", "0"], ["GET", "user:1"], true],
+  [["EVALSHA", "f00", "0"], "select from a", false],
+])("%j and %j may race: %s", (first, second, mayRace) => {
+  const catalog = {
+    tables: { child: { links: { a_id: { table: "a" } } } },
+    opaque: ["triggered", "a_view", "own_function"],
+  };
+  const [one, other] = [first, second].map((sent) =>
+    readAccess(Array.isArray(sent) ? { words: sent } : { sql: sent }, catalog),
+  );
+  expect([conflict(one, other), conflict(other, one)]).toEqual([mayRace, mayRace]);
+});
+
+test("a route has no ids and no values, and GraphQL has one for each operation", () => {
+  expect(nameRoute("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
+    "PUT /api/v1/posts/{}/likes/{}",
+  );
+  expect(nameOperation(Buffer.from(JSON.stringify({ query: "mutation M($id: ID) { x: like(id: $id) { id } }" })))).toBe(
+    "like",
+  );
+});
+
+test("a time of last use is no change, and what one reading route alone writes is no bookkeeping", () => {
+  const changes = { tokens: { key: "id", before: [{ id: 1, at: "2026-01-01" }], rows: [{ id: 1, at: "2026-01-02" }] } };
+  expect(readFootprint(changes, Date.parse("2026-01-03"))).toEqual({ fields: [], rows: [] });
+  expect(readFootprint(changes, Date.parse("2026-01-01"))).toEqual({ fields: ["tokens.at"], rows: ["tokens 1"] });
+  expect(findBookkeeping([["log", "links.used"], ["log"]])).toEqual(["log"]);
+});
