@@ -1,0 +1,111 @@
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test, vi } from "vitest";
+import { FIXED, makeService, NO_FAULTS } from "../fixtures/scenario/project.ts";
+
+test("a lease that expires under its paused holder is a limit, unless the user names that fault", async () => {
+  const { play } = makeService();
+  const { exitCode, limits } = await play("locked", ...FIXED, "--skip-faults", "reset", "--skip-faults", "worker-kill");
+  expect([exitCode, limits[0].message]).toEqual([0, expect.stringContaining("if a lease expires")]);
+  expect((await play("locked", ...FIXED, "--only-faults", "worker-stop")).exitCode).toBe(1);
+});
+
+test("a lock within the process holds for one process, and not for two", async () => {
+  const { play } = makeService();
+  expect((await play("inLine", ...NO_FAULTS, "--workers", "1")).exitCode).toBe(0);
+  expect((await play("inLine", ...NO_FAULTS)).exitCode).toBe(1);
+});
+
+test("an action with state in memory is not tested, by name", async () => {
+  const { exitCode, properties } = await makeService().play("remembered", ...FIXED, ...NO_FAULTS);
+  expect(properties.filter(({ state }) => state !== "held")).toMatchObject([
+    { name: "remembered", message: expect.stringContaining("a reset does not reach") },
+  ]);
+  expect(exitCode).toBe(2);
+});
+
+test("a service with the addresses of a laptop is tested, and SIGTERM loses no finding and leaves no process", async () => {
+  const laptop =
+    "echo $$ > pid; DATABASE_URL=postgres://shop@localhost/shop REDIS_URL=redis://localhost exec node server.mjs";
+  const { start, cwd, harness } = makeService({}, laptop);
+  const run = start("--scenario", "scenarios.mjs#several");
+  const stored = join(cwd, "harness-results/latest/counterexample.json");
+  await vi.waitUntil(() => existsSync(stored), { timeout: 200_000 });
+  run.kill("SIGTERM");
+  expect(JSON.parse((await run).stdout)).toMatchObject({
+    status: "interrupted",
+    counterexample: { property: "serializable" },
+  });
+  expect(() => process.kill(Number(readFileSync(join(cwd, "pid"), "utf8")), 0)).toThrow("ESRCH");
+  expect((await harness("replay", stored)).exitCode).toBe(1);
+});
+
+test.each([
+  ["echo hello; sleep 600", ["--start-within", "1s"], /did not listen.*hello/s],
+  ["echo no config; exit 3", [], /with code 3.*no config/s],
+  [`yes ${"flood ".repeat(200)}`, [], /more than 50 MB.*flood/s],
+])("a service that cannot be tested gets an error with its last lines (%#)", async (command, flags, message) => {
+  const { exitCode, stderr } = await makeService({}, command).play("add", ...flags);
+  expect([exitCode, stderr]).toEqual([64, expect.stringMatching(message)]);
+});
+
+test("a client in another language reaches a stand-in by the proxy variables", async () => {
+  const server = `import { createServer } from "node:http";
+import { exec } from "node:child_process";
+const calls = "curl -sf -d 1 https://pay.example/a && curl -sf -d 2 http://pay.example/b";
+createServer((_, response) => exec(calls, (error) => response.writeHead(error ? 500 : 200).end())).listen(process.env.PORT);`;
+  const { said } = await makeService({ "server.mjs": server }).play(
+    "pay",
+    "--only-faults",
+    "reset",
+    "--recover-within",
+    "1s",
+  );
+  expect(said).toMatch(/After a fault, pay .*POST pay.example\/[ab]/);
+});
+
+describe("--tests", () => {
+  const TESTS = ["--tests", "node tests.mjs", ...NO_FAULTS];
+  const listGrades = ({ routes, said }) => routes?.map(({ route, grade }) => `${route}: ${grade}`) ?? said;
+
+  test("grades each writing route, stores no credential, replays, and accepts by route", async () => {
+    const { run, cwd, harness } = makeService();
+    const result = await run(...TESTS);
+    expect(listGrades(result)).toEqual([
+      "POST /add: wrong data",
+      "POST /tag: only an error",
+      "POST /login: held",
+      "POST /upload: held",
+    ]);
+    expect(result.leftOut.at(-1)).toContain("(tokens.uses)");
+    const files = readdirSync(join(cwd, "harness-results"), { recursive: true, withFileTypes: true }).filter((file) =>
+      file.isFile(),
+    );
+    for (const { parentPath, name } of files)
+      expect(readFileSync(join(parentPath, name), "utf8")).not.toContain("madeup");
+    await harness("accept");
+    expect((await harness("replay")).exitCode).toBe(1);
+    const later = await run(...TESTS, "--env", "MORE=extend");
+    expect([later.counterexample.kind, later.known[0].outcome]).toEqual(["POST /extend", "occurred"]);
+  });
+
+  test("passes with a quarter of its routes left out, and not with more", async () => {
+    const { run } = makeService();
+    const flags = [...TESTS, ...FIXED, "--env", "UPLOAD_BYTES=100000000"];
+    const one = await run(...flags);
+    expect([one.exitCode, listGrades(one)]).toEqual([0, expect.arrayContaining(["POST /upload: left out"])]);
+    const two = await run(...flags, "--env", "MORE=remembered");
+    expect([two.exitCode, two.said]).toEqual([2, expect.stringContaining("2 of 5 routes")]);
+  });
+
+  test("refuses tests that fail or send nothing, and shows the line of supertest", async () => {
+    const { run, cwd } = makeService();
+    expect(await run(...TESTS, "--env", "MORE=missing")).toMatchObject({
+      exitCode: 64,
+      stderr: expect.stringContaining("must pass"),
+    });
+    writeFileSync(join(cwd, "api.test.js"), 'const request = require("supertest");\nrequest(app).get("/");');
+    const advice = "In api.test.js:2, change request(app) to request(process.env.BASE_URL)";
+    expect(await run("--tests", "true")).toMatchObject({ exitCode: 64, stderr: expect.stringContaining(advice) });
+  });
+});
