@@ -17,14 +17,14 @@ import {
 
 export const PRIMARY_NAME = "holdfast";
 const SENTINELS = 3;
-const QUORUM = 2;
+export const QUORUM = 2;
 const AGREE_TIMEOUT_MS = 30_000;
 
 /**
  * Short times, so that a failover takes seconds. A server that does not answer for 1 s is down. A failed attempt is
  * repeated after 6 s.
  */
-const SETTINGS = {
+export const SETTINGS = {
   "down-after-milliseconds": "1000",
   "failover-timeout": "3000",
   "parallel-syncs": "2",
