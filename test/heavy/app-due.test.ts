@@ -111,7 +111,7 @@ describe("late work", { timeout: 300_000 }, () => {
 
   test("the pauses of the wait do not free a job that a worker keeps", async () => {
     expect((await runQueue(30_000, "reset")).exitCode).toBe(0);
-    expect((await runQueue(30_000, "reset", "--env", "KEEPS=1")).violated).toEqual(["recovery"]);
+    expect((await runQueue(30_000, "reset", "--env", "KEEPS=1")).violated).toEqual(["at least once"]);
   });
 });
 
