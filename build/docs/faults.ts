@@ -27,9 +27,9 @@ export function faultsPage(): string {
 function shortForms(): string {
   return [
     "## Short forms in a simulation's search",
-    "`harness explore FILE --faults` and `defineSimulation` take the names on the left. The search chooses the place (the process and the " +
+    "`harness explore FILE --faults` and `defineSimulation` take the names on the left. The search chooses the injection point (the process and the " +
       "command) and the length, here 30 ms. Its faults also meet HTTP requests, and spare the simulation's own connections. " +
-      "In the fault language, give the place with `target=`, and with `command=` and `nth=`, `on=` or `at=`.",
+      "In the fault language, give it with `target=`, and with `command=` and `nth=`, `on=` or `at=`.",
     table(
       ["short form", "as a report says it", "in the fault language", "what differs", "in `app --virtual`, a part of"],
       COMMAND_FAULTS.map((name) => [

@@ -33,7 +33,7 @@ export function contentionPart({ arms, tool, environment }: LockResult, matrixPa
     "### Measured",
     `\`npx harness ${SETTING}\` with each \`--lock\`, on Holdfast ${tool.version} and Node ${environment.node}. In a clone, \`npm run docs:locks\` runs it and writes this section.`,
     `![The share of the ceiling and the fairness of each lock](${PLOT_FILE})`,
-    table(["lock", "Who retries", ...figures.map(labelFigure), "Scenarios held"], rows),
+    table(["lock", "Who retries", ...figures.map(labelFigure), "Cases held"], rows),
   ].join("\n\n")}\n`;
 }
 

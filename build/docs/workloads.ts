@@ -116,8 +116,8 @@ export function queuesPage(): string {
 
 export function scenariosPage(): string {
   return page(
-    "Scenarios",
-    "Names for `--scenario` of `harness matrix`. Without this option, all scenarios run. If something that the scenario needs did not " +
+    "Matrix cases",
+    "Names for `--scenario` of `harness matrix`. Without this option, all cases run. If something that the case needs did not " +
       "happen, the verdict is *unknown*, never *held*. `harness matrix --dry-run` shows the faults.",
     scenarioRegistry.map(scenarioSection),
   );

@@ -134,8 +134,10 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): Judgement 
       `${open.length} of ${cells.length} cells reached no verdict, such as ${lock} in ${scenario}: ${reason}`,
     );
   }
-  if (cells.length === 0) return unknown(result, "no scenario applies");
-  return result.status === "interrupted" ? passedUnlessCutShort(result, "held") : yes(result, "held in every scenario");
+  if (cells.length === 0) return unknown(result, "no matrix case applies");
+  return result.status === "interrupted"
+    ? passedUnlessCutShort(result, "held")
+    : yes(result, "held in every matrix case");
 }
 
 function passedUnlessCutShort(result: Result, words: string): Judgement {

@@ -228,7 +228,7 @@ export const appOptions = {
     group: trouble,
     type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
     examples: ["worker-kill"],
-    summary: "Run only these default faults. Harm that would be a limit in a full run is then a violation",
+    summary: "Run only these default faults. A failure that would be a limit in a full run is then a violation",
   }),
   bail: flag({
     group: trouble,

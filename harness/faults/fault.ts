@@ -94,7 +94,7 @@ export type FaultDefinition = ProcessFaultDefinition | NetworkFaultDefinition;
 export function targetsIn<Target extends { name: string }>(all: readonly Target[], fault: PlannedFault): Target[] {
   return fault.targets.map((wanted) => {
     const target = all.find(({ name }) => name === wanted);
-    if (!target) throw new Error(`${fault.name} is aimed at ${wanted}, which this run does not have`);
+    if (!target) throw new Error(`${fault.name} targets ${wanted}, which this run does not have`);
     return target;
   });
 }

@@ -48,8 +48,7 @@ function readFault(entry: FaultEntry, context: FaultContext): TestedFault {
     throw planError(entry.name, `${definition.name} meets every client: call redis.fault() instead.`);
   }
   const aimed = entry.arguments.find(({ name }) => name.text === "target" || name.text === "a");
-  if (aimed && client)
-    throw planError(aimed.name, `this fault is aimed at ${client} already: call redis.fault() instead.`);
+  if (aimed && client) throw planError(aimed.name, `this fault targets ${client} already: call redis.fault() instead.`);
   // Aimed at the server, the fault also meets the clients that are added later.
   const target = client ?? (definition.group === "network" && options.topology === "single" ? "node:1" : undefined);
   const targeted =

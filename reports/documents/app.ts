@@ -92,7 +92,9 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): 
   const head = ["Trial", "Offered", "Refused", "Lost", "Twice", "Recovered after", "Harm"];
   const isShared = ({ id, harm }: TrialRow) => harm && trials.some(({ sharesWith }) => sharesWith === id);
   const overlap = trials.some(isShared)
-    ? ["″ marks faults that overlapped. Harm that the events do not tie to one of them is in the row above the marks."]
+    ? [
+        "″ marks faults that overlapped. A failure that the events do not tie to one of them is in the row above the marks.",
+      ]
     : [];
   const details = { details: "What the program did during each fault", blocks: outcomeTable({ outcomes }) };
   return [{ table: { head, align: "lrrrrrl", rows } }, ...overlap, ...(outcomes.length > 0 ? [details] : [])];

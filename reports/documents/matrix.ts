@@ -25,7 +25,7 @@ export function matrixDocument(result: MatrixResult): ReportDocument {
     setting: matrixSetting(result),
     evidence: [],
     sections: [
-      { id: "grid", title: "Locks and scenarios", lead: signs, blocks: gridOf(result, honest) },
+      { id: "grid", title: "Locks and cases", lead: signs, blocks: gridOf(result, honest) },
       {
         id: "on-purpose",
         title: "Broken on purpose",
@@ -41,9 +41,9 @@ export function matrixDocument(result: MatrixResult): ReportDocument {
       { id: "open", title: "Without evidence", blocks: [{ list: withoutEvidence(result) }] },
       {
         id: "scenarios",
-        title: "Scenarios and locks",
+        title: "Cases and locks",
         blocks: [
-          { details: "What happens in each scenario", blocks: [{ table: summaries("Scenario", scenarios) }] },
+          { details: "What happens in each case", blocks: [{ table: summaries("Case", scenarios) }] },
           { details: "What each lock is", blocks: [{ table: summaries("Lock", locks) }] },
         ],
       },
@@ -57,7 +57,7 @@ const gridOf = (result: MatrixResult, locks: readonly Lock[]): Block[] =>
     : [{ picture: () => matrixGrid(result, locks), instead: { table: gridTable(result, locks) } }];
 
 const gridTable = (result: MatrixResult, locks: readonly Lock[]): Table => ({
-  head: ["Scenario", ...locks.map(({ name }) => visible(name, 40))],
+  head: ["Case", ...locks.map(({ name }) => visible(name, 40))],
   align: `l${"t".repeat(locks.length)}`,
   rows: result.scenarios.map(({ name }) => [
     visible(name, 60),
@@ -99,7 +99,7 @@ const withoutEvidence = ({ cells }: MatrixResult): string[] =>
 const nameOf = ({ lock, scenario }: MatrixCell): string => `${visible(lock, 60)} in ${visible(scenario, 60)}`;
 
 const selfTestTable = (cases: NonNullable<MatrixResult["selfTest"]>): Table => ({
-  head: ["Lock", "Scenario", "To be found by", "Verdict"],
+  head: ["Lock", "Case", "To be found by", "Verdict"],
   align: "lltl",
   rows: cases.map(({ lock, scenario, checks, verdict }) => [
     visible(lock, 60),
@@ -119,16 +119,15 @@ const maxCells = 1_000;
 
 /** A grid with a row for each scenario and a column for each lock. On a phone, each lock has a list instead. */
 function matrixGrid(result: MatrixResult, locks: readonly Lock[]): Markup {
-  const head = html`<tr><th scope="col">Scenario</th>${locks.map(({ name: lock }) => html`<th scope="col"><span>${name(lock, 40)}</span></th>`)}</tr>`;
+  const head = html`<tr><th scope="col">Case</th>${locks.map(({ name: lock }) => html`<th scope="col"><span>${name(lock, 40)}</span></th>`)}</tr>`;
   const groups = [...scenariosByCause(result, locks)].map(
     ([cause, scenarios]) =>
       html`<tbody><tr class="cause"><th scope="colgroup" colspan="${locks.length + 1}">${cause}</th></tr>${scenarios.map((scenario) => gridRow(result, locks, scenario))}</tbody>`,
   );
   const differing =
-    locks.length > 1 &&
-    html`<label class="only"><input type="checkbox"> Only scenarios in which the locks differ</label>`;
+    locks.length > 1 && html`<label class="only"><input type="checkbox"> Only cases in which the locks differ</label>`;
   const lists = locks.map(({ name: lock }) => lockList(result, lock));
-  return html`<div class="wide grid">${differing}${scrolling("Locks and scenarios", html`<table class="grid-table sticky"><thead>${head}</thead>${groups}</table>`)}</div><div class="narrow">${lists}</div>`;
+  return html`<div class="wide grid">${differing}${scrolling("Locks and cases", html`<table class="grid-table sticky"><thead>${head}</thead>${groups}</table>`)}</div><div class="narrow">${lists}</div>`;
 }
 
 function gridRow(result: MatrixResult, locks: readonly Lock[], scenario: Scenario): Markup {

@@ -113,7 +113,7 @@ function nameLimitsOfKnees(sweep: Sweep): string[] {
     const [limit, name] = [findLimitOfKnee(sweep, knee), nameColumn(point!)];
     if (limit)
       return `${name} at ${nameValue("rate", knee.failedPerSecond)}: the ${limit.what} was the limit: ${limit.why}.`;
-    return `${name}: a job takes up a worker's place while it waits for the lock, so more workers or a higher concurrency may hold more.`;
+    return `${name}: a job takes up a worker's slot while it waits for the lock, so more workers or a higher concurrency may hold more.`;
   });
 }
 

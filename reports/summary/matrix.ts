@@ -114,16 +114,16 @@ function honestSentences(result: MatrixResult): string[] {
   const [first, ...others] = failed.slice(0, 4);
   const left = failed.length - 4;
   if (own.length === 1 && first !== undefined)
-    return [`${visible(first.name, 60)} failed in ${first.times} of ${plural(first.of, "scenario")}.`];
+    return [`${visible(first.name, 60)} failed in ${first.times} of ${plural(first.of, "case")}.`];
   return [
     held.length === 0
-      ? "No lock passed every scenario."
+      ? "No lock passed every case."
       : `Nothing broke ${names(held)}${partly ? " wherever a verdict was reached" : ""}.`,
     ...(first === undefined
       ? []
       : [
           `${enumerate([
-            `${visible(first.name, 60)} failed in ${first.times} of ${plural(first.of, "scenario")}`,
+            `${visible(first.name, 60)} failed in ${first.times} of ${plural(first.of, "case")}`,
             ...others.map(({ name, times, of }) => `${visible(name, 60)} in ${times} of ${of}`),
             ...(left > 0 ? [`${plural(left, "more lock")} in ${failed[4]?.times} or more`] : []),
           ])}.`,
@@ -140,7 +140,7 @@ function unjudgedLocks({ cells, locks }: MatrixResult): { name: string }[] {
 }
 
 export function matrixSetting({ locks, scenarios, cells, seed, durationMs }: MatrixResult): string {
-  return `${plural(locks.length, "lock")} × ${plural(scenarios.length, "scenario")}, ${plural(cells.length, "cell")}, seed ${seed}, ${formatDuration(durationMs)} in all.`;
+  return `${plural(locks.length, "lock")} × ${plural(scenarios.length, "case")}, ${plural(cells.length, "cell")}, seed ${seed}, ${formatDuration(durationMs)} in all.`;
 }
 
 /** "exclusion, fencing (in 3 of 5 runs)". */

@@ -64,11 +64,11 @@ describe("harness matrix", () => {
     );
     expect(exitCode).toBe(2);
     expect(stdout).toMatch(/^UNKNOWN +Nothing was judged/m);
-    expect(stdout).toContain("No scenario applies, such as set-nx in hole-1-of-5: ");
+    expect(stdout).toContain("No case applies, such as set-nx in hole-1-of-5: ");
   });
 
   test.each([
-    [["--scenario", "slow-jbo"], /no such scenario\. Did you mean "slow-job"\?/],
+    [["--scenario", "slow-jbo"], /no such matrix case\. Did you mean "slow-job"\?/],
     [["--lock", "set-nxx"], /no such lock\. Did you mean "set-nx"\?/],
     [["--fail-on", "brok"], /Did you mean "broke"\?/],
     [["--shard", "3/2"], /write 2\/5/],

@@ -172,9 +172,9 @@ export const matrixOptions = {
     variable: "HARNESS_MATRIX_CASE",
     group: tested,
     type: text("NAME"),
-    whenAbsent: "every scenario",
+    whenAbsent: "every case",
     examples: ["slow-job", "pause-after-grant"],
-    summary: "The scenario to run",
+    summary: "The matrix case to run",
   }),
   selfTest: flag({
     group: tested,

@@ -171,7 +171,7 @@ function refuseBesideResume({ origins }: MatrixFlags): void {
 function refuseBesideSelfTest({ origins }: MatrixFlags): void {
   const beside = (["lock", "call", "renews", "scenario"] as const).find((key) => isGiven(origins[key]));
   if (beside === undefined) return;
-  throw new UsageError(`--self-test has its own locks and scenarios: leave out --${beside}.`, { code: "IMPOSSIBLE" });
+  throw new UsageError(`--self-test has its own locks and cases: leave out --${beside}.`, { code: "IMPOSSIBLE" });
 }
 
 /** The expected verdicts of a self-test. Undefined for a normal matrix. */
@@ -219,7 +219,7 @@ export function findScenarios(names: readonly string[]): readonly Scenario[] {
       name,
       scenarioRegistry.map((scenario) => scenario.name),
     );
-    throw new UsageError(`--scenario ${name}: there is no such scenario.${hint}`, { code: "UNKNOWN_NAME" });
+    throw new UsageError(`--scenario ${name}: there is no such matrix case.${hint}`, { code: "UNKNOWN_NAME" });
   });
 }
 
@@ -237,7 +237,7 @@ export function describeMatrix(
 ): string {
   const lines = [
     ...wrap(
-      `${cells.length} cells: ${locks.length} locks x ${scenarios.length} scenarios, as far as they apply, ${plan.repeat} x each, ${sideBySide} side by side; seed ${plan.seed}.`,
+      `${cells.length} cells: ${locks.length} locks x ${scenarios.length} cases, as far as they apply, ${plan.repeat} x each, ${sideBySide} side by side; seed ${plan.seed}.`,
       width,
     ),
     "",

@@ -49,7 +49,7 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
       undone.some((unit) => !excuseLoss(unit, plain, guarantee));
     if (trial.aimed && trial.losesWrites && wouldViolate)
       doubts.push(
-        `Redis failed over by itself during the trial of ${trial.fault}, so either may have done the harm. Run it again.`,
+        `Redis failed over by itself during the trial of ${trial.fault}, so either may have caused the failure. Run it again.`,
       );
     if (stalled.length > 0) doubts.push("A job ran again while this machine stalled. Run it on a quieter machine.");
     if (mayCome && undone.length > 0) doubts.push(`${count(undone.length, "job")} still waited at the end.`);

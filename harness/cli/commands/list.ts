@@ -45,7 +45,7 @@ const listings: Readonly<Record<string, Listing>> = {
     load: async () => (await import("../../../workloads/jobs.ts")).jobRegistry,
   },
   scenarios: {
-    summary: "Scenarios for --scenario of harness matrix",
+    summary: "Cases for --scenario of harness matrix",
     load: async () => (await import("../../../workloads/scenarios/registry.ts")).scenarioRegistry.map(listedScenario),
   },
   topologies: {

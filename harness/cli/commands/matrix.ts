@@ -7,7 +7,7 @@ export const command = defineCommand({
   name: "matrix",
   options: matrixTable,
   examples: [
-    { command: "matrix --lock set-nx --lock redlock-5", does: "tests two locks in every scenario that fits them" },
+    { command: "matrix --lock set-nx --lock redlock-5", does: "tests two locks in every case that fits them" },
     {
       command: "matrix --lock set-nx --lock set-nx-fenced --scenario slow-job --scenario pause-after-grant",
       does: "shows what a fencing token prevents",

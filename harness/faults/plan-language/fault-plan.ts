@@ -427,11 +427,11 @@ class TargetSchedule {
     const isTaken = (target: string) => reserved.includes(target) || this.isTaken(occurrence, target);
     for (const { names, isDrawn } of terms) {
       if (names.length === 0) {
-        throw planError(tokens.target, `there is nothing that ${fault.name} could be aimed at.`);
+        throw planError(tokens.target, `there is nothing that ${fault.name} could target.`);
       }
       if (isDrawn) {
         const free = names.filter((target) => !isTaken(target));
-        if (free.length === 0) throw overlap(occurrence, tokens.target, "every target that it could be aimed at");
+        if (free.length === 0) throw overlap(occurrence, tokens.target, "every target that it could have");
         reserved.push(random.pick(free));
       } else {
         const taken = names.find(isTaken);

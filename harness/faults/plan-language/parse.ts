@@ -277,7 +277,7 @@ function readTerm(written: string, token: Token, fault: FaultDescription, counts
   const ends = written.split("-").map((end) => readEndpoint(end.trim(), token, examples));
   const kind = (ends.length === 2 ? "link" : ends[0]?.kind) as FaultTargetKind;
   if (ends.length > 2 || !fault.targets.includes(kind)) {
-    throw planError(token, `${fault.name} is aimed at ${examples.join(" or ")}, not at "${written}".`);
+    throw planError(token, `${fault.name} targets ${examples.join(" or ")}, not "${written}".`);
   }
   for (const end of ends) refuseMissing(end, token, counts);
   return termOf(ends, counts);

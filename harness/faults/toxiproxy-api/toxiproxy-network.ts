@@ -162,7 +162,7 @@ function translate(fault: NetworkFault, run: { nodes: readonly string[]; clients
   const parameters = withDefaults(definition, fault.parameters);
   const toxicity = numberParameter(parameters, "toxicity", 1);
   const { disables = false, toxics = [] } = translation(parameters, name);
-  if (fault.sides) throw unable(name, "it knows no sides a and b; aim it at nodes");
+  if (fault.sides) throw unable(name, "it knows no sides a and b; give nodes as its target");
   return { nodes: wholeNodes(name, fault.targets, run), toxics, disables, toxicity };
 }
 

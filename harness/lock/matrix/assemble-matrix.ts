@@ -166,7 +166,7 @@ function whyNoVerdict(cells: readonly MatrixCell[]): string | undefined {
   if (cells.some(({ verdict }) => verdict !== "unknown" && verdict !== "not-applicable")) return undefined;
   const example = cells.find(({ verdict }) => verdict === "unknown") ?? cells[0];
   if (!example) return "No cell was to run.";
-  const what = example.verdict === "unknown" ? "No cell reached a verdict" : "No scenario applies";
+  const what = example.verdict === "unknown" ? "No cell reached a verdict" : "No case applies";
   return `${what}, such as ${example.lock} in ${example.scenario}: ${example.reason}`;
 }
 

@@ -54,7 +54,8 @@ export async function runDebugged(
   first: { run: Observed; hints?: unknown },
 ): Promise<VirtualRun> {
   const stopsAt = breaksAtFaults ? first.run.timeline?.faults.flatMap(({ stop }) => stop ?? []) : undefined;
-  if (stopsAt?.length === 0) tell("No fault strikes in this run, so --break has no place to stop. Set a breakpoint.");
+  if (stopsAt?.length === 0)
+    tell("No fault is injected in this run, so --break has nowhere to stop. Set a breakpoint.");
   // A copy has no history of events that did not end, whose steps would be counted and timed.
   const process = startSimulationProcess({ ...simulation }, { ...owner, isDebugged: true });
   try {

@@ -520,9 +520,9 @@ class Search {
 }
 
 const NO_COMMANDS =
-  "No process sent a command during the work (sim.run), so no fault could strike. Give --faults none, or use harness app without --virtual, whose faults need no command.";
+  "No process sent a command during the work (sim.run), so no fault could be injected. Give --faults none, or use harness app without --virtual, whose faults need no command.";
 const noPlaceFor = (names: readonly CommandFaultName[]): string =>
-  `No process sent a command during sim.run at which ${names.join(" or ")} could strike. Choose other faults.`;
+  `No process sent a command during sim.run at which ${names.join(" or ")} could be injected. Choose other faults.`;
 const KEEPS_STATE =
   "The code keeps state from one schedule to the next, such as in a module of Node or a built-in object.";
 

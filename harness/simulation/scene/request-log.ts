@@ -19,7 +19,7 @@ export class RequestLog {
     // The reader must see when a partition begins, and its command comes only after it.
     if (struck.fault.name === "partition") struck.entry.text = effect;
     else struck.entry.isWithCommand = true;
-    entry.fault = struck.entry.isWithCommand ? effect : "was held back until now";
+    entry.fault = struck.entry.isWithCommand ? effect : "was paused until now";
   }
 
   /** Takes the entry of a fault that has struck at the link's present request. */

@@ -144,7 +144,7 @@ export class EventWatch {
 
   private giveUp(stacks: readonly string[]): void {
     this.isOwnWork = true;
-    const [frame = "in a place that is not known"] = showStack(stacks).frames;
+    const [frame = "at an unknown source location"] = showStack(stacks).frames;
     this.stage.scene.giveUp(
       `A loop ${frame} ran for very long without a pause, and ended only while the clock was moved. Code takes no virtual time, so a loop that waits for the clock cannot be simulated.`,
     );

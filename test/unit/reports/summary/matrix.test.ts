@@ -31,7 +31,7 @@ const headline = (rows: Record<string, readonly CellVerdict[]>, status?: Status)
 describe("what is said of a matrix", () => {
   it.each([["not-applicable"], ["unknown"]] as const)("praises no lock whose cells are all %s", (verdict) => {
     expect(headline({ a: [verdict] }, "unknown")).toBe("Nothing was judged, so nothing is known of any lock.");
-    expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 scenario\. Nothing is known of b\./);
+    expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 case\. Nothing is known of b\./);
     const held = matrixOf({ a: ["held"], b: [verdict] });
     expect(said(held)).toMatch(/^1 lock held wherever a verdict was reached\. Nothing is known of b\./);
     expect(spokenVerdict(held).word).toBe("finished");
@@ -39,13 +39,13 @@ describe("what is said of a matrix", () => {
 
   it("names how much of it was judged", () => {
     expect(headline({ a: ["broke", "held"], b: ["held", "unknown"] })).toBe(
-      "Nothing broke b wherever a verdict was reached. a failed in 1 of 2 scenarios. 1 cell has no verdict.",
+      "Nothing broke b wherever a verdict was reached. a failed in 1 of 2 cases. 1 cell has no verdict.",
     );
   });
 
   it("says which lock to take, and leaves out what is broken on purpose and was found", () => {
     const result = matrixOf({ a: ["broke", "hung", "held"], b: ["broke", "held"], "broken/x": ["broke", "held"] });
-    expect(said(result)).toBe("No lock passed every scenario. b failed in 1 of 2 scenarios and a in 2 of 3.");
+    expect(said(result)).toBe("No lock passed every case. b failed in 1 of 2 cases and a in 2 of 3.");
   });
 
   it("says why most cells broke, and what helps", () => {

@@ -318,8 +318,8 @@ describe("bad plans are refused, pointing at the piece", () => {
     ["worker-stop(for=1s, target=worker)", "does not say which; write worker:1, worker:any or worker:all"],
     ["worker-stop(for=1s, target=wroker:1)", 'Did you mean "worker"?'],
     ["worker-stop(for=1s, target=2)", '"2" is no target. Write worker:1.'],
-    ["worker-stop(for=1s, target=node:1)", 'worker-stop is aimed at worker:1, not at "node:1"'],
-    ["redis-pause(for=1s, target=client:1-node:1)", "redis-pause is aimed at node:1"],
+    ["worker-stop(for=1s, target=node:1)", 'worker-stop targets worker:1, not "node:1"'],
+    ["redis-pause(for=1s, target=client:1-node:1)", "redis-pause targets node:1"],
     ["bandwidth(rate=64KB)", '"64KB" is no data rate'],
   ])("%s", (text, message) => {
     const shown = messageOf(text);

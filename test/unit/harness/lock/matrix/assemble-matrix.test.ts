@@ -121,7 +121,7 @@ describe("the result of a matrix", () => {
     });
     expect(nothing).toMatchObject({
       status: "unknown",
-      statusReason: "No scenario applies, such as broken in two: It is not for it.",
+      statusReason: "No case applies, such as broken in two: It is not for it.",
     });
   });
 });
