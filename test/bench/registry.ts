@@ -1,6 +1,7 @@
 import { app } from "./app.ts";
 import { checks } from "./checks.ts";
 import {
+  convergeEvents,
   convergeExhaustive,
   convergeMemory,
   convergeShrink,
@@ -41,6 +42,7 @@ export const benchmarks: readonly Benchmark[] = [
   convergeRunner,
   convergeLibraries,
   convergeApplication,
+  convergeEvents,
   convergeThreads,
   convergeShrink,
   convergeZoo,

@@ -408,6 +408,18 @@ describe("setting up", () => {
     const { stdout, exitCode } = await harness(["init"]);
     expect(exitCode).toBe(0);
     expect(stdout).toContain("wrote  my-lock.ts");
+    const replicas = await harness([
+      "converge",
+      "--crdt",
+      "./my-replicas.ts",
+      "--schedules",
+      "40",
+      "--seed",
+      "1",
+      "--threads",
+      "1",
+    ]);
+    expect(replicas.stdout).toContain("PASSED");
     const plan = await harness(["lock", "--dry-run"]);
     expect(plan.stderr).toBe("");
     expect(plan.stdout).toContain("set-nx (lock), my-lock (lock)");

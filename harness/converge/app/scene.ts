@@ -114,7 +114,7 @@ export class Scene {
   }
 
   deliver(message: number): Promise<true> {
-    this.devices.receiverOf(message).start(this.devices.prepareArrival(message));
+    this.startBeside(this.devices.receiverOf(message), () => this.devices.prepareArrival(message), undefined);
     return this.settle();
   }
 
@@ -192,7 +192,8 @@ export class Scene {
 
   /** Starts a call. With `beside`, a sync or the oldest message for the replica overlaps it, if there is one. */
   private startBeside(device: Device, prepare: () => Call, beside: Beside | undefined): void {
-    if (device.isBusy) this.used.add("overlap");
+    // An action that waits for its own answer overlaps nothing.
+    if (device.isBusy && device.requests.length === 0) this.used.add("overlap");
     const earlier = beside?.isFirst ? this.prepareOther(device, beside) : undefined;
     const own = prepare();
     const later = beside && !beside.isFirst ? this.prepareOther(device, beside) : undefined;

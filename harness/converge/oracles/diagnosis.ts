@@ -214,10 +214,21 @@ const BY_FAULT: Readonly<Record<string, Diagnosis>> = {
   },
 };
 
-function diagnoseApplication({ needs = [], oracle, shrinkingCutShort }: ConvergeFailure): Diagnosis | undefined {
+function diagnoseApplication({
+  needs = [],
+  oracle,
+  eventsAfter,
+  shrinkingCutShort,
+}: ConvergeFailure): Diagnosis | undefined {
   if (shrinkingCutShort) return undefined;
   const fault = Object.keys(BY_FAULT).find((name) => needs.includes(name));
   if (fault !== undefined) return BY_FAULT[fault];
+  if (oracle === "DIVERGED" && eventsAfter <= 1) {
+    return {
+      cause: "It needs no conflict and no fault.",
+      fix: "Let merge() or receive() change the replica itself: its result is not used. Leave out of the view what only one replica has.",
+    };
+  }
   if (oracle !== "SYNC-CHANGED") return undefined;
   return {
     cause: "No other replica has acted.",

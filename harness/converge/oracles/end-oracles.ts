@@ -158,7 +158,7 @@ function* mergeEachOther(copies: ReplicaCopies, one: number, other: number): Tas
   const [a, b] = [copies.ids[one]!, copies.ids[other]!];
   const finding = difference(left, right, { right: `${a} merged with ${b}`, wrong: `${b} merged with ${a}` });
   if (finding === undefined) copies.giveBack(one, left, message);
-  return finding && { region: other, ...finding };
+  return finding && !(yield* healsByExchange(copies, left, right)) ? { region: other, ...finding } : undefined;
 }
 
 function* eitherOrder(
@@ -177,7 +177,7 @@ function* eitherOrder(
     return undefined;
   const [a, b, c] = [copies.ids[one], copies.ids[other], copies.ids[third]];
   const finding = difference(left, right, { right: `${c} with ${a}, then ${b}`, wrong: `${c} with ${b}, then ${a}` });
-  return finding && { region: third, ...finding };
+  return finding && !(yield* healsByExchange(copies, left, right)) ? { region: third, ...finding } : undefined;
 }
 
 const notAssociative: LawOracle = {
@@ -197,11 +197,21 @@ const notAssociative: LawOracle = {
       if (!(yield* take(grouped, yield* copies.full(together)))) continue;
       const [x, y, z] = [copies.ids[one], copies.ids[other], copies.ids[third]];
       const finding = difference(stepwise, grouped, { right: `(${x} + ${y}) + ${z}`, wrong: `${x} + (${y} + ${z})` });
-      if (finding !== undefined) return { region: one, ...finding };
+      if (finding && !(yield* healsByExchange(copies, stepwise, grouped))) return { region: one, ...finding };
     }
     return undefined;
   },
 };
+
+/**
+ * Whether two copies that differ agree after they have merged each other. A merge may itself write, as when it deletes the loser of a
+ * conflict, and then the copies do not have the same operations yet. A type with `state` is held to the laws at once.
+ */
+function* healsByExchange(copies: ReplicaCopies, one: PreparedReplica, other: PreparedReplica): Task<boolean> {
+  if (one.state !== undefined) return false;
+  const [ofOne, ofOther] = [yield* copies.full(one), yield* copies.full(other)];
+  return (yield* take(one, ofOther)) && (yield* take(other, ofOne)) && same(one.value(), other.value());
+}
 
 /** Delivers a message to a replica. False: it is missing or refused, so the law cannot be checked. */
 function* take(replica: PreparedReplica, message: unknown): Task<boolean> {

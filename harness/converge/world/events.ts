@@ -175,12 +175,13 @@ function choosePast(world: World, a: number): boolean {
   return !world.fifo || (world.options.generator ?? GENERATOR) < 4 || keepsOrder(world, action.message);
 }
 
-/** In FIFO order, only a duplicate can come after a later message, and a server sends no old answer again. */
-function keepsOrder({ mail, hasServer }: World, message: number): boolean {
-  if (mail.arrivals[message]! > 0 && !(hasServer && mail.from[message] === 0)) return true;
-  for (let later = message + 1; later < mail.count; later++) {
-    if (mail.arrivals[later]! > 0 && mail.from[later] === mail.from[message] && mail.to[later] === mail.to[message])
-      return false;
+/** In FIFO order, a lost message keeps its place. Between peers a duplicate can come at any time, but requests and answers stay in order. */
+function keepsOrder(world: World, message: number): boolean {
+  const { mail, hasServer } = world;
+  if (mail.arrivals[message]! > 0 && !hasServer) return true;
+  for (let other = 0; other < mail.count; other++) {
+    if (other === message || mail.from[other] !== mail.from[message] || mail.to[other] !== mail.to[message]) continue;
+    if (other > message ? mail.arrivals[other]! > 0 : placeInFlight(world, other) >= 0) return false;
   }
   return true;
 }

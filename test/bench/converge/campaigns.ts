@@ -15,6 +15,43 @@ const SECONDS_EACH = 35;
 /** In the first seconds, the compiler also runs. With one thread it has a core for itself. */
 const WARM_UP_SECONDS = 5;
 
+/** A built checkout to compare with. */
+const BASE = process.env.HOLDFAST_BENCH_BASE;
+
+export const convergeEvents: Benchmark = {
+  name: "converge: events",
+  method:
+    "`harness converge --crdt document` on one thread, median of 3 runs. The peer is the build in HOLDFAST_BENCH_BASE, in turns",
+  async run() {
+    const [own, ...args] = commandOf(
+      "--crdt",
+      "document",
+      "--seed",
+      "1",
+      "--threads",
+      "1",
+      "--schedules",
+      String(sized(60_000, 100)),
+    );
+    const builds = [own!, ...(BASE ? [resolve(BASE, "bin/harness.js")] : [])].map((bin) => ({
+      bin,
+      speeds: [] as number[],
+    }));
+    for (let round = 0; round < sized(3, 1); round++) {
+      for (const { bin, speeds } of builds) {
+        const [crdt] = (JSON.parse((await execa(process.execPath, [bin, ...args])).stdout) as ConvergeResult).crdts;
+        speeds.push(Math.round((1_000 * crdt!.events) / crdt!.elapsedMs));
+      }
+    }
+    const [head = 0, base] = builds.map(({ speeds }) => median(speeds));
+    const compared =
+      base === undefined
+        ? {}
+        : { peer: `base ${base.toLocaleString("en")}/s`, ratio: head / base, goal: { atLeast: 0.8 } };
+    return [{ name: "events of document", measured: `${head.toLocaleString("en")}/s`, ...compared }];
+  },
+};
+
 export const convergeThreads: Benchmark = {
   name: "converge: threads",
   method: `Schedules relative to one thread, in turns of ${TURN_MS} ms for ${SECONDS_EACH} s each, without the first ${WARM_UP_SECONDS} s`,

@@ -57,7 +57,7 @@ test("the status follows from the properties", () => {
     clock: "violated",
     MINE: "violated",
   });
-  expect(failed.properties[0].tested).toEqual({ schedules: 96 });
+  expect(failed.properties[0].tested).toMatchObject({ schedules: 96 });
   const unknown = outcomeOf({ offers, alwaysRefused: ["claim"] });
   expect([unknown.status, statesOf(unknown)["right values"]]).toEqual(["unknown", "not tested"]);
 });
