@@ -37,6 +37,7 @@ const textOf = (event: CommandEvent): string => {
 export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
   const { name, offeredNs, effects: seen } = unit;
   if (name === undefined) return { class: "no effect", message: "", evidence: [] };
+  if (unit.tick) return diagnoseTick(whole, unit, name);
   const ignored = whole.ofWorkers("shared-key").find(({ detail }) => detail.job === name);
   if (ignored && seen.length === 0) return diagnoseSharedKey(whole, ignored);
   // Other batches may have a job of the same name. A repeat may then be that of an earlier one, which a fault has hit.
@@ -57,6 +58,17 @@ export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
   const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(whole.events).filter(({ job, atNs }) => job === name && times.has(atNs));
   return diagnoseRepeat(round, effects);
+}
+
+/** Neither effects nor commands have the name of their tick, so only the times tell which belong to it. */
+function diagnoseTick(round: ReadRound, unit: Unit, name: string): Diagnosis {
+  if (unit.effects.length === 0) return { class: "no effect", message: "", evidence: [] };
+  const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
+  const effects = listEffects(round.events).filter(({ atNs }) => times.has(atNs));
+  return diagnoseRepeat(
+    round,
+    effects.map((effect) => ({ ...effect, job: name })),
+  );
 }
 
 /** @param name what the report calls the worker */

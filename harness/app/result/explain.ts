@@ -43,7 +43,7 @@ export function explain(harm: Harm, record: ReadRecord): Explanation {
   const names = units.flatMap(({ name }) => name ?? []);
   const givenUp = trial.events.marks("drained")[0]?.detail.givenUp ?? [];
   const loss = [
-    `${capital(whichJobs(units.length, names))} ${units.length === 1 ? "was" : "were"} accepted and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
+    `${capital(whichJobs(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
     best.message,
     givenUp.length > 0 && `Jobs that the queue has given up are in ${givenUp.join(", ")}.`,
   ];
