@@ -105,6 +105,8 @@ const oneSimulationSchema = z.object({
   routes: z.array(routeRowSchema).optional(),
   mode: z.enum(["search", "replay", "real"]),
   schedules: z.int(),
+  /** Only a scenario has it: the median time of a schedule, as `--time` counts it. */
+  scheduleMs: z.number().optional(),
   /** How deep a search looked: at each index, the schedules in which so many of its faults struck. */
   schedulesByFaults: z.array(z.int()).optional(),
   /** What the search covered. The commands are those of the run without faults. */

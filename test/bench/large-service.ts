@@ -24,7 +24,7 @@ export const largeService: Benchmark = {
   method: `The recipe of Parse Server with two workers, on one core. A schedule is the difference in processor time between searches of ${FEW} and ${MANY} schedules, and memory is the sum of the resident sizes of all processes of the longer one, with PostgreSQL. The peer is a new Node that only loads the package. HOLDFAST_BENCH_PARSE names a project that has it, and HOLDFAST_BENCH_BASE another built clone to compare with`,
   installsPackages: true,
   async run() {
-    const project = PROJECT ?? (await installParseServer());
+    const project = await findParseProject();
     const { scheduleMs, peakMb } = await measureSearch(project, ".");
     const loading = await measureLoading(project);
     const figures: Figure[] = [
@@ -49,7 +49,8 @@ const compareTimes = (scheduleMs: number, peer: string, peerMs: number): Figure 
   ratio: scheduleMs / peerMs,
 });
 
-async function installParseServer(): Promise<string> {
+export async function findParseProject(): Promise<string> {
+  if (PROJECT) return PROJECT;
   const folder = resolve("harness-results/bench", PACKAGE);
   if (existsSync(join(folder, "node_modules/.package-lock.json"))) return folder;
   mkdirSync(folder, { recursive: true });

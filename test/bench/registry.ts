@@ -1,3 +1,4 @@
+import { recording, scenarioRows, warmProcesses } from "./scenarios.ts";
 import { app } from "./app.ts";
 import { checks } from "./checks.ts";
 import {
@@ -38,6 +39,9 @@ export const benchmarks: readonly Benchmark[] = [
   app,
   due,
   largeService,
+  scenarioRows,
+  warmProcesses,
+  recording,
   modelScripts,
   convergeRunner,
   convergeLibraries,

@@ -127,11 +127,13 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
     timeout: Math.ceil(limitS * 1e3),
   });
   const memoryMb: number[] = [];
+  let largestMb = 0;
   const seenMs = new Map<number, number>();
   const sampling = setInterval(
     () => {
       const stats = treeOf(running.pid!);
       memoryMb.push((sum(stats, (stat) => stat[24]!) * 4_096) / 1e6);
+      largestMb = Math.max(largestMb, ...stats.map((stat) => (stat[24]! * 4_096) / 1e6));
       for (const stat of stats) seenMs.set(stat[1]!, (stat[14]! + stat[15]!) * 10);
     },
     sized(1_000, 100),
@@ -150,6 +152,7 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
     seconds: timedOut ? limitS : durationMs / 1e3,
     cpuMs,
     memoryMb,
+    largestMb,
   };
 }
 

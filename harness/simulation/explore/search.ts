@@ -109,6 +109,7 @@ export interface Explored {
   /** The other violations of a search that went on, the gravest first. */
   further?: Confirmed[] | undefined;
   share?: Share | undefined;
+  scheduleMs?: number | undefined;
   routes?: RouteRow[] | undefined;
   /** What happened in a replay, also if nothing was violated. */
   timeline?: RecordedTimeline | undefined;

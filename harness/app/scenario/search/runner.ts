@@ -9,6 +9,8 @@ import type { Outline, Schedule } from "../trial.ts";
 export interface Run extends Observed {
   /** Undefined: the run ended early, at a gap or at a violation such as a crash. */
   outcome?: Outcome | undefined;
+  /** Its part of `ScenarioRunner.spentMs`. */
+  spentMs?: number | undefined;
   /** The schedule as a counterexample stores it. */
   stored: FaultSchedule;
   /** True: the violation is a busy loop that ends when the faults are healed. */

@@ -12,6 +12,7 @@ import { Tally } from "../../../simulation/explore/tally.ts";
 import type { Violation } from "../../../simulation/scene/properties.ts";
 import { runInOrder } from "../../../simulation/search/pool.ts";
 import { countShare, WHOLE } from "../../../simulation/search/split.ts";
+import { medianOf } from "../../../statistics/significance.ts";
 import { covers } from "../../../verdict/finding-key.ts";
 import { LONG_PAUSE, type Outline } from "../trial.ts";
 import { Coverage, nameTarget } from "./coverage.ts";
@@ -53,6 +54,7 @@ export class ScenarioSearch {
   /** The schedules that have not run. */
   private readonly open = { firstPass: new Set<Task>(), further: new Set<Task>() };
   private readonly unstudied: Set<Outline>;
+  private readonly timesMs: number[] = [];
   private isEnded = false;
   private crash: Confirmed | undefined;
 
@@ -200,6 +202,7 @@ export class ScenarioSearch {
     const violation = findViolation(study, examined);
     const checked = this.coverage.noteRun(task, run) ? [...run.checked, nameProperty(trial)] : run.checked;
     this.tally.add({ ...run, checked, remarks: remarkOnRun(study, examined) });
+    this.timesMs.push(run.spentMs ?? 0);
     this.isEnded ||= run.isOutOfTime === true;
     if (ruling?.grade === "only an error")
       this.errors.set(study, run.outcome!.answers.map(({ status }) => status || "no answer").join(" and "));
@@ -307,6 +310,7 @@ export class ScenarioSearch {
         ]),
       ],
       schedules: tally.schedules,
+      scheduleMs: this.timesMs.length > 0 ? medianOf(this.timesMs) : undefined,
       struck: tally.struck,
       passedOver: [...findings.passedOver.values()],
       confirmed,

@@ -73,7 +73,7 @@ export class VirtualRunner implements ScenarioRunner {
     if (run.hasWaitedForStart) stored.waitsForStarts = true;
     if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
     const outcome = run.violation || run.gap !== undefined ? undefined : (run.outcome as Outcome);
-    return { ...run, outcome, stored: { ...stored, faults: run.struck } };
+    return { ...run, outcome, spentMs: run.cpuMs, stored: { ...stored, faults: run.struck } };
   }
 
   private readonly showInFreshProcess = (order: RunOrder): Promise<VirtualRun> => {

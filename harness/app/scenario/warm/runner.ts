@@ -135,7 +135,8 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
         `${schedule.trial.actions[0]} went wrong after a fault. Waiting whether the service repairs that (--recover-within).`,
       );
     try {
-      return await running.deployment.guard(() => this.playOn(running, schedule, hints, options));
+      const run = await running.deployment.guard(() => this.playOn(running, schedule, hints, options));
+      return { ...run, spentMs: performance.now() - startMs };
     } catch (error) {
       if (!(error instanceof CannotRestart) || schedule.faults.length === 0) throw error;
       this.whyNoKills = "the command does not start the service a second time";

@@ -1,0 +1,123 @@
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import type { Benchmark, Figure } from "./figure.ts";
+import { findParseProject } from "./large-service.ts";
+import { harness } from "./simulation.ts";
+import { sized } from "./size.ts";
+
+const ROWS = [100, sized(100_000, 1_000)];
+const ACTIONS = sized(20, 2);
+
+/** A copy of the fixture, below the clone, so that it finds the clone's packages. */
+function makeProject(files: Record<string, string>): string {
+  const folder = resolve("harness-results/bench/scenario");
+  mkdirSync(folder, { recursive: true });
+  cpSync("test/fixtures/scenario", folder, { recursive: true });
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
+  return folder;
+}
+
+/** Only the last action has a race, unless the service is fixed. */
+const MANY_ACTIONS = `const post = (path) => ({ client }) => client()(path, { method: "POST" });
+const sound = Array.from({ length: ${ACTIONS - 1} }, (_, index) => ["sound" + index, post("/graphql")]);
+export default { actions: { ...Object.fromEntries(sound), racy: post("/add") } };`;
+
+export const scenarioRows: Benchmark = {
+  name: "scenario",
+  method: `${ACTIONS} actions that update one row of a table, in virtual time on one core. A schedule is the median of their processor times, with PostgreSQL. Memory is that of the largest process`,
+  async run() {
+    const schema = readFileSync("test/fixtures/scenario/schema.sql", "utf8");
+    const runs = [];
+    for (const rows of ROWS) {
+      const filled = `${schema} INSERT INTO accounts (cents) SELECT generate_series(3, ${rows});`;
+      const project = makeProject({ "schema.sql": filled, "many.mjs": MANY_ACTIONS });
+      const flags = ["--virtual", "--cores", "1", "--faults", "none", "--schedules", String(sized(100, 6))];
+      runs.push(await harness(project, ["app", ...flags, "--postgres", "schema.sql", "--scenario", "many.mjs", "--", "node server.mjs"]));
+    }
+    const [small, large] = runs;
+    const rows = `${ROWS[1].toLocaleString("en")} rows`;
+    return [
+      compare(`a schedule with ${rows}`, measureSchedule(large), "with 100", measureSchedule(small), "ms", 2),
+      { name: `memory with ${rows}`, measured: `${large.largestMb.toFixed(0)} MB`, peer: `with 100: ${small.largestMb.toFixed(0)} MB`, ratio: large.largestMb / small.largestMb },
+      { name: `schedules until the one race among ${ACTIONS} actions`, measured: String(large.result.counterexample.foundAfter) },
+    ];
+  },
+};
+
+const measureSchedule = ({ result }): number => result.scheduleMs;
+
+const compare = (name: string, own: number, peer: string, other: number, unit: string, atMost: number): Figure => ({
+  name,
+  measured: `${own.toFixed(1)} ${unit}`,
+  peer: `${peer}: ${other.toFixed(1)} ${unit}`,
+  ratio: own / other,
+  goal: { atMost },
+});
+
+const PARSE = "node node_modules/parse-server/bin/parse-server --appId shop --masterKey test --allowClientClassCreation true --databaseURI $DATABASE_URL";
+const PARSE_SCENARIO = `const install = (send, digit) =>
+  send("/parse/installations", { method: "POST", json: { deviceType: "ios", installationId: digit + "0000000-abcd-abcd-abcd-123456789abc" } });
+export default {
+  async setup({ client }) {
+    const send = client({ headers: { "x-parse-application-id": "shop" } });
+    const { objectId } = await (await send("/parse/classes/Item", { method: "POST", json: { stock: 5 } })).json();
+    await install(send, 0);
+    return { send, objectId };
+  },
+  actions: {
+    sell: ({ send, objectId }) => send("/parse/classes/Item/" + objectId, { method: "PUT", json: { stock: { __op: "Increment", amount: -1 } } }),
+    install: ({ send }) => install(send, 1),
+  },
+};`;
+
+export const warmProcesses: Benchmark = {
+  name: "warm processes",
+  method: "Two actions on one process of Parse Server, without faults. One has a race, which each run finds and confirms. A schedule is the median: by the clock on warm processes, and in processor time in virtual time. The verdict is timed by the clock",
+  installsPackages: true,
+  async run() {
+    const project = await findParseProject();
+    writeFileSync(join(project, "bench.scenario.mjs"), PARSE_SCENARIO);
+    const search = async (...flags: string[]) => {
+      const run = await harness(project, ["app", ...flags, "--workers", "1", "--faults", "none", "--postgres", "empty", "--scenario", "bench.scenario.mjs", "--", PARSE]);
+      if (run.result.status !== "failed") throw new Error(`The race was not found: ${run.result.statusReason}`);
+      return run;
+    };
+    const [warm, virtual] = [await search(), await search("--virtual", "--cores", "1")];
+    return [
+      compare("a warm schedule of Parse Server", measureSchedule(warm), "in virtual time", measureSchedule(virtual), "ms", 0.05),
+      compare("its verdict", warm.seconds, "in virtual time", virtual.seconds, "s", 0.33),
+    ];
+  },
+};
+
+/** Times the same requests to a process that is not recorded, and through the proxy. */
+const TIMED_TESTS = `import { writeFileSync } from "node:fs";
+async function time(url) {
+  const startMs = performance.now();
+  for (let round = 0; round < process.env.ROUNDS; round++)
+    for (const [method, route] of [["POST", "add"], ["GET", "tags"]]) await (await fetch(url + "/" + route, { method })).json();
+  return performance.now() - startMs;
+}
+await time("http://127.0.0.1:3001");
+writeFileSync("times.json", JSON.stringify({ ownMs: await time("http://127.0.0.1:3001"), recordedMs: await time(process.env.BASE_URL) }));`;
+
+export const recording: Benchmark = {
+  name: "recording",
+  method: "Tests that send one write and one read in turn to a small service, with nothing in between. The peer is a second process of the service, which neither the proxy nor a link watches. It still uses the private server, with its journal",
+  async run() {
+    const project = makeProject({ "timed.mjs": TIMED_TESTS });
+    const tests = "PORT=3001 node server.mjs >/dev/null 2>&1 & until curl -s localhost:3001/tags >/dev/null; do sleep 0.1; done; node timed.mjs; kill $!";
+    const record = async (rounds: number) => {
+      const flags = ["--workers", "1", "--faults", "none", "--env", "FIXED=1", "--env", `ROUNDS=${rounds}`];
+      const run = await harness(project, ["app", ...flags, "--postgres", "schema.sql", "--tests", tests, "--", "node server.mjs"]);
+      return { ...run, ...JSON.parse(readFileSync(join(project, "times.json"), "utf8")) };
+    };
+    const [few, many] = [await record(sized(200, 1)), await record(sized(2_000, 2))];
+    const measureRest = ({ seconds, ownMs, recordedMs }) => seconds - (2 * ownMs + recordedMs) / 1e3;
+    return [
+      compare("4,000 requests of tests, recorded", many.recordedMs / 1e3, "not recorded", many.ownMs / 1e3, "s", 1.5),
+      compare("the rest of that run", measureRest(many), "after 400 requests", measureRest(few), "s", 1.2),
+      { name: "its largest process", measured: `${many.largestMb.toFixed(0)} MB` },
+    ];
+  },
+};
