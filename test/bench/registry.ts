@@ -1,4 +1,3 @@
-import { recording, scenarioRows, warmProcesses } from "./scenarios.ts";
 import { app } from "./app.ts";
 import { checks } from "./checks.ts";
 import {
@@ -18,6 +17,7 @@ import { modelScripts } from "./model.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
+import { recording, scenarioRows, warmProcesses } from "./scenarios.ts";
 import { simulation } from "./simulation.ts";
 import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";

@@ -32,14 +32,33 @@ export const scenarioRows: Benchmark = {
       const filled = `${schema} INSERT INTO accounts (cents) SELECT generate_series(3, ${rows});`;
       const project = makeProject({ "schema.sql": filled, "many.mjs": MANY_ACTIONS });
       const flags = ["--virtual", "--cores", "1", "--faults", "none", "--schedules", String(sized(100, 6))];
-      runs.push(await harness(project, ["app", ...flags, "--postgres", "schema.sql", "--scenario", "many.mjs", "--", "node server.mjs"]));
+      runs.push(
+        await harness(project, [
+          "app",
+          ...flags,
+          "--postgres",
+          "schema.sql",
+          "--scenario",
+          "many.mjs",
+          "--",
+          "node server.mjs",
+        ]),
+      );
     }
     const [small, large] = runs;
     const rows = `${ROWS[1].toLocaleString("en")} rows`;
     return [
       compare(`a schedule with ${rows}`, measureSchedule(large), "with 100", measureSchedule(small), "ms", 2),
-      { name: `memory with ${rows}`, measured: `${large.largestMb.toFixed(0)} MB`, peer: `with 100: ${small.largestMb.toFixed(0)} MB`, ratio: large.largestMb / small.largestMb },
-      { name: `schedules until the one race among ${ACTIONS} actions`, measured: String(large.result.counterexample.foundAfter) },
+      {
+        name: `memory with ${rows}`,
+        measured: `${large.largestMb.toFixed(0)} MB`,
+        peer: `with 100: ${small.largestMb.toFixed(0)} MB`,
+        ratio: large.largestMb / small.largestMb,
+      },
+      {
+        name: `schedules until the one race among ${ACTIONS} actions`,
+        measured: String(large.result.counterexample.foundAfter),
+      },
     ];
   },
 };
@@ -54,7 +73,8 @@ const compare = (name: string, own: number, peer: string, other: number, unit: s
   goal: { atMost },
 });
 
-const PARSE = "node node_modules/parse-server/bin/parse-server --appId shop --masterKey test --allowClientClassCreation true --databaseURI $DATABASE_URL";
+const PARSE =
+  "node node_modules/parse-server/bin/parse-server --appId shop --masterKey test --allowClientClassCreation true --databaseURI $DATABASE_URL";
 const PARSE_SCENARIO = `const install = (send, digit) =>
   send("/parse/installations", { method: "POST", json: { deviceType: "ios", installationId: digit + "0000000-abcd-abcd-abcd-123456789abc" } });
 export default {
@@ -72,19 +92,40 @@ export default {
 
 export const warmProcesses: Benchmark = {
   name: "warm processes",
-  method: "Two actions on one process of Parse Server, without faults. One has a race, which each run finds and confirms. A schedule is the median: by the clock on warm processes, and in processor time in virtual time. The verdict is timed by the clock",
+  method:
+    "Two actions on one process of Parse Server, without faults. One has a race, which each run finds and confirms. A schedule is the median: by the clock on warm processes, and in processor time in virtual time. The verdict is timed by the clock",
   installsPackages: true,
   async run() {
     const project = await findParseProject();
     writeFileSync(join(project, "bench.scenario.mjs"), PARSE_SCENARIO);
     const search = async (...flags: string[]) => {
-      const run = await harness(project, ["app", ...flags, "--workers", "1", "--faults", "none", "--postgres", "empty", "--scenario", "bench.scenario.mjs", "--", PARSE]);
+      const run = await harness(project, [
+        "app",
+        ...flags,
+        "--workers",
+        "1",
+        "--faults",
+        "none",
+        "--postgres",
+        "empty",
+        "--scenario",
+        "bench.scenario.mjs",
+        "--",
+        PARSE,
+      ]);
       if (run.result.status !== "failed") throw new Error(`The race was not found: ${run.result.statusReason}`);
       return run;
     };
     const [warm, virtual] = [await search(), await search("--virtual", "--cores", "1")];
     return [
-      compare("a warm schedule of Parse Server", measureSchedule(warm), "in virtual time", measureSchedule(virtual), "ms", 0.05),
+      compare(
+        "a warm schedule of Parse Server",
+        measureSchedule(warm),
+        "in virtual time",
+        measureSchedule(virtual),
+        "ms",
+        0.05,
+      ),
       compare("its verdict", warm.seconds, "in virtual time", virtual.seconds, "s", 0.33),
     ];
   },
@@ -103,13 +144,24 @@ writeFileSync("times.json", JSON.stringify({ ownMs: await time("http://127.0.0.1
 
 export const recording: Benchmark = {
   name: "recording",
-  method: "Tests that send one write and one read in turn to a small service, with nothing in between. The peer is a second process of the service, which neither the proxy nor a link watches. It still uses the private server, with its journal",
+  method:
+    "Tests that send one write and one read in turn to a small service, with nothing in between. The peer is a second process of the service, which neither the proxy nor a link watches. It still uses the private server, with its journal",
   async run() {
     const project = makeProject({ "timed.mjs": TIMED_TESTS });
-    const tests = "PORT=3001 node server.mjs >/dev/null 2>&1 & until curl -s localhost:3001/tags >/dev/null; do sleep 0.1; done; node timed.mjs; kill $!";
+    const tests =
+      "PORT=3001 node server.mjs >/dev/null 2>&1 & until curl -s localhost:3001/tags >/dev/null; do sleep 0.1; done; node timed.mjs; kill $!";
     const record = async (rounds: number) => {
       const flags = ["--workers", "1", "--faults", "none", "--env", "FIXED=1", "--env", `ROUNDS=${rounds}`];
-      const run = await harness(project, ["app", ...flags, "--postgres", "schema.sql", "--tests", tests, "--", "node server.mjs"]);
+      const run = await harness(project, [
+        "app",
+        ...flags,
+        "--postgres",
+        "schema.sql",
+        "--tests",
+        tests,
+        "--",
+        "node server.mjs",
+      ]);
       return { ...run, ...JSON.parse(readFileSync(join(project, "times.json"), "utf8")) };
     };
     const [few, many] = [await record(sized(200, 1)), await record(sized(2_000, 2))];

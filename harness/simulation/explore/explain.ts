@@ -21,7 +21,11 @@ export function explainViolation(
   cwd: string,
 ): Pick<SimulationCounterexample, "steps" | "timeline" | "sources"> {
   const excerpt = excerptOf(lookPastHelpers(joinEntries(timeline.entries)), { jobs, span, subjects });
-  const faults = timeline.faults.map((struck) => ({ ...struck, overtakers: findOvertakers(struck, timeline.entries) }));
+  // The lanes of a scenario show what the other request sent meanwhile.
+  const faults = timeline.faults.map((struck) => ({
+    ...struck,
+    overtakers: subjects ? [] : findOvertakers(struck, timeline.entries),
+  }));
   const mentions = [
     ...faults.flatMap(({ fault, overtakers, ...where }) => [
       ...mentionCall(where, `Fault: ${describeFault(fault)}`, cwd),

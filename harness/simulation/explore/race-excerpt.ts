@@ -3,6 +3,7 @@ import { withoutIds } from "../../core/words.ts";
 import type { Violation } from "../scene/properties.ts";
 import type { RecordedEntry } from "../scene/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
+import { BLOCKING } from "./join-entries.ts";
 
 const MOST_ROWS = 14;
 const ENDS_TRANSACTION = /^(COMMIT|ROLLBACK|EXEC)\b/;
@@ -12,20 +13,23 @@ export function chooseRaceEntries(
   entries: readonly RecordedEntry[],
   { harmed, written }: NonNullable<Violation["subjects"]>,
 ): Set<RecordedEntry> {
-  // An empty name stands for any table or key.
+  const isFault = ({ kind, fault }: RecordedEntry) => kind === "fault" || fault !== undefined;
+  const central = [...harmed, ...entries.filter(isFault).flatMap(({ touches = [] }) => touches)];
+  // An empty name stands for all that a script or a trigger may touch. Beside harmed rows, that would be the traffic of a queue.
+  const further = harmed.length > 0 ? written.filter(Boolean) : written;
   const isAbout = ({ touches = [] }: RecordedEntry, names: readonly string[]) =>
     touches.some((touched) =>
       ["", touched, touched.split(".").at(-1)!, withoutIds(touched)].some((name) => names.includes(name)),
     );
   const rank = (entry: RecordedEntry): number | undefined => {
-    const { kind, process, text, fault, reply = "" } = entry;
-    if (kind === "fault" || kind === "life" || fault !== undefined || ERROR_OF_POSTGRES.test(reply)) return 0;
-    if (kind !== "command" || process === TEST) return undefined;
-    if (isAbout(entry, harmed)) return 1;
-    if (isAbout(entry, written)) return 2;
+    const { kind, process, text, reply = "" } = entry;
+    if (isFault(entry) || kind === "life" || ERROR_OF_POSTGRES.test(reply)) return 0;
+    if (kind !== "command" || process === TEST || BLOCKING.test(text)) return undefined;
+    if (isAbout(entry, central)) return 1;
+    if (isAbout(entry, further)) return 2;
     return ENDS_TRANSACTION.test(text) ? 3 : undefined;
   };
-  const faultAt = entries.findIndex(({ kind, fault }) => kind === "fault" || fault !== undefined);
+  const faultAt = entries.findIndex(isFault);
   // Of a read that a process repeats, the one nearest to the fault says the most.
   const seen = new Set<string>();
   const ranked = entries

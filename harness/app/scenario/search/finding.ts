@@ -1,6 +1,9 @@
 // Makes a violation of a ruling: its key, its words, and the statements that are its cause.
+
+import { basename } from "node:path";
 import { ATOMIC, SERIALIZABLE } from "../../../contracts/app-scenario.ts";
 import { blankSecretsIn } from "../../../core/secrets.ts";
+import { lookPastHelpers } from "../../../simulation/explore/helper-lines.ts";
 import type { Violation } from "../../../simulation/scene/properties.ts";
 import type { RecordedEntry } from "../../../simulation/scene/timeline.ts";
 import { explainRuling } from "../judge/harm.ts";
@@ -59,7 +62,7 @@ const FIXES: Readonly<Record<string, string>> = {
 
 /** Names a pattern only if the statements show it: both requests have read the table of the paused write before either wrote it, and then both did. */
 function namePattern(entries: readonly RecordedEntry[]): string | undefined {
-  const commands = entries.filter(({ kind }) => kind === "command");
+  const commands = lookPastHelpers(entries).filter(({ kind }) => kind === "command");
   const { text: paused = "", touches: [table = ""] = [] } = commands.find(({ fault }) => fault) ?? {};
   const verb = paused.split(" ", 1)[0]!;
   const statements = commands.filter(({ touches }) => touches?.includes(table));
@@ -68,5 +71,7 @@ function namePattern(entries: readonly RecordedEntry[]): string | undefined {
   const writes = statements.filter(({ text }) => text.startsWith(verb));
   const isByBoth = (own: readonly RecordedEntry[]) => new Set(own.map(({ process }) => process)).size > 1;
   if (!FIXES[verb] || !isByBoth(reads) || !isByBoth(writes)) return undefined;
-  return `Read, then ${verb.toLowerCase()}: both requests read ${table} before either wrote it. The usual fix is ${FIXES[verb]}.`;
+  return `Read, then ${verb.toLowerCase()}: both requests read ${table}${showLine(reads[0]!)} before either wrote it${showLine(writes[0]!)}. The usual fix is ${FIXES[verb]}.`;
 }
+
+const showLine = ({ place }: RecordedEntry): string => (place ? ` (${basename(place)})` : "");
