@@ -110,7 +110,7 @@ export const convergeCrdtSchema = z.object({
   /** True: its server may forget a write that it has not acknowledged. */
   writesLate: z.boolean().optional(),
   /** What the subject did, by unit. Its properties hold only from this. Absent before generator 4. */
-  evidence: z.record(z.string(), z.union([z.int(), z.record(z.string(), z.boolean())])).optional(),
+  evidence: z.record(z.string(), z.union([z.int(), z.boolean(), z.record(z.string(), z.boolean())])).optional(),
   /** The most that one schedule had: operations, and keys of one field or rows of one view. */
   reached: z.object({ operations: z.int(), rows: z.int() }).optional(),
   /** What an application gives no way to test. */

@@ -21,3 +21,7 @@ for (const state of [bystander, deleter, author].map(({ doc }) => doc.save())) {
   reader.doc.load(state);
 }
 console.log({ author: author.list.slice(), reader: reader.list.slice() });
+
+const all = [author, deleter, bystander, reader];
+for (const state of all.map(({ doc }) => doc.save())) for (const { doc } of all) doc.load(state);
+console.log("After one more exchange:", { author: author.list.slice(), reader: reader.list.slice() });

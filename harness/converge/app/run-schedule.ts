@@ -86,6 +86,6 @@ export function playScene(scene: Scene, play: (scene: Scene) => Promise<void>): 
 /** If a new replica worked in the try-out and throws now, the earlier ones have used something up, such as a library's open databases. */
 function refuseLeftovers({ world: { failure }, devices: { application, thrown } }: Scene, error: unknown): never {
   if (!failure || thrown?.call?.name !== "create" || !application.habits || application.definition.close) throw error;
-  const problem = `create() worked at first, and fails now. Add \`close\`, which frees what a replica holds. ${failure.actual}`;
+  const problem = `create() worked at first, and fails now. Add \`close\`, which frees what a replica holds. ${failure.actual.replaceAll(/\s+/g, " ").slice(0, 300)}`;
   throw describeMistake(application.path, "create", problem, failure.place);
 }
