@@ -45,7 +45,7 @@ class LongestFirst extends BaseSequencer {
 /** Each of the many Node processes of the tests would read these certificates at its start. Only `npm install` needs them. */
 const env = { NODE_EXTRA_CA_CERTS: "", CA_CERTS_FOR_NPM: process.env.NODE_EXTRA_CA_CERTS ?? "" };
 
-const onServers = { testTimeout: 120_000, hookTimeout: 120_000, maxWorkers, env };
+const onServers = { testTimeout: 120_000, hookTimeout: 120_000, env };
 
 // On a busy machine, `harness lock` waits for up to two minutes for its search.
 const onTheCommand = {
@@ -56,6 +56,8 @@ const onTheCommand = {
 
 export default defineConfig({
   test: {
+    // In a project, this would win over --maxWorkers.
+    maxWorkers,
     sequence: { sequencer: LongestFirst },
     projects: [
       {
