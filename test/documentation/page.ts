@@ -21,7 +21,7 @@ export interface DocumentedCommand {
  * `<!-- test: ... -->` before a block, or `<!-- test page: ... -->` for the whole page; several are separated by `;`:
  * - `exit 1`: the exit code that is expected instead of 0; `exit 0 or 69`
  * - `env HARNESS_DRY_RUN=true`, `replace "10m" with "1s"`: what shortens it; not in `npm run soak:docs`
- * - `soak exit 0 or 1 or 2`: the exit codes there, where a run ends with its verdict
+ * - `soak exit 1`: the exit code there, where a run ends with its verdict
  * - `before "npx harness ..."`: what has to be there already, run before the block
  * - `skip because ...`: never run, and why
  */
