@@ -12,15 +12,23 @@ type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "lef
 /** The verdict on a whole run, and why. */
 export function judgeOutcome(
   runs: readonly CrdtRun[],
-  { mode, crdts, shard }: Pick<DecidedPlan, "mode" | "crdts"> & Partial<Pick<DecidedPlan, "shard">>,
+  { mode, crdts, shard, index }: Pick<DecidedPlan, "mode" | "crdts"> & Partial<Pick<DecidedPlan, "shard" | "index">>,
 ): Outcome {
   const interrupted = runs.some((run) => run.interrupted) || runs.length < crdts.length;
   if (mode === "zoo") return judgeZoo(runs, interrupted);
-  const properties = runs.flatMap((run) => propertiesOf(run.crdt, (name) => whyNotTested(run, name)));
+  const all = runs.flatMap((run) => propertiesOf(run.crdt, (name) => whyNotTested(run, name)));
+  // One schedule that runs again after a fix need not have an undo, or each action. But it must change a value.
+  const beyond = all.filter(
+    (each) => index !== undefined && each.state === "not tested" && each.missing && each.name !== "convergence",
+  );
+  const properties = all.filter((each) => !beyond.includes(each));
   const assumptions = runs.flatMap(listAssumptions);
   const table = {
     properties,
-    leftOut: [...new Set(runs.flatMap(leftOutOf))],
+    leftOut: [
+      ...new Set(runs.flatMap(leftOutOf)),
+      ...beyond.map(({ name }) => `${name}, which this schedule does not test`),
+    ],
     limits: runs.flatMap(limitsOf),
     ...(assumptions.length > 0 && { assumptions }),
   };

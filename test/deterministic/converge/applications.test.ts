@@ -69,3 +69,12 @@ test.each([
     statusReason: expect.stringContaining(words),
   });
 });
+
+test("one schedule alone passes without each action, but not without a change", async () => {
+  const plan = { index: 1, schedules: undefined };
+  expect(await search("apps/odd", { kind: "never" }, plan)).toMatchObject({
+    status: "passed",
+    leftOut: expect.arrayContaining(["each action, which this schedule does not test"]),
+  });
+  expect((await search("apps/odd", { kind: "idle" }, plan)).status).toBe("unknown");
+});
