@@ -12,6 +12,7 @@ import {
   listGroupsNotRun,
   listLostFigures,
   listLostProperties,
+  listLostRoutes,
   listLostSteps,
   matchMetrics,
 } from "./losses.ts";
@@ -53,6 +54,7 @@ export function compareResults(
   const correctness = [
     ...found,
     ...listLostProperties(base, head, found, options),
+    ...listLostRoutes(base, head),
     ...listLostFigures(matches, base, head),
     ...(base.kind === "lock" && head.kind === "lock" ? listLostSteps(base, head, { ...options, simulated }) : []),
   ];

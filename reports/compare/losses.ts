@@ -103,6 +103,16 @@ function wasHeld(load: ArmResult | SweepPoint, { sweep }: LockResult): boolean {
   return load.backlog !== undefined && !hasGrowingBacklog(load);
 }
 
+/** The routes that the tests of the base could use, and those of the head could not. A route that always fails is not even recorded. */
+export function listLostRoutes(base: RunResult, head: RunResult): Correctness[] {
+  if (base.kind !== "simulation" || head.kind !== "simulation") return [];
+  return (base.routes ?? []).flatMap(({ route, grade }): Correctness[] => {
+    const now = head.routes?.find((row) => row.route === route)?.grade ?? "left out";
+    if (grade === "left out" || now !== "left out") return [];
+    return [{ change: "unknown", group: "route", what: route, base: grade, head: now, fails: false, blocks: true }];
+  });
+}
+
 /** A lock run without enough duplicates in its control says nothing about its jobs. That is a matter of its options, and not of the lock. */
 const lacksOnlyControl = (row: Property, result: RunResult): boolean =>
   result.kind === "lock" &&

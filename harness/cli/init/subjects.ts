@@ -25,6 +25,7 @@ export interface Subject {
   nightly: { name: string; command: string }[];
   /** What follows all options: `-- node server.js`. */
   program: string;
+  needsPrivateNetwork?: boolean;
   /** What the user should know about it. */
   note?: string | undefined;
 }
@@ -91,11 +92,14 @@ function describeService({ options, command }: GivenToApp, cwd: string): Subject
   const hasActions = options.scenario !== undefined || options.tests !== undefined;
   // Actions that ran on real processes may belong to a service that is not written for Node.
   const mode = hasActions && options.virtual === undefined ? "" : "--virtual ";
+  // On real processes, each fault costs real time. So a gate without faults stays so, and the night has them.
+  const faults = !mode && options.faults?.join() === "none" ? "--faults none " : "";
   const schedules = hasActions || options.onlyFaults ? undefined : sizeGate(cwd);
   return {
     id: "app",
+    needsPrivateNetwork: (options.network?.[0] ?? (mode ? "host" : "private")) === "private",
     name: mode ? "the service in virtual time" : "the service",
-    gate: app(`${mode}--seed 1${schedules === undefined ? "" : ` --schedules ${schedules}`}`),
+    gate: app(`${mode}${faults}--seed 1${schedules === undefined ? "" : ` --schedules ${schedules}`}`),
     nightly: [
       { name: "A long search with a new seed", command: app(`${mode}--time 20m`) },
       ...(hasActions ? [] : [{ name: "The service on a real Redis", command: app("") }]),

@@ -12,6 +12,10 @@ const HARNESS = "npx --no-install harness";
 /** The reporter `markdown` writes the job summary. */
 const REPORTS = "--reporter terminal,html,markdown,github";
 const EVEN_AFTER_FAILURE = "success() || failure()";
+const ALLOW_NAMESPACES = {
+  name: "Allow the private network",
+  run: "sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0",
+};
 
 const expression = (text: string): string => `\${{ ${text} }}`;
 const script = (...lines: (string | undefined)[]): string => `${lines.filter(Boolean).join("\n")}\n`;
@@ -25,6 +29,7 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   const { folder, branch } = project;
   const variables = [...new Set(subjects.flatMap(({ gate, program }) => listVariables(`${gate} ${program}`)))];
   const env = Object.fromEntries(variables.map((name) => [name, expression(`secrets.${nameSecret(name)}`)]));
+  const first = subjects.some(({ needsPrivateNetwork }) => needsPrivateNetwork) ? [ALLOW_NAMESPACES] : [];
   const workflow = {
     name: folder === "." ? "Holdfast" : `Holdfast (${folder})`,
     on: { pull_request: {}, push: { branches: [branch] }, schedule: [{ cron: "17 3 * * *" }], workflow_dispatch: {} },
@@ -32,9 +37,14 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
     ...(variables.length > 0 && { env }),
     ...(folder !== "." && { defaults: { run: { "working-directory": folder } } }),
     jobs: {
-      gate: makeJob("gate", ["pull_request", "push"], listGateSteps(subjects), project),
-      compare: makeJob("comparison", ["pull_request"], listCompareSteps(subjects, project), project),
-      nightly: makeJob("nightly", ["schedule", "workflow_dispatch"], subjects.flatMap(listNightlySteps), project),
+      gate: makeJob("gate", ["pull_request", "push"], [...first, ...listGateSteps(subjects)], project),
+      compare: makeJob("comparison", ["pull_request"], [...first, ...listCompareSteps(subjects, project)], project),
+      nightly: makeJob(
+        "nightly",
+        ["schedule", "workflow_dispatch"],
+        [...first, ...subjects.flatMap(listNightlySteps)],
+        project,
+      ),
     },
   };
   return {

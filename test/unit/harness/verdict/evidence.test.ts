@@ -1,3 +1,4 @@
+import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { addEvidence, weighEvidence } from "../../../../harness/verdict/evidence.ts";
 import { NEEDS } from "../../../../harness/verdict/needs.ts";
@@ -24,4 +25,11 @@ test("a checklist is evidence only when each entry is done, in whichever run", (
   const evidence = addEvidence(first, { jobs: { b: true } });
   expect(weighEvidence(named, { claim, evidence }).tested).toEqual({ jobs: 2, schedules: 3 });
   expect(weighEvidence(named, { claim, evidence: { jobs: {} } }).state).toBe("not tested");
+});
+
+test("nothing else makes a held property, except the reader of results that had no table", () => {
+  const makers = readdirSync("harness", { recursive: true }).filter(
+    (file) => file.endsWith(".ts") && readFileSync(`harness/${file}`, "utf8").includes('state: "held",'),
+  );
+  expect(makers.sort()).toEqual(["results/older-table.ts", "verdict/evidence.ts"]);
 });

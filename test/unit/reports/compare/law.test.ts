@@ -170,3 +170,13 @@ test("another version of Holdfast is named, and its commits are not the user's",
   expect(result.warnings).toEqual([expect.stringMatching(/^Holdfast itself differs: .* against 9.0.0/)]);
   expect(whatChanged(result)).toBeUndefined();
 });
+
+test("a route that held, and is now left out or gone, takes the pass away", () => {
+  const withRoute = (...grades) => ({
+    ...KINDS.simulation.bases[0],
+    routes: grades.map((grade) => ({ route: "POST /a", grade })),
+  });
+  const heads = [withRoute("held"), withRoute("left out"), withRoute()];
+  expect(heads.map((head) => compared(heads[0], head).status)).toEqual(["passed", "unknown", "unknown"]);
+  expect(compared(heads[1], heads[1]).status).toBe("passed");
+});
