@@ -1,7 +1,10 @@
 // What a search has tried, and what it could not. A property holds only by this record.
+
+import { createHash } from "node:crypto";
 import { ATOMIC, SERIALIZABLE } from "../../../contracts/app-scenario.ts";
 import { groupBy } from "../../../core/collections.ts";
 import { cut } from "../../../core/secrets.ts";
+import type { Shard } from "../../../results/shards.ts";
 import type { Tally } from "../../../simulation/explore/tally.ts";
 import { type Answer, isServerError, isSuccess } from "../outcome.ts";
 import { LONG_PAUSE, qualify } from "../trial.ts";
@@ -13,6 +16,19 @@ import type { Study } from "./study.ts";
 /** The pair or the action that a schedule tests. Shards split the search by it. */
 export const nameTarget = ({ trial }: Task): string =>
   qualify(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
+
+/**
+ * A shard gets whole pairs and actions by their names, because warm processes may send other commands on each machine.
+ * One that would get nothing repeats the first pair, so that it has a verdict.
+ */
+export function takeShare(tasks: Task[], shard: Shard | undefined): Task[] {
+  if (!shard) return tasks;
+  const name = (task: Task) => `${task.study.outline.recorded ? "" : nameProperty(task.trial)} ${nameTarget(task)}`;
+  const own = tasks.filter(
+    (task) => createHash("sha1").update(name(task)).digest().readUInt32BE() % shard.count === shard.index,
+  );
+  return own.length > 0 ? own : tasks.filter((task) => name(task) === name(tasks[0]!));
+}
 
 const STATE_OUTSIDE = "So the service keeps state that a reset does not reach, as in memory or on disk.";
 

@@ -15,7 +15,7 @@ import { countShare, WHOLE } from "../../../simulation/search/split.ts";
 import { medianOf } from "../../../statistics/significance.ts";
 import { covers } from "../../../verdict/finding-key.ts";
 import { LONG_PAUSE, type Outline } from "../trial.ts";
-import { Coverage, nameTarget } from "./coverage.ts";
+import { Coverage, nameTarget, takeShare } from "./coverage.ts";
 import { type Examined, examine, playSchedule } from "./examine.ts";
 import { findViolation, nameProperty } from "./finding.ts";
 import { Findings } from "./findings.ts";
@@ -86,9 +86,7 @@ export class ScenarioSearch {
   private async search(outlines: readonly Outline[]): Promise<void> {
     const { open, coverage, tally, options, runner } = this;
     const studies = await this.study(outlines);
-    const tasks = sortTasks(studies.flatMap((study) => listTasks(study, this.faults))).filter((task) =>
-      this.isOwn(task),
-    );
+    const tasks = takeShare(sortTasks(studies.flatMap((study) => listTasks(study, this.faults))), options.shard);
     coverage.plan(tasks);
     for (const task of tasks) open[task.stage === "further" ? "further" : "firstPass"].add(task);
     await this.playAll([...open.firstPass], () => this.isSpent());
@@ -125,13 +123,6 @@ export class ScenarioSearch {
     return this.studies.slice(from);
   }
 
-  /** A shard gets whole pairs and actions by their names, because warm processes may send other commands on each machine. */
-  private isOwn(task: Task): boolean {
-    const { index, count: shards } = this.options.shard ?? WHOLE;
-    const name = task.study.outline.recorded ? nameTarget(task) : `${nameProperty(task.trial)} ${nameTarget(task)}`;
-    return createHash("sha1").update(name).digest().readUInt32BE() % shards === index;
-  }
-
   private get mostSchedules(): number {
     const { schedules, shard = WHOLE } = this.options;
     return schedules === undefined ? Number.POSITIVE_INFINITY : countShare(schedules, shard);
@@ -155,7 +146,7 @@ export class ScenarioSearch {
         underWay += 1;
         return tasks.shift();
       },
-      consume: async (task: Task, run: Run) => {
+      consume: async (task: Task, run: Run | undefined) => {
         if (this.isEnded || this.tally.schedules >= this.mostSchedules) return true;
         await this.takeDespiteDrift(task, run);
         close(task);
@@ -164,7 +155,11 @@ export class ScenarioSearch {
         return this.isEnded;
       },
     };
-    await runInOrder<Task, Run>([(task) => playSchedule(task.study, task)], campaign, runner.atOnce);
+    const play = (task: Task) =>
+      playSchedule(task.study, task).catch((error: unknown) =>
+        error instanceof Drifted ? undefined : Promise.reject(error),
+      );
+    await runInOrder<Task, Run | undefined>([play], campaign, runner.atOnce);
   }
 
   private isNeedless(task: Task): boolean {
