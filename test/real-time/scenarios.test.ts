@@ -58,9 +58,10 @@ describe.each([
     expect(warnings).toEqual([expect.stringContaining('"acounts"')]);
   });
 
-  test("an action that never succeeds is not tested", async () => {
+  test("an action or a read that never succeeds is not tested", async () => {
     const { exitCode, properties } = await makeService().play("refused", ...testbed, ...FIXED, ...NO_FAULTS);
-    expect(properties).toContainEqual(expect.objectContaining({ name: "refused: missing", state: "not tested" }));
+    const untested = properties.filter(({ state }) => state === "not tested").map(({ name }) => name);
+    expect(untested).toEqual(["refused: observe", "refused: missing"]);
     expect(exitCode).toBe(2);
   });
 

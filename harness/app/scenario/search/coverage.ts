@@ -82,6 +82,14 @@ export class Coverage {
       ...all.flatMap(({ answer }) => (isSuccess(answer) ? [] : describeRefusal(answer))),
     ];
     const next = problems.join(" ") || "If the service keeps its state in Redis, read it with observe.";
+    // A read may rightly ask for something that must never exist.
+    const failed = listRefusedReads(study).find((status) => status !== 404);
+    if (failed !== undefined)
+      this.leaveOut(
+        study,
+        "observe",
+        `One of its reads always gets ${failed || "no answer"}, so what it should read was not compared.`,
+      );
     for (const [action, { answer }] of profiles) {
       const { status } = (!outline.isPairOnly && outline.recorded) || answer;
       if (answer.status !== status)
@@ -134,3 +142,16 @@ export class Coverage {
 
 export const describeRefusal = ({ action, status, body }: Answer): string =>
   `Even alone, ${action} → ${status || "no answer"}: ${cut(JSON.stringify(body), 200)}`;
+
+/** The status of each read of `observe` that succeeds neither before nor after any action. */
+export function listRefusedReads({ profiles }: Study): number[] {
+  const rows = [...profiles.values()].flatMap(({ reads }) => reads);
+  const readStatus = (read: unknown): unknown =>
+    read === "no answer" ? 0 : "body" in Object(read) && Object(read).status;
+  return Object.keys(rows[0] ?? {}).flatMap((name) => {
+    const statuses = rows.map((row) => readStatus(row[name]));
+    return statuses.every((status) => typeof status === "number" && !isSuccess({ status }))
+      ? [Number(statuses[0])]
+      : [];
+  });
+}

@@ -8,7 +8,7 @@ import { findClockFields } from "../judge/noise.ts";
 import { describeLength } from "../judge/times.ts";
 import { isSuccess } from "../outcome.ts";
 import { isRetried } from "../trial.ts";
-import { describeRefusal } from "./coverage.ts";
+import { describeRefusal, listRefusedReads } from "./coverage.ts";
 import type { Examined } from "./examine.ts";
 import type { Study } from "./study.ts";
 
@@ -51,6 +51,7 @@ export function warnOfScenario(study: Study): string[] {
   return [
     ...idle.refusals,
     ...refused.map(({ answer }) => describeRefusal(answer)),
+    ...(listRefusedReads(study).includes(404) ? ["A read of observe always gets 404. Check its path."] : []),
     ...outline.ignore
       .filter((entry) => !matchesAnything(entry, study))
       .map((entry) => `ignore has "${entry}", which is no table, column or host of this run. Check its spelling.`),

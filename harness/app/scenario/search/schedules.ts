@@ -17,6 +17,8 @@ export interface Task extends Schedule {
 
 /** Long enough for a quick request to pass, and far below a sensible timeout. */
 const PAUSE_MS = 200;
+/** A longer pause would set off the timeouts of the service or of its client, and so be a fault. */
+const LONGEST_PAUSE_MS = 1_000;
 /** Longer than the usual timeouts of HTTP clients. */
 const LATE_MS = 35_000;
 /** A loop or a poll sends many commands of one kind. The first ones and the last stand for all. */
@@ -95,7 +97,10 @@ export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenComm
 /** The rival must fit into the pause, but two pauses in a row must not outlast a lease. On warm processes, events end the pause. */
 function choosePauseMs(first: Profile, { pace, shortestTtlMs }: Profile): number {
   const neededMs = Math.max(PAUSE_MS, Math.ceil(pace.answerMs + pace.backgroundMs) + SHORT_MS);
-  return Math.max(SHORT_MS, Math.min(neededMs, Math.floor(Math.min(first.shortestTtlMs, shortestTtlMs) / 4)));
+  return Math.max(
+    SHORT_MS,
+    Math.min(neededMs, LONGEST_PAUSE_MS, Math.floor(Math.min(first.shortestTtlMs, shortestTtlMs) / 4)),
+  );
 }
 
 function listFailures(study: Study, action: string, allowed: readonly CommandFaultName[]): Task[] {

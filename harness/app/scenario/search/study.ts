@@ -8,7 +8,7 @@ import type { Rules } from "../judge/judge.ts";
 import { learnNoise } from "../judge/noise.ts";
 import type { Order } from "../judge/orders.ts";
 import { findTimeDifferences } from "../judge/times.ts";
-import type { Answer, IdleFacts, Outcome } from "../outcome.ts";
+import type { Answer, IdleFacts, Outcome, Row } from "../outcome.ts";
 import { type Hints, NO_HINTS, type Pace } from "../play/bed.ts";
 import type { Mode, Outline, Schedule } from "../trial.ts";
 import { type Access, joinAccesses, nameTable, readAccess } from "./access.ts";
@@ -28,6 +28,8 @@ export interface Profile {
   shortestTtlMs: number;
   /** As subjects of an access. A table in which only noise changes is not among them. */
   changedTables: string[];
+  /** What `observe` has read without the action, and after it. */
+  reads: Row[];
   hasEffect: boolean;
   hasCallback: boolean;
 }
@@ -128,6 +130,7 @@ export class Study {
       answer: alone[0]!.answers[0]!,
       access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
       changedTables: writes,
+      reads: [none[0]!, alone[0]!].flatMap(({ tables }) => tables.observe?.rows ?? []),
       hasEffect: changes.length > 0 || findTimeDifferences(alone[0]!, none[0]!, none, masks).length > 0,
     };
     this.profiles.set(action, profile);
