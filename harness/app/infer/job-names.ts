@@ -90,7 +90,12 @@ export function chooseMatching(
   const names = listNames(events);
   const unknown = names.filter((name) => findJobs(name).length !== 1 && !earlier.has(name));
   const makeGuess = (isAssumed: boolean, evidence: string) => ({ name: "job-names", isAssumed, evidence });
-  if (!areOffered) return { isByName: false, findJobs, isStray };
+  if (!areOffered) {
+    // Names that partly fit may also be those of the wrong jobs.
+    const isMixed = !batch && unknown.length > 0 && names.some((name) => findJobs(name).length === 1);
+    const evidence = `The effect "${unknown[0]}" has the name of no job, so the effects were only counted.`;
+    return { isByName: false, findJobs, isStray, ...(isMixed && { guess: makeGuess(false, evidence) }) };
+  }
   if (
     batch &&
     !isMost(

@@ -9,7 +9,7 @@ import {
   type ServerResponse,
 } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
-import { pipeline } from "node:stream";
+import { finished, pipeline } from "node:stream";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { Work } from "../plan.ts";
 import { quotable } from "./shell.ts";
@@ -99,19 +99,24 @@ export async function startBalancer({ workers, connect, onAnswer, admit }: Balan
     return undefined;
   }
 
-  /** Resolves with the head of a worker's answer, or with undefined if there is none. */
+  /**
+   * Resolves with the head of a worker's answer, or with undefined if there is none.
+   * @param readsBody true: a success whose body never ends is no answer
+   */
   async function forward(
     options: RequestOptions,
     write: (request: ClientRequest) => void,
+    readsBody = false,
   ): Promise<IncomingMessage | undefined> {
     const { worker = 0, socket } = (await pick()) ?? {};
     const startedMs = performance.now();
-    const answer = await new Promise<IncomingMessage | undefined>((resolve) => {
+    let answer = await new Promise<IncomingMessage | undefined>((resolve) => {
       if (!socket) return resolve(undefined);
       const request = httpRequest({ ...options, createConnection: () => socket }, resolve);
       request.on("error", () => resolve(undefined)).once("close", () => socket.destroy());
       write(request);
     }).catch(() => void socket?.destroy());
+    if (readsBody && answer && owesBody(answer)) answer = await readToEnd(answer);
     const tookMs = performance.now() - startedMs;
     const status = answer?.statusCode ?? 0;
     const body = answer && status >= 400 ? await peekAtBody(answer) : undefined;
@@ -157,15 +162,24 @@ export async function startBalancer({ workers, connect, onAnswer, admit }: Balan
       return close();
     },
     async send(options, body) {
-      const answer = await forward(options, (request) => {
+      const write = (request: ClientRequest) => {
         const timer = setTimeout(() => request.destroy(), options.timeout);
         request.once("close", () => clearTimeout(timer)).end(body);
-      });
+      };
+      const answer = await forward(options, write, true);
       answer?.on("error", () => {}).resume();
       return answer?.statusCode ?? 0;
     },
   };
 }
+
+/** A stream of events is not meant to end. */
+const owesBody = ({ complete, statusCode = 0, headers }: IncomingMessage): boolean =>
+  !complete && statusCode < 400 && !headers["content-type"]?.startsWith("text/event-stream");
+
+/** Undefined: the connection broke before the end, or the client gave up. */
+const readToEnd = (answer: IncomingMessage): Promise<IncomingMessage | undefined> =>
+  new Promise((resolve) => finished(answer.resume(), (error) => resolve(error ? undefined : answer)));
 
 /** Some servers send the body a moment after the head. */
 const BODY_WITHIN_MS = 100;

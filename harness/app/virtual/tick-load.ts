@@ -13,6 +13,7 @@ import {
   listClockChangeLoads,
   listKillsAtClaim,
   listTickFaults,
+  listWeekLoads,
 } from "./tick-faults.ts";
 
 /** A scheduler that wakes at a tick sends its first command within this time. */
@@ -52,6 +53,7 @@ export class TickLoad {
     if (this.isFirst)
       service.place.scene.schedules = [
         ...listClockChangeLoads(plan, ticker.timetable),
+        ...listWeekLoads(ticker),
         ...listTickFaults(service, ticker.next.gapMs),
       ];
   }

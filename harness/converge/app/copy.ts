@@ -30,6 +30,10 @@ function copyObject(value: object, usesJson: boolean, depth: number, above: Set<
     if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value);
     if (ArrayBuffer.isView(value) || BUILT_IN.some((type) => value instanceof type)) return structuredClone(value);
     if (usesJson && "toJSON" in value && typeof value.toJSON === "function") return inner(value.toJSON());
+    // These have no properties of their own, so any two of them would seem equal.
+    if (usesJson && Symbol.iterator in value && Object.keys(value).length === 0)
+      return Array.from(value as Iterable<unknown>, inner);
+    if (usesJson && value instanceof Promise) throw new TypeError("the view contains a promise. Await it in view()");
   }
   // The spread also keeps a key `__proto__`.
   const copied: Record<string, unknown> = { ...value };

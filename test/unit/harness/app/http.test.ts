@@ -64,3 +64,22 @@ test("without any worker, the answer is 502", async () => {
   expect((await fetch(balancer.url)).status).toBe(502);
   expect(answers).toEqual([[0, 0]]);
 });
+
+test.each([
+  ["application/json", "end", 200],
+  ["application/json", "destroy", 0],
+  ["application/json", "flushHeaders", 0],
+  ["text/event-stream", "flushHeaders", 200],
+])("half a body of %s, and then %s(), counts as status %i", async (type, then, status) => {
+  const server = await serve(
+    createServer((_, response) => {
+      response.writeHead(200, { "content-type": type }).write("{");
+      setTimeout(() => response[then](), 20);
+    }),
+  );
+  onTestFinished(server.close);
+  const connect = () => connectTo(Number(new URL(server.url).port));
+  const balancer = await startBalancer({ workers: 1, connect, onAnswer() {} });
+  onTestFinished(balancer.close);
+  expect(await balancer.send({ path: "/", timeout: status === 0 ? 200 : 60_000 }, undefined)).toBe(status);
+});

@@ -159,9 +159,9 @@ describe("incidents", () => {
     ]);
     expect(read([], {}, "1 1 does a").watched).toHaveLength(1);
     expect(watch("", { check: "c", never: ["x"], answerWithinMs: 100 }).watched.slice(0, 3)).toEqual([
-      { name: "check", tested: { checks: 0 }, doubt: "c did not end." },
-      { name: "never", tested: {} },
-      { name: "answer within 100 ms", tested: { requests: 0 }, doubt: "No request came to APP_URL." },
+      { name: "check", tested: { checks: 0 }, claim: "app: check" },
+      { name: "never", tested: { "signs of work": true }, claim: "app: no incident" },
+      { name: "answer within 100 ms", tested: { requests: 0 }, claim: "app: answers" },
     ]);
   });
 
