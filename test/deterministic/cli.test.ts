@@ -46,9 +46,9 @@ describe("first contact", () => {
     expect((await harness(["help", "lock"])).stdout).toBe(stdout);
   });
 
-  test("the help of app has ten options, and --help-all the rest", async () => {
+  test("the help of app has twelve options, and --help-all the rest", async () => {
     const short = (await harness(["app", "--help"])).stdout;
-    expect(short.match(/^ {2}--/gm)).toHaveLength(10);
+    expect(short.match(/^ {2}--/gm)).toHaveLength(12);
     expect(short).toContain("harness app --help-all");
     expect((await harness(["app", "--help-all"])).stdout).toContain("--sentinel-name");
   });

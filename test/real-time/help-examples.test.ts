@@ -46,9 +46,9 @@ test("every example in the help works as pasted", async () => {
   ]);
   expect(run.stderr).toBe("");
   expect(run.exitCode).toBe(0);
-  const { stdout } = await harness(["--help"]);
+  const { stdout } = await harness(["--help-all"]);
   const commands = [...stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(([, name = ""]) => name);
-  expect(commands).toContain("lock");
+  expect(commands).toContain("completion");
   for (const name of commands) {
     const help = (await harness([name, "--help"])).stdout;
     const examples = [...help.split("\nExamples:\n")[1]!.matchAll(/^ {2}(harness .*)$/gm)].map(([, line = ""]) => line);

@@ -1,6 +1,6 @@
 import { duration, flag, option, shard, whole } from "../../core/config/option.ts";
 
-const group = "Virtual time";
+const group = "Virtual time and searches";
 
 /** Options of `harness app --virtual`. */
 export const virtualOptions = {

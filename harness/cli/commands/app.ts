@@ -14,7 +14,20 @@ export const command = defineCommand({
     },
   ],
   options: appTable,
-  firstOptions: ["virtual", "request", "data", "bullmq", "start", "effect", "postgres", "scenario", "guarantee", "env"],
+  firstOptions: [
+    "virtual",
+    "tests",
+    "due",
+    "request",
+    "data",
+    "bullmq",
+    "start",
+    "effect",
+    "postgres",
+    "scenario",
+    "guarantee",
+    "env",
+  ],
   examples: [
     {
       command: "app --virtual --request 'POST /orders/{id}' --effect 'charged (\\S+)' -- node server.js",
@@ -23,6 +36,14 @@ export const command = defineCommand({
     {
       command: `app --virtual --bullmq invoices --data '{"invoice":"{id}"}' --effect 'sent (\\S+)' -- node worker.js`,
       does: "checks that a BullMQ worker does each job once",
+    },
+    {
+      command: "app --tests 'pytest tests/api' -- python server.py",
+      does: "finds races between the requests of your API tests, in any language. With PostgreSQL, add --postgres",
+    },
+    {
+      command: "app --virtual --due '0 3 * * *' --effect 'sent report' -- node cron.js",
+      does: "checks that a cron job on several servers runs once for each tick",
     },
     {
       command: "app --start 'python enqueue.py' --effect 'sent (\\S+)' -- python worker.py",
