@@ -55,7 +55,7 @@ export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
 
 const FIXES: Readonly<Record<string, string>> = {
-  INSERT: "a unique index, with ON CONFLICT",
+  INSERT: "a unique index with ON CONFLICT, or for a count, to lock a common row with FOR UPDATE before the read",
   UPDATE: "one UPDATE with its condition, or SELECT … FOR UPDATE in a transaction",
   DELETE: "to go on only if the DELETE has removed a row",
 };

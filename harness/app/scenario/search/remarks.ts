@@ -10,6 +10,7 @@ import { isSuccess } from "../outcome.ts";
 import { isRetried } from "../trial.ts";
 import { describeRefusal, listRefusedReads } from "./coverage.ts";
 import type { Examined } from "./examine.ts";
+import { changesNothing } from "./routes.ts";
 import type { Study } from "./study.ts";
 
 export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run, ruling }: Examined): Remarks {
@@ -73,8 +74,10 @@ function matchesAnything(entry: string, { idle, outline, seenNames }: Study): bo
 
 /** What the judge has left out of its comparisons. */
 export function listUncompared(studies: readonly Study[], masked: ReadonlySet<string>): string[] {
+  const idleRoutes = studies.filter(changesNothing).map(({ outline }) => outline.name);
   const unasked = new Set(studies.flatMap(({ idle: { habits } }) => [...habits.calls, ...habits.tables]));
   return [
+    ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
     "the values of generated ids and past times",
     ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
     ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),

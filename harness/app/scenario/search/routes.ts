@@ -6,6 +6,10 @@ import type { Coverage } from "./coverage.ts";
 import type { Findings } from "./findings.ts";
 import type { Study } from "./study.ts";
 
+/** True for a request that only reads, whatever its method. */
+export const changesNothing = ({ outline, profiles }: Study): boolean =>
+  outline.recorded?.hasWritten === false && ![...profiles.values()].some(({ hasEffect }) => hasEffect);
+
 /** @param errors for each route whose loser got 5xx beside right data, the statuses */
 export function listRoutes(
   studies: readonly Study[],
@@ -23,9 +27,7 @@ export function listRoutes(
       .replace(route, "it")
       .replace(/^.* and .* at once/, "Both at once");
     if (harm) return { route, grade: "wrong data", detail: harm };
-    const isRead =
-      !study.outline.recorded!.hasWritten && ![...study.profiles.values()].some(({ hasEffect }) => hasEffect);
-    if (study.outline.isPairOnly || isRead) return undefined;
+    if (study.outline.isPairOnly || changesNothing(study)) return undefined;
     const isDoubtful = findings.unconfirmed.some(({ kind }) => kind === route);
     const reason =
       coverage.findReason(study) ?? (isDoubtful ? "One run went wrong, but its repeats did not." : undefined);
