@@ -11,8 +11,11 @@ export interface StoredWork {
   open(options: { areJobsMissing: boolean }): Promise<ReadonlyMap<string, number>>;
   /** The open connections, and whether each waits in a blocking command. */
   clients(): Promise<{ address: string; isBlocked: boolean }[]>;
-  /** All work is done now. So keys like those that still have entries hold something else than jobs. */
-  noteAllDone(): Promise<void>;
+  /**
+   * All work is done now. So keys like those that still have entries hold something else than jobs.
+   * Returns those of them in which a known queue keeps jobs for later.
+   */
+  noteAllDone(): Promise<string[]>;
   /** The keys where queues put jobs that they have given up. */
   givenUp(): Promise<string[]>;
   /** The sorted sets where queues keep jobs until a certain time, such as an hour after a worker took them. `left` has the keys with work. */
@@ -40,7 +43,9 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
         ),
       ),
     async noteAllDone() {
-      usual = new Set((await onEach((admin) => workIn(admin, true))).map(([key]) => keyPattern(key)));
+      const keys = (await onEach((admin) => workIn(admin, true))).map(([key]) => key);
+      usual = new Set(keys.map((key) => keyPattern(key)));
+      return keys.filter((key) => hasRole("open", key));
     },
     givenUp: () =>
       onEach(async (admin) => (await keysIn(admin, "list", "set", "zset")).filter((key) => hasRole("givenUp", key))),

@@ -142,7 +142,9 @@ async function playBaseline(service: Service, stored: StoredWork): Promise<Basel
     );
   service.paceMs = measurePaceMs();
   const names = learnJobNames(plan, recorder.events);
-  if (!isEndless(service)) await stored.noteAllDone();
+  const [later] = isEndless(service) ? [] : await stored.noteAllDone();
+  if (later !== undefined)
+    service.place.scene.remarks.warnings.later = `Without any fault, jobs stayed in ${later}, and the run does not wait for them. If they are retries, they may repeat an effect: shorten their delay for the test.`;
   return { events: recorder.events.length, units: readUnits(), names, inventory: takeInventory(service.place.scene) };
 }
 
