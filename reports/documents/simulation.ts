@@ -23,7 +23,7 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
       ? "on real processes and a real Redis"
       : "in virtual time";
   return {
-    kind: "simulation",
+    kind: result.isWarm ? "scenario" : "simulation",
     setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${describeShards(result)}${formatLength(durationMs)}.`,
     evidence: [
       ...(counterexample ? showFindings([counterexample, ...further], result.isApp) : []),

@@ -57,7 +57,7 @@ test.each([
   expect(simulationVerdict(passed).reason).toBe(reason);
 });
 
-test("a race is shown with its order, and further races through the same lines only with their differences", () => {
+test("each race begins with its harm and its rows, and the first three have their statements", () => {
   const { counterexample, ...result } = simulationResult();
   const race = (action, place) => ({
     ...counterexample,
@@ -67,12 +67,13 @@ test("a race is shown with its order, and further races through the same lines o
     steps: ["api-1 was held."],
     timeline: [{ atMs: 1, process: "api-1", kind: "command", text: `GET ${action}`, place }],
   });
-  const further = [race("second", "api.js:3"), race("third", "api.js:9")];
+  const further = [race("second", "api.js:3"), race("third", "api.js:9"), race("fourth", "api.js:12")];
   const found = { ...result, isApp: true, counterexample: race("first", "api.js:3"), further };
   const { stdout } = terminal.onResult(found, context);
   expect(stdout).toContain("This needs no fault, only two requests at once.\nOrder: api-1 was held.");
-  expect(stdout).toContain("second differs.\n\n- a: 1\n+ a: 2\n\nIt passes the same lines of code as finding 1.");
-  expect(stdout.match(/GET \w+/g)).toEqual(["GET first", "GET third"]);
+  for (const action of ["first", "fourth"]) expect(stdout).toContain(`${action} differs.\n\n- a: 1\n+ a: 2`);
+  expect(stdout).toContain("FAILED  first differs.");
+  expect(stdout.match(/GET \w+/g)).toEqual(["GET first", "GET second", "GET third"]);
 });
 
 test("the kinds of faults and a counterexample are given in the fault language", () => {
