@@ -44,7 +44,12 @@ function transferYjs(find: FindDocument, Y: typeof import("yjs")): StateTransfer
     isOpaque: true,
     prepare: (app) =>
       andThen(find(app), (doc) => {
-        if (!(doc instanceof Y.Doc)) throw new TypeError("`yjs` must return the Y.Doc of the application");
+        if (doc instanceof Y.Doc) return;
+        throw new TypeError(
+          "clientID" in Object(doc)
+            ? 'The Y.Doc is of another copy of Yjs than the package "yjs" beside this file. Install one copy, or write `state` and `merge` with yours'
+            : "`yjs` must return the Y.Doc of the application",
+        );
       }),
     version: (app) => andThen<Doc>(find(app), Y.encodeStateVector),
     read: (app, since) => andThen<Doc>(find(app), (doc) => Y.encodeStateAsUpdate(doc, since as Uint8Array)),
