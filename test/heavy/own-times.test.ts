@@ -5,6 +5,7 @@ import { folderForTest, startHarness } from "../e2e/run-harness.ts";
 test.each([
   ["ttlMs: 30000", [], []],
   ["ttlMs: 6000000", [], []],
+  ["ttlMs: 30000, renews: true", ["--renews"], []],
   ["ttlMs: 300000, renews: true", ["--renews"], []],
   ["ttlMs: 30000", ["--renews"], ["renewal"]],
   ["ttlMs, tries: 10", [], []],

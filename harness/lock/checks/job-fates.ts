@@ -3,7 +3,7 @@ import { oncePerObject } from "../../core/collections.ts";
 import { faultWindows, isInterruption } from "../../history/fault-windows.ts";
 import { type Execution, isPlainRefusal, isUnsuccessful, type RoundIndex } from "../../history/round-index.ts";
 import { effectsByJob } from "./effects.ts";
-import { holdsOf } from "./holds.ts";
+import { holdsOf, isGranted } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import { goneNs, takenTimesOf } from "./taken-times.ts";
 
@@ -106,14 +106,17 @@ interface Try {
 function keptOut(round: LockRound): Map<string, number> {
   const { index } = round;
   const { tellsLoss } = round.capabilities;
+  const endOfDrainNs = index.milestones.get("gave-up")?.atNs ?? Number.POSITIVE_INFINITY;
   const lastTries = new Map<string, Try & { refused: boolean }>();
   for (const execution of index.executions.values()) {
     const { job, key, acquires } = execution;
     const last = acquires.at(-1);
     if (job === undefined || key === undefined || !last?.invoke) continue;
     const { atNs } = last.invoke;
+    // A grant after the end of the round leaves no time for the job.
+    const wasWaiting = !last.end || (isGranted(last) && last.end.atNs > endOfDrainNs);
     // A function such as withLock may throw when it is refused.
-    const refused = !last.end || (tellsLoss ? isPlainRefusal(last) : isUnsuccessful(last));
+    const refused = wasWaiting || (tellsLoss ? isPlainRefusal(last) : isUnsuccessful(last));
     if (atNs >= (lastTries.get(job)?.atNs ?? 0))
       lastTries.set(job, { key, atNs, endNs: last.end?.atNs ?? goneNs(round, execution), refused, execution });
   }
