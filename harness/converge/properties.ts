@@ -164,6 +164,14 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
     const message =
       whyNotTested(name) ?? (passed > 0 ? undefined : "Every schedule ended at a failure. Fix that first.");
     if (message !== undefined) return { name, arm, state: "not tested", message };
+    // The schedules in which a new replica would most likely differ have ended before it joined.
+    if (name === LATE_JOINER && violations.some((each) => each.name === "convergence"))
+      return {
+        name,
+        arm,
+        state: "not tested",
+        message: "A replica joins only after the others agree. Fix that first.",
+      };
     return weighEvidence({ name, arm }, findSupport(crdt, name, passed));
   });
 }

@@ -19,6 +19,10 @@ function nameNeed({ kind, overlaps, text }: ConvergeStep): string[] {
 
 const listNeeds = ({ needs, steps }: ConvergeFailure): readonly string[] => needs ?? steps.flatMap(nameNeed);
 
+/** Whether the shrunk counterexample of an application has only actions. Users meet such a failure on a healthy network. */
+export const needsNoFault = ({ needs, shrinkingCutShort }: ConvergeFailure): boolean =>
+  needs !== undefined && !shrinkingCutShort && needs.every((need) => need.endsWith("()"));
+
 const needsAllOf = (failure: ConvergeFailure, other: ConvergeFailure): boolean =>
   listNeeds(other).every((need) => listNeeds(failure).includes(need));
 

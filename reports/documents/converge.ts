@@ -122,7 +122,7 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
   };
   return {
     ...causesOf([finding])[0]!,
-    fix: diagnose(failure)?.fix,
+    fix: diagnose(failure, crdt.regionIds)?.fix,
     id: anchorOf(crdt, crdt.failures.indexOf(failure)),
     replay,
     ...(failure.steps.length === 0

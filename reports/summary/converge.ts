@@ -1,6 +1,6 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { NOT_REPEATABLE, REFUSED } from "../../harness/converge/oracles/registry.ts";
-import { listDistinctCauses } from "../../harness/results/converge-causes.ts";
+import { listDistinctCauses, needsNoFault } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
   ConvergeFailure,
@@ -58,19 +58,22 @@ export function convergeHeadline(result: ConvergeResult): string {
 /** The title of an oracle. For a user's oracle, this is its name. */
 export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? visible(oracle, 60);
 
-/** The shortest counterexample of the most frequent failure. */
+/** The shortest counterexample of the most frequent failure. One that needs no fault goes before it. */
 export function worstExample(result: ConvergeResult): Example | undefined {
   const crdt = result.crdts.find((one) => one.mutant === undefined && crdtVerdict(one) === "broke");
   const failure = crdt && findWorst(crdt);
   return crdt && failure && { crdt, failure };
 }
 
+const faultlessFirst = (a: ConvergeFailure, b: ConvergeFailure): number =>
+  Number(needsNoFault(b)) - Number(needsNoFault(a));
+
 function findWorst(crdt: ConvergeCrdt): ConvergeFailure | undefined {
   const [oracle] = oracleCounts(crdt)[0] ?? [];
   const countNeeds = ({ needs = [] }: ConvergeFailure) => needs.length;
   return crdt.failures
     .filter((one) => one.oracle === oracle)
-    .toSorted((a, b) => countNeeds(a) - countNeeds(b) || a.eventsAfter - b.eventsAfter)[0];
+    .toSorted((a, b) => faultlessFirst(a, b) || countNeeds(a) - countNeeds(b) || a.eventsAfter - b.eventsAfter)[0];
 }
 
 /** Introduces the replicas of a counterexample, and says what happened. */
@@ -81,7 +84,7 @@ export function explainExample(example: Example): string {
 
 /** What happened, and why if the steps prove it. */
 export function withCause({ crdt, failure }: Example): string {
-  const cause = diagnose(failure)?.cause;
+  const cause = diagnose(failure, crdt.regionIds)?.cause;
   const happened = exampleSentence(failure, crdt.regionIds);
   return cause === undefined ? happened : `${happened} ${visible(cause, 300)}`;
 }
@@ -193,11 +196,14 @@ export const valueText = (value: string | undefined): string => (value === undef
 
 /**
  * How many schedules each oracle failed, the most frequent first. NOT-REPEATABLE always comes first, because it may
- * cause the other failures.
+ * cause the other failures. Next come the oracles that fail without a fault.
  */
 function oracleCounts({ failed, failures }: ConvergeCrdt): [string, number][] {
   const isLast = (oracle: string) => Number(oracle !== NOT_REPEATABLE);
-  const counts = Object.entries(failed).sort(([a, some], [b, more]) => isLast(a) - isLast(b) || more - some);
+  const needsFault = (oracle: string) => Number(!failures.some((one) => one.oracle === oracle && needsNoFault(one)));
+  const counts = Object.entries(failed).sort(
+    ([a, some], [b, more]) => isLast(a) - isLast(b) || needsFault(a) - needsFault(b) || more - some,
+  );
   return counts.length > 0 ? counts : failures.map(({ oracle }): [string, number] => [oracle, 1]);
 }
 
@@ -220,8 +226,10 @@ export interface Example {
 
 /** Splits the counterexamples into the first of each data type and cause, and all others. */
 export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Example[]; others: Example[] } {
-  const all = crdts.flatMap((crdt) => crdt.failures.map((failure) => ({ crdt, failure })));
-  const first = new Set(crdts.flatMap((crdt) => listDistinctCauses([findWorst(crdt) ?? [], crdt.failures].flat())));
+  const all = crdts.flatMap((crdt) => crdt.failures.toSorted(faultlessFirst).map((failure) => ({ crdt, failure })));
+  const first = new Set(
+    crdts.flatMap((crdt) => listDistinctCauses([findWorst(crdt) ?? [], crdt.failures.toSorted(faultlessFirst)].flat())),
+  );
   const isFirst = ({ failure }: Example) => first.has(failure);
   return { first: all.filter(isFirst), others: all.filter((example) => !isFirst(example)) };
 }

@@ -50,7 +50,7 @@ function speakByKind(result: Result): SpokenVerdict {
         word: undefined,
         headline: convergeHeadline(result),
         reason: example === undefined ? own : explainExample(example),
-        fix: example && diagnose(example.failure)?.fix,
+        fix: example && diagnose(example.failure, example.crdt.regionIds)?.fix,
       };
     }
     case "matrix": {

@@ -1,7 +1,7 @@
 // Carries out the steps of one schedule on the replicas of an application, and judges their views after each.
 import { formatDurationMs } from "../../core/config/units.ts";
 import { KIND } from "../schedule/schedule.ts";
-import { same } from "../values.ts";
+import { same, show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
 import { EVENTS, overtakes } from "../world/events.ts";
 import { placeInFlight } from "../world/messages.ts";
@@ -143,7 +143,8 @@ export class Scene {
     const result = await devices.ask(device, "check", () =>
       devices.application.definition.check!(copyView(device.view)),
     );
-    if (result === false) world.fail("VIEW-CHECK", device.index, "check() passes", "check() returned false");
+    if (result === false)
+      world.fail("VIEW-CHECK", device.index, "check() passes", `check() returned false for ${show(device.view)}`);
   }
 
   private async act(step: ActionStep): Promise<boolean> {

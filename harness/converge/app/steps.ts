@@ -69,3 +69,28 @@ export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppS
   }
   return forms;
 }
+
+/**
+ * The ways to run the two calls of a step one after the other. They keep its id, and so their random numbers and the names of their messages.
+ * @param regions the ids of all regions of the schedule
+ */
+export function separateCalls(step: AppStep, regions: readonly string[]): AppStep[][] {
+  if (!("beside" in step) || step.beside === undefined) return [];
+  const { beside: second, ...alone } = step;
+  const { id } = step;
+  const own = step.event === "arrive" ? step.to : step.region;
+  const peers = regions.filter((peer) => peer !== own);
+  // No peer has sent anything in this step, so the oldest message on its link stands in.
+  const others = peers.map(
+    (peer): AppStep =>
+      second.call === "sync"
+        ? { event: "sync", id, region: own, to: peer, deliveries: 0 }
+        : { event: "arrive", id, region: peer, to: own, sentIn: id, nth: 0 },
+  );
+  const ms = second.turns - MICROTASK_TURNS - 1;
+  const pause: AppStep[] = ms > 0 ? [{ event: "wait", id, ms }] : [];
+  return (second.call === "sync" ? others.slice(0, 1) : others).flatMap((other) => [
+    [alone, ...pause, other],
+    [other, ...pause, alone],
+  ]);
+}

@@ -11,8 +11,8 @@ export interface Diagnosis {
  * The cause of a failure, if its steps prove one. A shrunk counterexample needs each of its steps, so a restart or a clock step in it is
  * part of the cause. Most merge mistakes have no diagnosis: several causes give the same steps.
  */
-export function diagnose(failure: ConvergeFailure): Diagnosis | undefined {
-  if (failure.needs) return diagnoseApplication(failure);
+export function diagnose(failure: ConvergeFailure, regionIds: readonly string[] = []): Diagnosis | undefined {
+  if (failure.needs) return diagnoseApplication(failure, regionIds[0] === "server");
   const needed = failure.shrinkingCutShort ? [] : failure.steps;
   for (const rule of failure.oracle === "CRASH" ? CRASH_RULES : RULES) {
     const diagnosis = rule(failure, needed);
@@ -186,10 +186,10 @@ const undeclaredGuard: Rule = ({ actual }, needed) =>
 
 const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
 
-/** By the fault that the counterexample of an application needs. */
+/** By the faults in the counterexample of an application. An overlap or an overtaking can be a side effect of needed steps, so neither is called needed. */
 const BY_FAULT: Readonly<Record<string, Diagnosis>> = {
   overlap: {
-    cause: "It needs two calls that overlap.",
+    cause: "In it, two calls overlap.",
     fix: "Do not wait between reading the state and writing it, or let the calls of a replica run one after the other.",
   },
   restart: {
@@ -214,15 +214,13 @@ const BY_FAULT: Readonly<Record<string, Diagnosis>> = {
   },
 };
 
-function diagnoseApplication({
-  needs = [],
-  oracle,
-  eventsAfter,
-  shrinkingCutShort,
-}: ConvergeFailure): Diagnosis | undefined {
+function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Diagnosis | undefined {
+  const { needs = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
   if (shrinkingCutShort) return undefined;
-  const fault = Object.keys(BY_FAULT).find((name) => needs.includes(name));
-  if (fault !== undefined) return BY_FAULT[fault];
+  // The steps do not say which of several faults is handled wrongly.
+  const faults = needs.flatMap((name) => BY_FAULT[name] ?? []);
+  if (faults.length > 0)
+    return { cause: faults.map(({ cause }) => cause).join(" "), fix: faults.map(({ fix }) => fix).join(" ") };
   if (oracle === "DIVERGED" && eventsAfter <= 1) {
     return {
       cause: "It needs no conflict and no fault.",
@@ -231,7 +229,9 @@ function diagnoseApplication({
   }
   if (oracle !== "SYNC-CHANGED") return undefined;
   return {
-    cause: "No other replica has acted.",
-    fix: "Keep local changes until the sync has confirmed them. If the server rightly adds or refuses data, declare `syncChangesView: true`.",
+    cause: `No other replica has acted.${steps.some(({ kind }) => kind === "wait") ? " It needs time to pass." : ""}`,
+    fix: hasServer
+      ? "Keep local changes until the sync has confirmed them. If the server rightly adds or refuses data, declare `syncChangesView: true`."
+      : "Compare what the writer shows with what it sends, and with what comes back. An echo or an older state must not change its view.",
   };
 }

@@ -1,6 +1,6 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
-import { simplifyAppStep } from "../app/steps.ts";
+import { separateCalls, simplifyAppStep } from "../app/steps.ts";
 import { CLOCK_STEPS_MS, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
 import { runTask, type Task, wait } from "../task.ts";
 import { storeValue, valueNumber } from "../values.ts";
@@ -49,7 +49,7 @@ export const shrink = (recording: Recording, options: ShrinkOptions): Awaitable<
 function* runPasses(recording: Recording, options: ShrinkOptions): Task<Shrunk> {
   const attempts = new Attempts(options);
   const passes = [removeChunks, simplifyAllAtOnce, simplifySteps, simplifyNames, simplifyRegions, simplifyEnd];
-  const lastPasses = [useEarlierMessages, removePairs, renumberFresh];
+  const lastPasses = [removeOverlaps, useEarlierMessages, removePairs, renumberFresh];
   let current = recording;
   for (let before: Recording | undefined; before !== current && attempts.left > 0; ) {
     before = current;
@@ -141,6 +141,19 @@ function* removePairs(recording: Recording, attempts: Attempts): Task<Recording>
     }
   }
   return yield* attempts.first(recording, pairs());
+}
+
+/** A failure may need both calls of a step, but not their overlap. */
+function* removeOverlaps(recording: Recording, attempts: Attempts): Task<Recording> {
+  const { steps } = recording;
+  const regions = REGION_IDS.slice(0, recording.regions);
+  function* candidates() {
+    for (const [at, step] of steps.entries()) {
+      if (!("id" in step)) continue;
+      for (const calls of separateCalls(step, regions)) yield { ...recording, steps: steps.toSpliced(at, 1, ...calls) };
+    }
+  }
+  return yield* attempts.first(recording, candidates());
 }
 
 /** Replaces a later message by an earlier one. Then the later one need not be sent. */

@@ -33,8 +33,17 @@ test("a counterexample reads as the user wrote it, and replays until the bug is 
 });
 
 test("a frequent cause does not hide a rare one, and each is listed once", async () => {
-  const { causes } = await search("apps/states", { bug: "tie deaf" }, { schedules: 150 });
+  const { causes, properties } = await search("apps/states", { bug: "tie deaf" }, { schedules: 150 });
   expect(causes.map(({ needs }) => needs)).toEqual([["tag()"], ["rename()"]]);
+  expect(properties.find(({ name }) => name === "late joiner")).toMatchObject({
+    state: "not tested",
+    message: expect.stringContaining("after the others agree"),
+  });
+});
+
+test("a check that returns false shows the view", async () => {
+  const { causes } = await search("apps/odd", { kind: "checked" }, { schedules: 2 });
+  expect(causes[0].actual).toMatch(/returned false for .*"v1"/);
 });
 
 test("an exception has its line, and is one cause whatever its message", async () => {

@@ -1,0 +1,48 @@
+import { expect, test } from "vitest";
+import { diagnose } from "../../../../harness/converge/oracles/diagnosis.ts";
+import { shrink } from "../../../../harness/converge/search/shrink.ts";
+import { convergeHeadline, counterexamplesOf, worstExample } from "../../../../reports/summary/converge.ts";
+
+const failureOf = (needs, oracle = "SYNC-CHANGED") => ({ oracle, needs, steps: [], eventsAfter: needs.length });
+
+test.each([
+  ["sync", "sync"],
+  ["receive", "arrive"],
+])("an overlap with %s stays only if the calls pass one after the other", async (call, event) => {
+  const action = {
+    event: "action",
+    id: 1,
+    region: "fra",
+    name: "add",
+    seed: 0,
+    picks: [],
+    beside: { call, isFirst: false, turns: 40 },
+  };
+  const recording = { regions: 2, cells: [], encodings: [], finish: 0, random: 0, steps: [action] };
+  const shrinkBy = async (fails) =>
+    (await shrink(recording, { fields: [], stillFails: ({ steps }) => fails(steps) })).recording.steps;
+  const overlaps = (steps) => steps.some(({ beside }) => beside);
+  const hasBoth = (steps) => overlaps(steps) || (steps[0]?.event === "action" && steps.at(-1).event === event);
+  expect((await shrinkBy(hasBoth)).map((step) => step.event)).toEqual(["action", event]);
+  expect(await shrinkBy(overlaps)).toEqual([action]);
+});
+
+test("each fault of a counterexample is named", () => {
+  expect(diagnose(failureOf(["add()", "clock", "overlap"])).cause).toBe(
+    "It needs clocks that differ or step back. In it, two calls overlap.",
+  );
+});
+
+test("only an application with a server gets advice about one", () => {
+  expect(diagnose(failureOf(["add()"]), ["server", "cai"]).fix).toContain("syncChangesView");
+  expect(diagnose(failureOf(["add()"]), ["fra", "cai"]).fix).not.toMatch(/server|syncChangesView/);
+});
+
+test("a cause without a fault comes first, even if it is rarer and longer", () => {
+  const plain = failureOf(["add()", "move()", "set()"], "VIEW-CHECK");
+  const failures = [failureOf(["add()", "loss"]), failureOf(["add()", "clock"], "VIEW-CHECK"), plain];
+  const crdts = [{ name: "notes", schedules: 20, failed: { "SYNC-CHANGED": 9, "VIEW-CHECK": 2 }, failures }];
+  expect(worstExample({ crdts }).failure).toBe(plain);
+  expect(counterexamplesOf(crdts).first[0].failure).toBe(plain);
+  expect(convergeHeadline({ crdts })).toContain("failed its check (in 2 of");
+});
