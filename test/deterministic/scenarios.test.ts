@@ -38,6 +38,24 @@ test("a request without its transaction is left half done", async () => {
   expect(exitCode).toBe(1);
 });
 
+test("the hooks of a monitoring library stay in their process, and a framework may replace Response", async () => {
+  const { run, edit } = await makeExample();
+  edit(
+    "server.mjs",
+    /$/,
+    `
+import { subscribe } from "node:diagnostics_channel";
+Object.defineProperty(global, "Response", { value: class {} });
+const { HOSTNAME } = process.env;
+subscribe("http.server.request.start", ({ request }) => {
+  if (request.isTraced || HOSTNAME !== process.env.HOSTNAME) process.exit(9);
+  request.isTraced = true;
+});`,
+  );
+  const { stdout, stderr } = await run("--bail");
+  expect(stdout, stderr).toContain("left coupons.uses_left at -1");
+});
+
 test("a mistake in the setup is shown with its line and the refused request", async () => {
   const { run, edit } = await makeExample();
   edit(

@@ -7,6 +7,7 @@ import { BLOCKING } from "./join-entries.ts";
 
 const MOST_ROWS = 14;
 const ENDS_TRANSACTION = /^(COMMIT|ROLLBACK|EXEC)\b/;
+const TAKES_LOCK = /advisory_|^LOCK | FOR UPDATE/i;
 const ERROR_OF_POSTGRES = /^\d[\dA-Z]{4} /;
 
 export function chooseRaceEntries(
@@ -25,7 +26,7 @@ export function chooseRaceEntries(
     const { kind, process, text, reply = "" } = entry;
     if (isFault(entry) || kind === "life" || ERROR_OF_POSTGRES.test(reply)) return 0;
     if (kind !== "command" || process === TEST || BLOCKING.test(text)) return undefined;
-    if (isAbout(entry, central)) return 1;
+    if (isAbout(entry, central) || TAKES_LOCK.test(text)) return 1;
     if (isAbout(entry, further)) return 2;
     return ENDS_TRANSACTION.test(text) ? 3 : undefined;
   };

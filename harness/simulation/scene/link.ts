@@ -1,4 +1,5 @@
 import { type CommandFault, fateOfCommand } from "../../contracts/command-fault.ts";
+import { isTelemetry } from "../../core/host-names.ts";
 import { blankSecretShapes, cut } from "../../core/secrets.ts";
 import type { Accept, Wire } from "../../core/wire.ts";
 import { withoutIds } from "../../core/words.ts";
@@ -179,7 +180,9 @@ export class Link implements Wire {
       if (batch) this.statements?.sent(batch);
       else if (record && (words || kind)) {
         const text = kind && (words ? shownCommand(words, kind) : this.shownRequest(bytes));
-        this.unanswered.push(text ? record(this, "command", text, bytes.toString("latin1")) : words);
+        // A report of telemetry has the machine's free memory and uptime, so its bytes differ between two equal runs.
+        const whole = kind && isTelemetry(kind) ? kind : bytes.toString("latin1");
+        this.unanswered.push(text ? record(this, "command", text, whole) : words);
         this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
       }
       this.server.receive(bytes);

@@ -6,6 +6,7 @@ import { withoutEncryption } from "../scene/tls.ts";
 import { simulateInnerClocks } from "./clocks.ts";
 import { simulateHttpClients } from "./http-client.ts";
 import { simulateHttpServers } from "./http-server.ts";
+import { separateChannels } from "./instrumentation.ts";
 
 /** Makes the parts of Node work in virtual time that a program needs, and a lock does not. */
 export function simulateNodeApis(): void {
@@ -16,6 +17,7 @@ export function simulateNodeApis(): void {
   simulateHttpServers();
   simulateHttpClients();
   simulateInnerClocks();
+  separateChannels();
   for (const owner of [globalThis, workerThreads]) Object.assign(owner, { MessageChannel: SimulatedChannel });
   syncBuiltinESMExports();
 }

@@ -96,6 +96,9 @@ export function separateProcesses(): void {
   });
   // TypeORM's decorators would collect the classes of all processes and all schedules there.
   separateGlobal("typeormMetadataArgsStorage");
+  // Sentry keeps its client there, and OpenTelemetry takes only the first provider that registers.
+  separateGlobal("__SENTRY__");
+  separateGlobal(Symbol.for("opentelemetry.js.api.1"));
   // Node warns only once in a thread, so only the first schedule would print it.
   process.removeAllListeners("warning");
   syncBuiltinESMExports();

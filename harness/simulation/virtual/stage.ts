@@ -27,6 +27,7 @@ import { VirtualProcess, VirtualTime } from "../virtual-time.ts";
 import { describeBusiest, EventCounter } from "./busy-loop.ts";
 import { refuseChangedModule, resetFiles } from "./files.ts";
 import { resetHttpClients } from "./http-client.ts";
+import { resetInstrumentation } from "./instrumentation.ts";
 import { currentProgram, ownGlobals } from "./process-globals.ts";
 import { Program } from "./program.ts";
 
@@ -119,6 +120,7 @@ export class VirtualStage implements Stage {
     setSimulation(simulation);
     resetHttpClients(order.closesHttp);
     resetFiles();
+    resetInstrumentation();
     const scene = new Scene(this, order);
     this.scene = scene;
     this.counter = new EventCounter(scene, time);

@@ -11,6 +11,7 @@ import { describeLength } from "./times.ts";
 
 const MOST_LINES = 8;
 const MOST_COLUMNS = 5;
+const LABEL_COLUMNS = 2;
 /** Each missing row is compared with each extra one, so only the first of a table are. */
 const MOST_PAIRED = 50;
 const TIMES = ["not at all", "once", "twice", "three times"];
@@ -61,11 +62,11 @@ function describeSubject({ mode, actions: [first, second], failingHost }: Trial)
 const listStatuses = (answers: readonly Answer[], between = " and "): string =>
   answers.map(({ status }) => status || "no answer").join(between);
 
-/** Example: `It got no answer, then 200. So it must have happened once or twice.` */
+/** Example: `It got no answer, then 200. So it must leave what a serial run leaves that calls it once or twice.` */
 function describeTries(tries: readonly Answer[], { comparisons }: Ruling): string {
   const counts = TIMES.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
-  return `It got ${listStatuses(tries, ", then ")}. So it must have happened ${allowed}.`;
+  return `It got ${listStatuses(tries, ", then ")}. So it must leave what a serial run leaves that calls it ${allowed}.`;
 }
 
 export function describeOrder({ actions }: Order): string {
@@ -122,10 +123,14 @@ export function describeDifferences(differences: readonly Difference[]): string[
     const telling = Object.keys(row.cells).filter(
       (column) => !/^(\*|null|""|0|false)$|\(…\)$/.test(row.cells[column]!),
     );
-    // One equal column says which row it is.
-    const label = telling.find((column) => !columns.includes(column));
+    // A few equal columns say which row it is.
+    const labels = telling.filter((column) => !columns.includes(column)).slice(0, LABEL_COLUMNS);
     const all = Object.keys(row.cells);
-    const shown = expected ? [label, ...columns] : all.length <= MOST_COLUMNS ? all : telling.slice(0, MOST_COLUMNS);
+    const shown = expected
+      ? [...labels, ...columns]
+      : all.length <= MOST_COLUMNS
+        ? all
+        : telling.slice(0, MOST_COLUMNS);
     return [...(expected ? [expected] : []), row].map(({ table, cells, text, isExtra }) => {
       const kept = Object.entries(cells).filter(([column]) => shown.includes(column));
       return cut(`${isExtra ? "+" : "-"} ${table}: ${joinCells(Object.fromEntries(kept)) || text}`, 240);

@@ -85,7 +85,7 @@ export class Player {
       if (this.networkErrors.has(Object(error))) return { action, status: 0, isBusy: false, body: null };
       throw explainMistake(`The action "${action}" failed`, error, this.cwd);
     }
-    if (!(response instanceof Response))
+    if (!isResponse(response))
       throw refuseScenario(
         `The action "${action}" must return the response to its request, as in ({ ann }) => ann("/orders").`,
       );
@@ -124,12 +124,15 @@ const readLocation = (headers: Headers): string | undefined =>
     ?.replace(/^\w+:\/\/[^/]*/, "")
     .replace(/[^?&=]+/g, withoutIds);
 
+/** In virtual time, a framework such as Hono may have put its own class in the place of `Response`. */
+const isResponse = (value: unknown): value is Response => Object.prototype.toString.call(value) === "[object Response]";
+
 const readBody = async (response: Response): Promise<unknown> =>
   response.bodyUsed ? null : parseBody(await response.text());
 
 async function readObserved(promised: unknown): Promise<unknown> {
   const read = await promised;
-  if (read instanceof Response) return { status: read.status, body: await readBody(read) };
+  if (isResponse(read)) return { status: read.status, body: await readBody(read) };
   const isPlain = typeof read === "object" && read !== null && !Array.isArray(read) && !(read instanceof Date);
   if (!isPlain) return JSON.parse(JSON.stringify(read ?? null));
   return Object.fromEntries(

@@ -1,5 +1,6 @@
 import type { Socket } from "node:net";
 import type { ReceivedCall, StandIn, StandInTools } from "../../../contracts/app-scenario.ts";
+import { isTelemetry } from "../../../core/host-names.ts";
 import { withoutIds } from "../../../core/words.ts";
 import type { Scenario } from "../load.ts";
 import { parseBody, type Tables } from "../outcome.ts";
@@ -14,8 +15,6 @@ type Callback = Parameters<StandInTools["callBack"]>;
 const RESEND_AFTER_MS = [2_000, 10_000, 60_000];
 /** A callback may lead to a further one, without end. */
 const MOST_CALLBACK_ROUNDS = 10;
-/** The paths at which Sentry and OpenTelemetry's OTLP take reports. */
-const TELEMETRY = /\/api\/\d+\/(envelope|store)\/$|^\/v1\/(traces|metrics|logs)$/;
 
 export const adviseStandIn = (host: string, speaksHttp: boolean): string =>
   speaksHttp
@@ -132,7 +131,7 @@ export class StandIns {
     for (const [index, call] of this.received.entries()) {
       const { url, method, headers, body } = call;
       const { host, hostname, pathname, search } = new URL(url);
-      const changesNothing = /^(GET|HEAD|OPTIONS)$/.test(method) || TELEMETRY.test(pathname);
+      const changesNothing = /^(GET|HEAD|OPTIONS)$/.test(method) || isTelemetry(pathname);
       if (changesNothing || index < this.callsOfSetup! || this.isRepeated(call, index)) continue;
       const isMail = method === "MAIL";
       const name = isMail ? "mail" : `${method} ${host}${withoutIds(pathname)}`;

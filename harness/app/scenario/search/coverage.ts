@@ -38,8 +38,8 @@ export class Coverage {
   private readonly planned: Task[] = [];
   private readonly tried = new Set<Task>();
   private readonly succeeded = new Set<string>();
-  /** How many pauses and faults were not injected, because their command did not come. */
-  missed = 0;
+  /** The schedules whose pause or fault was not injected, because its command did not come. */
+  readonly missed = new Set<Task>();
 
   plan(tasks: readonly Task[]): void {
     // These two may find nothing to act on: no call to that host, or no lease.
@@ -55,7 +55,7 @@ export class Coverage {
       this.succeeded.add(qualify(trial.scenario, answer.action));
     const needsStandIn = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const wasInjected = needsStandIn ? outcome?.hasStandInFault === true : struck.length === faults.length;
-    if (!wasInjected && this.planned.includes(task)) this.missed += 1;
+    if (!wasInjected && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
   }
@@ -111,7 +111,7 @@ export class Coverage {
     }
   }
 
-  /** Whether each target of a property had a schedule whose pause or fault came. A start at once counts only where no pause exists. */
+  /** For each target of a property, whether at least half of its played pauses or faults came. A start at once counts only where no pause exists. */
   listTried(property: string, isWanted: (task: Task) => boolean = () => true): Record<string, boolean> {
     const own = this.planned.filter(
       (task) =>
@@ -119,7 +119,8 @@ export class Coverage {
     );
     const entries = [...groupBy(own, nameTarget)].map(([name, tasks]) => {
       const pauses = tasks.filter(({ faults }) => faults.length > 0 && property === SERIALIZABLE);
-      return [name, (pauses.length > 0 ? pauses : tasks).some((task) => this.tried.has(task))];
+      const countIn = (set: Set<Task>) => (pauses.length > 0 ? pauses : tasks).filter((task) => set.has(task)).length;
+      return [name, countIn(this.tried) >= Math.max(1, countIn(this.missed))];
     });
     return Object.fromEntries(entries);
   }

@@ -323,7 +323,7 @@ export class ScenarioSearch {
       this.faults.length > 0 && (this.options.shard || Object.keys(coverage.listTried(ATOMIC)).length > 0);
     const counted: [number, string][] = [
       [open.firstPass.size, "with one pause or fault"],
-      [coverage.missed, "whose command did not come"],
+      [coverage.missed.size, "whose command did not come"],
       [open.further.size, "with two pauses or an unlikely one, which need more --time"],
     ];
     return [

@@ -1,4 +1,6 @@
 // What the search learns of one scenario from runs without faults: what the service does unasked, what each action sends, and the references.
+
+import { isTelemetry } from "../../../core/host-names.ts";
 import { remembered } from "../../../core/remembered.ts";
 import type { SeenCommand } from "../../../simulation/search/strategy.ts";
 import { findDifferences } from "../judge/compare.ts";
@@ -140,7 +142,9 @@ export class Study {
   private async watch(action: string) {
     const { outcome, commands: seen, times } = await this.playCalmly("watched", [action]);
     const { sentMs, answeredMs, hasCallback } = outcome.watched!;
-    const sent = seen.map((command) => ({ ...command, ...readAccess(command, this.idle.catalog) }));
+    const sent = seen
+      .filter(({ kind }) => !isTelemetry(kind))
+      .map((command) => ({ ...command, ...readAccess(command, this.idle.catalog) }));
     const lastWrite = sent.findLast(({ isWrite, kind }) => isWrite && !this.idle.kinds.includes(kind));
     const endMs = Math.max(answeredMs, lastWrite?.atMs ?? 0);
     return {

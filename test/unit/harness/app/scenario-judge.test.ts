@@ -275,8 +275,8 @@ test("a finding begins with the harm, and shows only the columns that matter", (
   expect(explain(wide(-1), wide(0), "together", ["a", "a"])).toEqual([
     "Two calls of a at once left coupons.left at -1 instead of 0.",
     "+ is this run, and - the nearest serial run (a alone):",
-    '- coupons: code="ONCE" left=0',
-    '+ coupons: code="ONCE" left=-1',
+    '- coupons: code="ONCE" a=1 left=0',
+    '+ coupons: code="ONCE" a=1 left=-1',
   ]);
   const rows = (count) => outcome({ t: Array(count).fill({ n: 1 }) });
   expect(explain(rows(2), rows(1), "together", ["a", "b"])[0]).toBe("a and b at once stored the same row twice in t.");

@@ -1,0 +1,42 @@
+// Monitoring libraries hook into objects of Node that all simulated processes share. A hook must not reach another process or the next schedule.
+import { type Channel, type ChannelListener, channel } from "node:diagnostics_channel";
+import { currentProgram } from "./process-globals.ts";
+
+let subscriptions: { to: Channel; given: ChannelListener; own: ChannelListener }[] = [];
+let unwrap: (() => void) | undefined;
+
+/** A subscriber of a diagnostics channel hears only what its own process publishes. */
+export function separateChannels(): void {
+  // A channel gets the prototype that keeps subscribers with its first one.
+  const sample = channel("holdfast:sample");
+  sample.subscribe(() => {});
+  const prototype: Channel = Object.getPrototypeOf(sample);
+  const { subscribe, unsubscribe } = prototype;
+  prototype.subscribe = function (this: Channel, given) {
+    const program = currentProgram();
+    if (!program || typeof given !== "function") return subscribe.call(this, given);
+    const own: ChannelListener = (...args) => currentProgram() === program && given(...args);
+    subscriptions.push({ to: this, given, own });
+    subscribe.call(this, own);
+  };
+  prototype.unsubscribe = function (this: Channel, given) {
+    const index = subscriptions.findIndex((entry) => entry.to === this && entry.given === given);
+    return unsubscribe.call(this, index < 0 ? given : subscriptions.splice(index, 1)[0]!.own);
+  };
+}
+
+/** Removes the subscribers of the previous schedule, and its wrappers of `console`, of the text of functions, and of the classes of `fetch`. */
+export function resetInstrumentation(): void {
+  for (const { to, own } of subscriptions) to.unsubscribe(own);
+  subscriptions = [];
+  if (!unwrap) {
+    const [methods, showFunction] = [{ ...console }, Function.prototype.toString];
+    const classes = { Request: { value: Request, writable: true }, Response: { value: Response, writable: true } };
+    unwrap = () => {
+      Object.defineProperties(globalThis, classes);
+      Object.assign(console, methods);
+      Function.prototype.toString = showFunction;
+    };
+  }
+  unwrap();
+}
