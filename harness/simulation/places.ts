@@ -10,13 +10,16 @@ import { onDisk } from "./disk.ts";
 
 const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]/;
 const PACKAGE = /.*[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)((?:@[^/\\]+[/\\])?[^/\\]+)/;
+/** Prisma copies its runtime beside the client that it generates, which may be in any folder of the project. */
+const PRISMA_RUNTIME = /[/\\](generated|prisma)[/\\](\w+[/\\])?runtime[/\\](client|library)\.m?js\b/;
 const FRAME = /^ +at (?:(.*?) \(|async )?((?:file:|\/).*?):(\d+):(\d+)\)?$/gm;
 /** A longer line is minified. */
 const LONGEST_WRITTEN_LINE = 1_000;
 
 export const isHoldfastFile = (path: string): boolean => HOLDFAST_FILE.test(path);
 /** The name of the package that a file belongs to. */
-export const findPackage = (path: string): string | undefined => PACKAGE.exec(path)?.[1];
+export const findPackage = (path: string): string | undefined =>
+  PACKAGE.exec(path)?.[1] ?? (PRISMA_RUNTIME.test(path) ? "@prisma/client" : undefined);
 export const toPath = (file: string): string => (file.startsWith("file:") ? fileURLToPath(file) : file);
 
 export function splitPlace(place: string): { file: string; line: number } {

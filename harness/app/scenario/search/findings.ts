@@ -121,6 +121,9 @@ export class Findings {
     for (const finding of this.found.filter(({ study }) => study.runner.warm)) {
       const { study, schedule, confirmed } = finding;
       try {
+        // A process notes lines of code only once it has connected, which a pool does at its first request.
+        for (const action of new Set(schedule.trial.actions))
+          await study.findReferences({ mode: "serial", actions: [action] }, study.runner.warm!.servers);
         const shown = await repeat(study, schedule, confirmed.violation, 1);
         if (shown) finding.confirmed = { ...shown, foundAfter: confirmed.foundAfter };
         else {
