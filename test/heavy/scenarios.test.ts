@@ -40,7 +40,7 @@ test("a race in the first trial does not hide a half-done request", async () => 
 test("an error of an outside service that nobody reads is found, but not with --faults none", async () => {
   const files = { "server.mjs": serverWith('await charge("order-1");'), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
-  expect(text).toContain("After pay.example answered one call with an error");
+  expect(text).toContain("After an error of pay.example, act left out a POST pay.example/charges");
   expect(text).not.toContain("needed no fault");
   expect(exitCode).toBe(1);
   const calm = await run(files, ["--faults", "none"]);
@@ -53,7 +53,7 @@ test("a late answer repeats a call, which --guarantee at-least-once allows", asy
   const handler = `while (!(await charge().catch((error) => (error.name === "TimeoutError" ? {} : Promise.reject(error)))).ok);`;
   const files = { "server.mjs": serverWith(handler), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
-  expect(text).toMatch(/came \d+ s late.*\+ POST pay\.example\/charges/);
+  expect(text).toMatch(/\+ POST pay\.example\/charges.*came \d+ s late/);
   expect(exitCode).toBe(1);
   const allowed = await run(files, ["--guarantee", "at-least-once"]);
   expect(allowed.text).toContain("act repeats POST pay.example/charges");
@@ -110,6 +110,6 @@ new Worker("q", async () => {
   const roles = ["--role", "api=node server.mjs", "--role", "worker=node worker.mjs"];
   const { text, exitCode } = await run(files, ["--faults", "none", "--schedules", "6"], roles);
   expect(text).toContain("+ observe: read1={body: 1, status: 200}");
-  expect(text).toContain("2 findings");
+  expect(text).toContain("The same statements also fail for: other: act and act");
   expect(exitCode).toBe(1);
 });

@@ -62,11 +62,11 @@ function describeSubject({ mode, actions: [first, second], failingHost }: Trial)
 const listStatuses = (answers: readonly Answer[], between = " and "): string =>
   answers.map(({ status }) => status || "no answer").join(between);
 
-/** Example: `It got no answer, then 200. So it must leave what a serial run leaves that calls it once or twice.` */
+/** Example: `It got no answer, then 200. So the result must be as if it had been called once or twice, without a fault.` */
 function describeTries(tries: readonly Answer[], { comparisons }: Ruling): string {
   const counts = TIMES.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
-  return `It got ${listStatuses(tries, ", then ")}. So it must leave what a serial run leaves that calls it ${allowed}.`;
+  return `It got ${listStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
 }
 
 export function describeOrder({ actions }: Order): string {
