@@ -15,7 +15,7 @@ import { type RecordedStep, recordStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { Application } from "./application.ts";
 import type { Devices } from "./devices.ts";
-import { type ActionStep, type Beside, MICROTASK_TURNS, WAITS_MS, WHOLE_SYNC } from "./steps.ts";
+import { type ActionStep, type Beside, MICROTASK_TURNS, makeWait, WAITS_MS, WHOLE_SYNC } from "./steps.ts";
 
 export const listAppKinds = ({ definition }: Application): ReadonlySet<EventKind> =>
   new Set<EventKind>([
@@ -83,8 +83,7 @@ export class Chooser {
       const peer = world.hasServer ? 0 : (index + 1 + (b % (replicas.length - 1))) % replicas.length;
       return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(DELIVERIES) };
     }
-    if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0))
-      return { event: "wait", id, ms: this.draw(WAITS_MS) };
+    if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0)) return makeWait(id, this.draw(WAITS_MS));
     const isMessage = kind === "deliver" || kind === "again" || kind === "lose";
     if (!EVENTS[KIND[kind]]!.choose(world, isMessage ? random.below(2 ** 20) : a, b, 0)) return undefined;
     if (!isMessage) return recordStep(world, kind);

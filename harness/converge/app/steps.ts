@@ -38,7 +38,8 @@ export const appStepSchemas = [
   z.strictObject({ event: z.literal("arrive"), id, ...message, beside }),
   z.strictObject({ event: z.literal("repeat"), id, ...message }),
   z.strictObject({ event: z.literal("drop"), id, ...message }),
-  z.strictObject({ event: z.literal("wait"), id, ms: whole }),
+  // Time passes for all replicas. A wait names the first one, because programs that read steps expect a region or a message in each.
+  z.strictObject({ event: z.literal("wait"), id, region, ms: whole }),
 ] as const;
 
 export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
@@ -52,6 +53,13 @@ export const WHOLE_SYNC = 64;
 /** The first turns are promise jobs. The next is an immediate, and each further one a millisecond. */
 export const MICROTASK_TURNS = 32;
 export const WAITS_MS: readonly number[] = [1, 10, 50, 100, 300, 1_000, 3_000, 10_000, 60_000];
+
+export const makeWait = (stepId: number, ms: number): AppStep => ({
+  event: "wait",
+  id: stepId,
+  region: REGION_IDS[0]!,
+  ms,
+});
 
 /** Simpler forms of a step, the simplest first. */
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
@@ -88,7 +96,7 @@ export function separateCalls(step: AppStep, regions: readonly string[]): AppSte
         : { event: "arrive", id, region: peer, to: own, sentIn: id, nth: 0 },
   );
   const ms = second.turns - MICROTASK_TURNS - 1;
-  const pause: AppStep[] = ms > 0 ? [{ event: "wait", id, ms }] : [];
+  const pause: AppStep[] = ms > 0 ? [makeWait(id, ms)] : [];
   return (second.call === "sync" ? others.slice(0, 1) : others).flatMap((other) => [
     [alone, ...pause, other],
     [other, ...pause, alone],

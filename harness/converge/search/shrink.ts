@@ -374,7 +374,7 @@ const FINISHES = 16;
 /** Tries to rename the regions in the order of their first use, and to drop unused regions. */
 function* simplifyRegions(recording: Recording, attempts: Attempts): Task<Recording> {
   const named = recording.steps.flatMap((step) => [
-    ...("region" in step ? [step.region] : []),
+    ...("region" in step && step.event !== "wait" ? [step.region] : []),
     ...("to" in step && step.to !== undefined ? [step.to] : []),
   ]);
   const first = attempts.hasServer ? REGION_IDS.slice(0, 1) : [];
@@ -384,7 +384,7 @@ function* simplifyRegions(recording: Recording, attempts: Attempts): Task<Record
     ...recording,
     steps: recording.steps.map((step) => {
       const copy = { ...step };
-      if ("region" in copy) copy.region = inOrder(copy.region);
+      if ("region" in copy && copy.event !== "wait") copy.region = inOrder(copy.region);
       if ("to" in copy && copy.to !== undefined) copy.to = inOrder(copy.to);
       return copy;
     }),
