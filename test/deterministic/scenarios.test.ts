@@ -44,7 +44,7 @@ test("the hooks of a monitoring library stay in their process, and a framework m
     "server.mjs",
     /$/,
     `
-import { subscribe } from "node:diagnostics_channel";
+const { subscribe } = process.getBuiltinModule("diagnostics_channel");
 Object.defineProperty(global, "Response", { value: class {} });
 const { HOSTNAME } = process.env;
 subscribe("http.server.request.start", ({ request }) => {
@@ -53,7 +53,7 @@ subscribe("http.server.request.start", ({ request }) => {
 });`,
   );
   const { stdout, stderr } = await run("--bail");
-  expect(stdout, stderr).toContain("left coupons.uses_left at -1");
+  expect(stdout, stderr).toContain("both requests read coupons (server.mjs:23)");
 });
 
 test("a mistake in the setup is shown with its line and the refused request", async () => {
