@@ -19,3 +19,17 @@ test.each([
   const others = JSON.parse(stdout).properties.filter(({ state }) => state !== "held");
   expect(others).toMatchObject(violated.map((name) => ({ name, state: "violated" })));
 });
+
+test("a job that went back to the queue is not lost while all workers wait for a long lease", async () => {
+  const lock = [
+    "--lock",
+    resolve("test/fixtures/locks/waiting.mjs"),
+    "--call",
+    "withLock(name, work, { ttlMs: 30000 })",
+  ];
+  const { stdout, exitCode } = await startHarness(
+    ["explore", ...lock, "--seed", "1", "--schedules", "400"],
+    folderForTest(),
+  );
+  expect(exitCode, stdout).toBe(0);
+});

@@ -21,7 +21,7 @@ interface JobFates {
    * might have been executed in a longer round.
    */
   waiting: ReadonlyMap<string, number>;
-  /** Jobs that got no answer from the lock, because the workers were busy with other jobs until the end of the round. */
+  /** Jobs that got no answer from the lock, or no further try, because the workers were busy with other jobs until the end of the round. */
   queued: ReadonlySet<string>;
 }
 
@@ -47,6 +47,7 @@ export const jobFates = oncePerObject((round: LockRound): JobFates => {
   const open = cameToItsEnd ? [...offered].filter((job) => !executed.has(job) && !dropped.has(job)) : [];
   const waiting = open.length > 0 && !neverWorked(index) ? keptOut(round) : new Map<string, number>();
   const queued = open.length > 0 && isBusyToTheEnd(round) ? neverAnswered(index, open) : new Set<string>();
+  for (const job of listStuckInQueue(round, open)) if (!waiting.has(job)) queued.add(job);
   return {
     offered,
     executed,
@@ -71,17 +72,35 @@ function neverWorked(index: RoundIndex): boolean {
   return early.length > 0 && early.every(({ end }) => end?.error !== undefined && end.atNs < firstFaultNs);
 }
 
-/** Whether anybody was still at work when the round had to end, or waited for a key whose lease still ran. */
-function isBusyToTheEnd(round: LockRound): boolean {
-  const { index, allowedWaitNs } = round;
-  const endNs = index.milestones.get("gave-up")?.atNs;
-  if (endNs === undefined) return false;
-  const isLate = (atNs: number) => atNs >= endNs - allowedWaitNs;
-  const waitsForLease = (execution: Execution) =>
-    execution.acquires.some(({ end }) => !end) &&
-    isLate(goneNs(round, execution)) &&
-    takenTimesOf(round)(execution.key ?? "").some((taken) => taken.execution !== execution && isLate(taken.endNs));
-  return [...index.executions.values()].some((execution) => isLate(execution.last.atNs) || waitsForLease(execution));
+function isNearTheEnd({ index, allowedWaitNs }: LockRound, atNs: number): boolean {
+  return atNs >= (index.milestones.get("gave-up")?.atNs ?? Number.NaN) - allowedWaitNs;
+}
+
+/** The executions that waited for a key whose lease still ran when the round had to end. */
+function listLeaseWaiters(round: LockRound): Execution[] {
+  return [...round.index.executions.values()].filter(
+    (execution) =>
+      execution.acquires.some(({ end }) => !end) &&
+      isNearTheEnd(round, goneNs(round, execution)) &&
+      takenTimesOf(round)(execution.key ?? "").some(
+        (taken) => taken.execution !== execution && isNearTheEnd(round, taken.endNs),
+      ),
+  );
+}
+
+/** Whether anybody was still at work when the round had to end, or waited for a lease. */
+const isBusyToTheEnd = (round: LockRound): boolean =>
+  [...round.index.executions.values()].some(({ last }) => isNearTheEnd(round, last.atNs)) ||
+  listLeaseWaiters(round).length > 0;
+
+/** If every worker waits for a lease, a job that went back to the queue cannot get another try. */
+function listStuckInQueue(round: LockRound, open: readonly string[]): string[] {
+  if (open.length === 0 || new Set(listLeaseWaiters(round).map(({ worker }) => worker)).size < round.plan.workers)
+    return [];
+  const acknowledged = new Set(
+    [...round.index.executions.values()].filter(({ acks }) => acks.length > 0).map(({ job }) => job),
+  );
+  return open.filter((job) => !acknowledged.has(job));
 }
 
 /** Jobs that were never delivered, or whose worker ended while it waited for the lock. */
