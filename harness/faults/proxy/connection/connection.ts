@@ -6,6 +6,7 @@ import type { BusyPoll } from "./busy-poll.ts";
 import type { DelayLine } from "./delay-line.ts";
 import { type Answer, type Flow, ReplyFlow, RequestFlow } from "./flow.ts";
 import { PendingReplies, type Words } from "./pending-replies.ts";
+import { resetSocket } from "./reset-socket.ts";
 
 /** Where a node really is. */
 export type Upstream = { host: string; port: number } | { path: string };
@@ -172,8 +173,8 @@ export class Connection {
   /** Sends a TCP RST to both sides. */
   reset(): void {
     if (this.isClosed) return;
-    this.client.resetAndDestroy();
-    if (!this.silencedBy) this.upstream.resetAndDestroy();
+    resetSocket(this.client);
+    if (!this.silencedBy) resetSocket(this.upstream);
     this.finish();
   }
 

@@ -12,6 +12,7 @@ import {
 import { Frame, type Framer, ReplyFramer, RequestFramer } from "../resp/framers.ts";
 import { type DelayLine, type FaultDelay, WriteQueue } from "./delay-line.ts";
 import type { PendingReplies, ReplyFault, Words } from "./pending-replies.ts";
+import { resetSocket } from "./reset-socket.ts";
 
 /** What a flow needs of its connection. */
 interface FlowOwner {
@@ -116,7 +117,7 @@ export abstract class Flow {
   reset(): void {
     this.hasEnded = true;
     this.queue.clear();
-    this.queue.after(() => this.sink.resetAndDestroy());
+    this.queue.after(() => resetSocket(this.sink));
     this.updateMode();
   }
 
