@@ -8,7 +8,7 @@ import { type Examined, examine, examinePatiently, judgeRun } from "./examine.ts
 import { findViolation, nameProperty } from "./finding.ts";
 import { remarkOnRun } from "./remarks.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
-import { Drifted, EndedEarly, learnIdle, Study } from "./study.ts";
+import { Drifted, EndedEarly, learnIdle, Study, Unanswered } from "./study.ts";
 
 export interface Replayed {
   /** With its violation, if it has one. */
@@ -38,8 +38,8 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
     };
   } catch (error) {
     if (error instanceof EndedEarly) return unjudged(await error.show());
-    if (!(error instanceof Drifted)) throw error;
-    const gap = `On the same data, a serial run ${error.message}.`;
+    if (!(error instanceof Drifted || error instanceof Unanswered)) throw error;
+    const gap = error instanceof Drifted ? `On the same data, a serial run ${error.message}.` : error.message;
     return unjudged({ ...(await study!.play(schedule, {}, { isShown: true })), gap });
   }
 }

@@ -23,7 +23,7 @@ import { listUncompared, remarkOnRun, warnOfScenario } from "./remarks.ts";
 import { describeTooFewRoutes, listRoutes, warnOfErrors } from "./routes.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
 import { listSecondPauses, listTasks, sortTasks, type Task } from "./schedules.ts";
-import { Drifted, EndedEarly, type Idle, learnIdle, Study } from "./study.ts";
+import { Drifted, EndedEarly, type Idle, learnIdle, Study, Unanswered } from "./study.ts";
 
 const FIRST_PASS = "each pause and each fault";
 /** Without `--time`, the first pass may take this much processor time. On warm processes it has no limit. */
@@ -113,8 +113,9 @@ export class ScenarioSearch {
         if (this.isSpent()) return this.studies.slice(from);
         this.showProgress("running each action alone");
         await study.learnAction(action).catch((error: unknown) => {
-          if (!(error instanceof Drifted)) throw error;
-          this.coverage.noteDrift(study, action, error.message);
+          if (error instanceof Unanswered) this.coverage.leaveOut(study, action, error.message);
+          else if (error instanceof Drifted) this.coverage.noteDrift(study, action, error.message);
+          else throw error;
         });
       }
       this.coverage.checkProfiles(study);

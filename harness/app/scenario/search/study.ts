@@ -9,7 +9,7 @@ import { dropIdleCalls, type Habits, learnHabits } from "../judge/idle.ts";
 import type { Rules } from "../judge/judge.ts";
 import { learnNoise } from "../judge/noise.ts";
 import type { Order } from "../judge/orders.ts";
-import { findTimeDifferences } from "../judge/times.ts";
+import { describeLength, findTimeDifferences } from "../judge/times.ts";
 import type { Answer, IdleFacts, Outcome, Row } from "../outcome.ts";
 import { type Hints, NO_HINTS, type Pace } from "../play/bed.ts";
 import type { Mode, Outline, Schedule } from "../trial.ts";
@@ -63,6 +63,9 @@ async function requireOutcome(play: (options?: PlayOptions) => Promise<Run>): Pr
 /** Equal runs have left different results. */
 export class Drifted extends Error {}
 
+/** An action gets no answer even alone. On warm processes, each further run of it would cost the whole wait. */
+export class Unanswered extends Error {}
+
 /** Warm processes are watched a second time if an action seems to work on for this long, because a rare poll looks the same. */
 const DOUBTFUL_BACKGROUND_MS = 100;
 
@@ -108,10 +111,15 @@ export class Study {
     return await requireOutcome((options) => this.play({ trial, faults: [], variant }, { probe }, options));
   }
 
-  /** @throws EndedEarly, Drifted */
+  /** @throws EndedEarly, Drifted, Unanswered */
   async learnAction(action: string): Promise<Profile> {
     const { warm } = this.runner;
     let watched = await this.watch(action);
+    if (warm && watched.outcome.answers[0]!.status === 0) {
+      // The request may still hold a lock, or write during a later schedule.
+      await warm.renew();
+      throw new Unanswered(`Even alone, it got no answer after ${describeLength(watched.pace.answerMs)}.`);
+    }
     if (warm && watched.pace.backgroundMs > DOUBTFUL_BACKGROUND_MS) {
       const again = await this.watch(action);
       if (again.pace.backgroundMs < watched.pace.backgroundMs / 2) watched = again;
