@@ -10,7 +10,7 @@ import { confinement } from "./confinement.ts";
 import { findAddress } from "./names.ts";
 import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "./native-work.ts";
 import { makeKeyPair, makeSecretKey, makeWebKey } from "./seeded-keys.ts";
-import { digest, sign, signsAlike, verify } from "./web-crypto.ts";
+import { digest, padsAtRandom, sign, signsAlike, verify } from "./web-crypto.ts";
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -27,6 +27,7 @@ export function closeEscapes(options?: EscapeOptions): void {
   useSynchronousZlibStreams();
   useSynchronousWebAssembly();
   useSynchronousWebCrypto();
+  awaitWebCrypto();
   useSeededKeys();
   lookUpLocalNames();
 }
@@ -229,6 +230,19 @@ function useSynchronousWebCrypto(): void {
   );
 }
 
+/** These calls run on the thread pool while virtual time stands still. Their results depend only on their arguments. */
+function awaitWebCrypto(): void {
+  const { subtle } = crypto.webcrypto;
+  const originals = Object.getPrototypeOf(subtle) as Record<string, () => Promise<unknown>>;
+  for (const name of ["exportKey", "deriveBits", "deriveKey", "encrypt", "decrypt", "wrapKey", "unwrapKey"]) {
+    replace(subtle, name, (args, real) =>
+      padsAtRandom(name, args)
+        ? onlyForHarness(`crypto.subtle.${name} with RSA-OAEP`, real)
+        : confinement.awaitRealWork(Reflect.apply(originals[name]!, subtle, args)),
+    );
+  }
+}
+
 function useSeededKeys(): void {
   const makePair = makeKeyPair as (...args: unknown[]) => ReturnType<typeof makeKeyPair>;
   const makeSecret = ([, options]: unknown[]) => makeSecretKey(Object(options).length);
@@ -240,11 +254,6 @@ function useSeededKeys(): void {
     return pair ? callBack(args, () => [pair.publicKey, pair.privateKey]) : refused();
   });
   replace(crypto.webcrypto.subtle, "generateKey", (args, refused) => (makeWebKey as Call)(...args) ?? refused());
-  // Node encodes some keys on the thread pool.
-  const { exportKey } = Object.getPrototypeOf(crypto.webcrypto.subtle) as crypto.webcrypto.SubtleCrypto;
-  replace(crypto.webcrypto.subtle, "exportKey", (args) =>
-    confinement.awaitRealWork(Reflect.apply(exportKey, crypto.webcrypto.subtle, args)),
-  );
 }
 
 /** Addresses, local names and the hosts of stand-ins need no name server. Other names stay refused. */

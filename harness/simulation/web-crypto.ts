@@ -19,6 +19,12 @@ export async function digest(algorithm: Algorithm, data: Data): Promise<ArrayBuf
 /** False: the signature has random parts, from a source that cannot be replaced. */
 export const signsAlike = (algorithm: Algorithm): boolean => !/^(ECDSA|RSA-PSS|ML-DSA)/.test(readName(algorithm));
 
+/** True: this call encrypts with RSA-OAEP, whose padding comes from that source, too. */
+export function padsAtRandom(method: string, args: readonly unknown[]): boolean {
+  const algorithm = { encrypt: args[0], wrapKey: args[3] }[method];
+  return /^RSA-OAEP$/i.test(Object(algorithm).name ?? algorithm);
+}
+
 function toNodeKey(algorithm: Algorithm, key: Key, usage: "sign" | "verify") {
   if (readName(algorithm) !== readName(key.algorithm) || !key.usages.includes(usage))
     throw new DOMException(`Unable to use this key to ${usage}`, "InvalidAccessError");

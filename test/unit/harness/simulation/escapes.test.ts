@@ -98,6 +98,24 @@ test.each<[string, () => unknown, unknown]>([
   expect(await inWorker(act)).toEqual(expected);
 });
 
+test("Web Crypto derives keys and seals a session, in the order of the calls", async () => {
+  const { subtle } = crypto;
+  const iv = Buffer.alloc(12);
+  const aes = { name: "AES-GCM", length: 256, iv };
+  const pbkdf2 = (iterations: number) => ({ name: "PBKDF2", hash: "SHA-1", salt: iv, iterations });
+  const seen = await inWorker(async () => {
+    const password = await subtle.importKey("raw", Buffer.from("a"), "PBKDF2", false, ["deriveBits", "deriveKey"]);
+    const first = await Promise.race([20_000, 1].map((count) => subtle.deriveBits(pbkdf2(count), password, 64)));
+    const key = await subtle.deriveKey(pbkdf2(1), password, aes, true, ["encrypt", "wrapKey", "unwrapKey"]);
+    const wrapped = await subtle.wrapKey("raw", key, key, aes);
+    const copy = await subtle.unwrapKey("raw", wrapped, key, aes, aes, false, ["decrypt"]);
+    const opened = await subtle.decrypt(aes, copy, await subtle.encrypt(aes, key, Buffer.from("ann")));
+    const forged = await subtle.decrypt(aes, copy, Buffer.alloc(20)).catch(({ name }) => name);
+    return [Buffer.from(first), `${Buffer.from(opened)}`, forged];
+  });
+  expect(seen).toEqual([crypto.pbkdf2Sync("a", iv, 20_000, 8, "sha1"), "ann", "OperationError"]);
+});
+
 test("a stream of zlib takes no virtual time, and can be destroyed while it works", async () => {
   const unzip = (bytes: Buffer) => text(zlib.createGunzip().end(bytes)).catch(({ code }) => code);
   const results = inWorker(() => {
@@ -118,6 +136,8 @@ test.each<[string, () => unknown]>([
   ["dns.promises.resolve4", () => dns.promises.resolve4("example.invalid")],
   ["crypto.subtle.generateKey", () => crypto.subtle.generateKey("Ed448", false, ["sign"])],
   ["crypto.subtle.sign with ECDSA", () => crypto.subtle.sign("ECDSA", {} as never, Buffer.alloc(1))],
+  ["crypto.subtle.encrypt with RSA-OAEP", () => crypto.subtle.encrypt("rsa-oaep", {} as never, Buffer.alloc(1))],
+  ["crypto.subtle.wrapKey with RSA-OAEP", () => crypto.subtle.wrapKey("raw", {}, {}, { name: "RSA-OAEP" })],
   ["child_process.execFile", () => promisify(childProcess.exec)("true")],
   ["child_process.execSync", () => childProcess.execSync("true")],
   ["child_process.spawnSync", () => childProcess.spawnSync("true")],
