@@ -12,6 +12,7 @@ import { onDisk } from "../disk.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
 import { commonJsImportsPlugin } from "./commonjs-imports.ts";
 import { decoratorMetadataPlugin } from "./decorator-metadata.ts";
+import { lateImportsPlugin } from "./late-imports.ts";
 import { leadPackagesToLoader } from "./loaded-by-packages.ts";
 import { findEmit } from "./tsconfig.ts";
 
@@ -152,7 +153,7 @@ function compile(file: string, isAsync: boolean): Compiled {
       filename: file,
       async: isAsync,
       retainLines: true,
-      ...(ts ? asTypeScript(source, file) : { source }),
+      ...(ts ? asTypeScript(source, file) : withPlugins(source, [lateImportsPlugin])),
     });
     const problem = /^exports\.__JITI_ERROR__ = (.*)/s.exec(code)?.[1];
     if (problem) throw new Error(syntaxErrorOf(problem));
@@ -167,9 +168,13 @@ function asTypeScript(source: string, file: string): TransformOptions {
   const emit = findEmit(file);
   if (!emit.experimentalDecorators) refuseStandardDecorators(file);
   const plugins = [decoratorMetadataPlugin(emit.strictNullChecks), classFieldsPlugin(emit.assignsFields)];
-  if (emit.isCommonJs) plugins.push(commonJsImportsPlugin(emit.esModuleInterop));
-  // jiti finds a stored translation by the source alone. So the source must name what else decides it.
-  return { source: `${source}\n// plugins 2: ${JSON.stringify(emit)}`, ts: true, babel: { plugins } };
+  plugins.push(emit.isCommonJs ? commonJsImportsPlugin(emit.esModuleInterop) : lateImportsPlugin);
+  return { ...withPlugins(source, plugins, emit), ts: true };
+}
+
+/** jiti finds a stored translation by the source alone. So the source must name what else decides it. */
+function withPlugins(source: string, plugins: unknown[], settings: object = {}): TransformOptions {
+  return { source: `${source}\n// plugins 3: ${JSON.stringify(settings)}`, babel: { plugins } };
 }
 
 const requiring = new Map<string, boolean>();

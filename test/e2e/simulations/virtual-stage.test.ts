@@ -63,6 +63,13 @@ describe("a file as a process", () => {
     expect(await printedBy("main.ts", main, { files, options: { args: ["ada"] } })).toEqual(["hello ada 3 false 7"]);
   });
 
+  test.each(["a.mjs", "a.ts"])("a late import shifts no line of %s", async (file) => {
+    const printLine = "console.log(/:(\\d+):/.exec(new Error(sep + EOL).stack)[1]);";
+    const lines = ['import { sep } from "node:path";', printLine, "// late", 'import { EOL } from "node:os";'];
+    lines.push(printLine, "", 'export * from "node:url";', 'import "node:util";');
+    expect(await printedBy(file, lines.join("\n"))).toEqual(["2", "5"]);
+  });
+
   test("the imports of a package may lead to a module of Node", async () => {
     const files = { "package.json": '{ "imports": { "#path": { "node": "path", "default": "./stub.js" } } }' };
     expect(await printedBy("a.mjs", 'import { sep } from "#path"; console.log(sep)', { files })).toEqual(["/"]);
