@@ -11,6 +11,7 @@ import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
 import { cutShortWarnings, describeFailures } from "./threads/failures.ts";
+import { limitOutput } from "./threads/output.ts";
 import {
   longerDeadlineMs,
   type ReplicaThread,
@@ -60,11 +61,12 @@ export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun
   };
 }
 
-function startThreadFor({ threads, stepDeadlineMs }: DecidedPlan, unguarded: "caller" | "worker"): StartThread {
+function startThreadFor({ threads, stepDeadlineMs, index }: DecidedPlan, unguarded: "caller" | "worker"): StartThread {
   if (threads === 0 && unguarded === "caller") return startInCallersThread;
+  const passOutput = index === undefined ? limitOutput() : undefined;
   return (hasLongerDeadline) => {
     if (threads === 0) return startWorkerThread(undefined);
-    return startWorkerThread(hasLongerDeadline ? longerDeadlineMs(stepDeadlineMs) : stepDeadlineMs);
+    return startWorkerThread(hasLongerDeadline ? longerDeadlineMs(stepDeadlineMs) : stepDeadlineMs, passOutput);
   };
 }
 

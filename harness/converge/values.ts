@@ -2,6 +2,7 @@ import type { z } from "zod";
 import { ABSENT } from "../contracts/crdt-adapter.ts";
 import type { Field } from "../contracts/crdt-fields.ts";
 import { UsageError } from "../core/errors.ts";
+import { skipCommonStart } from "../results/common-start.ts";
 
 /**
  * Deep equality. The order of keys is ignored. NaN equals NaN, -0 differs from 0, and a property with the value undefined differs from a
@@ -94,7 +95,15 @@ const MAX_LENGTH = 2_000;
  * always gives the same text. Cut after 2,000 characters.
  */
 export function show(value: unknown): string {
-  const text = write(value, []);
+  return cut(write(value, []));
+}
+
+/** The same for a value that is shown beside another one. The cut keeps the place where they first differ. */
+export function showBeside(value: unknown, other: unknown): string {
+  return cut(skipCommonStart(write(value, []), write(other, []), MAX_LENGTH)[0]);
+}
+
+function cut(text: string): string {
   return text.length <= MAX_LENGTH ? text : `${text.slice(0, MAX_LENGTH)}... (${text.length} characters)`;
 }
 

@@ -1,4 +1,5 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
+import { skipCommonStart } from "../../harness/results/common-start.ts";
 import { firstOfEachCause } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
@@ -347,8 +348,10 @@ function stepItem(failure: ConvergeFailure, { step, index }: ShownStep, number: 
   return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${name(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${valueText(before)}</del> → `}<ins>${valueText(after)}</ins></code>`)}</li>`;
 }
 
-const expectation = ({ expected, actual }: ConvergeFailure, text: Markup | string): Markup =>
-  html`${text}<br><code class="change"><span class="good">expected: ${name(expected, 200)}</span><br><span class="bad">shown: ${name(actual, 200)}</span></code>`;
+function expectation(failure: ConvergeFailure, text: Markup | string): Markup {
+  const [expected, actual] = skipCommonStart(failure.expected, failure.actual, 200);
+  return html`${text}<br><code class="change"><span class="good">expected: ${name(expected, 200)}</span><br><span class="bad">shown: ${name(actual, 200)}</span></code>`;
+}
 
 function drawMark(step: ConvergeStep, { x, y }: Layout, row: number, faulty: boolean): Markup {
   const [px, py] = [x(step.region), y(row)];

@@ -1,5 +1,6 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { NOT_REPEATABLE, REFUSED } from "../../harness/converge/oracles/registry.ts";
+import { skipCommonStart } from "../../harness/results/common-start.ts";
 import { listDistinctCauses, needsNoFault } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
@@ -111,7 +112,8 @@ export function exampleSentence(
   >,
   regionIds: readonly string[],
 ): string {
-  const { oracle, steps, failedAt, expected, actual } = failure;
+  const { oracle, steps, failedAt } = failure;
+  const [expected, actual] = skipCommonStart(failure.expected, failure.actual, 200);
   const step = steps[failedAt];
   const where = failure.place === undefined ? "" : ` (${visible(failure.about ?? failure.place, 300)})`;
   const values = `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}${where}.`;
@@ -149,7 +151,7 @@ export function changesOfStep(
   const step = steps[index];
   if (step?.value === undefined) return [];
   const before = steps.slice(0, index).findLast(({ region, value }) => region === step.region && value !== undefined);
-  const changes = changesBetween(before?.value ?? valueAtStart, step.value);
+  const changes = changesBetween(before?.value ?? valueAtStart, step.value).map(focusChange);
   if (before !== undefined || valueAtStart !== undefined || step.kind !== "operation") return changes;
   // Version 0.1 did not store the value before the first step. So the empty fields look as if the operation had changed them.
   const named = changes.filter(({ place }) => step.text.includes(` ${place}`));
@@ -192,7 +194,16 @@ export function shownSteps({ steps, failedAt }: Pick<ConvergeFailure, "steps" | 
 const patternOf = ({ kind, region, text }: ConvergeStep): string | undefined =>
   kind === "operation" ? `${region} ${text.replace(/"[^"]*"|-?\d+/g, "")}` : undefined;
 
-export const valueText = (value: string | undefined): string => (value === undefined ? "nothing" : visible(value, 80));
+const LONGEST_VALUE = 80;
+
+function focusChange(change: Change): Change {
+  if (change.before === undefined || change.after === undefined) return change;
+  const [before, after] = skipCommonStart(change.before, change.after, LONGEST_VALUE);
+  return { ...change, before, after };
+}
+
+export const valueText = (value: string | undefined): string =>
+  value === undefined ? "nothing" : visible(value, LONGEST_VALUE);
 
 /**
  * How many schedules each oracle failed, the most frequent first. NOT-REPEATABLE always comes first, because it may

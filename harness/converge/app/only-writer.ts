@@ -1,5 +1,5 @@
 // SYNC-CHANGED: while only one replica has acted, no conflict can explain a change of its view.
-import { same, show } from "../values.ts";
+import { same, showBeside } from "../values.ts";
 import type { World } from "../world/world.ts";
 import { listLeaves } from "./copy.ts";
 import type { Device } from "./device.ts";
@@ -72,6 +72,11 @@ export class OnlyWriter {
   }
 
   private fail({ index, id, view }: Device, expected: unknown): void {
-    this.world.fail("SYNC-CHANGED", index, `${id} is the only writer, and still shows ${show(expected)}`, show(view));
+    this.world.fail(
+      "SYNC-CHANGED",
+      index,
+      `${id} is the only writer, and still shows ${showBeside(expected, view)}`,
+      showBeside(view, expected),
+    );
   }
 }

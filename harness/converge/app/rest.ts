@@ -1,5 +1,5 @@
 // The end of an application's schedule: the replicas sync without faults until they are at rest, and a new one joins.
-import { fingerprint, same, show } from "../values.ts";
+import { fingerprint, same, showBeside } from "../values.ts";
 import { countRows, listLeaves } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { FAILED, nameReplica } from "./devices.ts";
@@ -63,9 +63,9 @@ function compareViews(scene: Scene, oracle: string): void {
   const usual = replicas[votes.indexOf(Math.max(...votes))]!;
   const odd = replicas.find(({ view }) => !same(view, usual.view))!;
   const stuck = replicas.find((device) => device.isIn("sync"));
-  const actual = `${show(odd.view)}${stuck ? `, and the sync() of ${stuck.id} never ends` : ""}`;
+  const actual = `${showBeside(odd.view, usual.view)}${stuck ? `, and the sync() of ${stuck.id} never ends` : ""}`;
   scene.isAtRest = true;
-  world.fail(oracle, odd.index, `${odd.id} shows what ${usual.id} shows: ${show(usual.view)}`, actual);
+  world.fail(oracle, odd.index, `${odd.id} shows what ${usual.id} shows: ${showBeside(usual.view, odd.view)}`, actual);
   world.failure!.comparedWith = usual.index;
   throw FAILED;
 }

@@ -1,5 +1,5 @@
 import { type Task, wait } from "../task.ts";
-import { differentField, same, show } from "../values.ts";
+import { differentField, same, show, showBeside } from "../values.ts";
 import type { PreparedReplica } from "../world/replica.ts";
 import type { EndFacts, EndOracle, EndViolation, LawViolation, Violation } from "./oracle.ts";
 import type { LawOracle, ReplicaCopies } from "./replica-copies.ts";
@@ -121,10 +121,14 @@ function* again(
   const [newValue, newState] = [replica.value(), replica.state?.()];
   if (value !== newValue && !same(value, newValue)) {
     const about = differentField(value, newValue);
-    return { expected: `${way} still shows ${show(value)}`, actual: show(newValue), about };
+    return {
+      expected: `${way} still shows ${showBeside(value, newValue)}`,
+      actual: showBeside(newValue, value),
+      about,
+    };
   }
   if (state !== newState && !same(state, newState)) {
-    return { expected: `${way} keeps the state ${show(state)}`, actual: show(newState) };
+    return { expected: `${way} keeps the state ${showBeside(state, newState)}`, actual: showBeside(newState, state) };
   }
   return undefined;
 }
@@ -233,8 +237,8 @@ function difference(
 function differs(ways: { right: string; wrong: string }, verb: string, right: unknown, wrong: unknown) {
   if (right === wrong || same(right, wrong)) return undefined;
   return {
-    expected: `${ways.right} ${verb} ${show(right)}`,
-    actual: `${ways.wrong} ${verb} ${show(wrong)}`,
+    expected: `${ways.right} ${verb} ${showBeside(right, wrong)}`,
+    actual: `${ways.wrong} ${verb} ${showBeside(wrong, right)}`,
     about: differentField(right, wrong),
   };
 }
@@ -257,8 +261,8 @@ const diverged: EndOracle = {
     return {
       region,
       comparedWith,
-      expected: `${other.id} shows what ${usual.id} shows: ${show(usual.value)}`,
-      actual: show(other.value),
+      expected: `${other.id} shows what ${usual.id} shows: ${showBeside(usual.value, other.value)}`,
+      actual: showBeside(other.value, usual.value),
       about: differentField(usual.value, other.value),
     };
   },
@@ -281,8 +285,8 @@ function differentInSync({ replicas }: EndFacts): EndViolation | undefined {
       return {
         region: replicas.indexOf(other),
         comparedWith: index,
-        expected: `${other.id} shows what ${one.id} shows, because version() is ${show(one.version)} at both: ${show(one.value)}`,
-        actual: show(other.value),
+        expected: `${other.id} shows what ${one.id} shows, because version() is ${show(one.version)} at both: ${showBeside(one.value, other.value)}`,
+        actual: showBeside(other.value, one.value),
         about: differentField(one.value, other.value),
       };
     }
@@ -295,16 +299,16 @@ function changedAgain({ replicas }: EndFacts): EndViolation | undefined {
     if (value !== valueBefore && !same(value, valueBefore)) {
       return {
         region,
-        expected: `${id} still shows ${show(valueBefore)} after a second exchange of the same`,
-        actual: show(value),
+        expected: `${id} still shows ${showBeside(valueBefore, value)} after a second exchange of the same`,
+        actual: showBeside(value, valueBefore),
         about: differentField(valueBefore, value),
       };
     }
     if (state !== stateBefore && !same(state, stateBefore)) {
       return {
         region,
-        expected: `${id} keeps its state in a second exchange of the same: ${show(stateBefore)}`,
-        actual: show(state),
+        expected: `${id} keeps its state in a second exchange of the same: ${showBeside(stateBefore, state)}`,
+        actual: showBeside(state, stateBefore),
       };
     }
   }

@@ -5,6 +5,7 @@ import { Channel, threadPort } from "../../core/channel.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { BrokenThread, HEAP_LIMIT_MB, HEARTBEAT, OUT_OF_MEMORY, ranLast } from "../world/heartbeat.ts";
+import type { PassOutput } from "./output.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
 
 /** Calls a function of `ReplicaWorker`, one at a time. */
@@ -36,13 +37,22 @@ const STOP_GRACE_MS = 1_500;
 /**
  * Starts a worker thread and guards it: it is ended when a step hangs. The error then says what ran last.
  * @param stepDeadlineMs a step that takes longer hangs; undefined: a step may take as long as it likes
+ * @param passOutput absent: all that the thread prints is shown
  */
-export async function startWorkerThread(stepDeadlineMs: number | undefined): Promise<ReplicaThread> {
+export async function startWorkerThread(
+  stepDeadlineMs: number | undefined,
+  passOutput?: PassOutput,
+): Promise<ReplicaThread> {
   const heartbeat = sharedWords(HEARTBEAT.length);
   const worker = new Worker(builtFile("harness/converge/threads/entry.js"), {
     workerData: heartbeat,
     resourceLimits: { maxOldGenerationSizeMb: HEAP_LIMIT_MB },
+    ...(passOutput && { stdout: true, stderr: true }),
   });
+  if (passOutput) {
+    for (const name of ["stdout", "stderr"] as const)
+      worker[name].setEncoding("utf8").on("data", (text: string) => passOutput(text, process[name]));
+  }
   const broken = (reason: string, wasStopped = false) => new BrokenThread(reason, ranLast(heartbeat), wasStopped);
   const channel = new Channel<ReplicaWorker>(
     {

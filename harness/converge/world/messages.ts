@@ -2,7 +2,7 @@ import type { Awaitable, Stamp } from "../../contracts/crdt-adapter.ts";
 import { CLOCK_DRIFT, checkClock, refusalOfGuard } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
 import { isPromise, recover, resume, runTask, type Task, wait } from "../task.ts";
-import { fingerprint, same, show } from "../values.ts";
+import { fingerprint, same, show, showBeside } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import type { Region } from "./region.ts";
@@ -307,13 +307,14 @@ function checkUntouched(world: World, region: Region, stateBefore: unknown): voi
   }
   const state = refusePromise(replica.state?.(), "state", world.adapter);
   if (state !== stateBefore && !same(state, stateBefore)) {
-    fail(world, region, `the state ${show(stateBefore)}`, show(state));
+    fail(world, region, `the state ${showBeside(stateBefore, state)}`, showBeside(state, stateBefore));
     return;
   }
   // In the final exchange, values are not checked after each message.
   if (!world.judgesEachMessage) return;
   const view = replica.value();
-  if (view !== region.view && !same(view, region.view)) fail(world, region, show(region.view), show(view));
+  if (view !== region.view && !same(view, region.view))
+    fail(world, region, showBeside(region.view, view), showBeside(view, region.view));
 }
 
 function fail(world: World, region: Region, before: string, after: string): void {

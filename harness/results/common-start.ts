@@ -1,0 +1,21 @@
+/** So many characters before the first difference stay, so that a reader finds the place. */
+const CONTEXT = 24;
+
+/**
+ * Prepares two texts of values that are going to be cut at `limit`. If the cut would hide where they differ, their common start gives
+ * way to `…`. Words before a value stay, as in `fra shows […3, 4]`.
+ */
+export function skipCommonStart(one: string, other: string, limit: number): [string, string] {
+  if (Math.max(one.length, other.length) <= limit) return [one, other];
+  const [start, otherStart] = [findValue(one), findValue(other)];
+  let common = 0;
+  while (start + common < one.length && one[start + common] === other[otherStart + common]) common++;
+  const isInSight = Math.max(start, otherStart) + common + CONTEXT <= limit;
+  if (isInSight || common <= CONTEXT) return [one, other];
+  const skip = (text: string, from: number) =>
+    `${text.slice(0, from)}…${text.slice(from + common - CONTEXT).replace(/^[\udc00-\udfff]/, "")}`;
+  return [skip(one, start), skip(other, otherStart)];
+}
+
+/** The index after the first bracket or quote, or 0. */
+const findValue = (text: string): number => text.search(/[[{"]/) + 1;

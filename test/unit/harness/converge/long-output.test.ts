@@ -1,0 +1,38 @@
+import { expect, test } from "vitest";
+import { limitOutput } from "../../../../harness/converge/threads/output.ts";
+import { show, showBeside } from "../../../../harness/converge/values.ts";
+import { changesOfStep, exampleSentence, valueText } from "../../../../reports/summary/converge.ts";
+
+const makeLists = (length: number) =>
+  ["right", "wrong"].map((word) =>
+    Array(2 * length)
+      .fill("a")
+      .with(length, word),
+  );
+
+test.each([2, 36, 300, 398, 4_000])("a finding shows the difference after %i equal items", (length) => {
+  const [right, wrong] = makeLists(length);
+  const failure = {
+    steps: [],
+    expected: `fra still shows ${showBeside(right, wrong)}`,
+    actual: showBeside(wrong, right),
+  };
+  expect(exampleSentence(failure, [])).toMatch(/^Expected: fra still shows \[.*"right".* Shown: \[.*"wrong"/);
+});
+
+test.each([2, 15, 300])("a step shows its change after %i equal items", (length) => {
+  const [valueAtStart, value] = makeLists(length).map(show);
+  const [{ before, after }] = changesOfStep({ valueAtStart, steps: [{ value }] }, 0);
+  expect(`${valueText(before)} → ${valueText(after)}`).toMatch(/"right".* → .*"wrong"/);
+});
+
+test.each([
+  ["a\n", 30, /^(a\n){30}$/],
+  ["panic\nat b\n", 300, /^(panic\nat b\n){15}\nFurther output.*\n$/],
+  ["0123456789", 6_000, /^\d{6000}\nFurther output.*\n$/],
+])("the output of replicas that print %j %i times", (text, times, expected) => {
+  const written = [];
+  const pass = limitOutput();
+  for (let count = 0; count < times; count++) pass(text, { write: (part) => written.push(part) });
+  expect(written.join("")).toMatch(expected);
+});
