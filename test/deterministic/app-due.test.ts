@@ -36,6 +36,14 @@ describe("harness app --virtual --due", { timeout: 300_000 }, () => {
     expect(again.violated).toEqual(["exactly once"]);
   });
 
+  test("a job that skips one day of the week fails without a fault", async () => {
+    const { result } = await project().app(...nightly, "--guarantee", "at-most-once", ...cron("skips-wednesday"));
+    expect(result.counterexample).toMatchObject({
+      steps: [],
+      message: expect.stringContaining("2026-01-07 00:00:00 UTC was due"),
+    });
+  });
+
   test("another timetable is refused with the times that were seen", async () => {
     const { exitCode, stdout, stderr } = await project().app(
       ...nightly,

@@ -1,5 +1,5 @@
-import { cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { cpSync, existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { globSync } from "tinyglobby";
 import { describe, expect, test } from "vitest";
@@ -24,6 +24,20 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect((await harness(["replay", "lost.json", "--json"])).violated).toEqual(["exactly once"]);
     const asTest = await execa(process.execPath, ["--test", "lost.test.mjs"], { cwd, reject: false });
     expect(asTest.stdout).toContain("was accepted, and had no effect");
+  });
+
+  test("retries that the run does not wait for are named", async () => {
+    const { cwd, app } = project();
+    symlinkSync(resolve("node_modules/bullmq"), join(cwd, "node_modules/bullmq"));
+    writeFileSync(
+      join(cwd, "worker.mjs"),
+      `import { Worker } from "bullmq";
+      const send = async ({ data }) => { console.log("sent", data.id); throw new Error("no receipt"); };
+      new Worker("mail", send, { connection: { url: process.env.REDIS_URL } });`,
+    );
+    const jobs = ["--bullmq", "mail", "--job-options", '{"attempts":3,"backoff":600000}', "--effect", "sent (\\S+)"];
+    const { result } = await app(...jobs, "--faults", "none", ...worker);
+    expect(result.warnings).toContainEqual(expect.stringContaining("jobs stayed in bull:mail:delayed"));
   });
 
   test("a package of a workspace reads and writes in its own folder, in virtual time and for real", async () => {

@@ -81,6 +81,16 @@ describe("the baseline decides between names and counting", () => {
     expect(ledger.guess).toMatchObject({ name: "job-names", isAssumed: true });
   });
 
+  test("names that only partly fit are counted, and that is a guess", () => {
+    const shifted = "1 0 adds 1;; 1 0 adds 2;; 2 1 does 2;; 2 1 does 3";
+    const story = `${offers};; 2 1 does 4;; 3 1 does 5`;
+    expect(readAfter(shifted, story).guess).toMatchObject({
+      isAssumed: false,
+      evidence: expect.stringContaining('"5" has the name of no job'),
+    });
+    expect(readAfter(counted, `${offers};; 2 1 does order-3;; 3 1 does order-4`).guess).toBeUndefined();
+  });
+
   test("nor does a name without a number, where effects are counted", () => {
     const story = `${offers};; 2 1 does order-3;; 3 1 does order-undefined`;
     expect(show(readAfter(counted, story))).toEqual(["-", "order-3 2", "order-undefined! 3"]);
