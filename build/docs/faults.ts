@@ -1,8 +1,9 @@
-import { IN_SEARCH } from "../../harness/app/virtual/faults.ts";
+import { listFaultsWith } from "../../harness/app/default-faults.ts";
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-fault.ts";
 import { type FaultDescription, type FaultParameter, TRIGGER_EVENTS } from "../../harness/contracts/fault.ts";
 import { faultRegistry } from "../../harness/faults/registry.ts";
+import { MODEL_FAULTS } from "../../harness/test-redis/simulated-server.ts";
 import { code, page, sentence, table } from "./markdown.ts";
 
 const groups = { network: "Network", redis: "Redis", worker: "Workers" } as const;
@@ -20,6 +21,8 @@ export function faultsPage(): string {
         [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
       ),
       shortForms(),
+      "## In the model of testRedis",
+      `[The model](test-redis.md) can do every fault of the network, and these of servers: ${MODEL_FAULTS.map(code).join(", ")}.`,
     ],
   );
 }
@@ -37,9 +40,7 @@ function shortForms(): string {
         SEARCH_FAULTS[name].effect({ length: "30 ms", isBack: false, isBefore: false }),
         code(writeFault({ name, ms: 30 })),
         SEARCH_FAULTS[name].differs ?? "",
-        Object.entries(IN_SEARCH)
-          .flatMap(([trial, names]) => (names.includes(name) ? code(trial) : []))
-          .join(", "),
+        listFaultsWith(name).map(code).join(", "),
       ]),
     ),
     "The last column has the names for `--only-faults` and `--skip-faults`. A kill also comes before the command leaves, and a clock also steps back.",

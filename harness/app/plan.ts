@@ -56,29 +56,6 @@ export type EffectSource = z.infer<typeof effectSourceSchema>;
 
 export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as const;
 
-/** The default faults, as `--only-faults` and `--skip-faults` name them. */
-export const DEFAULT_FAULTS = [
-  "refuse",
-  "reset-handshake",
-  "redis-restart",
-  "postgres-restart",
-  "drop-idle",
-  "delay-request",
-  "receiver-hang",
-  "managed-failover(old=closed)",
-  "managed-failover",
-  "redis-failover",
-  "redis-reshard",
-  "redis-kill",
-  "worker-clock",
-  "worker-terminate",
-  "worker-stop",
-  "worker-kill",
-  "reset",
-  "partition",
-  "redis-pause",
-] as const;
-
 /** The name of the step that has the faults of `--faults`. */
 export const GIVEN_STEP = "trouble";
 

@@ -34,6 +34,8 @@ const injections: Partial<
   },
 };
 
+export const MODEL_FAULTS: readonly string[] = Object.keys(injections);
+
 /** The model of Redis on a port of this process, with the real clock. */
 export async function startSimulatedServer(
   network: NodeNetwork,

@@ -5,6 +5,7 @@ import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
 import { installedFaketime } from "../../redis/faketime.ts";
+import { lookUpFault } from "../default-faults.ts";
 import type { Profile } from "../infer/profile.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../plan.ts";
 import { chooseSkewMs, listGapsMs } from "../program/timetable.ts";
@@ -37,9 +38,6 @@ const GRACE_MS = 30_000;
 /** A kill follows so many of the last writes before an effect. If effects are seen late, the very last may really come after the effect. */
 const LAST_WRITES = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
 
-/** These faults strike only Redis. The others also strike PostgreSQL, or the workers. */
-const OF_REDIS = /^(redis-|managed-failover)/;
-
 const time = (ms: number) => formatDurationMs(Math.ceil(ms));
 
 /**
@@ -55,12 +53,12 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
     ...clocks.filter((clock) => typeof clock === "object"),
     ...roles.flatMap((role) => faultsOfWorkers(role, circumstances)),
     ...faultsOfServers(circumstances),
-  ].filter(({ fault }) => !(profile.usesOnlyPostgres && OF_REDIS.test(fault)));
+  ].filter(({ fault }) => !(profile.usesOnlyPostgres && lookUpFault(fault).isOfRedis));
   const isWanted = (fault: string) =>
     (only.length === 0 || only.includes(fault)) && !skipped.includes(fault) && !skipped.includes(fault.split("(")[0]!);
   const wanted = all
     .filter(({ fault }) => isWanted(fault))
-    .map((trial) => (only.length > 0 ? { ...trial, tolerated: false } : trial));
+    .map((trial) => (only.length === 0 && lookUpFault(trial.fault).isRare ? { ...trial, tolerated: true } : trial));
   const unfit = only.find((fault) => !all.some((trial) => trial.fault === fault));
   if (unfit !== undefined) {
     const others = [...new Set(all.map(({ fault }) => fault))].join(", ");
@@ -149,13 +147,10 @@ function faultsOfServers({ plan, profile, topology, hasPostgres }: Circumstances
     hasPostgres && makeTrial("postgres-restart", `for=${time(POSTGRES_RESTART_MS)}`, POSTGRES_RESTART_MS, "amid"),
     isPausable ? away : { ...away, text: `partition(for=${time(awayMs)}, ${target})` },
     isManaged && makeTrial("managed-failover(old=closed)", `old=closed, ${target}`, 0, "idle"),
-    isManaged && { ...makeTrial("managed-failover", target, GRACE_MS, "idle"), tolerated: true },
+    isManaged && makeTrial("managed-failover", target, GRACE_MS, "idle"),
     topology === "cluster" && makeTrial("redis-reshard", "slots=16", 2_000, "amid"),
     !isManaged && { ...makeTrial("redis-failover", "for=5s", 5_000, "amid"), losesWrites: true },
-    topology !== "external" && {
-      ...makeTrial("redis-kill", "for=500ms, target=node:1", 6_000, "amid"),
-      tolerated: true,
-    },
+    topology !== "external" && makeTrial("redis-kill", "for=500ms, target=node:1", 6_000, "amid"),
   ].filter((trial) => trial !== false);
 }
 
