@@ -45,6 +45,21 @@ describe("scheduled work", { timeout: 300_000 }, () => {
     expect(violated).toEqual(["recovery"]);
   });
 
+  test("a tick may be missed within the program's own lease, unless that is long or the user has a bound", async () => {
+    const run = (minutes: number, ...flags: string[]) =>
+      runCron(`${minutes}m`, minutes * 60_000, "one-key", "--only-faults", "delay-request,refuse", ...flags);
+    expect((await run(3)).result).toMatchObject({ status: "passed", assumptions: [{ name: "lease" }] });
+    expect((await run(3, "--recover-within", "30s")).violated).toEqual(["recovery"]);
+    expect(
+      (await runCron("10m", 600_000, "releases", "--env", "TTL_MS=3000000", "--only-faults", "worker-kill")).violated,
+    ).toEqual(["recovery"]);
+  });
+
+  test("a key with the present time does not survive a pause, and the finding says why", async () => {
+    const { result } = await runCron("10m", 600_000, "present-time", "--only-faults", "worker-stop");
+    expect(result.counterexample.message).toMatch(/was done twice.*the time at which it was due/s);
+  });
+
   test("a key with the local time misses the hour that comes twice", async () => {
     const inBerlin = (way: string) => runCron("0 * * * *", HOUR_MS, way, "--env", "TZ=Europe/Berlin");
     const { result } = await inBerlin("local-time");

@@ -31,8 +31,8 @@ export function allowForUnseenTimeout(ms = 0): Allowance | undefined {
 }
 
 /** The longest of these TTLs that may be a lease. */
-export function guessLease(ttlsMs: Iterable<number>): Allowance | undefined {
-  const ms = Math.max(0, ...[...ttlsMs].filter((ttlMs) => ttlMs <= LONGEST_LEASE_MS));
+export function guessLease(ttlsMs: Iterable<number>, longestMs = LONGEST_LEASE_MS): Allowance | undefined {
+  const ms = Math.max(0, ...[...ttlsMs].filter((ttlMs) => ttlMs <= longestMs));
   if (ms === 0) return undefined;
   return {
     name: "lease",

@@ -24,6 +24,8 @@ const ONLY_COUNTED =
   "The effects were only counted, so the job has no name. It gets one if each effect has the {id} or {uuid} of its job.";
 const USED_UP =
   "The fault had to happen several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
+const WOKE_LATE =
+  "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
 const SHOWN = 4;
 
 const LOADS: Record<string, string> = {
@@ -166,6 +168,11 @@ function describeLoss(service: Service, record: AppRecord, harm: Harm): string[]
   ];
 }
 
+const wasPausedAtTick = ({ place }: Service): boolean =>
+  place.scene.traffic.struck.some(
+    ({ name, at }) => name === "worker-stop" && ["(tick)", "(between ticks)"].includes(at.command),
+  );
+
 function describeRepeat(service: Service, record: AppRecord, harm: Harm): string[] {
   const { nameWorker } = service;
   const effects = realEffects(harm.units[0]!);
@@ -178,6 +185,7 @@ function describeRepeat(service: Service, record: AppRecord, harm: Harm): string
         ({ worker, atNs, text }) =>
           `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? duration(atNs)}: ${text}`,
       ),
+    ...(wasPausedAtTick(service) ? [WOKE_LATE] : []),
   ];
 }
 

@@ -67,7 +67,8 @@ export function makeTestbed(
     plan,
     // The TTLs of the program come to light one by one.
     get expected(): Expectations {
-      const lease = guessLease(scene.traffic.ttlsMs);
+      // A tick cannot wait for a lease as a job in a queue does. So the bound itself must allow for as long a one.
+      const lease = guessLease(scene.traffic.ttlsMs, service.ticker && PATIENCE_MS);
       const leaseMs = lease?.ms ?? 0;
       return {
         paceMs: service.paceMs,
