@@ -8,7 +8,7 @@ import ts from "typescript";
 import { afterAll, describe, expect, test } from "vitest";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
-import { IOREDIS, project, simulationOf, usersServer } from "./project.ts";
+import { IOREDIS, project, simulationOf, usersServer } from "../../e2e/simulations/project.ts";
 
 // One process runs all simulations of this file, as it runs all schedules of a search.
 const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
