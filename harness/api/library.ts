@@ -8,7 +8,7 @@ import type { Config } from "./config/config-file.ts";
 import type { SimulateAppOptions } from "./runs.ts";
 
 /**
- * The exports of `holdfast`: the commands as functions, and the types for your own locks, queues, jobs, CRDTs and reporters.
+ * The exports of `holdfast`: the commands that judge, as functions, and the types for your own locks, queues, jobs, CRDTs and reporters.
  */
 
 export type {
