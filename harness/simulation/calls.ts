@@ -62,7 +62,7 @@ export class Calls implements SocketWatcher {
     const unwatch = () => {
       network.watcher = undefined;
     };
-    this.stops = [unwatch, this.watchPromises(), this.watchFetch(), this.watchHttp()];
+    this.stops = [unwatch, this.watchPromises(), this.watchTicks(), this.watchFetch(), this.watchHttp()];
   }
 
   /** Stops watching, and gives each request its place. */
@@ -135,6 +135,24 @@ export class Calls implements SocketWatcher {
         this.isInPromiseJob = false;
       },
     }) as () => unknown;
+  }
+
+  /** Prisma and DataLoader begin a query in the next tick, to which no promise leads. */
+  private watchTicks(): () => unknown {
+    const { nextTick } = process;
+    process.nextTick = (callback, ...args) => {
+      const origin = this.stops.length > 0 ? this.look() : undefined;
+      if (!origin?.call) return nextTick(callback, ...args);
+      nextTick(() => {
+        this.running = origin;
+        try {
+          callback(...args);
+        } finally {
+          this.running = undefined;
+        }
+      });
+    };
+    return () => Object.assign(process, { nextTick });
   }
 
   /** undici tells which request it writes to which socket. */

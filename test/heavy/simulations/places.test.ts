@@ -273,3 +273,15 @@ test.each([
   });
   expect(named).toContainEqual(expect.stringMatching(wrong));
 });
+
+test("a command that a library sends in the next tick has the line that awaits it, as with Prisma", async () => {
+  const lazy = `export const get = (redis, key) => ({
+  then: (done) => process.nextTick(() => redis.get(key).then(done)),
+});`;
+  const app = numbered(`${IOREDIS}
+import { get } from "./vendor/node_modules/lazy/index.mjs";
+await get(redis, "first:@");
+await get(redis, "second:@");`);
+  const { read } = await replay({ "app.mjs": app, "vendor/node_modules/lazy/index.mjs": lazy });
+  expectOwnLines(read("timeline.txt"), "app.mjs", 2);
+});
