@@ -17,11 +17,12 @@ import { modelScripts } from "./model.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
-import { recording, scenarioRows, warmProcesses } from "./scenarios.ts";
+import { recording, scenarioRows } from "./scenarios.ts";
 import { simulation } from "./simulation.ts";
 import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
+import { warmProcesses } from "./warm.ts";
 
 /** Every benchmark, in the order of the table. */
 export const benchmarks: readonly Benchmark[] = [

@@ -1,7 +1,6 @@
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Benchmark, Figure } from "./figure.ts";
-import { findParseProject } from "./large-service.ts";
 import { harness } from "./simulation.ts";
 import { sized } from "./size.ts";
 
@@ -63,73 +62,22 @@ export const scenarioRows: Benchmark = {
   },
 };
 
-const measureSchedule = ({ result }): number => result.scheduleMs;
+export const measureSchedule = ({ result }): number => result.scheduleMs;
 
-const compare = (name: string, own: number, peer: string, other: number, unit: string, atMost: number): Figure => ({
+export const compare = (
+  name: string,
+  own: number,
+  peer: string,
+  other: number,
+  unit: string,
+  atMost: number,
+): Figure => ({
   name,
   measured: `${own.toFixed(1)} ${unit}`,
   peer: `${peer}: ${other.toFixed(1)} ${unit}`,
   ratio: own / other,
   goal: { atMost },
 });
-
-const PARSE =
-  "node node_modules/parse-server/bin/parse-server --appId shop --masterKey test --allowClientClassCreation true --databaseURI $DATABASE_URL";
-const PARSE_SCENARIO = `const install = (send, digit) =>
-  send("/parse/installations", { method: "POST", json: { deviceType: "ios", installationId: digit + "0000000-abcd-abcd-abcd-123456789abc" } });
-export default {
-  async setup({ client }) {
-    const send = client({ headers: { "x-parse-application-id": "shop" } });
-    const { objectId } = await (await send("/parse/classes/Item", { method: "POST", json: { stock: 5 } })).json();
-    await install(send, 0);
-    return { send, objectId };
-  },
-  actions: {
-    sell: ({ send, objectId }) => send("/parse/classes/Item/" + objectId, { method: "PUT", json: { stock: { __op: "Increment", amount: -1 } } }),
-    install: ({ send }) => install(send, 1),
-  },
-};`;
-
-export const warmProcesses: Benchmark = {
-  name: "warm processes",
-  method:
-    "Two actions on one process of Parse Server, without faults. One has a race, which each run finds and confirms. A schedule is the median: by the clock on warm processes, and in processor time in virtual time. The verdict is timed by the clock",
-  installsPackages: true,
-  async run() {
-    const project = await findParseProject();
-    writeFileSync(join(project, "bench.scenario.mjs"), PARSE_SCENARIO);
-    const search = async (...flags: string[]) => {
-      const run = await harness(project, [
-        "app",
-        ...flags,
-        "--workers",
-        "1",
-        "--faults",
-        "none",
-        "--postgres",
-        "empty",
-        "--scenario",
-        "bench.scenario.mjs",
-        "--",
-        PARSE,
-      ]);
-      if (run.result.status !== "failed") throw new Error(`The race was not found: ${run.result.statusReason}`);
-      return run;
-    };
-    const [warm, virtual] = [await search(), await search("--virtual", "--cores", "1")];
-    return [
-      compare(
-        "a warm schedule of Parse Server",
-        measureSchedule(warm),
-        "in virtual time",
-        measureSchedule(virtual),
-        "ms",
-        0.05,
-      ),
-      compare("its verdict", warm.seconds, "in virtual time", virtual.seconds, "s", 0.33),
-    ];
-  },
-};
 
 /** Times the same requests to a process that is not recorded, and through the proxy. */
 const TIMED_TESTS = `import { writeFileSync } from "node:fs";

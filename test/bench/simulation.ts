@@ -127,13 +127,14 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
     timeout: Math.ceil(limitS * 1e3),
   });
   const memoryMb: number[] = [];
-  let largestMb = 0;
+  let [largestMb, ownMb] = [0, 0];
   const seenMs = new Map<number, number>();
   const sampling = setInterval(
     () => {
       const stats = treeOf(running.pid!);
-      memoryMb.push((sum(stats, (stat) => stat[24]!) * 4_096) / 1e6);
-      largestMb = Math.max(largestMb, ...stats.map((stat) => (stat[24]! * 4_096) / 1e6));
+      memoryMb.push(sum(stats, readResidentMb));
+      largestMb = Math.max(largestMb, ...stats.map(readResidentMb));
+      ownMb = Math.max(ownMb, sum(stats.filter(isHoldfast), readResidentMb));
       for (const stat of stats) seenMs.set(stat[1]!, (stat[14]! + stat[15]!) * 10);
     },
     sized(1_000, 100),
@@ -153,7 +154,18 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
     cpuMs,
     memoryMb,
     largestMb,
+    ownMb,
   };
+}
+
+const readResidentMb = (stat: number[]): number => (stat[24]! * 4_096) / 1e6;
+
+function isHoldfast(stat: number[]): boolean {
+  try {
+    return readFileSync(`/proc/${stat[1]}/cmdline`, "utf8").includes("/dist/harness/");
+  } catch {
+    return false;
+  }
 }
 
 /** The fields of /proc/PID/stat by their numbers in proc(5). None: the process has ended. */

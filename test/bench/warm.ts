@@ -1,0 +1,109 @@
+import { existsSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { execa } from "execa";
+import { createClient } from "../../harness/app/scenario/play/client.ts";
+import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { makeRunnable } from "../../harness/postgres/data-folder.ts";
+import { findPostgres } from "../../harness/postgres/find.ts";
+import { startPostgres } from "../../harness/postgres/server.ts";
+import { freePort } from "../../harness/redis/server.ts";
+import { type Benchmark, type Figure, median } from "./figure.ts";
+import { findParseProject } from "./large-service.ts";
+import giteaScenario from "./programs/gitea.scenario.mjs";
+import { compare, measureSchedule } from "./scenarios.ts";
+import { harness } from "./simulation.ts";
+
+const PARSE =
+  "node node_modules/parse-server/bin/parse-server --appId shop --masterKey test --allowClientClassCreation true --databaseURI $DATABASE_URL";
+const PARSE_SCENARIO = `const install = (send, digit) =>
+  send("/parse/installations", { method: "POST", json: { deviceType: "ios", installationId: digit + "0000000-abcd-abcd-abcd-123456789abc" } });
+export default {
+  async setup({ client }) {
+    const send = client({ headers: { "x-parse-application-id": "shop" } });
+    const { objectId } = await (await send("/parse/classes/Item", { method: "POST", json: { stock: 5 } })).json();
+    await install(send, 0);
+    return { send, objectId };
+  },
+  actions: {
+    sell: ({ send, objectId }) => send("/parse/classes/Item/" + objectId, { method: "PUT", json: { stock: { __op: "Increment", amount: -1 } } }),
+    install: ({ send }) => install(send, 1),
+  },
+};`;
+
+const PROGRAMS = resolve("test/bench/programs");
+const PEER_ROUNDS = 50;
+
+export const warmProcesses: Benchmark = {
+  name: "warm processes",
+  method:
+    "One process, without faults. Parse Server gets two actions, and Gitea a comment. Each run finds and confirms a race. A schedule is the median: by the clock on warm processes, and in processor time in virtual time. Gitea's peer is two comments in a row, with no relay and no journal. Memory is the sum of the resident sizes, without the service and the servers. Gitea comes from conda-forge, or from HOLDFAST_BENCH_GITEA",
+  installsPackages: true,
+  run: async () => [...(await measureParse()), ...(await measureGitea())],
+};
+
+async function search(project: string, scenario: string, command: string, ...more: string[]) {
+  const flags = ["--workers", "1", "--faults", "none", "--postgres", "empty", "--scenario", scenario];
+  const run = await harness(project, ["app", ...flags, ...more, "--", command]);
+  if (run.result.status !== "failed") throw new Error(`The race was not found: ${run.result.statusReason}`);
+  return run;
+}
+
+async function measureParse(): Promise<Figure[]> {
+  const project = await findParseProject();
+  writeFileSync(join(project, "bench.scenario.mjs"), PARSE_SCENARIO);
+  const warm = await search(project, "bench.scenario.mjs", PARSE);
+  const virtual = await search(project, "bench.scenario.mjs", PARSE, "--virtual", "--cores", "1");
+  const peer = "in virtual time";
+  return [
+    compare("a schedule of Parse Server", measureSchedule(warm), peer, measureSchedule(virtual), "ms", 0.05),
+    compare("its verdict", warm.seconds, peer, virtual.seconds, "s", 0.33),
+    { name: "Holdfast's own processes", measured: `${warm.ownMb.toFixed(0)} MB` },
+  ];
+}
+
+async function measureGitea(): Promise<Figure[]> {
+  const gitea = await findGitea();
+  const warm = await search(PROGRAMS, "gitea.scenario.mjs", `sh gitea.sh ${gitea}`);
+  return [
+    compare("a schedule of Gitea", measureSchedule(warm), "its two requests", await timePlainGitea(gitea), "ms", 3),
+  ];
+}
+
+async function findGitea(): Promise<string> {
+  if (process.env.HOLDFAST_BENCH_GITEA) return process.env.HOLDFAST_BENCH_GITEA;
+  const prefix = resolve("harness-results/bench/gitea");
+  if (!existsSync(prefix))
+    await execa("micromamba", ["create", "--yes", "--prefix", prefix, "--channel", "conda-forge", "gitea=1.25"]);
+  return join(prefix, "bin/gitea");
+}
+
+async function timePlainGitea(gitea: string): Promise<number> {
+  const supervisor = await startSupervisor({ runId: `bench-gitea-${process.pid}` });
+  const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
+  const { folder, end } = await startPostgres({ programs, supervisor });
+  const url = `http://127.0.0.1:${await freePort()}`;
+  const env = { PORT: new URL(url).port, PGHOST: folder, PGPORT: "5432", PGDATABASE: "app", TMPDIR: folder };
+  const service = execa("sh", ["gitea.sh", gitea], { cwd: PROGRAMS, env, reject: false, stdout: "ignore" });
+  try {
+    while (!(await fetch(url).catch(() => sleep(100))))
+      if (service.exitCode !== null) throw new Error(`Gitea has ended: ${(await service).stderr}`);
+    const client = (defaults: RequestInit) => createClient((path, init) => fetch(url + path, init), defaults);
+    const state = await giteaScenario.setup({ client });
+    const timesMs: number[] = [];
+    while (timesMs.length < PEER_ROUNDS) {
+      const startMs = performance.now();
+      for (let calls = 0; calls < 2; calls++) {
+        const { id } = await (await giteaScenario.actions.comment(state)).json();
+        if (!id) throw new Error("Gitea has refused a comment.");
+      }
+      timesMs.push(performance.now() - startMs);
+    }
+    return median(timesMs);
+  } finally {
+    service.kill("SIGKILL");
+    await service;
+    end();
+    await supervisor.close();
+  }
+}
