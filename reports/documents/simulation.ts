@@ -198,12 +198,14 @@ function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined):
       line: showPlace(isViolation ? place : entry.place),
     };
   });
+  // A service in another language than JavaScript may have no lines.
+  const lineHead = timeline.some((entry) => entry.place) || place ? "line" : "";
   return {
-    head: ["", ...lanes.map((name) => visible(name, 40)), "line"],
+    head: ["", ...lanes.map((name) => visible(name, 40)), lineHead],
     align: `r${"t".repeat(lanes.length)}l`,
     rows: rows.map(({ time, lane, cell, line }) => [time, ...lanes.map((name) => (name === lane ? cell : "")), line]),
     narrow: {
-      head: ["", "process", "event", "line"],
+      head: ["", "process", "event", lineHead],
       align: "rltl",
       rows: rows.map(({ time, process, cell, line }) => [time, process, cell, line]),
     },
