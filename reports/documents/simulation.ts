@@ -45,15 +45,19 @@ const GRADE_TONES: Record<RouteRow["grade"], Tone> = {
   held: "good",
 };
 
-const showRoutes = (routes: readonly RouteRow[]): Table => ({
-  head: ["route", "result", "why"],
-  align: "tlt",
-  rows: routes.map(({ route, grade, detail = "" }) => [
-    visible(route, 200),
-    { text: grade, tone: GRADE_TONES[grade] },
-    visible(detail, 400),
-  ]),
-});
+/** A route stays on one line where there is room. So the second route of a pair stands in the reason. */
+function showRoutes(routes: readonly RouteRow[]): Table {
+  const head = ["route", "result", "why"];
+  const rows = routes.map(({ route, grade, detail = "" }) => {
+    const [first, second] = route.split(" + ");
+    return [
+      visible(second ? `${first} (pair)` : route, 200),
+      { text: grade, tone: GRADE_TONES[grade] },
+      visible(second ? `It met ${second}. ${detail}` : detail, 400),
+    ];
+  });
+  return { head, rows, align: "llt", narrow: { head, rows, align: "tlt" } };
+}
 
 /** A suite of tests may have many findings. The terminal shows the rows of each, and the statements of the first ones. */
 const MOST_OPEN_TIMELINES = 3;
