@@ -30,6 +30,8 @@ export const faultScheduleSchema = z.strictObject({
   faults: z.array(commandFaultSchema),
   /** Which of its trials the simulation plays, if it has several. */
   trial: z.array(z.string()).optional(),
+  /** With `--tests`, the tables and columns that are not compared. Without it, a replay runs all tests to learn them. */
+  bookkeeping: z.array(z.string()).optional(),
   /** The wall clock at the start, ms since the Unix epoch, with a fraction. Absent: the simulation's own start. */
   startMs: z.number().nonnegative().max(8e15).optional(),
   /** How much a process may do before it is in a busy loop. Without it, a replay does not count. */

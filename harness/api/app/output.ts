@@ -7,7 +7,7 @@ import type { RunFolder } from "../../results/store.ts";
 export function keepOutput(error: unknown, folder: RunFolder, cwd: string): void {
   if (!(error instanceof HarnessError)) return;
   const kept = moveOutput(folder.path);
-  if (kept) error.message += `\nThe whole output is in ${relative(cwd, kept)}.`;
+  if (kept) error.message += `\nThe whole output of the program is in ${relative(cwd, kept)}.`;
   folder.discard();
 }
 

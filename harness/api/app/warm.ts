@@ -37,20 +37,19 @@ export function searchWarm(context: WarmContext, options: SearchOptions): Promis
     const search = new ScenarioSearch(runner, { ...options, areFaultsNamed, unrecorded: tests?.unrecorded });
     await search.run();
     const { result } = search;
-    if (tests?.bookkeeping.length)
-      result.leftOut.push(`bookkeeping, which reading requests write, too (${tests.bookkeeping.join(", ")})`);
+    result.leftOut.push(...(tests?.leftOut ?? []));
     return result;
   });
 }
 
 export function replayWarm(context: WarmContext, schedule: FaultSchedule): Promise<Observed> {
-  const own = { seed: schedule.seed, findsPlaces: true, killsSlowStarters: true };
+  const own = { seed: schedule.seed, findsPlaces: true, killsSlowStarters: true, replayed: schedule };
   return withRunner(context, own, async (runner) => (await replayScenario(runner, schedule)).run);
 }
 
 async function withRunner<Result>(
   { simulation, run, io, redisBin, showOutput }: WarmContext,
-  own: { seed: number; findsPlaces: boolean; killsSlowStarters: boolean },
+  { replayed, ...own }: { seed: number; findsPlaces: boolean; killsSlowStarters: boolean; replayed?: FaultSchedule },
   work: (runner: WarmRunner, tests: TestsSource | undefined) => Promise<Result>,
 ): Promise<Result> {
   const { cwd, signal, progress } = io;
@@ -60,6 +59,7 @@ async function withRunner<Result>(
   const wanted = { plan, listen, postgres: postgres?.toString(), topology: "single", externalServer: undefined };
   const tell = (sentence: string) => progress.note(sentence);
   const tests = plan.tests === undefined ? undefined : await TestsSource.open(plan.tests, plan.scenario, cwd, tell);
+  if (replayed) tests?.stopAt(replayed);
   const runner = new WarmRunner(tests ?? (await openScenarioFile(plan.scenario!, cwd)), {
     ...{ ...own, plan, cwd, signal, listen, tell },
     redis: await run.findRedis({ redisBin }),

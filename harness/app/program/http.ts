@@ -132,7 +132,8 @@ export async function startBalancer({ workers, connect, onAnswer, admit }: Balan
     const answer = await forward({ method, path, headers, signal: gone.signal }, (upstream) => request.pipe(upstream));
     if (!answer) return void response.writeHead(502).end();
     response.writeHead(answer.statusCode ?? 502, answer.headers);
-    if (answer.headers["content-type"]?.startsWith("text/event-stream")) response.flushHeaders();
+    // A stream or a long poll may send its head long before its body.
+    if (answer.readableLength === 0 && !answer.complete) response.flushHeaders();
     answer.on("error", () => response.destroy()).pipe(response);
   }
   const server = createServer({ requestTimeout: 0 }, (request, response) => {

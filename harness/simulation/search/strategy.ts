@@ -28,6 +28,8 @@ export interface FaultSchedule {
   faults: CommandFault[];
   /** Which of its trials the simulation plays, if it has several. Absent: the first. */
   trial?: string[] | undefined;
+  /** With `--tests`, the tables and columns that are not compared. */
+  bookkeeping?: string[] | undefined;
   /** The wall clock at the start, ms since the Unix epoch. Absent: the simulation's own start. */
   startMs?: number | undefined;
   /** Absent: events are only counted, as in the run without faults from which the budget is made. */

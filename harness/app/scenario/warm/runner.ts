@@ -21,6 +21,8 @@ export interface ActionSource {
   readonly watchMs: number;
   /** They are known at the latest when one deployment is set up. */
   readonly outlines: readonly Outline[];
+  /** What the tests have shown to be no data of any one request. */
+  readonly bookkeeping?: string[] | undefined;
   load(scenario: string | undefined): Promise<Scenario>;
   /** Starts the service, and brings the data to where each scenario of this deployment begins. */
   setUp(deployment: Deployment, scenario: string | undefined): Promise<Map<string, Checkpoint>>;
@@ -192,7 +194,12 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
         : { outcome }),
       crashes: hasCrashed ? [] : crashes,
       commands: bed.duringPause ?? [...commands],
-      stored: { seed: this.options.seed, trial: storeTrial(trial), faults: struck },
+      stored: {
+        seed: this.options.seed,
+        trial: storeTrial(trial),
+        faults: struck,
+        bookkeeping: this.source.bookkeeping,
+      },
       timeline: isShown
         ? {
             entries: entries.map((entry) => ({ ...entry, text: withTitles(entry.text) })),

@@ -1,7 +1,7 @@
 import { beforeAll, expect, test } from "vitest";
 import { createClient } from "../../../../harness/app/scenario/play/client.ts";
 import { findBookkeeping, readFootprint } from "../../../../harness/app/scenario/recorded/changes.ts";
-import { nameOperation, nameRoute } from "../../../../harness/app/scenario/recorded/route.ts";
+import { DistinctRequests, LIMITS, nameOperation } from "../../../../harness/app/scenario/recorded/distinct.ts";
 import { conflict, readAccess } from "../../../../harness/app/scenario/search/access.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 
@@ -51,12 +51,42 @@ test.each([
 });
 
 test("a route has no ids and no values, and GraphQL has one for each operation", () => {
-  expect(nameRoute("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
+  const requests = new DistinctRequests();
+  expect(requests.nameRoute("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
     "PUT /api/v1/posts/{}/likes/{}",
   );
+  expect(requests.nameRoute("DELETE", "/api/v1/posts/my-title/comments/7")).toBe("DELETE /api/v1/posts/{}/comments/{}");
+  expect(requests.nameRoute("POST", "/api/v1/posts/import")).toBe("POST /api/v1/posts/import");
   expect(nameOperation(Buffer.from(JSON.stringify({ query: "mutation M($id: ID) { x: like(id: $id) { id } }" })))).toBe(
     "like",
   );
+});
+
+const makeExchange = (route, more) => ({ route, method: "POST", status: 200, writes: [], body: Buffer.of(), ...more });
+
+test.each([
+  [LIMITS.requests, 0],
+  [LIMITS.allBodiesBytes / LIMITS.bodyBytes, LIMITS.bodyBytes],
+])("of ten times too many requests, %i are kept, and the others are left out by name", (most, length) => {
+  const requests = new DistinctRequests();
+  for (let index = 0; index < 10 * most; index++)
+    requests.add(makeExchange(`POST /${index}`, { body: { length } }), { fields: ["orders"], rows: [] });
+  expect([requests.kept.length, requests.leftOut.size]).toEqual([most, 9 * most]);
+});
+
+test("a route that got only errors is named", () => {
+  const requests = new DistinctRequests();
+  for (const route of ["PUT /user", "POST /tags"])
+    requests.add(makeExchange(route, { status: 500 }), { fields: [], rows: [] });
+  requests.add(makeExchange("POST /tags"), { fields: ["tags"], rows: [] });
+  expect(requests.listRefused()).toEqual(["PUT /user"]);
+});
+
+test("of many overlapped requests of a route, the first ones and one with a new write are sent again", () => {
+  const requests = new DistinctRequests();
+  for (let index = 0; index < 10 * LIMITS.overlapped; index++)
+    requests.addOverlapped(makeExchange("POST /rpc", { index, writes: [index === 99 ? "DELETE a" : "UPDATE a"] }));
+  expect(requests.overlapped.map(({ index }) => index)).toEqual([0, 1, 2, 99]);
 });
 
 test("a time of last use is no change, and what one reading route alone writes is no bookkeeping", () => {
