@@ -22,6 +22,13 @@ export function listOrdersOfPair(pair: readonly Answer[], mayBeUnsent: (answer: 
   return sets.map((answers) => makeOrder("serial", answers));
 }
 
+/** Not each service answers with 409 when its optimistic lock refuses a request. */
+const REFUSALS = [400, 412, 422];
+
+/** True: the request was told to come again, or was refused in favour of the other. */
+export const hasGivenWay = (answer: Answer, pair: readonly Answer[]): boolean =>
+  answer.isBusy || (REFUSALS.includes(answer.status) && pair.some(isSuccess));
+
 /** A service may refuse a request because the work of another is still under way, as with a reservation that expires later. */
 export const listOrdersOfRefusal = (pair: readonly Answer[]): Order[] =>
   [pair, pair.toReversed()]

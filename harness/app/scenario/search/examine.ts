@@ -3,6 +3,7 @@ import { dropIdleCalls } from "../judge/idle.ts";
 import { isViolation, judge, type References, type Ruling } from "../judge/judge.ts";
 import {
   countSuccesses,
+  hasGivenWay,
   listOrdersOfPair,
   listOrdersOfRefusal,
   listOrdersOfTries,
@@ -92,5 +93,7 @@ async function listOrders(study: Study, trial: Trial, { answers }: Outcome): Pro
     return listOrdersOfTries(answers, countSuccesses(answers, twice));
   }
   if (actions.length === 1) return [{ mode: "serial", actions }];
-  return listOrdersOfPair(answers, (answer) => (study.outline.recorded ? !isSuccess(answer) : answer.isBusy));
+  return listOrdersOfPair(answers, (answer) =>
+    study.outline.recorded ? !isSuccess(answer) : hasGivenWay(answer, answers),
+  );
 }
