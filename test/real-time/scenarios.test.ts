@@ -27,6 +27,14 @@ describe.each([
     expect(fixed.exitCode, fixed.said).toBe(0);
   });
 
+  test("the 422 of an optimistic lock is a warning, unless the refused request has left something", async () => {
+    const { play } = makeService();
+    const { exitCode, warnings } = await play("optimistic", ...testbed, ...NO_FAULTS, ...FIXED);
+    expect([exitCode, warnings]).toEqual([0, [expect.stringContaining("got 422 and had no effect")]]);
+    const { counterexample } = await play("optimistic", ...testbed, ...NO_FAULTS, "--bail");
+    expect(counterexample.message).toContain("stored the same row twice in orders");
+  });
+
   test("a link from an encoded mail leads to one finding, with its read and its write in two lanes", async () => {
     const { play, cwd } = makeService();
     const { counterexample, further, said } = await play("mail", ...testbed, ...NO_FAULTS);

@@ -24,6 +24,26 @@ test("an action with state in memory is not tested, by name", async () => {
   expect(exitCode).toBe(2);
 });
 
+test.each([
+  ["a reference", 3, "writes, too (tags)"],
+  ["a schedule", 4, "One run changed tags"],
+])(
+  "a timer that writes during %s is named, and a cache that is filled once costs no schedule",
+  async (_, call, note) => {
+    const flags = [...NO_FAULTS, "--workers", "1", "--env", `TIMER_AT_CALL=${call}`];
+    const { exitCode, said, leftOut, warnings } = await makeService().play("busy", ...flags);
+    expect(exitCode, said).toBe(0);
+    expect([...leftOut, ...warnings].join()).toContain(note);
+    expect(leftOut.join()).not.toContain("did not come");
+  },
+);
+
+test("what a poll does with the rows of an action is waited for, and compared", async () => {
+  const { exitCode, said, leftOut } = await makeService().play("upload", ...NO_FAULTS, "--env", "POLL_MS=500");
+  expect(exitCode, said).toBe(0);
+  expect(leftOut.join()).not.toContain("is_paid");
+});
+
 test("a service with the addresses of a laptop is tested, and SIGTERM loses no finding and leaves no process", async () => {
   const laptop =
     "echo $$ > pid; DATABASE_URL=postgres://shop@localhost/shop REDIS_URL=redis://localhost exec node server.mjs";

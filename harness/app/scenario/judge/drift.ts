@@ -1,25 +1,40 @@
 // On warm processes, a reset reaches only the servers. State in memory or on disk shows as drift: equal runs leave different results.
 import type { Outcome } from "../outcome.ts";
-import { findDifferences } from "./compare.ts";
+import { findDifferences, type Masks } from "./compare.ts";
+import { nameChanges } from "./harm.ts";
 import { compareAnswers, describeStatus, type Rules } from "./judge.ts";
 import { findClockFields, learnNoise, readTimeMs } from "./noise.ts";
 
+type DriftRules = Pick<Rules, "ignored" | "noise">;
+
 /** Says how runs of the same requests differ beyond their ids, times and tokens. Undefined: they do not. */
-export function findDrift(runs: readonly Outcome[], rules: Pick<Rules, "ignored" | "noise">): string | undefined {
-  // A row that only some runs change must not pass for noise, so the old rows teach nothing here.
-  const noise = new Set([...learnNoise([runs.map(dropOldRows)]), ...runs.flatMap(findClockFields)]);
-  for (const field of runs.flatMap(listChangedAmounts)) noise.delete(field);
-  const masks = { noise: new Set([...noise, ...rules.noise]), ignored: rules.ignored };
+export function findDrift(runs: readonly Outcome[], rules: DriftRules): string | undefined {
+  const masks = makeMasks(runs, rules);
   const [first, ...others] = runs as [Outcome, ...Outcome[]];
   for (const other of others) {
     const [was, is] = [first, other].map(({ answers }) =>
       answers.map(({ status }) => status || "no answer").join(", "),
     );
     if (compareAnswers(other, first, describeStatus).length > 0) return `got ${was} in one run, and ${is} in another`;
-    const [difference] = findDifferences(other, first, masks);
-    if (difference) return `left different ${difference.source} (${difference.table}) in two runs`;
+    const differences = findDifferences(other, first, masks);
+    if (differences[0])
+      return `left different ${differences[0].source} (${nameChanges(differences).join(", ")}) in two runs`;
   }
   return undefined;
+}
+
+/** The tables whose rows differ in this way. */
+export function findDriftingTables(runs: readonly Outcome[], rules: DriftRules): string[] {
+  const masks = makeMasks(runs, rules);
+  const differences = runs.slice(1).flatMap((other) => findDifferences(other, runs[0]!, masks));
+  return [...new Set(differences.filter(({ source }) => source === "rows").map(({ table }) => table))];
+}
+
+function makeMasks(runs: readonly Outcome[], rules: DriftRules): Masks {
+  // A row that only some runs change must not pass for noise, so the old rows teach nothing here.
+  const noise = new Set([...learnNoise([runs.map(dropOldRows)]), ...runs.flatMap(findClockFields)]);
+  for (const field of runs.flatMap(listChangedAmounts)) noise.delete(field);
+  return { noise: new Set([...noise, ...rules.noise]), ignored: rules.ignored };
 }
 
 const dropOldRows = (outcome: Outcome): Outcome => ({

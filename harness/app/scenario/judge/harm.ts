@@ -91,6 +91,14 @@ function pairRows(differences: readonly Difference[]): Change[] {
   });
 }
 
+/** Where rows differ, as `ignore` would name it: a table, or one of its columns. */
+export function nameChanges(differences: readonly Difference[]): string[] {
+  const names = pairRows(differences).flatMap(({ row: { table, source }, columns }) =>
+    source === "rows" && columns.length > 0 ? columns.map((column) => `${table}.${column}`) : table,
+  );
+  return [...new Set(names)].slice(0, MOST_COLUMNS);
+}
+
 const findUnequalColumns = (row: Difference, other: Difference): string[] =>
   Object.keys(row.cells).filter((column) => row.cells[column] !== other.cells[column]);
 

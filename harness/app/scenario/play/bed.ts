@@ -6,6 +6,8 @@ export interface Pace {
   answerMs: number;
   /** From its answer to its last write. */
   backgroundMs: number;
+  /** The kinds of commands with which the idle service fetches its background work, as from an outbox. */
+  polls?: readonly string[];
 }
 
 /** What the search has learned, and what it asks of one run. It is plain data. */

@@ -88,3 +88,17 @@ export const joinAccesses = (accesses: readonly Access[]): Access => ({
   writes: [...new Set(accesses.flatMap(({ writes }) => writes))],
   isWrite: accesses.some(({ isWrite }) => isWrite),
 });
+
+/** True: it writes more than the tables that `ignore` names as a whole. */
+export const writesBeyond = ({ writes }: Access, ignoredTables: readonly string[]): boolean =>
+  writes.some((subject) => !ignoredTables.some((table) => nameTable(table) === subject));
+
+/** The last write that is worth a wait, or its commit. A commit of nothing but reads and ignored tables is none. */
+export function findLastEffect<Write extends Access & Pick<SeenCommand, "isInTransaction">>(
+  commands: readonly Write[],
+  ignoredTables: readonly string[],
+): Write | undefined {
+  const index = commands.findLastIndex((command) => writesBeyond(command, ignoredTables));
+  const commit = commands.slice(index).find(({ writes }) => writes.length === 0);
+  return (commands[index]?.isInTransaction && commit) || commands[index];
+}

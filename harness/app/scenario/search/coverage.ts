@@ -30,7 +30,8 @@ export function takeShare(tasks: Task[], shard: Shard | undefined): Task[] {
   return own.length > 0 ? own : tasks.filter((task) => name(task) === name(tasks[0]!));
 }
 
-const STATE_OUTSIDE = "So the service keeps state that a reset does not reach, as in memory or on disk.";
+const STATE_OUTSIDE =
+  "So the service keeps state that a reset does not reach, as in memory or on disk, or it acts by chance.";
 
 export class Coverage {
   /** For each scenario, the actions that could not be tested, each with its reason. */
@@ -66,7 +67,8 @@ export class Coverage {
   }
 
   noteDrift(study: Study, action: string, drift: string): void {
-    this.leaveOut(study, action, `On the same data, it ${drift}. ${STATE_OUTSIDE}`);
+    const advice = study.outline.recorded ? "" : " Switch that off for the run, or name mere bookkeeping in ignore.";
+    this.leaveOut(study, action, `On the same data, it ${drift}. ${STATE_OUTSIDE}${advice}`);
   }
 
   findReason(study: Study, actions: readonly string[] = study.outline.actions): string | undefined {

@@ -6,6 +6,7 @@ import type { PassedOver } from "../../../simulation/explore/known-findings.ts";
 import type { Confirmed, SearchOptions } from "../../../simulation/explore/search.ts";
 import type { Violation } from "../../../simulation/scene/properties.ts";
 import { covers, type FindingKey, nameFaults, pickKey } from "../../../verdict/finding-key.ts";
+import { nameChanges } from "../judge/harm.ts";
 import { isRetried, nameTrial, PAUSE, type Schedule } from "../trial.ts";
 import { type Examined, examine, examinePatiently } from "./examine.ts";
 import { findViolation, isSameBug, nameProperty } from "./finding.ts";
@@ -108,11 +109,22 @@ export class Findings {
     const { schedule } = examined;
     const { warm } = study.runner;
     const shown = await repeat(study, schedule, violation, warm ? REPEATS : 1);
-    if (!shown) return void this.seenOnce.push(violation);
+    if (!shown) return void this.noteUnrepeated(study, examined, violation);
     if (!warm || !isRetried(schedule.trial) || !examined.ruling) return shown;
     if (findViolation(study, await examinePatiently(study, examined))) return shown;
     this.repaired.add(nameHalfDone(violation, schedule));
     return undefined;
+  }
+
+  private noteUnrepeated(study: Study, { ruling }: Examined, violation: Violation): void {
+    const { data = [], statuses = [] } = ruling?.nearest ?? {};
+    const isOfTimer =
+      data.length > 0 && data.every(({ source, table }) => source === "rows" && !study.isWritten(table));
+    if (study.runner.warm && isOfTimer && statuses.length === 0)
+      this.warnings.push(
+        `One run changed ${nameChanges(data).join(", ")}, and its repeats did not. No action writes there, so that was taken for the work of a timer.`,
+      );
+    else this.seenOnce.push(violation);
   }
 
   /** Repeats each finding of warm processes on fresh ones, which no earlier schedule can have changed. */

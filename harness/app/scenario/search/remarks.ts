@@ -39,6 +39,10 @@ export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run
   if (isRetried(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
     remarks.warnings[`${outline.name} ${played} failed`] =
       `After a fault, ${played} got ${seeming[0]!.status} and had no effect. That was taken for an error, because its body or Location differs from that of a success.`;
+  const refused = answers.find((answer) => !answer.isBusy && nearest.order.answers?.includes(answer) === false);
+  if (refused && !outline.recorded)
+    remarks.warnings[`${outline.name} ${played} refused`] =
+      `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. That was taken for the refusal of an optimistic lock.`;
   const bodies = outline.recorded ? [] : compareBodies(ruling);
   if (bodies.length > 0)
     remarks.warnings[`${outline.name} ${played}`] =
@@ -75,7 +79,9 @@ function matchesAnything(entry: string, { idle, outline, seenNames }: Study): bo
 /** What the judge has left out of its comparisons. */
 export function listUncompared(studies: readonly Study[], masked: ReadonlySet<string>): string[] {
   const idleRoutes = studies.filter(changesNothing).map(({ outline }) => outline.name);
-  const unasked = new Set(studies.flatMap(({ idle: { habits } }) => [...habits.calls, ...habits.tables]));
+  const unasked = new Set(
+    studies.flatMap(({ idle: { habits }, timerTables }) => [...habits.calls, ...habits.tables, ...timerTables]),
+  );
   return [
     ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
     "the values of generated ids and past times",

@@ -4,7 +4,7 @@ import { isTelemetry } from "../../../core/host-names.ts";
 import { remembered } from "../../../core/remembered.ts";
 import type { SeenCommand } from "../../../simulation/search/strategy.ts";
 import { findDifferences } from "../judge/compare.ts";
-import { findDrift } from "../judge/drift.ts";
+import { findDrift, findDriftingTables } from "../judge/drift.ts";
 import { dropIdleCalls, type Habits, learnHabits } from "../judge/idle.ts";
 import type { Rules } from "../judge/judge.ts";
 import { learnNoise } from "../judge/noise.ts";
@@ -13,7 +13,7 @@ import { describeLength, findTimeDifferences } from "../judge/times.ts";
 import type { Answer, IdleFacts, Outcome, Row } from "../outcome.ts";
 import { type Hints, NO_HINTS, type Pace } from "../play/bed.ts";
 import type { Mode, Outline, Schedule } from "../trial.ts";
-import { type Access, joinAccesses, nameTable, readAccess } from "./access.ts";
+import { type Access, findLastEffect, joinAccesses, nameTable, overlap, readAccess, writesBeyond } from "./access.ts";
 import type { PlayOptions, Run, ScenarioRunner } from "./runner.ts";
 
 export interface Command extends SeenCommand, Access {
@@ -85,17 +85,47 @@ export class Study {
   readonly outline: Outline;
   readonly idle: Idle;
   readonly profiles = new Map<string, Profile>();
-  readonly rules: Pick<Rules, "ignored" | "noise">;
   /** The names of the tables, calls and reads that any run had. */
   readonly seenNames = new Set<string>();
   private readonly paces: Record<string, Pace> = {};
   private readonly references = new Map<string, Outcome[]>();
+  private readonly commandsOf = new WeakMap<Outcome, readonly SeenCommand[]>();
+  /** What the actions write, as subjects of an access. */
+  private readonly writes: string[] = [];
+  private readonly driftingTables = new Set<string>();
 
   constructor(runner: ScenarioRunner, outline: Outline, idle: Idle) {
     this.runner = runner;
     this.outline = outline;
     this.idle = idle;
-    this.rules = { ignored: [...outline.ignore, ...idle.habits.tables], noise: idle.habits.fields };
+  }
+
+  get rules(): Pick<Rules, "ignored" | "noise"> {
+    const { tables, fields } = this.idle.habits;
+    return { ignored: [...this.outline.ignore, ...tables, ...this.timerTables], noise: fields };
+  }
+
+  /** The tables that differ between equal runs, though no action writes them. Their timers are too slow for the idle run. */
+  get timerTables(): string[] {
+    return [...this.driftingTables].filter((table) => !this.isWritten(table));
+  }
+
+  private get ignoredTables(): string[] {
+    return this.rules.ignored.filter((name) => Object.hasOwn(this.idle.catalog.tables, name));
+  }
+
+  isWritten(table: string): boolean {
+    return this.writes.includes(nameTable(table));
+  }
+
+  private checkForDrift(runs: readonly Outcome[]): string | undefined {
+    if (!this.runner.warm || !findDrift(runs, this.rules)) return undefined;
+    // A table that no statement names may be written by a trigger or a function of the action.
+    const commands = runs.flatMap((run) => this.commandsOf.get(run)!);
+    const { writes } = joinAccesses(commands.map((command) => readAccess(command, this.idle.catalog)));
+    for (const table of findDriftingTables(runs, this.rules))
+      if (writes.includes(nameTable(table))) this.driftingTables.add(table);
+    return findDrift(runs, this.rules);
   }
 
   async play(schedule: Schedule, hints?: Partial<Hints>, options?: PlayOptions): Promise<Run> {
@@ -108,7 +138,9 @@ export class Study {
   /** @throws EndedEarly */
   private async playCalmly(mode: Mode, actions: readonly string[], variant?: number, probe?: string) {
     const trial = { scenario: this.outline.name, mode, actions };
-    return await requireOutcome((options) => this.play({ trial, faults: [], variant }, { probe }, options));
+    const run = await requireOutcome((options) => this.play({ trial, faults: [], variant }, { probe }, options));
+    if (this.runner.warm) this.commandsOf.set(run.outcome, run.commands);
+    return run;
   }
 
   /** @throws EndedEarly, Drifted, Unanswered */
@@ -121,22 +153,28 @@ export class Study {
       throw new Unanswered(`Even alone, it got no answer after ${describeLength(watched.pace.answerMs)}.`);
     }
     if (warm && watched.pace.backgroundMs > DOUBTFUL_BACKGROUND_MS) {
-      const again = await this.watch(action);
+      const again = await this.watch(action, watched.commands);
       if (again.pace.backgroundMs < watched.pace.backgroundMs / 2) watched = again;
     }
-    this.paces[action] = watched.pace;
+    const own = watched.commands.filter(({ isAfterWork }) => !isAfterWork);
+    this.paces[action] = { ...watched.pace, ...(warm && { polls: this.findPolls(watched.commands, watched.pace) }) };
+    this.writes.push(...joinAccesses(own).writes);
     // On warm processes, each must get the action twice, or what it remembers would not show.
     const alone = await this.findReferences({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
-    const drift = warm && findDrift([watched.outcome, ...alone], this.rules);
+    const drift = this.checkForDrift([watched.outcome, ...alone]);
     if (drift) throw new Drifted(drift);
     const none = await this.findReferences({ mode: "serial", actions: [] }, 2);
     const masks = { ...this.rules, noise: new Set([...learnNoise([alone, none]), ...this.rules.noise]) };
     const changes = findDifferences(alone[0]!, none[0]!, masks);
     // A cascade or a trigger writes tables that no statement names.
     const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => nameTable(table));
-    const own = watched.commands.filter(({ isAfterWork }) => !isAfterWork);
+    this.writes.push(...writes);
+    // The first call also fills caches and opens connections. No schedule would reach those commands.
+    const places = alone.map((run) => new Set(this.commandsOf.get(run)?.map(namePlace)));
+    const comesAgain = (command: Command) => places.every((sent) => sent.has(namePlace(command)));
     const profile = {
       ...watched,
+      commands: warm ? watched.commands.filter(comesAgain) : watched.commands,
       answer: alone[0]!.answers[0]!,
       access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
       changedTables: writes,
@@ -147,13 +185,27 @@ export class Study {
     return profile;
   }
 
-  private async watch(action: string) {
+  /** The statements of the idle service that read what an action has written, and then lead to a write. */
+  private findPolls(commands: readonly Command[], { backgroundMs }: Pace): string[] {
+    const isIdle = ({ kind }: Command) => this.idle.kinds.includes(kind);
+    const { writes } = joinAccesses(commands.filter((command) => !command.isAfterWork && !isIdle(command)));
+    const matters = (poll: Command) => backgroundMs > 0 || writesBeyond(poll, this.ignoredTables);
+    const polls = commands.filter((one) => isIdle(one) && one.sql && overlap(one.reads, writes) && matters(one));
+    return [...new Set(polls.map(({ kind }) => kind))];
+  }
+
+  /** @param earlier the commands of an earlier watch. A late write that it lacks is that of a timer */
+  private async watch(action: string, earlier?: readonly Command[]) {
     const { outcome, commands: seen, times } = await this.playCalmly("watched", [action]);
     const { sentMs, answeredMs, hasCallback } = outcome.watched!;
     const sent = seen
       .filter(({ kind }) => !isTelemetry(kind))
       .map((command) => ({ ...command, ...readAccess(command, this.idle.catalog) }));
-    const lastWrite = sent.findLast(({ isWrite, kind }) => isWrite && !this.idle.kinds.includes(kind));
+    const writes = sent.filter(
+      ({ isWrite, kind }) =>
+        isWrite && !this.idle.kinds.includes(kind) && (earlier?.some((other) => other.kind === kind) ?? true),
+    );
+    const lastWrite = this.runner.warm ? findLastEffect(writes, this.ignoredTables) : writes.at(-1);
     const endMs = Math.max(answeredMs, lastWrite?.atMs ?? 0);
     return {
       outcome,
@@ -178,7 +230,7 @@ export class Study {
     if (known.length >= wanted) return known;
     while (known.length < wanted) known.push((await this.playCalmly(mode, actions, known.length, probe)).outcome);
     if (known.length > MOST_REFERENCES) known.splice(1, 1);
-    const drift = warm && findDrift(known, this.rules);
+    const drift = this.checkForDrift(known);
     if (!drift) return known;
     this.references.delete(key);
     throw new Drifted(drift);
@@ -186,3 +238,5 @@ export class Study {
 }
 
 const MOST_REFERENCES = 4;
+
+const namePlace = ({ kind, at }: SeenCommand): string => `${kind} ${at.nth}`;

@@ -153,10 +153,21 @@ export class WarmBed implements ScenarioBed {
     const { traffic, processes } = this.parts;
     const endMs = performance.now() + LONGEST_SETTLE_MS + 2 * backgroundMs;
     await processes.awaitRest();
+    await this.awaitPolls(endMs);
     for (let work = -1; backgroundMs > 0 && work < traffic.work && performance.now() < endMs; ) {
       work = traffic.work;
       await this.sleep(1.2 * backgroundMs + 5);
       await processes.awaitRest();
+      await this.awaitPolls(endMs);
+    }
+  }
+
+  /** The time until the next poll differs from run to run, so only the poll itself shows that no work is left. */
+  private async awaitPolls(endMs: number): Promise<void> {
+    const { traffic, processes } = this.parts;
+    while (traffic.duePolls.size > 0 && performance.now() < endMs) {
+      await this.sleep(10);
+      if (traffic.duePolls.size === 0) await processes.awaitRest();
     }
   }
 

@@ -166,8 +166,12 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
     restoreCookies();
     if (isShown) await places.begin();
     processes.forget(variant);
-    traffic.begin(faults, hints.idleKinds);
-    traffic.isOpen = isShown === true;
+    traffic.begin(
+      faults,
+      hints.idleKinds,
+      trial.actions.flatMap((action) => hints.paces[action]?.polls ?? []),
+    );
+    traffic.isOpen = isShown === true || trial.mode === "serial";
     const outcome = await playTrial(player, trial, hints);
     // The work of the probe and of `observe` must not reach the next schedule.
     if (hints.probe !== undefined || outcome.tables.observe)

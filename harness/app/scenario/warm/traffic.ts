@@ -40,6 +40,8 @@ interface Connection {
   isPaused: boolean;
   isInTransaction: boolean;
   isIdle?: boolean;
+  /** True: its last command may leave work for a poll. */
+  mayLeaveWork?: boolean;
   lastKind?: string;
   lane?: string | undefined;
 }
@@ -48,6 +50,7 @@ interface Connection {
 const MOST_COMMANDS = 20_000;
 /** A request that gets the same refusal this often polls for a lock. */
 const POLLS = 3;
+const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const REFUSAL = /^(nil|0|\(f\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
 /** What one schedule has sent. */
@@ -71,18 +74,23 @@ export class WarmTraffic {
   work = 0;
   /** With one process, a lane of the timeline is a request. Undefined: each connection stays in its last lane. */
   lane: string | undefined;
+  /** The polls that have not come since the last write. */
+  duePolls = new Set<string>();
   onPause = (): void => {};
   private faults: readonly CommandFault[] = [];
   private lastReplies: RecordedEntry[] = [];
   private idleKinds: readonly string[] = [];
+  private polls: readonly string[] = [];
   private readonly connections = new Set<Connection>();
   private readonly commandOf = new WeakMap<object, WarmCommand>();
 
-  begin(faults: readonly CommandFault[], idleKinds: readonly string[]): void {
+  begin(faults: readonly CommandFault[], idleKinds: readonly string[], polls: readonly string[] = []): void {
     this.log = new TrafficLog();
     this.faults = faults;
     this.lastReplies = [];
     this.idleKinds = idleKinds;
+    this.polls = polls;
+    this.duePolls.clear();
     this.lane = undefined;
     for (const connection of this.connections) connection.lane = undefined;
   }
@@ -141,6 +149,7 @@ export class WarmTraffic {
     const pass = (isWaiting: boolean) => {
       this.packets += 1;
       connection.isWaiting = isWaiting;
+      if (connection.mayLeaveWork) this.duePolls = new Set(this.polls);
     };
     return (client) => {
       const end = (tell: () => void) => () => {
@@ -180,7 +189,10 @@ export class WarmTraffic {
     connection.isInTransaction = begins || (connection.isInTransaction && !commits && plainKind !== "ROLLBACK");
     connection.isBlocking = link.isToRedis && BLOCKING.test(`${plainKind} `);
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
-    if (!isIdle) this.work += 1;
+    // A poll may begin a transaction, too.
+    if (!isIdle && !begins) this.work += 1;
+    connection.mayLeaveWork = link.isToPostgres && !isIdle && (commits || WRITES_ROWS.test(plainKind));
+    this.duePolls.delete(kind);
     if (connection.isBlocking || begins || !this.isOpen) return undefined;
     const at = {
       process: sender.group,

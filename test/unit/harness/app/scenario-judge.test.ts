@@ -257,8 +257,8 @@ test("drift is another status, a change that only some runs make, or an amount t
   const drift = (...runs) => findDrift(runs, RULES);
   expect(drift(update({ token: "b", until: 3e9 }), update({ token: "c", until: 3e9 + 1 }))).toBeUndefined();
   expect(drift(changed([], { n: 1 }), changed([], { n: 2 }))).toBeUndefined();
-  expect(drift(update(), update(), outcome({}))).toBe("left different rows (t) in two runs");
-  expect(drift(update(), update({ n: 120 }))).toBe("left different rows (t) in two runs");
+  expect(drift(update(), update(), outcome({}))).toBe("left different rows (t.n) in two runs");
+  expect(drift(update(), update({ n: 120 }))).toBe("left different rows (t.n) in two runs");
   expect(findDrift([update(), update({ n: 120 })], { ...RULES, noise: ["t.n"] })).toBeUndefined();
   expect(drift(...[201, 0].map((status) => ({ ...update(), answers: [answer("a", status)] })))).toBe(
     "got 201 in one run, and no answer in another",

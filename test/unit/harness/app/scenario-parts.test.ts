@@ -2,7 +2,7 @@ import { beforeAll, expect, test } from "vitest";
 import { createClient } from "../../../../harness/app/scenario/play/client.ts";
 import { findBookkeeping, readFootprint } from "../../../../harness/app/scenario/recorded/changes.ts";
 import { DistinctRequests, LIMITS, nameOperation } from "../../../../harness/app/scenario/recorded/distinct.ts";
-import { conflict, readAccess } from "../../../../harness/app/scenario/search/access.ts";
+import { conflict, findLastEffect, readAccess } from "../../../../harness/app/scenario/search/access.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 
 beforeAll(loadSqlParser);
@@ -94,4 +94,18 @@ test("a time of last use is no change, and what one reading route alone writes i
   expect(readFootprint(changes, Date.parse("2026-01-03"))).toEqual({ fields: [], rows: [] });
   expect(readFootprint(changes, Date.parse("2026-01-01"))).toEqual({ fields: ["tokens.at"], rows: ["tokens 1"] });
   expect(findBookkeeping([["log", "links.used"], ["log"]])).toEqual(["log"]);
+});
+
+test("background work ends with the commit of its last write that is compared", () => {
+  const write = (table, isInTransaction = true) => ({
+    reads: [],
+    writes: table ? [`table:${table}`] : [],
+    isWrite: true,
+    isInTransaction,
+  });
+  const findEnd = (...commands) => commands.indexOf(findLastEffect(commands, ["log"]));
+  const commit = () => write(undefined, false);
+  expect(findEnd(write("orders"), write("log"), commit(), write("log"), commit(), commit())).toBe(2);
+  expect(findEnd(write("orders", false), commit())).toBe(0);
+  expect(findEnd(write("log"), commit())).toBe(-1);
 });
