@@ -32,7 +32,7 @@ export const markdown: BuiltInReporter = {
 const commentMark = "<!-- holdfast compare -->\n";
 
 function renderDocument(result: Result, document: ReportDocument): string {
-  const { setting, evidence, sections, figures, figureNotes = [], warnings = [] } = document;
+  const { setting, overview, evidence, sections, figures, figureNotes = [], warnings = [] } = document;
   const properties = propertyTableOf(result, document);
   const { word, headline, reason, fix } = spokenVerdict(result);
   const sign = word === undefined ? statusSign[result.status] : "▫️";
@@ -44,6 +44,7 @@ function renderDocument(result: Result, document: ReportDocument): string {
     figures ? renderTable(figures) : "",
     figureNotes.map(escapeMarkdown).join(" "),
     ...(properties ? renderProperties(properties) : []),
+    overview ? renderTable(overview) : "",
     ...evidence.map((block) => renderBlock(block, true)),
     ...sections.map(renderSection),
     renderList([...result.warnings, ...warnings].map((warning) => `Warning: ${visible(warning, 600)}`)),

@@ -25,10 +25,8 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
   return {
     kind: result.isWarm ? "scenario" : "simulation",
     setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${describeShards(result)}${formatLength(durationMs)}.`,
-    evidence: [
-      ...(counterexample ? showFindings([counterexample, ...further], result.isApp) : []),
-      ...(result.routes ? [{ table: showRoutes(result.routes) }] : []),
-    ],
+    evidence: counterexample ? showFindings([counterexample, ...further], result.isApp) : [],
+    overview: result.routes && showRoutes(result.routes),
     hasOwnEvidence: isOfScenario(counterexample, result.isApp),
     sources: counterexample?.sources,
     sections: [coverageSection(describeCoverage(result))],

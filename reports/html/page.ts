@@ -36,7 +36,7 @@ import { base, components, tokens } from "./style.ts";
 
 /** The page of one result: its verdict with the evidence and the warnings, then the sections. */
 function renderDocument(result: Result, document: ReportDocument): string {
-  const { kind, about, setting, evidence, sections } = document;
+  const { kind, about, setting, overview, evidence, sections } = document;
   const { status, replay, startedAt } = result;
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
@@ -49,7 +49,7 @@ function renderDocument(result: Result, document: ReportDocument): string {
     about,
     replay,
     tables: firstTables(result, document),
-    picture: html`${shown}${legend}`,
+    picture: html`${overview && renderTable("Overview", overview)}${shown}${legend}`,
     setting: `${setting} ${formatInstant(startedAt)}.`,
   });
   return renderPage({

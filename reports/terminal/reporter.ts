@@ -37,7 +37,7 @@ function renderDocument(
   document: ReportDocument,
   { paint, width, folder }: { paint: Paint; width: number; folder: string | undefined },
 ): string {
-  const { setting, sections, evidence, figures, figureNotes = [], warnings = [] } = document;
+  const { setting, sections, evidence, overview, figures, figureNotes = [], warnings = [] } = document;
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
   const properties = propertyTableOf(result, document);
@@ -51,6 +51,7 @@ function renderDocument(
       "\n",
     ),
     ...evidence.map((block) => renderBlock(block, paint, width, verdictText)),
+    overview ? renderTable(overview, paint, width) : "",
     properties ? renderProperties(properties, paint, width, verdictText) : "",
     renderVerdict(result, verdict, paint, width),
     renderEnding(result, verdict, folder, paint, width),
