@@ -43,3 +43,14 @@ test("a replay ends the tests at its request, and knows the bookkeeping that lat
   expect(await replay({ ...rest, bookkeeping })).toEqual([1, false, false]);
   expect(await replay(rest)).toEqual([1, false, true]);
 });
+
+test("a single-use request is tested, though it changes only a token or a key", async () => {
+  const tests = `for (const route of ["/login", "/refresh", "/redeem"])
+    await fetch(process.env.BASE_URL + route, { method: "POST", body: '{"token":"ann"}' });`;
+  const { routes } = await makeService({ "tests.mjs": tests }).run("--tests", "node tests.mjs", ...NO_FAULTS);
+  expect(routes).toMatchObject([
+    { route: "POST /refresh", grade: "wrong data", detail: expect.stringContaining("200 and 401") },
+    { route: "POST /login", grade: "held" },
+    { route: "POST /redeem", grade: "held" },
+  ]);
+});

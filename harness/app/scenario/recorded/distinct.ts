@@ -55,13 +55,15 @@ export class DistinctRequests {
    * @param isValue true for a part of the path that the service has sent to its database
    */
   nameRoute(method: string, url: string, isValue?: (part: string) => boolean): string {
+    const parts = url.split("?", 1)[0]!.split("/").slice(1);
     let route = "";
-    for (const part of url.split("?", 1)[0]!.split("/").slice(1)) {
+    for (const [index, part] of parts.entries()) {
       const path = `${route}/${part}`;
-      const isId = LOOKS_LIKE_ID.test(part);
+      const isKnown = LOOKS_LIKE_ID.test(part) || this.valuePaths.has(path);
       // The first part names a resource, also if a column has the same word as its value.
-      if (!isId && route !== "" && part !== "" && isValue?.(part)) this.valuePaths.add(path);
-      route = isId || this.valuePaths.has(path) ? `${route}/{}` : path;
+      const isUsed = !isKnown && index > 0 && part !== "" && isValue?.(part);
+      if (isUsed && index === parts.length - 1) this.valuePaths.add(path);
+      route = isKnown || isUsed ? `${route}/{}` : path;
     }
     return `${method} ${route}`;
   }

@@ -103,7 +103,7 @@ export class Recorder {
     learnFields(parseBody(String(body), request.headers["content-type"]));
     const status = response.headersSent ? response.statusCode : 0;
     const exchange = this.describe({ method, url, headers: listHeaders(request), body, status, checkpoint }, commands);
-    if (isRead(method) && !(hasEnded && isRefused(exchange))) this.knownReads.add(exchange.route);
+    if (isRead(method) && !(hasEnded && isRefused(exchange))) this.knownReads.add(requests.nameRoute(method, url));
     if (!hasEnded && !isRead(method))
       requests.leaveOut(
         exchange.route,

@@ -10,7 +10,7 @@ import type { Rules } from "../judge/judge.ts";
 import { learnNoise } from "../judge/noise.ts";
 import type { Order } from "../judge/orders.ts";
 import { describeLength, findTimeDifferences } from "../judge/times.ts";
-import type { Answer, IdleFacts, Outcome, Row } from "../outcome.ts";
+import { type Answer, type IdleFacts, isSuccess, type Outcome, type Row } from "../outcome.ts";
 import { type Hints, NO_HINTS, type Pace } from "../play/bed.ts";
 import type { Mode, Outline, Schedule } from "../trial.ts";
 import { type Access, findLastEffect, joinAccesses, nameTable, overlap, readAccess, writesBeyond } from "./access.ts";
@@ -179,10 +179,20 @@ export class Study {
       access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
       changedTables: writes,
       reads: [none[0]!, alone[0]!].flatMap(({ tables }) => tables.observe?.rows ?? []),
-      hasEffect: changes.length > 0 || findTimeDifferences(alone[0]!, none[0]!, none, masks).length > 0,
+      hasEffect:
+        changes.length > 0 ||
+        findTimeDifferences(alone[0]!, none[0]!, none, masks).length > 0 ||
+        (await this.isSingleUse(action)),
     };
     this.profiles.set(action, profile);
     return profile;
+  }
+
+  /** A recorded request may change only a token or a key, which is not compared. That shows if a second call is refused. */
+  private async isSingleUse(action: string): Promise<boolean> {
+    if (!this.outline.recorded?.hasWritten) return false;
+    const twice = await this.findReferences({ mode: "serial", actions: [action, action] }, 2);
+    return twice.every(({ answers: [first, second] }) => isSuccess(first!) && !isSuccess(second!));
   }
 
   /** The statements of the idle service that read what an action has written, and then lead to a write. */

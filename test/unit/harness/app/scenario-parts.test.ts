@@ -55,6 +55,9 @@ test("a route has no ids and no values, and GraphQL has one for each operation",
   expect(requests.nameRoute("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
     "PUT /api/v1/posts/{}/likes/{}",
   );
+  requests.nameRoute("POST", "/auth/email/register", (part) => part === "email");
+  expect(requests.nameRoute("POST", "/auth/email/login")).toBe("POST /auth/email/login");
+  requests.nameRoute("GET", "/api/v1/posts/my-title", (part) => part === "my-title");
   expect(requests.nameRoute("DELETE", "/api/v1/posts/my-title/comments/7")).toBe("DELETE /api/v1/posts/{}/comments/{}");
   expect(requests.nameRoute("POST", "/api/v1/posts/import")).toBe("POST /api/v1/posts/import");
   expect(nameOperation(Buffer.from(JSON.stringify({ query: "mutation M($id: ID) { x: like(id: $id) { id } }" })))).toBe(
