@@ -14,6 +14,8 @@ export interface Table {
   links?: Readonly<Record<string, { table: string; column: string }>>;
   /** Only calls have it. */
   host?: string | undefined;
+  /** True: each of the calls has an idempotency key of its own. */
+  hasIdempotencyKeys?: boolean | undefined;
 }
 
 export type Tables = Record<string, Table>;

@@ -15,6 +15,7 @@ const LABEL_COLUMNS = 2;
 /** Each missing row is compared with each extra one, so only the first of a table are. */
 const MOST_PAIRED = 50;
 const TIMES = ["not at all", "once", "twice", "three times"];
+const KEYS_DIFFER = "Each call had another Idempotency-Key. Make it from a value that exists before the request.";
 
 /** A row that has other values than in the reference, or that only one side has. */
 interface Change {
@@ -46,6 +47,9 @@ export function explainRuling(trial: Trial, seen: Outcome, ruling: Ruling): stri
     ...(isRetried(trial) ? [describeTries(seen.answers, ruling)] : []),
     `+ is this run, and - the nearest serial run (${describeOrder(nearest.order)}):`,
     ...describeDifferences([...nearest.data, ...nearest.statuses]),
+    ...(changes.some(({ row }) => isRepeatedCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
+      ? [KEYS_DIFFER]
+      : []),
     ...advise(trial, changes, ruling),
   ];
 }

@@ -138,7 +138,13 @@ export class StandIns {
       const row = isMail
         ? { to: pathname, subject: headers.subject ?? "", body }
         : { path: pathname + search, body: parseBody(body, headers["content-type"]) };
-      tables[name] ??= { source: "calls", rows: [], host: this.mailHosts.get(call) ?? hostname };
+      tables[name] ??= {
+        source: "calls",
+        rows: [],
+        host: this.mailHosts.get(call) ?? hostname,
+        hasIdempotencyKeys: true,
+      };
+      tables[name].hasIdempotencyKeys &&= Boolean(headers["idempotency-key"]);
       tables[name].rows.push(row);
     }
     return tables;

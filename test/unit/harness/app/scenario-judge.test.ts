@@ -291,3 +291,14 @@ test("after a fault, a table that has only grown may be a log, and a column that
   expect(advise(run(1), outcome({}))).toEqual(['ignore: ["refunds"]']);
   expect([run(0), run(31), run(2, "pending"), outcome({})].flatMap((seen) => advise(seen))).toEqual([]);
 });
+
+test.each([true, false])(
+  "a repeated call is blamed on its idempotency keys only if it had them: %s",
+  (hasIdempotencyKeys) => {
+    const run = (...calls) => outcome({ pay: calls }, { pay: { ...CALLS.pay, hasIdempotencyKeys } });
+    const [once, twice] = [run({ cents: 5 }), run({ cents: 5 }, { cents: 5 })];
+    const ruling = judge(twice, [{ order: { mode: "serial", actions: ["pay"] }, outcomes: [once, once] }], RULES);
+    const text = explainRuling({ scenario: "default", mode: "retried", actions: ["pay"] }, twice, ruling).join();
+    expect(text.includes("another Idempotency-Key")).toBe(hasIdempotencyKeys);
+  },
+);
