@@ -88,7 +88,8 @@ async function time(url) {
   return performance.now() - startMs;
 }
 await time("http://127.0.0.1:3001");
-writeFileSync("times.json", JSON.stringify({ ownMs: await time("http://127.0.0.1:3001"), recordedMs: await time(process.env.BASE_URL) }));`;
+const times = { ownMs: await time("http://127.0.0.1:3001"), recordedMs: await time(process.env.BASE_URL) };
+writeFileSync("times.json", JSON.stringify({ ...times, testsMs: performance.now() }));`;
 
 export const recording: Benchmark = {
   name: "recording",
@@ -113,11 +114,11 @@ export const recording: Benchmark = {
       return { ...run, ...JSON.parse(readFileSync(join(project, "times.json"), "utf8")) };
     };
     const [few, many] = [await record(sized(200, 1)), await record(sized(2_000, 2))];
-    const measureRest = ({ seconds, ownMs, recordedMs }) => seconds - (2 * ownMs + recordedMs) / 1e3;
+    const measureRest = ({ seconds, testsMs }) => seconds - testsMs / 1e3;
     return [
       compare("4,000 requests of tests, recorded", many.recordedMs / 1e3, "not recorded", many.ownMs / 1e3, "s", 1.5),
       compare("the rest of that run", measureRest(many), "after 400 requests", measureRest(few), "s", 1.2),
-      { name: "its largest process", measured: `${many.largestMb.toFixed(0)} MB` },
+      compare("Holdfast's own processes", many.ownMb, "the limit", 500, "MB", 1),
     ];
   },
 };

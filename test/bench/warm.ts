@@ -1,4 +1,4 @@
-import { existsSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { execa } from "execa";
@@ -66,9 +66,36 @@ async function measureGitea(): Promise<Figure[]> {
   const gitea = await findGitea();
   const warm = await search(PROGRAMS, "gitea.scenario.mjs", `sh gitea.sh ${gitea}`);
   return [
-    compare("a schedule of Gitea", measureSchedule(warm), "its two requests", await timePlainGitea(gitea), "ms", 3),
+    compare(
+      "a schedule of Gitea",
+      measureSchedule(warm),
+      "its two requests",
+      await withPlainGitea(gitea, timeTwoComments),
+      "ms",
+      3,
+    ),
   ];
 }
+
+export const recordingGitea: Benchmark = {
+  name: "recording Gitea",
+  method:
+    "Tests that write and read 100 comments, from the start of their process. The peer has no proxy, no relay and no journal",
+  installsPackages: true,
+  async run() {
+    const gitea = await findGitea();
+    mkdirSync("harness-results/bench", { recursive: true });
+    const file = resolve("harness-results/bench/tests-seconds");
+    const tests = `node gitea.tests.mjs '${file}'`;
+    await withPlainGitea(gitea, (url) => execa(tests, { shell: true, cwd: PROGRAMS, env: { BASE_URL: url } }));
+    const ownS = Number(readFileSync(file, "utf8"));
+    // The search ends before a finding could make the tests run again.
+    const flags = ["--workers", "1", "--postgres", "empty", "--time", "1s", "--tests", tests];
+    const { result } = await harness(PROGRAMS, ["app", ...flags, "--", `sh gitea.sh ${gitea}`]);
+    if (!result.routes) throw new Error(`The tests were not recorded: ${JSON.stringify(result)}`);
+    return [compare("its tests, recorded", Number(readFileSync(file, "utf8")), "without Holdfast", ownS, "s", 1.5)];
+  },
+};
 
 async function findGitea(): Promise<string> {
   if (process.env.HOLDFAST_BENCH_GITEA) return process.env.HOLDFAST_BENCH_GITEA;
@@ -78,7 +105,7 @@ async function findGitea(): Promise<string> {
   return join(prefix, "bin/gitea");
 }
 
-async function timePlainGitea(gitea: string): Promise<number> {
+async function withPlainGitea<Result>(gitea: string, work: (url: string) => Promise<Result>): Promise<Result> {
   const supervisor = await startSupervisor({ runId: `bench-gitea-${process.pid}` });
   const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
   const { folder, end } = await startPostgres({ programs, supervisor });
@@ -88,22 +115,26 @@ async function timePlainGitea(gitea: string): Promise<number> {
   try {
     while (!(await fetch(url).catch(() => sleep(100))))
       if (service.exitCode !== null) throw new Error(`Gitea has ended: ${(await service).stderr}`);
-    const client = (defaults: RequestInit) => createClient((path, init) => fetch(url + path, init), defaults);
-    const state = await giteaScenario.setup({ client });
-    const timesMs: number[] = [];
-    while (timesMs.length < PEER_ROUNDS) {
-      const startMs = performance.now();
-      for (let calls = 0; calls < 2; calls++) {
-        const { id } = await (await giteaScenario.actions.comment(state)).json();
-        if (!id) throw new Error("Gitea has refused a comment.");
-      }
-      timesMs.push(performance.now() - startMs);
-    }
-    return median(timesMs);
+    return await work(url);
   } finally {
     service.kill("SIGKILL");
     await service;
     end();
     await supervisor.close();
   }
+}
+
+async function timeTwoComments(url: string): Promise<number> {
+  const client = (defaults: RequestInit) => createClient((path, init) => fetch(url + path, init), defaults);
+  const state = await giteaScenario.setup({ client });
+  const timesMs: number[] = [];
+  while (timesMs.length < PEER_ROUNDS) {
+    const startMs = performance.now();
+    for (let calls = 0; calls < 2; calls++) {
+      const { id } = await (await giteaScenario.actions.comment(state)).json();
+      if (!id) throw new Error("Gitea has refused a comment.");
+    }
+    timesMs.push(performance.now() - startMs);
+  }
+  return median(timesMs);
 }
