@@ -54,3 +54,9 @@ test("a single-use request is tested, though it changes only a token or a key", 
     { route: "POST /redeem", grade: "held" },
   ]);
 });
+
+test("the table names the routes for which the time was too short", async () => {
+  const { run } = makeService({ "tests.mjs": WRITE_THEN_READ });
+  const { exitCode, routes } = await run("--tests", "node tests.mjs", "--workers", "1", "--time", "1s");
+  expect([exitCode, routes.map(({ grade }) => grade)]).toEqual([2, ["left out", "left out"]]);
+});

@@ -1,5 +1,6 @@
 // Watches the requests of the user's tests as they pass, and finds out what each one changes. No request waits for the answer to another.
 import type { IncomingMessage, ServerResponse } from "node:http";
+import { remembered } from "../../../core/remembered.ts";
 import { learnFields, learnHeaders } from "../../../core/seen-secrets.ts";
 import { withinTime } from "../../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
@@ -34,6 +35,7 @@ export class Recorder {
   private readonly deployment: Deployment;
   private readonly onAdded: () => void;
   private readonly knownReads = new Set<string>();
+  private readonly isWriteByKind = new Map<string, boolean>();
   private readonly underWay = new Set<Watched>();
   private readonly watches = new Set<Promise<void>>();
   /** A checkpoint empties the journal, so it waits until the changes of the last request are read. */
@@ -170,13 +172,18 @@ export class Recorder {
     const { method, url, body } = sent;
     const route = this.requests.nameRoute(method, url, (part) => hasValue(commands, part));
     const operation = body && nameOperation(body);
-    const writes = commands.filter((command) => readAccess(command, NO_CATALOG).writes.length > 0);
+    const writes = commands.filter((command) => this.isWrite(command));
     return {
       ...sent,
       route: operation ? `${route} ${operation}` : route,
       writes: [...new Set(writes.filter(({ words }) => !words).map(({ plainKind }) => plainKind))].sort(),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
     };
+  }
+
+  private isWrite(command: WarmCommand): boolean {
+    const read = () => readAccess(command, NO_CATALOG).writes.length > 0;
+    return command.sql === undefined ? read() : remembered(this.isWriteByKind, command.plainKind, read);
   }
 
   private isNew(exchange: Exchange, commands: readonly WarmCommand[]): boolean {

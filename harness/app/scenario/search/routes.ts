@@ -2,6 +2,7 @@
 import { SERIALIZABLE } from "../../../contracts/app-scenario.ts";
 import { blankSecrets } from "../../../core/secrets.ts";
 import type { RouteRow } from "../../../results/simulation-schema.ts";
+import type { Outline } from "../trial.ts";
 import type { Coverage } from "./coverage.ts";
 import type { Findings } from "./findings.ts";
 import type { Study } from "./study.ts";
@@ -40,6 +41,11 @@ export function listRoutes(
   };
   return studies.flatMap((study) => gradeRoute(study) ?? []);
 }
+
+export const listUnstudied = (outlines: Iterable<Outline>): RouteRow[] =>
+  [...outlines]
+    .filter(({ isPairOnly }) => !isPairOnly)
+    .map(({ name }) => ({ route: blankSecrets(name), grade: "left out", detail: "The search ended before its turn." }));
 
 /** Undefined: at most a quarter of the routes are left out. */
 export function describeTooFewRoutes(routes: readonly RouteRow[]): string | undefined {

@@ -20,7 +20,7 @@ import { type Examined, examine, playSchedule } from "./examine.ts";
 import { findViolation, nameProperty } from "./finding.ts";
 import { Findings } from "./findings.ts";
 import { listUncompared, remarkOnRun, warnOfScenario } from "./remarks.ts";
-import { describeTooFewRoutes, listRoutes, warnOfErrors } from "./routes.ts";
+import { describeTooFewRoutes, listRoutes, listUnstudied, warnOfErrors } from "./routes.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
 import { listSecondPauses, listTasks, sortTasks, type Task } from "./schedules.ts";
 import { Drifted, EndedEarly, type Idle, learnIdle, Study, Unanswered } from "./study.ts";
@@ -273,7 +273,12 @@ export class ScenarioSearch {
   private listRoutes(): RouteRow[] | undefined {
     const { unrecorded } = this.options;
     return (
-      unrecorded && sortRoutes([...listRoutes(this.studies, this.coverage, this.findings, this.errors), ...unrecorded])
+      unrecorded &&
+      sortRoutes([
+        ...listRoutes(this.studies, this.coverage, this.findings, this.errors),
+        ...listUnstudied(this.unstudied),
+        ...unrecorded,
+      ])
     );
   }
 
