@@ -6,8 +6,9 @@ export function nameAddress(host: string, port: number): string {
   return `${LOCAL.test(name) ? "localhost" : name.includes(":") ? `[${name}]` : name}:${port}`;
 }
 
-/** The paths at which Sentry and OpenTelemetry's OTLP take reports. In the kind of a request, `*` stands for a part with a digit. */
-const TELEMETRY = /\/api\/(\d+|\*)\/(envelope|store)\/$|^[^/]*\/(v1|\*)\/(traces|metrics|logs)$/;
+/** The paths at which Sentry, OpenTelemetry's OTLP and Elastic APM take reports. In the kind of a request, `*` stands for a part with a digit. */
+const TELEMETRY =
+  /\/api\/(\d+|\*)\/(envelope|store)\/$|^[^/]*\/(v1|\*)\/(traces|metrics|logs)$|\/intake\/(v2|\*)\/events$/;
 
 /** @param address a path, or the kind of an HTTP request */
 export const isTelemetry = (address: string): boolean => TELEMETRY.test(address);

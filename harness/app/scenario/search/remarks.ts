@@ -87,6 +87,8 @@ export function listUncompared(studies: readonly Study[], masked: ReadonlySet<st
     "the values of generated ids and past times",
     ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
     ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),
-    ...(studies.some(({ outline }) => outline.hosts.length > 0) ? ["reports to Sentry and OpenTelemetry"] : []),
+    ...(studies.some(({ outline }) => outline.hosts.length > 0)
+      ? ["reports to Sentry, OpenTelemetry and Elastic APM"]
+      : []),
   ];
 }

@@ -53,6 +53,13 @@ const POLLS = 3;
 const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const REFUSAL = /^(nil|0|\(f\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
+/** An agent for telemetry may stream one HTTP request for many seconds. Until its last chunk, it is the server that waits. */
+function leavesBodyOpen(bytes: Buffer, wasOpen: boolean): boolean {
+  const text = bytes.toString("latin1");
+  const isChunked = wasOpen || /\r\ntransfer-encoding: *chunked/i.test(text.split("\r\n\r\n", 1)[0]!);
+  return isChunked && !/(^|\r\n)0\r\n\r\n$/.test(text);
+}
+
 /** What one schedule has sent. */
 export class TrafficLog {
   readonly startMs = performance.now();
@@ -152,6 +159,7 @@ export class WarmTraffic {
       if (connection.mayLeaveWork) this.duePolls = new Set(this.polls);
     };
     return (client) => {
+      let isStreaming = false;
       const end = (tell: () => void) => () => {
         this.connections.delete(connection);
         tell();
@@ -168,7 +176,9 @@ export class WarmTraffic {
       return {
         ...server,
         receive(bytes) {
-          pass(true);
+          const { isToPostgres, isToRedis } = connection.link;
+          isStreaming = !isToPostgres && !isToRedis && leavesBodyOpen(bytes, isStreaming);
+          pass(!isStreaming);
           server.receive(bytes);
         },
       };

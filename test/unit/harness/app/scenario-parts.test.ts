@@ -3,6 +3,7 @@ import { createClient } from "../../../../harness/app/scenario/play/client.ts";
 import { findBookkeeping, readFootprint } from "../../../../harness/app/scenario/recorded/changes.ts";
 import { DistinctRequests, LIMITS, nameOperation } from "../../../../harness/app/scenario/recorded/distinct.ts";
 import { conflict, findLastEffect, readAccess } from "../../../../harness/app/scenario/search/access.ts";
+import { WarmTraffic } from "../../../../harness/app/scenario/warm/traffic.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 
 beforeAll(loadSqlParser);
@@ -111,4 +112,16 @@ test("background work ends with the commit of its last write that is compared", 
   expect(findEnd(write("orders"), write("log"), commit(), write("log"), commit(), commit())).toBe(2);
   expect(findEnd(write("orders", false), commit())).toBe(0);
   expect(findEnd(write("log"), commit())).toBe(-1);
+});
+
+test("a stand-in works on a streamed request only after its last chunk", () => {
+  const traffic = new WarmTraffic();
+  const wire = { receive() {}, finished() {}, lost() {} };
+  const link = traffic.watch({ name: "server-1", group: "server" }, () => wire, { host: "apm.example" })(wire);
+  const packets = ["POST /events HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "2\r\n{}\r\n", "0\r\n\r\n"];
+  const waits = packets.map((text) => {
+    link.receive(Buffer.from(text));
+    return traffic.isWaiting();
+  });
+  expect(waits).toEqual([false, false, true]);
 });
