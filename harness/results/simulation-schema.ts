@@ -87,7 +87,7 @@ const shareSchema = z.object({
 });
 
 /** The gravest comes first. */
-const ROUTE_GRADES = ["wrong data", "only an error", "left out", "held"] as const;
+const ROUTE_GRADES = ["wrong data", "wrong answers", "only an error", "left out", "held"] as const;
 
 const routeRowSchema = z.object({ route: z.string(), grade: z.enum(ROUTE_GRADES), detail: z.string().optional() });
 

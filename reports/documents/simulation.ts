@@ -38,6 +38,7 @@ const isOfScenario = (finding: SimulationCounterexample | undefined, isApp = fal
 
 const GRADE_TONES: Record<RouteRow["grade"], Tone> = {
   "wrong data": "bad",
+  "wrong answers": "bad",
   "only an error": "strong",
   "left out": "quiet",
   held: "good",

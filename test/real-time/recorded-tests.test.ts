@@ -49,7 +49,7 @@ test("a single-use request is tested, though it changes only a token or a key", 
     await fetch(process.env.BASE_URL + route, { method: "POST", body: '{"token":"ann"}' });`;
   const { routes } = await makeService({ "tests.mjs": tests }).run("--tests", "node tests.mjs", ...NO_FAULTS);
   expect(routes).toMatchObject([
-    { route: "POST /refresh", grade: "wrong data", detail: expect.stringContaining("200 and 401") },
+    { route: "POST /refresh", grade: "wrong answers", detail: expect.stringContaining("200 and 401") },
     { route: "POST /login", grade: "held" },
     { route: "POST /redeem", grade: "held" },
   ]);

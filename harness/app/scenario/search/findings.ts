@@ -27,7 +27,7 @@ interface Finding {
 }
 
 export class Findings {
-  readonly passedOver = new Map<FindingKey, PassedOver>();
+  readonly passedOver = new Map<FindingKey, PassedOver & Pick<Violation, "rank">>();
   readonly warnings: string[] = [];
   private found: Finding[] = [];
   private readonly seenOnce: Violation[] = [];
@@ -86,7 +86,7 @@ export class Findings {
       this.known.push({ ...pickKey(violation), faults: nameFaults(schedule.faults).filter((name) => name !== PAUSE) });
     const known = this.known.find((key) => covers(key, makeKey(violation, schedule)));
     if (known) {
-      this.passedOver.set(known, { ...pickKey(known), message: violation.message, foundAfter });
+      this.passedOver.set(known, { ...pickKey(known), message: violation.message, rank: violation.rank, foundAfter });
       return false;
     }
     // The table of routes accuses each route by name, so each needs its own proof.

@@ -21,13 +21,15 @@ export function listRoutes(
   const tried = coverage.listTried(SERIALIZABLE);
   const gradeRoute = (study: Study): RouteRow | undefined => {
     const route = blankSecrets(study.outline.name);
-    const found = [...findings.violations, ...findings.passedOver.values()].find(({ kind }) => kind === route);
+    const [found] = [...findings.violations, ...findings.passedOver.values()]
+      .filter(({ kind }) => kind === route)
+      .sort((a, b) => (a.rank ?? 0) - (b.rank ?? 0));
     const harm = found?.message
       .split("\n", 1)[0]
       ?.replace(` of ${route}`, "")
       .replace(route, "it")
       .replace(/^.* and .* at once/, "Both at once");
-    if (harm) return { route, grade: "wrong data", detail: harm };
+    if (harm) return { route, grade: found!.rank ? "wrong answers" : "wrong data", detail: harm };
     if (study.outline.isPairOnly || changesNothing(study)) return undefined;
     const isDoubtful = findings.unconfirmed.some(({ kind }) => kind === route);
     const reason =

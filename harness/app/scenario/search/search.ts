@@ -313,7 +313,7 @@ export class ScenarioSearch {
       schedules: tally.schedules,
       scheduleMs: this.timesMs.length > 0 ? medianOf(this.timesMs) : undefined,
       struck: tally.struck,
-      passedOver: [...findings.passedOver.values()],
+      passedOver: [...findings.passedOver.values()].map(({ rank: _, ...known }) => known),
       confirmed,
       ...(further.length > 0 && { further }),
       ...(routes && { routes }),
