@@ -51,7 +51,8 @@ export function recordSimulationRun(
     }
     const startedMs = performance.now();
     const advice =
-      request.warmCommand && `Real, warm processes need no imitation, and start only once: ${request.warmCommand}`;
+      request.warmCommand &&
+      `Try it without --virtual. Real processes run any code, and start only once: ${request.warmCommand}`;
     let [violations, hasAdvised] = [0, false];
     let shownMs = startedMs;
     const options: SearchOptions = {
