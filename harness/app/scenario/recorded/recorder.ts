@@ -10,7 +10,16 @@ import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { WarmCommand } from "../warm/traffic.ts";
 import { readFootprint } from "./changes.ts";
-import { DistinctRequests, type Exchange, isRead, isRefused, LIMITS, nameOperation } from "./distinct.ts";
+import {
+  DistinctRequests,
+  type Exchange,
+  isRead,
+  isRefused,
+  LIMITS,
+  nameOperation,
+  type RecordedRequest,
+} from "./distinct.ts";
+import { LastSuccesses } from "./last-successes.ts";
 
 /** A request under way. */
 interface Watched {
@@ -32,6 +41,7 @@ const OF_THE_CONNECTION =
 export class Recorder {
   readonly requests = new DistinctRequests();
   seen = 0;
+  private readonly lastSuccesses = new LastSuccesses();
   private readonly deployment: Deployment;
   private readonly onAdded: () => void;
   private readonly knownReads = new Set<string>();
@@ -43,7 +53,7 @@ export class Recorder {
   private nextCheckpoint: Promise<Checkpoint> | undefined;
   private error: unknown;
 
-  /** @param onAdded is called when `requests` may have kept one more */
+  /** @param onAdded is called when one more request may have been chosen */
   constructor(deployment: Deployment, onAdded: () => void) {
     this.deployment = deployment;
     this.onAdded = onAdded;
@@ -63,6 +73,12 @@ export class Recorder {
         .finally(() => this.watches.delete(watch));
       this.watches.add(watch);
     });
+  }
+
+  /** The requests that the search gets. */
+  listChosen(): RecordedRequest[] {
+    const { kept } = this.requests;
+    return [...kept, ...this.lastSuccesses.listBeside(kept)];
   }
 
   async finish(): Promise<void> {
@@ -111,7 +127,9 @@ export class Recorder {
         exchange.route,
         `It had not ended after ${LONGEST_REST_MS.write / 1_000} s in which the service rested.`,
       );
-    if (!hasEnded || !this.isNew(exchange, commands)) return;
+    if (!hasEnded) return;
+    this.lastSuccesses.note(exchange);
+    if (!this.isNew(exchange, commands)) return this.onAdded();
     if (watched.isOverlapped) requests.addOverlapped(exchange);
     else await this.enqueue(() => this.add(exchange));
   }

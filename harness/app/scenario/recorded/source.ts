@@ -71,6 +71,7 @@ export class TestsSource implements ActionSource {
   get leftOut(): string[] {
     const { refused, bookkeeping = [] } = this;
     return [
+      "requests that repeat the writes of an earlier one, unless a refusal follows",
       ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
       ...(bookkeeping.length > 0 ? [`bookkeeping, which reading requests write, too (${bookkeeping.join(", ")})`] : []),
     ];
@@ -88,7 +89,8 @@ export class TestsSource implements ActionSource {
     this.bookkeeping ??= findBookkeeping([...reads.values()]);
     const ignore = [...(this.additions.ignore ?? []), ...this.bookkeeping];
     const counts = (field: string) => !ignore.some((entry) => field === entry || field.startsWith(`${entry}.`));
-    const requests = kept
+    const requests = recorder
+      .listChosen()
       .toSorted((a, b) => a.checkpoint.number - b.checkpoint.number)
       .filter(({ method, status, fields }) => fields.some(counts) || (!isRead(method) && status < 400));
     const common = { idempotent: [], ignore, hosts: Object.keys(this.additions.services ?? {}) };
@@ -97,7 +99,7 @@ export class TestsSource implements ActionSource {
     for (const [index, request] of requests.entries()) {
       const { name, status, checkpoint, fields, wroteElsewhere } = request;
       const recorded = { status, hasWritten: wroteElsewhere || fields.some(counts) };
-      const next = requests[index + 1];
+      const next = requests.slice(index + 1).find((other) => kept.includes(other));
       const own: Outline[] = [{ ...common, name, actions: [name], recorded }];
       const isCounted = (row: string) =>
         fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
@@ -121,7 +123,7 @@ export class TestsSource implements ActionSource {
     const { processes, data, player, bed, signal } = deployment;
     const enough = new AbortController();
     const recorder = new Recorder(deployment, () => {
-      if (this.lastActions?.every((action) => recorder.requests.kept.some(({ name }) => name === action)))
+      if (this.lastActions?.every((action) => recorder.listChosen().some(({ name }) => name === action)))
         enough.abort();
     });
     let isRecording = false;

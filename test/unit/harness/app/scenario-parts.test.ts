@@ -2,6 +2,11 @@ import { beforeAll, expect, test } from "vitest";
 import { createClient } from "../../../../harness/app/scenario/play/client.ts";
 import { findBookkeeping, readFootprint } from "../../../../harness/app/scenario/recorded/changes.ts";
 import { DistinctRequests, LIMITS, nameOperation } from "../../../../harness/app/scenario/recorded/distinct.ts";
+import {
+  LastSuccesses,
+  MOST_ADDRESSES,
+  MOST_OF_A_ROUTE,
+} from "../../../../harness/app/scenario/recorded/last-successes.ts";
 import { conflict, findLastEffect, readAccess } from "../../../../harness/app/scenario/search/access.ts";
 import { WarmTraffic } from "../../../../harness/app/scenario/warm/traffic.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
@@ -76,6 +81,25 @@ test.each([
   for (let index = 0; index < 10 * most; index++)
     requests.add(makeExchange(`POST /${index}`, { body: { length } }), { fields: ["orders"], rows: [] });
   expect([requests.kept.length, requests.leftOut.size]).toEqual([most, 9 * most]);
+});
+
+test.each([
+  [[201, 201, 201, 409, 409], [2]],
+  [[201, 409], []],
+  [[201, 201], []],
+  [
+    Array(10 * MOST_OF_A_ROUTE)
+      .fill([201, 201, 400])
+      .flat(),
+    [1, 4, 7, 10, 13],
+  ],
+])("the last success before a refusal is tested, too, unless it is the first of its route (%#)", (statuses, chosen) => {
+  const last = new LastSuccesses();
+  const book = (more) => makeExchange("POST /{}/book", { url: "/7/book", writes: ["INSERT"], ...more });
+  for (let id = 0; id < 10 * MOST_ADDRESSES; id++) last.note(book({ url: `/other${id}/book` }));
+  const bookings = statuses.map((status, checkpoint) => book({ status, checkpoint }));
+  for (const booking of bookings) last.note(booking);
+  expect(last.listBeside([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
 });
 
 test("a route that got only errors is named", () => {

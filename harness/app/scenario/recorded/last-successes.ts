@@ -1,0 +1,43 @@
+// A request that takes the last seat sends the same statements as the one that takes the first, but only it can overbook.
+// The tests show such a request: the next one to its address is refused.
+import { type Exchange, isRead, isRefused, type RecordedRequest } from "./distinct.ts";
+
+/** Tests may also be refused for bad input, so several such requests of a route are kept. */
+export const MOST_OF_A_ROUTE = 5;
+/** Each address that may still be refused keeps its request in memory. */
+export const MOST_ADDRESSES = 1_000;
+const MOST_BODY_BYTES = 50_000;
+
+export class LastSuccesses {
+  private readonly byAddress = new Map<string, Exchange>();
+  private readonly beforeRefusals: Exchange[] = [];
+
+  /** Takes each request that has ended. */
+  note(exchange: Exchange): void {
+    const { method, url, body, writes, wroteElsewhere } = exchange;
+    if (isRead(method)) return;
+    const address = `${method} ${url}`;
+    const last = this.byAddress.get(address);
+    this.byAddress.delete(address);
+    if (isRefused(exchange)) {
+      if (last && this.beforeRefusals.filter(({ route }) => route === last.route).length < MOST_OF_A_ROUTE)
+        this.beforeRefusals.push(last);
+    } else if (body && body.length <= MOST_BODY_BYTES && (writes.length > 0 || wroteElsewhere)) {
+      this.byAddress.set(address, exchange);
+      if (this.byAddress.size > MOST_ADDRESSES) this.byAddress.delete(this.byAddress.keys().next().value!);
+    }
+  }
+
+  /** Those that are not among the distinct requests. Each changes the same fields as the first of its route. */
+  listBeside(distinct: readonly RecordedRequest[]): RecordedRequest[] {
+    const listed: RecordedRequest[] = [];
+    for (const exchange of this.beforeRefusals) {
+      const isOfRoute = ({ route }: Exchange) => route === exchange.route;
+      const twins = distinct.filter(isOfRoute);
+      if (!twins[0] || twins.some(({ body }) => body === exchange.body)) continue;
+      const name = `${exchange.route} (before refusal ${listed.filter(isOfRoute).length + 1})`;
+      listed.push({ ...exchange, name, fields: twins[0].fields, rows: [] });
+    }
+    return listed;
+  }
+}
