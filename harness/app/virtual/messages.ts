@@ -24,6 +24,8 @@ const ONLY_COUNTED =
   "The effects were only counted, so the job has no name. It gets one if each effect has the {id} or {uuid} of its job.";
 const USED_UP =
   "The fault had to happen several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
+const MAY_BE_REPEAT =
+  "Unless a group in --effect captures the name of each run, that effect may also be the repeat of a later run.";
 const WOKE_LATE =
   "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
 const SHOWN = 4;
@@ -58,8 +60,8 @@ function describeLateness({ units }: Harm): string {
   const lateNs = Math.max(
     ...units.map(({ effects, tick, offeredNs }) => effects[0]!.atNs - (tick?.dueNs ?? offeredNs)),
   );
-  const [what, since] = units[0]!.tick ? ["run", "due"] : ["job", "accepted"];
-  return `A ${what} was late, but not lost: it had its effect ${duration(lateNs)} after it was ${since}.`;
+  const [what, since, guess] = units[0]!.tick ? ["run", "due", ` ${MAY_BE_REPEAT}`] : ["job", "accepted", ""];
+  return `A ${what} was late, but not lost: it had its effect ${duration(lateNs)} after it was ${since}.${guess}`;
 }
 
 /** The sentence of a harm that is a limit. Undefined: the report has none. */
@@ -152,7 +154,9 @@ function describeRest({ guarantee }: AppRecord, { kind, units, trial }: Harm): s
 function describeLoss(service: Service, record: AppRecord, harm: Harm): string[] {
   const { plan, recorder, nameWorker } = service;
   const hasRunOn = listMarks(recorder.events, "runs-on").length > 0;
-  const waited = hasRunOn ? [`The test waited ${duration(recorder.now() - harm.units[0]!.offeredNs)} for it.`] : [];
+  const waited = hasRunOn
+    ? [`The test waited ${duration(recorder.now() - harm.units[0]!.offeredNs)} of virtual time for it.`]
+    : [];
   const lost = `${nameJob(service, harm)} was ${service.ticker ? "due" : "accepted"}, and had no effect.${describeRest(record, harm)}`;
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(
     ({ detail }) => detail.job === harm.units[0]!.name,
