@@ -23,7 +23,7 @@ export function listOrdersOfPair(pair: readonly Answer[], mayBeUnsent: (answer: 
 }
 
 /** Not each service answers with 409 when its optimistic lock refuses a request. */
-const REFUSALS = [400, 412, 422];
+const REFUSALS = [412, 422];
 
 /** True: the request was told to come again, or was refused in favour of the other. */
 export const hasGivenWay = (answer: Answer, pair: readonly Answer[]): boolean =>
