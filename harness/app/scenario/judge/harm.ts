@@ -50,6 +50,7 @@ export function explainRuling(trial: Trial, seen: Outcome, ruling: Ruling): stri
     ...(changes.some(({ row }) => isRepeatedCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
       ? [KEYS_DIFFER]
       : []),
+    ...(isRetried(trial) ? describeMissingHalf(ruling) : []),
     ...advise(trial, changes, ruling),
   ];
 }
@@ -71,6 +72,13 @@ function describeTries(tries: readonly Answer[], { comparisons }: Ruling): strin
   const counts = TIMES.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
   return `It got ${listStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
+}
+
+/** Beside no request at all, a half-done one shows only what it has done. The harm is what it has not. */
+function describeMissingHalf({ nearest, comparisons }: Ruling): string[] {
+  const whole = comparisons.find(({ order }) => order.actions.length === 1);
+  if (nearest.order.actions.length > 0 || !whole) return [];
+  return [`Compared with a whole call, it ${describeHarm(pairRows(whole.data))}.`];
 }
 
 export function describeOrder({ actions }: Order): string {
@@ -111,6 +119,10 @@ function describeHarm(changes: readonly Change[]): string {
   const rank = ({ row, expected }: Change) => (row.source === "calls" ? 0 : expected ? 2 : row.isRepeat ? 1 : 3);
   const sorted = changes.toSorted((a, b) => rank(a) - rank(b));
   const tables = [...groupBy(sorted, ({ row }) => row.table).values()];
+  // The first two by name may be the logs of the third.
+  const doubled = tables.filter(([first]) => rank(first!) === 1).map(([first]) => first!.row.table);
+  if (doubled.length > 1 && doubled.length === tables.length)
+    return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MOST_LINES))}`;
   return tables.slice(0, 2).map(describeChanges).join(", and ");
 }
 
@@ -152,12 +164,13 @@ export function describeDifferences(differences: readonly Difference[]): string[
 }
 
 /** Only the user can tell a log from data, and a counter of tries from a sum that was added twice. */
-function advise(trial: Trial, changes: readonly Change[], { comparisons }: Ruling): string[] {
+function advise(trial: Trial, changes: readonly Change[], { comparisons, nearest }: Ruling): string[] {
   const [first] = changes;
   if (!first) return [];
   const { table, host } = first.row;
   const advice: string[] = [];
-  const isRepeated = trial.actions.length === 1;
+  // What is too much beside no request at all is the first half of the action.
+  const isRepeated = trial.actions.length === 1 && nearest.order.actions.length > 0;
   if (isRetried(trial) && comparisons.some(({ data }) => data.every(isRepeatedCall)))
     advice.push(
       "Send the same Idempotency-Key with each try. If the outside service may get a call twice, add --guarantee at-least-once.",
@@ -165,7 +178,8 @@ function advise(trial: Trial, changes: readonly Change[], { comparisons }: Rulin
   if (host !== undefined && changes.every(({ row }) => row.host === host))
     advice.push(`That is a bug, unless ${host} only collects logs or metrics. Then add: ignore: ["${host}"]`);
   if (!isRepeated || !changes.every(({ row }) => row.table === table && row.source === "rows")) return advice;
-  if (changes.every(({ row, expected }) => row.isExtra && !expected))
+  const isOnlyAddedTo = !nearest.reference.tables[table]?.before?.length;
+  if (isOnlyAddedTo && changes.every(({ row, expected }) => row.isExtra && !expected))
     advice.push(`That is a bug, unless ${table} is a mere log. For a log, add: ignore: ["${table}"]`);
   const [column] = first.columns;
   const countsTries = ({ row, expected, columns }: Change) =>

@@ -289,6 +289,7 @@ test("after a fault, a table that has only grown may be a log, and a column that
     explain(seen, reference).flatMap((line) => /ignore: .*/.exec(line) ?? []);
   expect(advise(run(2))).toEqual(['ignore: ["refunds.attempts"]']);
   expect(advise(run(1), outcome({}))).toEqual(['ignore: ["refunds"]']);
+  expect(advise(outcome({}), changed([{ n: 1 }]))).toEqual([]);
   expect([run(0), run(31), run(2, "pending"), outcome({})].flatMap((seen) => advise(seen))).toEqual([]);
 });
 
@@ -302,3 +303,18 @@ test.each([true, false])(
     expect(text.includes("another Idempotency-Key")).toBe(hasIdempotencyKeys);
   },
 );
+
+test("a request that has barely begun is also compared with a whole one, and its table is not called a log", () => {
+  const seen = outcome({ flags: [{ n: 1 }] });
+  const references = [outcome({}), outcome({ flags: [{ n: 1 }], events: [{ n: 1 }, { n: 2 }] })].map((one, calls) => ({
+    order: { mode: "serial", actions: Array(calls).fill("a") },
+    outcomes: [one],
+  }));
+  const lines = explainRuling({ mode: "retried", actions: ["a"] }, seen, judge(seen, references, RULES));
+  expect(lines.at(-1)).toBe("Compared with a whole call, it left 2 rows too few in events.");
+});
+
+test("the first line names each table that has a row twice", () => {
+  const run = (...rows) => outcome({ activity: rows, revisions: rows, words: rows });
+  expect(explain(run({ n: 1 }, { n: 1 }), run({ n: 1 }))[0]).toContain("twice in activity, revisions and words.");
+});
