@@ -17,7 +17,9 @@ export interface Access {
 const [ANY_TABLE, ANY_KEY] = ["table:", "key:"];
 const WRITES_ROWS = new Set(["InsertStmt", "UpdateStmt", "DeleteStmt", "MergeStmt"]);
 const TRANSPARENT = new Set([...WRITES_ROWS, "SelectStmt", "TransactionStmt", "VariableSetStmt", "VariableShowStmt"]);
-const CHANGES_SHARED_STATE = /advisory|^(setval|pg_notify)$/;
+const CHANGES_SHARED_STATE = /^(setval|pg_notify)$/;
+/** All advisory locks are one subject, because their keys are values. */
+const ADVISORY_LOCKS = "lock:advisory";
 
 export function readAccess({ at, sql, words }: SeenCommand, catalog: Catalog): Access {
   if (sql !== undefined) return readStatement(sql, catalog);
@@ -57,6 +59,7 @@ function readStatement(sql: string, { tables, opaque }: Catalog): Access {
       if (name === "funcname") {
         const called = inner.at(-1).String.sval;
         isOpaque ||= opaque.includes(called) || CHANGES_SHARED_STATE.test(called);
+        if (called.includes("advisory")) access.writes.push(ADVISORY_LOCKS);
       }
       if (WRITES_ROWS.has(name)) {
         const { relname } = inner.relation;

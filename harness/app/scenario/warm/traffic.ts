@@ -51,7 +51,7 @@ const MOST_COMMANDS = 20_000;
 /** A request that gets the same refusal this often polls for a lock. */
 const POLLS = 3;
 const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
-const REFUSAL = /^(nil|0|\(f\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
+const REFUSAL = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
 /** An agent for telemetry may stream one HTTP request for many seconds. Until its last chunk, it is the server that waits. */
 function leavesBodyOpen(bytes: Buffer, wasOpen: boolean): boolean {

@@ -40,6 +40,8 @@ test.each([
   ["select from a_view", "update a set n = 1", true],
   ["select own_function()", "select from a", true],
   ["select now()", "update a set n = 1", false],
+  ["select pg_try_advisory_lock(1)", "select pg_advisory_xact_lock(1)", true],
+  ["select pg_try_advisory_lock(1)", "select from a", false],
   ["call anything()", "select from a", true],
   [["SET", "cart:1", "x"], ["GET", "cart:2"], true],
   [["SET", "cart:1", "x"], ["GET", "user:1"], false],
