@@ -44,6 +44,26 @@ test("what a poll does with the rows of an action is waited for, and compared", 
   expect(leftOut.join()).not.toContain("is_paid");
 });
 
+test("a race that ends the server behind a slow wrapper is a finding, and the search goes on", async () => {
+  const { play } = makeService({}, "node server.mjs; sleep 0.5; exit 1");
+  const { counterexample, further = [], said } = await play("fragile", ...NO_FAULTS, "--workers", "1");
+  expect(
+    [counterexample, ...further].map((finding) => finding?.message),
+    said,
+  ).toEqual([
+    expect.stringMatching(/^When fragile and fragile overlapped, server ended .*TypeError/),
+    expect.stringContaining("left accounts.cents at 101"),
+  ]);
+});
+
+test("two races are two findings, though both write one log", async () => {
+  const { counterexample, further = [] } = await makeService().play("logged", ...NO_FAULTS);
+  expect([counterexample, ...further].map(({ kind }) => kind)).toEqual([
+    expect.stringContaining("join"),
+    expect.stringContaining("bonus"),
+  ]);
+});
+
 test("a service with the addresses of a laptop is tested, and SIGTERM loses no finding and leaves no process", async () => {
   const laptop =
     "echo $$ > pid; DATABASE_URL=postgres://shop@localhost/shop REDIS_URL=redis://localhost exec node server.mjs";
@@ -67,6 +87,15 @@ test.each([
 ])("a service that cannot be tested gets an error with its last lines (%#)", async (command, flags, message) => {
   const { exitCode, stderr } = await makeService({}, command).play("add", ...flags);
   expect([exitCode, stderr]).toEqual([64, expect.stringMatching(message)]);
+});
+
+test("a setup that the service refuses gets its last lines, too", async () => {
+  const scenarios = `export const add = { actions: { a() {} }, setup: async ({ client }) => (await (await client()("/missing")).json()).user.id };`;
+  const { exitCode, stderr } = await makeService(
+    { "scenarios.mjs": scenarios },
+    "echo no licence; node server.mjs",
+  ).play("add");
+  expect([exitCode, stderr]).toEqual([64, expect.stringMatching(/got 500.*server-1 may say why.*no licence/s)]);
 });
 
 test("a client in another language reaches a stand-in by the proxy variables", async () => {

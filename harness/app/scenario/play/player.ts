@@ -66,7 +66,7 @@ export class Player {
       learnFields(parseBody(text));
       if (this.isInSetup && response.status >= 400)
         this.refusals.push(
-          `In the setup, ${init.method ?? "GET"} ${cut(path, 80)} got ${response.status}: ${cut(text, 300)}`,
+          `In the setup, ${init.method ?? "GET"} ${cut(path, 80)} got ${response.status}: ${cut(text, 300).replace(/\s+/g, " ")}`,
         );
       return response;
     } catch (error) {

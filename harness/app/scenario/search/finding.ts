@@ -54,6 +54,9 @@ export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   (earlier.rank ?? 0) <= (later.rank ?? 0) &&
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
 
+export const harmsMore = ({ subjects }: Violation, other: Violation): boolean =>
+  (subjects?.harmed ?? []).some((subject) => !other.subjects?.harmed.includes(subject));
+
 const FIXES: Readonly<Record<string, string>> = {
   INSERT: "a unique index with ON CONFLICT, or for a count, to lock a common row with FOR UPDATE before the read",
   UPDATE: "one UPDATE with its condition, or SELECT … FOR UPDATE in a transaction",

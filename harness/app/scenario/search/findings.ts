@@ -9,7 +9,7 @@ import { covers, type FindingKey, nameFaults, pickKey } from "../../../verdict/f
 import { nameChanges } from "../judge/harm.ts";
 import { isRetried, nameTrial, PAUSE, type Schedule } from "../trial.ts";
 import { type Examined, examine, examinePatiently } from "./examine.ts";
-import { findViolation, isSameBug, nameProperty } from "./finding.ts";
+import { findViolation, harmsMore, isSameBug, nameProperty } from "./finding.ts";
 import { Drifted, EndedEarly, type Study } from "./study.ts";
 
 /** Warm processes must show a finding again so often, before fresh ones show it once more. */
@@ -92,13 +92,22 @@ export class Findings {
     // The table of routes accuses each route by name, so each needs its own proof.
     const isComparable = (other: Finding) =>
       !study.outline.recorded || other.study === study || study.outline.isPairOnly;
-    const same = this.found.find((other) => isComparable(other) && isSameBug(other.confirmed.violation, violation));
-    same?.alike.push(violation);
+    // Many actions write one log. A race that shows only there says nothing of the other tables of another action.
+    const explains = (first: Violation, second: Violation, other: Finding) =>
+      isComparable(other) &&
+      isSameBug(first, second) &&
+      (other.schedule.trial.actions.some((action) => schedule.trial.actions.includes(action)) ||
+        !harmsMore(second, first));
+    const same = this.found.find((other) => explains(other.confirmed.violation, violation, other));
+    // On warm processes, a single run may have met a timer.
+    if (same && study.runner.warm && !(await repeat(study, schedule, violation, 1)))
+      this.noteUnrepeated(study, examined, violation);
+    else same?.alike.push(violation);
     if (same || this.repaired.has(nameHalfDone(violation, schedule))) return false;
     const shown = await this.confirm(study, examined, violation);
     if (!shown) return false;
     // Wrong data says more than wrong answers that come from the same statements.
-    const lesser = this.found.filter((other) => isComparable(other) && isSameBug(violation, other.confirmed.violation));
+    const lesser = this.found.filter((other) => explains(violation, other.confirmed.violation, other));
     const alike = lesser.flatMap((other) => [other.confirmed.violation, ...other.alike]);
     this.found = this.found.filter((other) => !lesser.includes(other));
     this.found.push({ study, schedule, confirmed: { ...shown, foundAfter }, alike });

@@ -51,6 +51,8 @@ export class ScenarioSearch {
   private readonly errors = new Map<Study, string>();
   private readonly renewals = new Map<string, number>();
   private readonly limited = new Set<string>();
+  /** The pairs that have ended a warm process. Each further crash would cost a start. */
+  private readonly crashed = new Set<string>();
   /** The schedules that have not run. */
   private readonly open = { firstPass: new Set<Task>(), further: new Set<Task>() };
   private readonly unstudied: Set<Outline>;
@@ -165,6 +167,7 @@ export class ScenarioSearch {
 
   private isNeedless(task: Task): boolean {
     const { study, trial, stage, faults } = task;
+    if (trial.actions.length === 2 && this.crashed.has(nameTarget(task))) return true;
     if (stage === "kills" && !this.runner.warm!.canKill) return true;
     if (faults[0]?.name === LONG_PAUSE && this.limited.has(nameTarget(task))) return true;
     return this.coverage.findReason(study, trial.actions) !== undefined || this.findings.isSettled(study, task);
@@ -198,6 +201,7 @@ export class ScenarioSearch {
     const violation = findViolation(study, examined);
     const checked = this.coverage.noteRun(task, run) ? [...run.checked, nameProperty(trial)] : run.checked;
     this.tally.add({ ...run, checked, remarks: remarkOnRun(study, examined) });
+    if (this.runner.warm && run.violation && trial.actions.length === 2) this.crashed.add(nameTarget(task));
     this.timesMs.push(run.spentMs ?? 0);
     this.isEnded ||= run.isOutOfTime === true;
     if (ruling?.grade === "only an error")
@@ -224,8 +228,8 @@ export class ScenarioSearch {
       this.limited.add(target);
     } else if (await this.findings.take(study, examined, violation, tally.schedules)) {
       options.onConfirmed?.(this.findings.confirmed);
-      // A crash or a busy loop would end most further runs, too.
-      this.isEnded ||= !options.goesOn || !run.outcome;
+      // A crash or a busy loop would end most further simulations, too. On warm processes, only a race leads here.
+      this.isEnded ||= !options.goesOn || (!run.outcome && !this.runner.warm);
     }
   }
 

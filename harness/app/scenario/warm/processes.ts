@@ -23,6 +23,8 @@ export interface Member extends Sender {
   isUp: boolean;
   /** How often it has ended by itself since it was last up. */
   ends: number;
+  /** Its processes when it came up. The first may only wrap the server, as npm does. */
+  pids?: number[];
   runner?: Workers;
 }
 
@@ -160,7 +162,7 @@ export class Processes {
     }
     // Many servers listen before they have loaded their code, or migrated.
     await this.awaitStartedRest(STARTED_REST_MS.listening, endMs);
-    Object.assign(member, { isUp: true, ends: 0 });
+    Object.assign(member, { isUp: true, ends: 0, pids: this.listPids([member]) });
   }
 
   /** Waits until the service rests at both ends of this time. */
@@ -173,8 +175,8 @@ export class Processes {
 
   /** Waits for the processes that have ended to start again. @throws CannotRestart */
   async awaitAllUp(): Promise<void> {
-    // The end of a process is reported a moment after it has happened.
-    const down = this.members.filter(({ isUp, runner }) => !isUp || !identify(runner!.pidOf(1) ?? -1));
+    // The end of a server is reported only when its wrapper has ended, too. That may be in the next schedule.
+    const down = this.members.filter(({ isUp, pids }) => !isUp || !pids!.every((pid) => identify(pid)));
     await Promise.all(down.map((member) => this.awaitUp(member)));
   }
 
@@ -183,6 +185,13 @@ export class Processes {
     this.crashes = [];
     this.printedCharacters = 0;
     this.turn = turn;
+  }
+
+  /** The last lines of the first process that takes requests, for an error. */
+  quoteOutput(): string {
+    const { name, runner } = this.servers[0]!;
+    const lines = runner!.lastLines();
+    return lines.length > 0 ? `\n${name} may say why.${quotedLines(lines)}` : "";
   }
 
   nextServer(): Member {
@@ -199,7 +208,9 @@ export class Processes {
    * True: no server works on a command, and no thread of the service runs or waits for a processor. Only a timer or a request can wake it.
    * Unlike a time of silence, this means the same on a busy machine.
    */
-  async rests(pids = this.listPids()): Promise<boolean> {
+  async rests(): Promise<boolean> {
+    // A process that ends is no longer listed, while its last threads still hold its port.
+    const pids = [...new Set([...this.listPids(), ...this.members.flatMap((member) => member.pids ?? [])])];
     const { traffic } = this.options;
     const { packets } = traffic;
     // The threads are read one by one, so one look can miss work that passes from one to another.

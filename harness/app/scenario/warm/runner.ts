@@ -10,7 +10,7 @@ import type { Hints } from "../play/bed.ts";
 import { playTrial } from "../play/play.ts";
 import type { PlayOptions, Run, ScenarioRunner, Subject, WarmControl } from "../search/runner.ts";
 import { Drifted } from "../search/study.ts";
-import { type Outline, type Schedule, storeTrial } from "../trial.ts";
+import { type Outline, PAUSE, type Schedule, storeTrial } from "../trial.ts";
 import type { Checkpoint } from "./data.ts";
 import { Deployment, type DeploymentOptions } from "./deployment.ts";
 import { CannotRestart } from "./processes.ts";
@@ -190,12 +190,13 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
     const { struck, commands, entries, requests } = traffic.log;
     const endMs = traffic.nowMs();
     const crashes = [...processes.crashes];
-    const hasCrashed = crashes.length > 0 && struck.length === 0 && !outcome.hasStandInFault;
+    // A pause is no fault: any two requests may overlap in this way.
+    const hasCrashed = crashes.length > 0 && struck.every(({ name }) => name === PAUSE) && !outcome.hasStandInFault;
+    const isRace = trial.mode === "interleaved" || trial.mode === "together";
+    const message = `${isRace ? `When ${trial.actions.join(" and ")} overlapped, ` : ""}${crashes[0]}`;
     return {
       ...{ struck, endMs, situations: {}, shape: 0, checked: [NO_CRASH] },
-      ...(hasCrashed
-        ? { violation: blankSecretsIn({ property: NO_CRASH, message: crashes[0]!, atMs: endMs }) }
-        : { outcome }),
+      ...(hasCrashed ? { violation: blankSecretsIn({ property: NO_CRASH, message, atMs: endMs }) } : { outcome }),
       crashes: hasCrashed ? [] : crashes,
       commands: bed.duringPause ?? [...commands],
       stored: {

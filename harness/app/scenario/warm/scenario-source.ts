@@ -19,7 +19,11 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
     async setUp(deployment, scenario = first) {
       const { player, processes, data, signal, options } = deployment;
       await deployment.startService();
-      await player.setUp();
+      await player.setUp().catch((error: Error) => {
+        // A server may listen, and refuse everything because its start has failed.
+        if (player.refusals.length > 0) error.message += processes.quoteOutput();
+        throw error;
+      });
       await player.standIns.callBackAfter(async () => {
         await processes.awaitRest();
         if (scenarios.get(scenario)!.setup)
