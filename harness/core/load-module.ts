@@ -118,7 +118,7 @@ function exportsOf(loaded: unknown): Record<string, unknown> {
  * The function exported under `name`.
  * @throws Error that says what the file exports instead
  */
-export function exportedFunction<Fn>(module: Record<string, unknown>, name: string, path: string): Fn {
+export function exportedFunction<Fn>(module: Record<string, unknown>, name: string, path: string, advice?: string): Fn {
   const value = module[name];
   if (typeof value === "function") return value as Fn;
   const names = Object.keys(module).filter((key) => key !== "default");
@@ -127,7 +127,7 @@ export function exportedFunction<Fn>(module: Record<string, unknown>, name: stri
   if (typeof module.default === "function") {
     throw new Error(`${wanted} Its default export is a function or a class. Write \`export default { ${name} }\``);
   }
-  throw new Error(`${wanted} It exports ${exported}`);
+  throw new Error(`${wanted} It exports ${exported}${advice ? `. ${advice}` : ""}`);
 }
 
 /**

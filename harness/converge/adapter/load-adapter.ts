@@ -66,6 +66,9 @@ interface Loaded {
   takes: readonly string[] | undefined;
 }
 
+const FOR_APPLICATIONS =
+  "For an application, name a second file that imports it and has `export default defineReplicas({ ... })`: see docs/guides/replicas.md";
+
 async function loadCreate(ref: CrdtRef): Promise<Loaded> {
   try {
     const module = crdtOf(await loadModule(ref.path), ref.name);
@@ -76,7 +79,7 @@ async function loadCreate(ref: CrdtRef): Promise<Loaded> {
     }
     if ("actions" in module && !("createAdapter" in module))
       throw new Error("write `export default defineReplicas({ ... })`");
-    const create = exportedFunction<CrdtModule["createAdapter"]>(module, "createAdapter", ref.path);
+    const create = exportedFunction<CrdtModule["createAdapter"]>(module, "createAdapter", ref.path, FOR_APPLICATIONS);
     const { adapterOptions } = module as Partial<CrdtModule>;
     const declared =
       typeof adapterOptions === "object" && adapterOptions !== null ? Object.keys(adapterOptions) : undefined;

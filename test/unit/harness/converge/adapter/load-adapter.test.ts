@@ -82,7 +82,7 @@ describe("loadAdapter", () => {
   test("says what the module exports instead, and what it threw", async () => {
     await expect(load("f.mjs", "export const other = 1")).rejects.toMatchObject({
       exitCode: 64,
-      message: expect.stringMatching(/must export a function `createAdapter`.*exports other/),
+      message: expect.stringMatching(/must export a function `createAdapter`.*exports other.*defineReplicas/),
     });
     await expect(
       load("g.mjs", 'export const createAdapter = () => { throw new Error("no luck") }'),
