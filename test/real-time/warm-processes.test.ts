@@ -98,6 +98,13 @@ test("a setup that the service refuses gets its last lines, too", async () => {
   expect([exitCode, stderr]).toEqual([64, expect.stringMatching(/got 500.*server-1 may say why.*no licence/s)]);
 });
 
+test("a service that ends at a request is quoted, also if it has printed no error", async () => {
+  const server = `import { createServer } from "node:http";
+createServer(() => process.stdout.write("bye\\n", () => process.exit(4))).listen(process.env.PORT);`;
+  const { counterexample } = await makeService({ "server.mjs": server }).play("add");
+  expect(counterexample.message).toBe("server ended with code 4, after it printed: bye");
+});
+
 test("a client in another language reaches a stand-in by the proxy variables", async () => {
   const server = `import { createServer } from "node:http";
 import { exec } from "node:child_process";

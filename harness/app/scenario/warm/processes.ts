@@ -10,7 +10,7 @@ import { measureSlowdown } from "../../infer/timeouts.ts";
 import { type AppPlan, listRoles } from "../../plan.ts";
 import { connectTo } from "../../program/http.ts";
 import type { ProgramOptions } from "../../program/program.ts";
-import { findLastError, quotedLines } from "../../program/shell.ts";
+import { findLastError, quotable, quotedLines } from "../../program/shell.ts";
 import { startWorkers, type Workers } from "../../real/workers.ts";
 import { describeLength } from "../judge/times.ts";
 import type { Sender, WarmTraffic } from "./traffic.ts";
@@ -129,7 +129,7 @@ export class Processes {
           member.isUp = false;
           if (wasAsked) return;
           member.ends += 1;
-          const error = findLastError(lastLines);
+          const error = findLastError(lastLines) ?? quotable(lastLines.at(-1) ?? "");
           const how = `ended with ${endedBy ?? `code ${code}`}${error ? `, after it printed: ${error}` : ""}`;
           this.crashes.push(`${member.group} ${how}`);
           traffic.note(name, "life", how);
