@@ -11,7 +11,7 @@ const PROJECT = process.env.HOLDFAST_BENCH_PARSE;
 /** Another clone of Holdfast, which is built. */
 const BASE = process.env.HOLDFAST_BENCH_BASE;
 
-/** The command of docs/recipes.md. */
+/** Parse Server starts as in docs/guides/recipes.md. */
 const RECIPE = [
   ...["--virtual", "--cores", "1", "--postgres", "empty", "--request", "POST /parse/classes/Order"],
   ...["--header", "X-Parse-Application-Id: shop", "--data", '{"number":"{id}"}', "--"],
