@@ -110,11 +110,14 @@ export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);
 export const findTimetable = ({ work }: Pick<AppPlan, "work">): Timetable | undefined =>
   work.from === "program" ? work.due : undefined;
 
-/** What a run cannot test if it sees effects and owes none, as entries of `leftOut`. */
-export const listUnowedWork = ({ work, effects }: AppPlan): string[] =>
-  effects && work.from === "program" && !work.due
-    ? ["missed work, because nobody offered any (for a scheduled job, say when it must run with --due)"]
-    : [];
+/** What a run cannot see with its source of work and of effects, as entries of `leftOut`. */
+export function listUnseenWork({ work, effects }: AppPlan): string[] {
+  if (work.from === "requests" && !effects) return ["errors in the body of a success (--effect would show them)"];
+  if (work.from !== "program" || !effects) return [];
+  return work.due
+    ? ["harm that needs many ticks, such as a key whose name returns each month"]
+    : ["missed work, because nobody offered any (for a scheduled job, say when it must run with --due)"];
+}
 
 /** Whether the workers listen for requests, behind the balancer or at ports that the user chose. */
 export const servesHttp = ({ http, env }: AppPlan): boolean => http === true || "PORT" in env;

@@ -7,13 +7,14 @@ import type { Scene } from "./scene.ts";
 
 export function describeApplication({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
   const { definition, actions, losesMessages } = adapter.application!;
-  const { save, receive, maxClockSkewMs, syncChangesView, network } = definition;
+  const { check, save, receive, maxClockSkewMs, syncChangesView, network } = definition;
   const sometimes: (SometimesKey | false)[] = [
     !hasServer && survivesDuplicates && "duplicateLate",
     !hasServer && !fifo && !causal && "outOfOrder",
   ];
   const leftOut = [
     !save && "restarts (add save and load)",
+    !check && "views on which all agree, but which are wrong or lack a concurrent change (add check)",
     hasServer && "restarts of the server",
     receive && !losesMessages && network?.survivesLoss === undefined && "lost messages (add sync)",
     maxClockSkewMs !== undefined && `clocks that differ by more than ${maxClockSkewMs} ms (maxClockSkewMs)`,

@@ -1,6 +1,6 @@
 import { randomInt } from "node:crypto";
 import { relative } from "node:path";
-import { type AppPlan, listUnowedWork } from "../../../app/plan.ts";
+import { type AppPlan, listUnseenWork } from "../../../app/plan.ts";
 import { chooseFaults, ONLY_REAL } from "../../../app/virtual/faults.ts";
 import { notVirtual } from "../../../app/virtual/refusal.ts";
 import { shellCommand } from "../../../core/config/option.ts";
@@ -67,7 +67,7 @@ export async function makeVirtualAppRequest(
     config: { ...request.config, program: [...command] },
     replay: request.replay + program,
     simulation: findSimulation({ app: stored }, context.cwd),
-    leftOut: hasActions ? [] : [...listUnowedWork(plan), ...ONLY_REAL],
+    leftOut: hasActions ? [] : [...listUnseenWork(plan), ...ONLY_REAL],
     ...(isWarm && {
       warm: {
         redisBin: pathOf(values.redisBin, origins.redisBin, context),
