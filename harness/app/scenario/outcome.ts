@@ -67,6 +67,17 @@ export const NO_CATALOG: Catalog = { tables: {}, opaque: [] };
 export const isSuccess = ({ status }: Pick<Answer, "status">): boolean => status > 0 && status < 400;
 export const isServerError = ({ status }: Answer): boolean => status === 0 || status >= 500;
 
+/** GraphQL and many other APIs refuse a request with status 200. */
+export function hasErrorInBody(answer: Answer): boolean {
+  const { ok, success, error, errors } = Object(answer.body);
+  return isSuccess(answer) && (ok === false || success === false || Boolean(error) || errors?.length > 0);
+}
+
+export const isGranted = (answer: Answer): boolean => isSuccess(answer) && !hasErrorInBody(answer);
+
+export const showStatus = (answer: Answer): string =>
+  `${answer.status || "no answer"}${hasErrorInBody(answer) ? " with an error" : ""}`;
+
 /** JSON and forms are compared by value. */
 export function parseBody(text: string, contentType?: string | null): unknown {
   if (contentType?.includes("x-www-form-urlencoded")) return Object.fromEntries(new URLSearchParams(text));

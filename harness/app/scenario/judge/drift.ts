@@ -1,5 +1,5 @@
 // On warm processes, a reset reaches only the servers. State in memory or on disk shows as drift: equal runs leave different results.
-import type { Outcome } from "../outcome.ts";
+import { type Outcome, showStatus } from "../outcome.ts";
 import { findDifferences, type Masks } from "./compare.ts";
 import { nameChanges } from "./harm.ts";
 import { compareAnswers, describeStatus, type Rules } from "./judge.ts";
@@ -12,9 +12,7 @@ export function findDrift(runs: readonly Outcome[], rules: DriftRules): string |
   const masks = makeMasks(runs, rules);
   const [first, ...others] = runs as [Outcome, ...Outcome[]];
   for (const other of others) {
-    const [was, is] = [first, other].map(({ answers }) =>
-      answers.map(({ status }) => status || "no answer").join(", "),
-    );
+    const [was, is] = [first, other].map(({ answers }) => answers.map(showStatus).join(", "));
     if (compareAnswers(other, first, describeStatus).length > 0) return `got ${was} in one run, and ${is} in another`;
     const differences = findDifferences(other, first, masks);
     if (differences[0])

@@ -2,7 +2,7 @@
 import { groupBy } from "../../../core/collections.ts";
 import { cut } from "../../../core/secrets.ts";
 import { count } from "../../../core/words.ts";
-import type { Answer, Outcome } from "../outcome.ts";
+import { type Answer, type Outcome, showStatus } from "../outcome.ts";
 import { isRetried, type Trial } from "../trial.ts";
 import { type Difference, joinCells } from "./compare.ts";
 import { isRepeatedCall, type Ruling } from "./judge.ts";
@@ -64,8 +64,7 @@ function describeSubject({ mode, actions: [first, second], failingHost }: Trial)
   return first === second ? `Two calls of ${first} at once` : `${first} and ${second} at once`;
 }
 
-const listStatuses = (answers: readonly Answer[], between = " and "): string =>
-  answers.map(({ status }) => status || "no answer").join(between);
+const listStatuses = (answers: readonly Answer[], between = " and "): string => answers.map(showStatus).join(between);
 
 /** Example: `It got no answer, then 200. So the result must be as if it had been called once or twice, without a fault.` */
 function describeTries(tries: readonly Answer[], { comparisons }: Ruling): string {

@@ -1,5 +1,5 @@
 // Judges one outcome by its references. It knows no testbed, and starts no run.
-import { type Answer, isServerError, isSuccess, type Outcome } from "../outcome.ts";
+import { type Answer, isGranted, isServerError, type Outcome, showStatus } from "../outcome.ts";
 import { type Difference, describeValue, findDifferences, type Masks, subtract } from "./compare.ts";
 import { findClockFields, learnNoise, nameAnswer } from "./noise.ts";
 import type { Order } from "./orders.ts";
@@ -80,20 +80,20 @@ export const isRepeatedCall = ({ source, isRepeat }: Difference): boolean => sou
 /** True: one more call is refused, though it succeeds after each serial run that has left the same data. */
 const isBlocked = ({ probe }: Outcome, right: readonly Comparison[]): boolean =>
   probe !== undefined &&
-  !isSuccess(probe.answer) &&
-  right.every(({ reference }) => reference.probe !== undefined && isSuccess(reference.probe.answer));
+  !isGranted(probe.answer) &&
+  right.every(({ reference }) => reference.probe !== undefined && isGranted(reference.probe.answer));
 
 /** Two successes where a serial run refuses one are how a single-use token is used twice. Two DELETEs that succeed harm nobody. */
 function gradeAnswers(answers: readonly Answer[], right: readonly Comparison[]): Grade {
   if (right.some(({ order, statuses }) => order.actions.length === answers.length && statuses.length === 0))
     return "held";
   if (answers.some((answer) => isServerError(answer) && !answer.isBusy)) return "only an error";
-  const isHarmless = (answer: Answer) => isSuccess(answer) || answer.action.startsWith("DELETE ");
+  const isHarmless = (answer: Answer) => isGranted(answer) || answer.action.startsWith("DELETE ");
   const isRefusedSerially = right.every(({ reference }) => !reference.answers.every(isHarmless));
-  return answers.every(isSuccess) && isRefusedSerially ? "wrong answers" : "held";
+  return answers.every(isGranted) && isRefusedSerially ? "wrong answers" : "held";
 }
 
-export const describeStatus = ({ action, status }: Answer): string => `${action} → ${status || "no answer"}`;
+export const describeStatus = (answer: Answer): string => `${answer.action} → ${showStatus(answer)}`;
 
 /** How the bodies of the answers differ from those of the equal serial runs. Empty if one of them has the same. */
 export function compareBodies({ comparisons, masks }: Ruling): Difference[] {

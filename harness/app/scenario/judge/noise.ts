@@ -81,3 +81,20 @@ export function readTimeMs(value: unknown): number | undefined {
   const parts = typeof value === "string" ? ISO_TIME.exec(value)?.groups : undefined;
   return parts && (Date.parse(parts.time && !parts.zone ? `${value}Z` : String(value)) || undefined);
 }
+
+/** A shorter text may come twice by chance. */
+const SHORTEST_UNIQUE_TEXT = 8;
+
+/** The noisy fields in which this run has one text twice, and no reference has. Times do not count. */
+export function findRepeatedNoise(seen: Outcome, references: readonly Outcome[], noise: Noise): string[] {
+  const listRepeated = (outcome: Outcome) =>
+    [...listValues({ ...outcome, answers: [] })].flatMap(([field, values]) => {
+      const texts = values.filter(
+        (value) => typeof value === "string" && value.length >= SHORTEST_UNIQUE_TEXT && readTimeMs(value) === undefined,
+      );
+      return noise.has(field) && new Set(texts).size < texts.length ? field : [];
+    });
+  const repeated = listRepeated(seen);
+  const usual = repeated.length > 0 ? references.flatMap(listRepeated) : [];
+  return repeated.filter((field) => !usual.includes(field));
+}

@@ -1,5 +1,5 @@
 // Plays one trial on any testbed. It records what happens, and judges nothing.
-import { type Answer, isServerError, isSuccess, type Outcome } from "../outcome.ts";
+import { type Answer, isGranted, isServerError, type Outcome } from "../outcome.ts";
 import { isRetried, type Trial } from "../trial.ts";
 import type { Contender, Hints } from "./bed.ts";
 import type { Player } from "./player.ts";
@@ -62,10 +62,10 @@ async function tryUntilAnswered(player: Player, action: string): Promise<Answer[
 async function probe(player: Player, { probe: action, outwaitsLocks }: Hints): Promise<Outcome["probe"]> {
   if (action === undefined) return undefined;
   let last = { answer: await player.act(action), waitedMs: 0 };
-  if (!outwaitsLocks || isSuccess(last.answer)) return last;
+  if (!outwaitsLocks || isGranted(last.answer)) return last;
   for await (const waitedMs of player.bed.outwaitLocks()) {
     last = { answer: await player.act(action), waitedMs };
-    if (isSuccess(last.answer)) break;
+    if (isGranted(last.answer)) break;
   }
   return last;
 }

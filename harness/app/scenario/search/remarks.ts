@@ -4,7 +4,7 @@ import { blankSecretsIn } from "../../../core/secrets.ts";
 import type { Remarks } from "../../../simulation/scene/observed.ts";
 import { describeDifferences, describeOrder } from "../judge/harm.ts";
 import { compareBodies } from "../judge/judge.ts";
-import { findClockFields } from "../judge/noise.ts";
+import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
 import { describeLength } from "../judge/times.ts";
 import { isSuccess } from "../outcome.ts";
 import { isRetried } from "../trial.ts";
@@ -43,6 +43,10 @@ export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run
   if (refused && !outline.recorded)
     remarks.warnings[`${outline.name} ${played} refused`] =
       `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. That was taken for the refusal of an optimistic lock.`;
+  const references = equal.map(({ reference }) => reference);
+  for (const field of findRepeatedNoise(run.outcome!, references, masks.noise))
+    remarks.warnings[`${outline.name} repeats ${field}`] =
+      `${played} left the same value twice in ${field}, and no serial run does. If it must be unique, as an invoice number must, that is a race.`;
   const bodies = outline.recorded ? [] : compareBodies(ruling);
   if (bodies.length > 0)
     remarks.warnings[`${outline.name} ${played}`] =
@@ -76,6 +80,11 @@ function matchesAnything(entry: string, { idle, outline, seenNames }: Study): bo
   );
 }
 
+const writesUnreadKeys = ({ profiles }: Study): boolean =>
+  [...profiles.values()].some(
+    ({ commands, reads }) => reads.length === 0 && commands.some(({ words, isWrite }) => words && isWrite),
+  );
+
 /** What the judge has left out of its comparisons. */
 export function listUncompared(studies: readonly Study[], masked: ReadonlySet<string>): string[] {
   const idleRoutes = studies.filter(changesNothing).map(({ outline }) => outline.name);
@@ -84,6 +93,7 @@ export function listUncompared(studies: readonly Study[], masked: ReadonlySet<st
   );
   return [
     ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
+    ...(studies.some(writesUnreadKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
     "the values of generated ids and past times",
     ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
     ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),

@@ -10,7 +10,7 @@ import type { Rules } from "../judge/judge.ts";
 import { learnNoise } from "../judge/noise.ts";
 import type { Order } from "../judge/orders.ts";
 import { describeLength, findTimeDifferences } from "../judge/times.ts";
-import { type Answer, type IdleFacts, isSuccess, type Outcome, type Row } from "../outcome.ts";
+import { type Answer, type IdleFacts, isGranted, type Outcome, type Row } from "../outcome.ts";
 import { type Hints, NO_HINTS, type Pace } from "../play/bed.ts";
 import type { Mode, Outline, Schedule } from "../trial.ts";
 import { type Access, findLastEffect, joinAccesses, nameTable, overlap, readAccess, writesBeyond } from "./access.ts";
@@ -192,7 +192,7 @@ export class Study {
   private async isSingleUse(action: string): Promise<boolean> {
     if (!this.outline.recorded?.hasWritten) return false;
     const twice = await this.findReferences({ mode: "serial", actions: [action, action] }, 2);
-    return twice.every(({ answers: [first, second] }) => isSuccess(first!) && !isSuccess(second!));
+    return twice.every(({ answers: [first, second] }) => isGranted(first!) && !isGranted(second!));
   }
 
   /** The statements of the idle service that read what an action has written, and then lead to a write. */

@@ -4,9 +4,10 @@ import { findDrift } from "../../../../harness/app/scenario/judge/drift.ts";
 import { explainRuling } from "../../../../harness/app/scenario/judge/harm.ts";
 import { dropIdleCalls, learnHabits } from "../../../../harness/app/scenario/judge/idle.ts";
 import { compareBodies, isViolation, judge } from "../../../../harness/app/scenario/judge/judge.ts";
-import { learnNoise, readTimeMs } from "../../../../harness/app/scenario/judge/noise.ts";
+import { findRepeatedNoise, learnNoise, readTimeMs } from "../../../../harness/app/scenario/judge/noise.ts";
 import {
   countSuccesses,
+  hasGivenWay,
   listOrdersOfPair,
   listOrdersOfRefusal,
   listOrdersOfTries,
@@ -317,4 +318,36 @@ test("a request that has barely begun is also compared with a whole one, and its
 test("the first line names each table that has a row twice", () => {
   const run = (...rows) => outcome({ activity: rows, revisions: rows, words: rows });
   expect(explain(run({ n: 1 }, { n: 1 }), run({ n: 1 }))[0]).toContain("twice in activity, revisions and words.");
+});
+
+test.each([
+  [{ ok: false }, "wrong answers"],
+  [{ success: false }, "wrong answers"],
+  [{ error: "used" }, "wrong answers"],
+  [{ errors: [{}] }, "wrong answers"],
+  [{ ok: true, error: null, errors: [] }, "held"],
+])("two successes, where a serial run answers the second with 200 and %j: %s", (body, grade) => {
+  const answers = [answer("a", 200), answer("a", 200)];
+  const serial = { ...outcome({}), answers: [answers[0], { ...answers[1], body }] };
+  for (const isGraded of [false, true])
+    expect(rule({ ...outcome({}), answers }, [serial], { isGraded }, { actions: ["a", "a"], answers }).grade).toBe(
+      grade,
+    );
+});
+
+test("a noisy text that only a race stores twice is found, unless it is short or a time", () => {
+  const run = (...numbers) => outcome({ invoices: numbers.map((number) => ({ number })) });
+  const find = (text, reference = run("INV-0102-1", "INV-0102-2")) =>
+    findRepeatedNoise(run(text, text), [reference], new Set(["invoices.number"]));
+  expect(find("INV-0101-1")).toEqual(["invoices.number"]);
+  expect([find("red"), find("2026-01-01"), find("INV-0101-1", run("INV-0102-1", "INV-0102-1"))]).toEqual([[], [], []]);
+});
+
+test("412 and 422 give way only to a success", () => {
+  const gives = (status, other) => hasGivenWay(answer("a", status), [answer("a", status), answer("a", other)]);
+  expect([gives(412, 200), gives(422, 200), gives(422, 422), gives(400, 200)]).toEqual([true, true, false, false]);
+});
+
+test("wrong rows are a violation", () => {
+  expect(isViolation(rule(outcome({ t: [{ n: 1 }] }), [outcome({ t: [{ n: 2 }] })]))).toBe(true);
 });
