@@ -104,6 +104,11 @@ export class StatementLog {
     });
   }
 
+  /** The same for a batch that gets no entry. */
+  skip(batch: Batch): void {
+    this.replies.expect(batch, () => {});
+  }
+
   received(bytes: Buffer): void {
     this.replies.push(bytes);
   }

@@ -58,6 +58,8 @@ export interface LinkEnds {
 
 /** What a link asks and tells. */
 export interface LinkWatcher {
+  /** True: `record` needs no statements of PostgreSQL now. */
+  skipsStatements?(): boolean;
   /** Calls `go` when the request may be looked at. */
   admit(link: Link, kind: string, go: () => void): void;
   /** The client sends the request now. Returns the fault that has struck at it. */
@@ -177,7 +179,8 @@ export class Link implements Wire {
       this.request = request;
       const { record } = this.watcher;
       if (kind !== undefined) this.watcher.arriving(this, kind);
-      if (batch) this.statements?.sent(batch);
+      if (batch && this.watcher.skipsStatements?.()) this.statements?.skip(batch);
+      else if (batch) this.statements?.sent(batch);
       else if (record && (words || kind)) {
         const text = kind && (words ? shownCommand(words, kind) : this.shownRequest(bytes));
         // A report of telemetry has the machine's free memory and uptime, so its bytes differ between two equal runs.

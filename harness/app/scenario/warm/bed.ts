@@ -127,6 +127,7 @@ export class WarmBed implements ScenarioBed {
     { answerMs, backgroundMs } = { answerMs: 0, backgroundMs: 0 },
   ): Promise<boolean> {
     const { traffic, processes, data } = this.parts;
+    traffic.describesStatements = true;
     const ended = request.then(() => true);
     const startMs = this.nowMs();
     let [restedMs, kinds] = [0, traffic.log.counts.size];

@@ -172,6 +172,7 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
       trial.actions.flatMap((action) => hints.paces[action]?.polls ?? []),
     );
     traffic.isOpen = isShown === true || trial.mode === "serial";
+    traffic.describesStatements = isShown === true;
     const outcome = await playTrial(player, trial, hints);
     // The work of the probe and of `observe` must not reach the next schedule.
     if (hints.probe !== undefined || outcome.tables.observe)

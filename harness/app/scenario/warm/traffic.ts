@@ -75,6 +75,8 @@ export class WarmTraffic {
   log = new TrafficLog();
   /** False: commands pass unnoted. */
   isOpen = false;
+  /** Putting each statement and its result into words is costly. Only a report and `isPolling` need it. */
+  describesStatements = false;
   /** Counts the packets of all connections. */
   packets = 0;
   /** Counts the commands that the idle service does not send. */
@@ -95,6 +97,7 @@ export class WarmTraffic {
     this.log = new TrafficLog();
     this.faults = faults;
     this.lastReplies = [];
+    this.describesStatements = false;
     this.idleKinds = idleKinds;
     this.polls = polls;
     this.duePolls.clear();
@@ -142,6 +145,7 @@ export class WarmTraffic {
         admit: (_link, _kind, go) => go(),
         sending: (_link, kind) => this.sending(connection, kind),
         record: (_link, kind, text) => this.record(connection, kind, text),
+        skipsStatements: () => !this.describesStatements,
         arriving() {},
         replying() {},
         closed() {},
