@@ -209,9 +209,11 @@ export class Processes {
    * Unlike a time of silence, this means the same on a busy machine.
    */
   async rests(): Promise<boolean> {
+    const { traffic } = this.options;
+    // Listing the processes reads a file for each thread, and keeps the relay waiting.
+    if (traffic.isWaiting()) return false;
     // A process that ends is no longer listed, while its last threads still hold its port.
     const pids = [...new Set([...this.listPids(), ...this.members.flatMap((member) => member.pids ?? [])])];
-    const { traffic } = this.options;
     const { packets } = traffic;
     // The threads are read one by one, so one look can miss work that passes from one to another.
     for (let look = 0; look < 2; look++) {
