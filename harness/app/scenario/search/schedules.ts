@@ -82,7 +82,7 @@ function listRaces(study: Study, pair: [string, string], allowed: readonly Comma
     const leaseAt = study.runner.warm && allowed.includes(LONG_PAUSE) ? own.findIndex(mayTakeLease) : -1;
     for (const command of thinOut(own)) {
       // A pause at a read of something that the rival leaves alone is like one at the next command, unless they share memory.
-      // So is one at such a write. It can wait among the neighbours of recorded tests, which are many and which nobody chose.
+      // The same holds for a write. Recorded tests have many pairs, so their pauses at such writes come after the first pass.
       const isAside = study.outline.isPairOnly && command.writes.length > 0 && !conflict(command, rival.access);
       if (command.isWrite) writes.push(pause(command.at, isAside ? "further" : stage));
       else rest.push(pause(command.at, overlap(command.reads, rival.access.writes) ? stage : "further"));
