@@ -21,7 +21,7 @@ export function chooseFaults(
       `It empties Redis. The ${missing} of a search keeps the keys: write ${whole} for it. Or leave out --virtual.`;
     throw notVirtual(`--only-faults ${missing}`, advice);
   }
-  // A scenario must name either failover.
+  // A scenario gets a failover only if the user names it.
   const hasFailover = !isScenario && !skipped.includes("managed-failover");
   const unwanted = [...skipped, ...(hasFailover ? [] : ["managed-failover(old=closed)"])];
   const wanted =

@@ -67,7 +67,7 @@ export function makeTestbed(
     plan,
     // The TTLs of the program come to light one by one.
     get expected(): Expectations {
-      // A tick cannot wait for a lease as a job in a queue does. So the bound itself must allow for as long a one.
+      // Ticks are missed until a dead holder's lease ends. So their time to recover counts leases as long as a queued job may wait.
       const lease = guessLease(scene.traffic.ttlsMs, service.ticker && PATIENCE_MS);
       const leaseMs = lease?.ms ?? 0;
       return {
