@@ -1,9 +1,19 @@
 import { listFaultsWith } from "../../harness/app/default-faults.ts";
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
-import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-fault.ts";
+import {
+  COMMAND_FAULTS,
+  LOCK_SEARCH_FAULTS,
+  SEARCH_FAULTS,
+  writeFault,
+} from "../../harness/contracts/command-fault.ts";
 import { type FaultDescription, type FaultParameter, TRIGGER_EVENTS } from "../../harness/contracts/fault.ts";
+import { randomStream } from "../../harness/core/random-stream.ts";
 import { faultRegistry } from "../../harness/faults/registry.ts";
+import { written } from "../../harness/lock/explore/faults.ts";
+import { drawFault, faultNamesOf, type KnownLock } from "../../harness/lock/explore/random-schedules.ts";
+import { plainCapabilities } from "../../harness/lock/matrix/cells.ts";
 import { MODEL_FAULTS } from "../../harness/test-redis/simulated-server.ts";
+import { defaultFaultsSection } from "./default-faults.ts";
 import { code, page, sentence, table } from "./markdown.ts";
 
 const groups = { network: "Network", redis: "Redis", worker: "Workers" } as const;
@@ -20,7 +30,9 @@ export function faultsPage(): string {
       ...Object.entries(groups).map(([group, title]) =>
         [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
       ),
+      defaultFaultsSection(),
       shortForms(),
+      lockSearchSection(),
       "## In the model of testRedis",
       `[The model](test-redis.md) can do every fault of the network, and these of servers: ${MODEL_FAULTS.map(code).join(", ")}.`,
     ],
@@ -46,6 +58,26 @@ function shortForms(): string {
     "The last column has the names for `--only-faults` and `--skip-faults`. A kill also comes before the command leaves, and a clock also steps back.",
   ].join("\n\n");
 }
+
+/** The search itself draws the examples, so they cannot differ from what it does. */
+function lockSearchSection(): string {
+  const [single, several] = [makeLock(1), makeLock(3)];
+  const rows = LOCK_SEARCH_FAULTS.map((name) => {
+    const lock = faultNamesOf(single).includes(name) ? single : several;
+    const { told, plan } = written(drawFault(randomStream(1, name), name, 2, lock));
+    return [code(name), told, code(plan)];
+  });
+  return [
+    "## In the search of a lock",
+    "`harness explore --lock FILE --skip-faults` takes the names on the left. [The search](lock-search.md) chooses the parameters.",
+    table(["fault", "an example, as a report says it", "in the fault language"], rows),
+  ].join("\n\n");
+}
+
+const makeLock = (nodes: number): KnownLock => ({
+  commands: ["SET", "EVAL"],
+  capabilities: { ...plainCapabilities, nodes },
+});
 
 function section({
   name,

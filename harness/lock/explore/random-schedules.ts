@@ -106,7 +106,7 @@ const drawRenewedJob = (random: RandomStream): ScenarioJob =>
   random.float() < 0.25 ? { ...drawJob(random), forMs: random.pick([1_500, 3_000]) } : drawJob(random);
 
 /** One late reply does not delay a lock that needs only a majority of its servers. Only a single server has a replica. */
-const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly LockSearchFaultName[] => [
+export const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly LockSearchFaultName[] => [
   ...(["worker-stop", "worker-kill", "worker-terminate", "worker-clock", "reset", ...PROXY_FAULTS] as const),
   ...(["redis-pause", "redis-oom", "redis-kill", "redis-script-flush", "redis-restart"] as const),
   ...(nodes > 1 ? (["partition", "latency"] as const) : (["redis-failover"] as const)),
