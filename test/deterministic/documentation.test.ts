@@ -19,10 +19,10 @@ describe.concurrent("the commands of the documentation work as pasted", () => {
     outcomes.forEach(({ command, exitCode, output }, index) => {
       const { exit: usual, soakExit } = expected[index]!.directives;
       const exit = full ? (soakExit ?? usual) : usual;
-      expect.soft(exit, `${path}: ${command}\nended with ${exitCode}:\n${output}`).toContain(exitCode);
-      // A busy machine may end a run with another of its exit codes, and then with other words.
+      expect.soft(exitCode, `${path}: ${command}\nended with ${exitCode}:\n${output}`).toBe(exit);
+      // A sample shows the usual verdict, and the full form of a command may have another.
       const { sample } = expected[index]!;
-      if (sample === undefined || exitCode !== usual[0]) return;
+      if (sample === undefined || exitCode !== usual) return;
       expect.soft(missingFrom(output, sample), `${path}: the sample output of ${command}\n${output}`).toEqual([]);
     });
   });

@@ -19,15 +19,15 @@ export interface DocumentedCommand {
 
 /**
  * `<!-- test: ... -->` before a block, or `<!-- test page: ... -->` for the whole page; several are separated by `;`:
- * - `exit 1`: the exit code that is expected instead of 0; `exit 0 or 69`
+ * - `exit 1`: the exit code that is expected instead of 0
  * - `env HARNESS_DRY_RUN=true`, `replace "10m" with "1s"`: what shortens it; not in `npm run soak:docs`
  * - `soak exit 1`: the exit code there, where a run ends with its verdict
  * - `before "npx harness ..."`: what has to be there already, run before the block
  * - `skip because ...`: never run, and why
  */
 export interface Directives {
-  exit: readonly number[];
-  soakExit?: readonly number[];
+  exit: number;
+  soakExit?: number;
   before?: string;
   env: Readonly<Record<string, string>>;
   replace: readonly (readonly [from: string, to: string])[];
@@ -110,15 +110,15 @@ function linesOf(body: string): string[] {
 }
 
 function parseDirectives(text: string): Directives {
-  const directives: { -readonly [Key in keyof Directives]: Directives[Key] } = { exit: [0], env: {}, replace: [] };
+  const directives: { -readonly [Key in keyof Directives]: Directives[Key] } = { exit: 0, env: {}, replace: [] };
   for (const one of text.split(";").map((part) => part.trim())) {
     if (one === "") continue;
     const [word = "", rest = ""] = [/^\w+/.exec(one)?.[0], one.replace(/^\w+\s*/, "")];
     const replaced = /^"(.*)" with "(.*)"$/.exec(rest);
     const assigned = /^([A-Z_]+)=(.*)$/.exec(rest);
-    const soak = /^exit (\d+(?: or \d+)*)$/.exec(rest)?.[1];
-    if (word === "exit" && /^\d+( or \d+)*$/.test(rest)) directives.exit = rest.split(" or ").map(Number);
-    else if (word === "soak" && soak !== undefined) directives.soakExit = soak.split(" or ").map(Number);
+    const soak = /^exit (\d+)$/.exec(rest)?.[1];
+    if (word === "exit" && /^\d+$/.test(rest)) directives.exit = Number(rest);
+    else if (word === "soak" && soak !== undefined) directives.soakExit = Number(soak);
     else if (word === "env" && assigned) directives.env = { ...directives.env, [assigned[1] ?? ""]: assigned[2] ?? "" };
     else if (word === "replace" && replaced) {
       directives.replace = [...directives.replace, [replaced[1] ?? "", replaced[2] ?? ""]];

@@ -69,7 +69,7 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
     // Virtual time has no noise, so two pairs show a change there.
     if (pairs < needed && !request.head.args.includes("--virtual")) {
       io.progress.note(
-        `${pairs} ${pairs === 1 ? "pair shows" : "pairs show"} only new failures. To find a change of a metric, give --pairs ${needed} or more.`,
+        `${pairs} ${pairs === 1 ? "pair shows" : "pairs show"} only new failures and changed counts. To find a change of speed, give --pairs ${needed} or more.`,
       );
     }
     const { folder } = run;

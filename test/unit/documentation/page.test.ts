@@ -9,7 +9,7 @@ const page = `
 export const createLock = () => {};
 \`\`\`
 
-<!-- test: exit 1 or 2; replace "--time 10m" with "--time 1s" -->
+<!-- test: exit 1; replace "--time 10m" with "--time 1s" -->
 
 \`\`\`sh
 # the long one
@@ -39,12 +39,12 @@ test("files and commands are found, with what is said about them", () => {
     "kubectl apply -f job.yaml",
   ]);
   expect(commands.map(shortened)[0]).toContain("--time 1s");
-  expect(commands[0]?.directives).toMatchObject({ exit: [1, 2], env: { HARNESS_QUIET: "true" } });
+  expect(commands[0]?.directives).toMatchObject({ exit: 1, env: { HARNESS_QUIET: "true" } });
   expect(commands[2]?.directives.skip).toBe("it needs a cluster of machines");
 });
 
 test("a directive with a mistake in it, or a skip without a reason, is refused", () => {
-  for (const wrong of ["exit one", "skip", "skip because no", "replace a with b"]) {
+  for (const wrong of ["exit one", "exit 0 or 1", "skip", "skip because no", "replace a with b"]) {
     expect(() => readPage(`<!-- test: ${wrong} -->\n\`\`\`sh\nls\n\`\`\`\n`)).toThrow("not understood");
   }
 });
