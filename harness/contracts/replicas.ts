@@ -32,8 +32,8 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   actions: Readonly<Record<string, (app: App, pick: Picker) => unknown>>;
   /** What a user sees, as plain data. At rest, it must be the same at all replicas. */
   view(app: App): Awaitable<View>;
-  /** Throws, or returns false, if a user must never see this view. */
-  check?(view: View): unknown;
+  /** Throws, or returns false, if a user must never see this view. `app` is the replica that shows it. */
+  check?(view: View, app: App): unknown;
 
   /** Returns the `Y.Doc`. */
   yjs?(app: App): unknown;

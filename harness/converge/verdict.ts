@@ -49,7 +49,7 @@ export function judgeOutcome(
     return { ...table, status, statusReason: `${[...new Set(reasons)].join(" ")} Nothing failed.` };
   }
   const part = shard === undefined || shard.count === 1 ? "" : ` This was part ${shard.index + 1} of ${shard.count}.`;
-  const statusReason = `All checks passed, after every step and at the end.${part}${fewerThanAsked(runs)}${tooFew(runs)}`;
+  const statusReason = `The listed properties held, after every step and at the end.${part}${fewerThanAsked(runs)}${tooFew(runs)}`;
   return { ...table, status, statusReason };
 }
 

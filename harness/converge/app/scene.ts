@@ -141,7 +141,7 @@ export class Scene {
     const { devices, world } = this;
     // It gets a copy, because a check may sort what it gets.
     const result = await devices.ask(device, "check", () =>
-      devices.application.definition.check!(copyView(device.view)),
+      devices.application.definition.check!(copyView(device.view), device.app),
     );
     if (result === false)
       world.fail("VIEW-CHECK", device.index, "check() passes", `check() returned false for ${show(device.view)}`);

@@ -13,6 +13,7 @@ const locate = (name, text) =>
 
 test.each([
   ["board", {}],
+  ["tags", {}],
   ["notes", { page: 2 }],
   ["states", { storageMs: 5 }],
   ["messages", { order: "causal" }],
@@ -44,6 +45,11 @@ test("a frequent cause does not hide a rare one, and each is listed once", async
 test("a check that returns false shows the view", async () => {
   const { causes } = await search("apps/odd", { kind: "checked" }, { schedules: 2 });
   expect(causes[0].actual).toMatch(/returned false for .*"v1"/);
+});
+
+test("a check that knows what its own user did finds an update that all replicas lose", async () => {
+  const { causes } = await search("apps/tags", { isPlain: true });
+  expect(causes).toMatchObject([{ oracle: "VIEW-CHECK", actual: expect.stringContaining("returned false") }]);
 });
 
 test("an exception has its line, and is one cause whatever its message", async () => {
