@@ -5,7 +5,9 @@ import {
   Framer,
   isFatal,
   OPENING,
+  type PreparedStatement,
   readBoundName,
+  readParse,
   readTexts,
   readType,
   SERVER,
@@ -19,6 +21,8 @@ export interface Batch {
   /** The last statement that it carries out, and the Bind with its values. */
   sql?: string | undefined;
   bind?: Buffer | undefined;
+  /** The types that the client declared for these values. */
+  parameterTypes?: readonly number[] | undefined;
 }
 
 const { Bind, CopyDone, CopyFail, Execute, Flush, FunctionCall, Parse, Password, Query, Sync, Terminate } = CLIENT;
@@ -27,9 +31,9 @@ const LAST_OF_A_BATCH = new Set([OPENING, Password, Query, FunctionCall, Sync, F
 /** Cuts the bytes of a client into batches. */
 export class Batcher {
   private readonly framer = new Framer("client");
-  private readonly prepared = new Map<string, string>();
+  private readonly prepared = new Map<string, PreparedStatement>();
   private batch: Batch = { messages: [], type: "" };
-  private bound: string | undefined;
+  private bound: PreparedStatement | undefined;
 
   /** The size of the whole messages that wait for the end of their batch. */
   waitingBytes = 0;
@@ -52,9 +56,9 @@ export class Batcher {
       batch.messages.push(message);
       this.waitingBytes += message.length;
       batch.type = type;
-      if (type === Parse) this.prepared.set(...(readTexts(message) as [string, string]));
+      if (type === Parse) this.prepared.set(...readParse(message));
       if (type === Bind) [this.bound, batch.bind] = [this.prepared.get(readBoundName(message)), message];
-      if (type === Execute) batch.sql = this.bound;
+      if (type === Execute) [batch.sql, batch.parameterTypes] = [this.bound?.sql, this.bound?.parameterTypes];
       if (type === Query) batch.sql = readTexts(message)[0];
       if (!LAST_OF_A_BATCH.has(type)) continue;
       this.batch = { messages: [], type: "" };

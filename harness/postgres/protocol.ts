@@ -100,6 +100,22 @@ export function readValues(message: Buffer, from = 5, decode: (bytes: Buffer, co
   });
 }
 
+export interface PreparedStatement {
+  sql: string;
+  /** A client may leave types to the server. They are then 0 or absent. */
+  parameterTypes: number[];
+}
+
+export function readParse(parse: Buffer): [name: string, statement: PreparedStatement] {
+  const [name = "", sql = ""] = readTexts(parse);
+  const parameterTypes: number[] = [];
+  for (let at = skipTwoTexts(parse) + 2; at + 4 <= parse.length; at += 4) parameterTypes.push(parse.readUInt32BE(at));
+  return [name, { sql, parameterTypes }];
+}
+
+/** A Parse and a Bind both begin with two texts. */
+const skipTwoTexts = (message: Buffer): number => message.indexOf(0, message.indexOf(0, 5) + 1) + 1;
+
 /** The name of the prepared statement in a Bind. */
 export function readBoundName(bind: Buffer): string {
   const from = bind.indexOf(0, 5) + 1;
@@ -108,11 +124,21 @@ export function readBoundName(bind: Buffer): string {
 
 /** The offset of the count of a Bind's values. */
 function findBoundValues(bind: Buffer): number {
-  const formats = bind.indexOf(0, bind.indexOf(0, 5) + 1) + 1;
+  const formats = skipTwoTexts(bind);
   return formats + 2 + 2 * bind.readUInt16BE(formats);
 }
 
-export const readBoundValues = (bind: Buffer): Row => readValues(bind, findBoundValues(bind));
+/** A Bind has no format if all values are text, one format for all, or one for each. */
+function isBoundInBinary(bind: Buffer, index: number): boolean {
+  const formats = skipTwoTexts(bind);
+  const count = bind.readUInt16BE(formats);
+  return count > 0 && bind.readUInt16BE(formats + 2 + 2 * Math.min(index, count - 1)) === 1;
+}
+
+export const readBoundValues = (bind: Buffer, decodeBinary: (bytes: Buffer, index: number) => string = String): Row =>
+  readValues(bind, findBoundValues(bind), (bytes, index) =>
+    isBoundInBinary(bind, index) ? decodeBinary(bytes, index) : String(bytes),
+  );
 
 /** Gives one parameter of a Bind another text. */
 export function changeBoundValue(bind: Buffer, index: number, text: string): Buffer {

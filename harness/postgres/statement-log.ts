@@ -65,11 +65,15 @@ function showReply(reply: readonly Buffer[], columnTypes: readonly number[] = []
   return `(${cut(values.join(", "), 40)})${further.length > 0 ? ` and ${further.length} more` : ""}`;
 }
 
-/** The types bigint, smallint and integer, with their sizes. Some clients ask for them in binary. */
+/** The types bigint, smallint and integer, with their sizes. Some clients send them and ask for them in binary. */
 const INTEGER_BYTES: Readonly<Record<number, number>> = { 20: 8, 21: 2, 23: 4 };
 
-function decodeValue(bytes: Buffer, type = 0): string {
-  if (bytes.length !== INTEGER_BYTES[type] || (bytes[0] !== 0 && bytes[0] !== 0xff)) return String(bytes);
+/** A row does not tell its format, but no number in text begins with these bytes. */
+const decodeValue = (bytes: Buffer, type?: number): string =>
+  bytes[0] === 0 || bytes[0] === 0xff ? decodeBinary(bytes, type) : String(bytes);
+
+function decodeBinary(bytes: Buffer, type = 0): string {
+  if (bytes.length !== INTEGER_BYTES[type]) return String(bytes);
   return String(bytes.length === 8 ? bytes.readBigInt64BE() : bytes.readIntBE(0, bytes.length));
 }
 
@@ -94,9 +98,10 @@ export class StatementLog {
 
   /** The server gets a batch now. Each entry of a statement is made here. */
   sent(batch: Batch): void {
-    const { sql, bind } = batch;
+    const { sql, bind, parameterTypes = [] } = batch;
+    const decode = (bytes: Buffer, index: number): string => decodeBinary(bytes, parameterTypes[index]);
     const entry =
-      sql && this.record("command", showStatement(sql, bind ? readBoundValues(bind) : []), sql + toText(bind));
+      sql && this.record("command", showStatement(sql, bind ? readBoundValues(bind, decode) : []), sql + toText(bind));
     this.replies.expect(batch, (messages) => {
       const whole = messages.map((message) => this.toComparable(message)).join();
       if (entry)
