@@ -17,6 +17,10 @@ const maxWorkers = 3;
 
 /** The files that take longest. They begin first, so that none of them is still running alone when all others are done. */
 const longest = [
+  "heavy/hopeless",
+  "real-time/scenarios",
+  "real-time/hopeless",
+  "real-time/warm-processes",
   "real-time/app",
   "real-time/lock",
   "deterministic/documentation",
@@ -24,6 +28,10 @@ const longest = [
   "compatibility/stored",
   "compatibility/services",
   "heavy/explore",
+  "heavy/simulations/deployed",
+  "heavy/simulations/many",
+  "heavy/report-layout",
+  "heavy/app-due",
   "heavy/app-virtual",
   "heavy/simulations/explore",
   "deterministic/package",
