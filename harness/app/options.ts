@@ -117,7 +117,8 @@ export const appOptions = {
     group: properties,
     type: oneOf(...GUARANTEES),
     default: "exactly-once",
-    summary: "How often a job may have its effect after a fault. A graceful stop excuses nothing",
+    summary:
+      "How often a job may have its effect after a fault. A graceful stop excuses no loss or repeat of an accepted job",
   }),
   check: option({
     variable: "HARNESS_CHECK_COMMAND",

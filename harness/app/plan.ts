@@ -115,7 +115,7 @@ export function listUnseenWork({ work, effects }: AppPlan): string[] {
   if (work.from === "requests" && !effects) return ["errors in the body of a success (--effect would show them)"];
   if (work.from !== "program" || !effects) return [];
   return work.due
-    ? ["harm that needs many ticks, such as a key whose name returns each month"]
+    ? ["failures that need many ticks, such as a key whose name returns each month"]
     : ["missed work, because nobody offered any (for a scheduled job, say when it must run with --due)"];
 }
 

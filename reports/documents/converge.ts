@@ -129,7 +129,9 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
     ...(failure.steps.length === 0
       ? {}
       : {
-          steps: [`Found in schedule ${formatNumber(index)} of seed ${seed}, ${shrunkText(failure)}.`],
+          steps: [
+            `Found in schedule ${formatNumber(index)} of seed ${seed}, ${shrunkText(failure)}.${describeStepCount(failure)}`,
+          ],
           example: {
             picture: () => spaceTime(failure, regionIdsOf(crdt, failure)),
             lines: (paint, width) => exampleLines(crdt, failure, paint, width),
@@ -137,6 +139,10 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
         }),
   };
 }
+
+/** One event can take several steps, and so does the sync at the end. A reader who counts the steps would otherwise doubt the figure. */
+const describeStepCount = ({ steps, eventsAfter }: ConvergeFailure): string =>
+  steps.length > eventsAfter ? ` That makes ${formatNumber(steps.length)} steps in all.` : "";
 
 const anchorOf = ({ name }: ConvergeCrdt, index: number): string =>
   `counterexample-${name.replace(/[^a-zA-Z0-9-]+/g, "-").slice(0, 60)}${index > 0 ? `-${index + 1}` : ""}`;

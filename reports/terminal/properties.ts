@@ -37,7 +37,7 @@ export function renderProperties(table: PropertyTable, paint: Paint, width: numb
   };
   return [
     ...joinAlike(table.groups).flatMap(renderGroup),
-    ...(table.leftOut === undefined ? [] : [paint.quiet(paragraph(table.leftOut, width, "  "))]),
+    ...(table.leftOut === undefined ? [] : [paint.quiet(paragraph(table.leftOut, width, "  ", ""))]),
     ...table.limits.map((limit) => paragraph(`Limit: ${limit}`, width, "  ", "")),
     ...table.assumptions.map((line) => paragraph(`Assumed: ${line}`, width, "  ", "")),
     ...table.known.map(({ label, text }) => paragraph(`${label}: ${text}`, width, "  ", "")),

@@ -21,7 +21,7 @@ const RECIPE = [
 /** What a schedule costs if the service is large. It reads /proc, so it needs Linux. */
 export const largeService: Benchmark = {
   name: "large service",
-  method: `The recipe of Parse Server with two workers, on one core. A schedule is the difference in processor time between searches of ${FEW} and ${MANY} schedules, and memory is the sum of the resident sizes of all processes of the longer one, with PostgreSQL. The peer is a new Node that only loads the package. HOLDFAST_BENCH_PARSE names a project that has it, and HOLDFAST_BENCH_BASE another built clone to compare with`,
+  method: `One request to Parse Server with two workers, in virtual time, on one core. A schedule is the difference in processor time between searches of ${FEW} and ${MANY} schedules, and memory is the sum of the resident sizes of all processes of the longer one, with PostgreSQL. The peer is a new Node that only loads the package. HOLDFAST_BENCH_PARSE names a project that has it, and HOLDFAST_BENCH_BASE another built clone to compare with`,
   installsPackages: true,
   async run() {
     const project = await findParseProject();

@@ -22,7 +22,7 @@ test("the example has a race, which a replay shows until it is mended", async ()
   const { stdout, exitCode } = await run();
   expect(exitCode).toBe(1);
   expect(stdout).toContain('+ coupons: code="ONCE" uses_left=-1');
-  expect((await startHarness(["replay"], cwd)).stdout).toContain('"serializable" is violated again');
+  expect((await startHarness(["replay"], cwd)).stdout).toContain('"serializable" is violated in this replay');
   edit("server.mjs", 'WHERE code = $1", [code]', 'WHERE code = $1 FOR UPDATE", [code]');
   const mended = await run("--schedules", "90");
   expect(mended.stdout).toMatch(/✓ serializable\s+✓ atomic/);

@@ -228,7 +228,7 @@ export function reasonOf(
   const violated = properties.find(isNewViolation);
   const open = properties.find(({ state }) => state === "not tested");
   if (violated) {
-    const where = { search: "", replay: " again", real: " on real processes and a real Redis, too" }[mode];
+    const where = { search: "", replay: " in this replay", real: " on real processes and a real Redis, too" }[mode];
     return `"${violated.name}" is violated${where}.`;
   }
   if (open)

@@ -71,7 +71,8 @@ export class TestsSource implements ActionSource {
   get leftOut(): string[] {
     const { refused, bookkeeping = [] } = this;
     return [
-      "requests that repeat the writes of an earlier one, unless a refusal follows",
+      "races between different requests, unless they follow each other and change the same row (a scenario has them)",
+      "requests that repeat the writes of an earlier one, except the last success before a refusal",
       ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
       ...(bookkeeping.length > 0 ? [`bookkeeping, which reading requests write, too (${bookkeeping.join(", ")})`] : []),
     ];

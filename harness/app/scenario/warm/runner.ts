@@ -87,7 +87,7 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
   get faultsLeftOut(): string[] {
     return [
       ...(this.whyNoKills ? [`kills, because ${this.whyNoKills}`] : []),
-      "faults at reads, restarts of servers, late answers, and harm that comes long after a fault (--virtual has them)",
+      "faults at reads, restarts of servers, late answers, and failures long after a fault (--virtual has them, for Node)",
     ];
   }
 
