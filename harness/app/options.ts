@@ -208,7 +208,7 @@ export const appOptions = {
     type: whole({ max: 100_000 }),
     default: "100",
     summary:
-      "How many jobs --bullmq, --request, or --start with {id} adds with --faults. The default faults add as many as they need",
+      "How many jobs --bullmq, --request, or --start with {id} adds with --faults, or with --virtual, where the default is 4. The default faults of a real run add as many as they need",
   }),
   rate: option({ group: work, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
 

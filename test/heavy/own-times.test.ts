@@ -33,3 +33,28 @@ test("a job that went back to the queue is not lost while all workers wait for a
   );
   expect(exitCode, stdout).toBe(0);
 });
+
+test.each([5_000, 50_000, 500_000])(
+  "a plain DEL after a failed release is found with a lease of %i ms",
+  async (ttlMs) => {
+    const call = `withLock(name, work, { ttlMs: ${ttlMs}, tries: 0, forces: true })`;
+    const { stdout } = await startHarness(
+      [
+        "explore",
+        "--lock",
+        resolve("test/fixtures/locks/waiting.mjs"),
+        "--call",
+        call,
+        "--seed",
+        "1",
+        "--schedules",
+        "1",
+        "--json",
+      ],
+      folderForTest(),
+    );
+    expect(JSON.parse(stdout).properties).toContainEqual(
+      expect.objectContaining({ name: "ownership", state: "violated" }),
+    );
+  },
+);

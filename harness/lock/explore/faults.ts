@@ -52,6 +52,26 @@ export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
 /** How long a fault waits for its command. A connection whose reply was lost is reset at the end of this time. */
 export const WAITS_MS = 3_000;
 
+/** How long the plan lets a fault last. */
+function measureLengthMs(fault: Exclude<Fault, { name: "written" }>): number {
+  // A delay ends with its fault.
+  if ("command" in fault) return fault.forMs < WAITS_MS ? WAITS_MS : WAITS_MS + fault.forMs;
+  if (fault.name === "redis-failover") return fault.lagMs + 100;
+  return "forMs" in fault ? fault.forMs : 0;
+}
+
+/** The shortest round into which a fault fits. A written fault comes with a round that has room for it. */
+export function measureRoomMs(fault: Fault): number {
+  if (fault.name === "written") return 0;
+  const startMs = "command" in fault ? fault.command.fromMs : findEarliestMs(fault.when);
+  return Math.ceil(startMs + Math.max(1, measureLengthMs(fault)));
+}
+
+function findEarliestMs(when: Moment): number {
+  if ("atMs" in when) return when.atMs;
+  return "afterMs" in when ? when.afterMs : 0;
+}
+
 export function written(fault: Fault): WrittenFault {
   if (fault.name === "written") return { plan: fault.plan, told: fault.told };
   const [parameters, happened] = effectOf(fault);
@@ -61,8 +81,7 @@ export function written(fault: Fault): WrittenFault {
     return { plan: planOf(plan), told: `${told}, ${happened}.` };
   }
   const { names, nth, fromMs } = fault.command;
-  // A delay ends with its fault.
-  const waitsMs = fault.forMs < WAITS_MS ? WAITS_MS : WAITS_MS + fault.forMs;
+  const waitsMs = measureLengthMs(fault);
   const command = `its ${ordinal(nth)} ${names.replace(/\|(\w+)$/, " or $1").replaceAll("|", ", ")}`;
   return {
     plan: planOf(`at=${fromMs}ms, nth=${nth}, command='${names}', target=client:${fault.worker}, for=${waitsMs}ms`),
@@ -124,7 +143,7 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
       return [[], "Redis forgot its scripts"];
     case "redis-failover":
       return [
-        [`lag=${fault.lagMs}ms`, `for=${fault.lagMs + 100}ms`],
+        [`lag=${fault.lagMs}ms`, `for=${measureLengthMs(fault)}ms`],
         `the replica fell behind, and it replaced the primary ${secondsOfMs(fault.lagMs)} later`,
       ];
   }

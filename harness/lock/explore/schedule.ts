@@ -2,7 +2,7 @@ import { z } from "zod";
 import type { Scenario, ScenarioJob } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
 import { classOf } from "../checks/registry.ts";
-import { type Fault, secondsOfMs, written } from "./faults.ts";
+import { type Fault, measureRoomMs, secondsOfMs, written } from "./faults.ts";
 
 /** A schedule as an emitted test has it: its faults are text. */
 export type WrittenSchedule = Readonly<z.infer<typeof scheduleSchema>>;
@@ -40,7 +40,7 @@ const scheduleSchema = z.strictObject({
   ttlMs: z.int().min(TTL_MS).optional(),
   renewEveryMs: z.number().positive().optional(),
   commandTimeoutMs: z.number().positive().optional(),
-  /** Only a schedule whose faults do not fit into the usual round has it. */
+  /** Default: `ROUND_MS`. The round is longer if a fault needs that. */
   roundMs: z.number().positive().optional(),
   /** After this time a refused job comes again. Default: soon after the longest job could have ended. */
   visibilityMs: z.number().positive().optional(),
@@ -81,8 +81,14 @@ export function parseSchedule(given: unknown): Schedule {
   return { ...schedule, faults: schedule.faults.map((fault) => ({ name: "written", ...fault })) };
 }
 
+/** A plan refuses a fault that outlasts its round, and the schedule would then not be played. */
+function makeRoomForFaults(schedule: Schedule): Schedule {
+  const neededMs = Math.max(...schedule.faults.map(measureRoomMs));
+  return neededMs > (schedule.roundMs ?? ROUND_MS) ? { ...schedule, roundMs: neededMs } : schedule;
+}
+
 export const writtenSchedule = (schedule: Schedule): WrittenSchedule => ({
-  ...schedule,
+  ...makeRoomForFaults(schedule),
   faults: schedule.faults.map(written),
 });
 
@@ -147,7 +153,7 @@ function roughly(ms: number): string {
 
 /** The schedule as a scenario of the matrix, from which a plan is made. */
 export function scenarioOf(schedule: Schedule): Scenario {
-  const { jobs, workers, concurrency = 1, ttlMs = TTL_MS, roundMs = ROUND_MS } = schedule;
+  const { jobs, workers, concurrency = 1, ttlMs = TTL_MS, roundMs = ROUND_MS } = makeRoomForFaults(schedule);
   const faults = schedule.faults.map((fault) => written(fault).plan).join(", ");
   return {
     name: "explored",

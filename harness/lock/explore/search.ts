@@ -2,6 +2,7 @@ import type { Finding } from "../../contracts/check.ts";
 import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
+import { count } from "../../core/words.ts";
 import { type Budget, type Runner, runInOrder, type SearchProgress } from "../../simulation/search/pool.ts";
 import type { Property } from "../../verdict/property.ts";
 import { aimedAt, contention } from "./aimed-schedules.ts";
@@ -116,6 +117,8 @@ const mistakeOf = (tag: string): string => (tag.startsWith("ownership: ") ? "own
 interface Planned {
   schedule: Schedule;
   role: "aimed" | "random" | "provocation" | "given";
+  /** True: this provocation decides whether a warning is harmless. */
+  testsWarning?: boolean;
 }
 
 /** The state of one search. */
@@ -129,6 +132,8 @@ class Search {
   private readonly orders = new Set<string>();
   private readonly table = new SearchTable();
   private readonly accepts: DefectsOptions["accepts"];
+  /** How many aimed schedules had no plan. Random ones are drawn again. */
+  private unplayed = 0;
   private checkError: string | undefined;
 
   constructor(options: SearchOptions, rules: Pick<DefectsOptions, "accepts" | "keepsSchedules">) {
@@ -147,7 +152,7 @@ class Search {
 
   provocation(of: keyof Defects["provocations"]): Planned | undefined {
     const schedule = this.defects.provocations[of].pop();
-    return schedule && { schedule, role: "provocation" };
+    return schedule && { schedule, role: "provocation", testsWarning: of === "aimed" };
   }
 
   /** Runs schedules until there is none, or until `isOver`. */
@@ -167,6 +172,7 @@ class Search {
       consume: async (planned, { outcome, cpuMs }) => {
         this.cpuMs += cpuMs;
         if (outcome) await this.learn(planned, outcome);
+        else if (planned.role === "aimed" || planned.testsWarning) this.unplayed += 1;
         return isOver();
       },
     });
@@ -208,6 +214,7 @@ class Search {
     const { leftOut, ...judged } = table.result(defects.all);
     const { skipFaults = [], ownTimes } = this.options;
     if (ownTimes) leftOut.push(...listUnawaited(ownTimes));
+    if (this.unplayed > 0) leftOut.push(`${count(this.unplayed, "aimed schedule")} whose faults exclude each other`);
     return {
       tried,
       defects: defects.all,

@@ -117,6 +117,18 @@ test("the command of a warning arrives while the next holder has the key, or its
   expect(withRefusedJobs.map(({ jobs }) => jobs[1])).toEqual(Array(4).fill(job(100)));
 });
 
+test.each([
+  [{ name: "delay-reply", worker: 1, forMs: 3_000, command: { names: "SET", nth: 1, fromMs: 0 } }, 6_000],
+  [{ name: "delay-request", worker: 1, forMs: 50_000, command: { names: "DEL", nth: 1, fromMs: 280 } }, 53_280],
+  [{ name: "worker-stop", worker: 1, forMs: 50_000, when: { event: "grant", nth: 1, afterMs: 20 } }, 50_020],
+  [{ name: "worker-kill", worker: 1, when: { atMs: 50_000 } }, 50_001],
+  [{ name: "worker-kill", worker: 1, when: { atMs: 4_000 } }, 5_000],
+])("the round has room for %j, also in an emitted test", (fault, roundMs) => {
+  const schedule = { ...calm, faults: [fault] };
+  expect(scenarioOf(schedule).plan().roundMs).toBe(roundMs);
+  expect(scenarioOf(parseSchedule(writtenSchedule(schedule))).plan().roundMs).toBe(roundMs);
+});
+
 test("the delay and the round are as long as the lease that the lock chose", () => {
   const [{ faults, roundMs }] = aimedWith({ freeAtMs: 30_000, leaseMs: 30_000 });
   expect([written(faults[0]).plan, roundMs]).toEqual([expect.stringMatching(/for=32800ms, delay=29800ms/), 33_040]);

@@ -66,6 +66,15 @@ test("a skipped fault is in no schedule, aimed or random, and the result names i
   expect(leftOut).toEqual(["worker-clock (--skip-faults)"]);
 });
 
+test("the result counts the aimed schedules that could not be played", async () => {
+  const { run, options } = fakeSearch(() => [], { holder, budget: { schedules: 1 } });
+  let refused = 0;
+  const refuseTwo = async (schedule) =>
+    schedule.faults.length > 0 && ++refused <= 2 ? { outcome: undefined, cpuMs: 1 } : await run(schedule);
+  const { leftOut } = await search({ ...options, runners: [refuseTwo] });
+  expect(leftOut).toEqual(["2 aimed schedules whose faults exclude each other"]);
+});
+
 const isOnTime = ({ jobs }: Schedule) => jobs.every(({ atMs }) => atMs % 100 === 0);
 
 test("a defect that other timing does not show is marked", async () => {
