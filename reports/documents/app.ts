@@ -89,7 +89,7 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): 
       harm ? MARKS[harm] : struck ? "" : { text: "not tested", tone: "quiet" },
     ];
   });
-  const head = ["Trial", "Offered", "Refused", "Lost", "Twice", "Recovered after", "Harm"];
+  const head = ["Trial", "Offered", "Refused", "Lost", "Twice", "Recovered after", "Failure"];
   const isShared = ({ id, harm }: TrialRow) => harm && trials.some(({ sharesWith }) => sharesWith === id);
   const overlap = trials.some(isShared)
     ? [
