@@ -13,7 +13,27 @@ const hasLostReply = ({ fault }: RecordedEntry): boolean => fault === effectOf({
 
 /** One entry for each command, with its fault and its prompt reply. */
 export const joinEntries = (entries: readonly RecordedEntry[]): RecordedEntry[] =>
-  withResends(withReplies(entries.filter(({ isWithCommand }) => !isWithCommand)));
+  withResends(withReplies(withFaults(entries)));
+
+/**
+ * Leaves out each fault that its command shows. A process can react to a signal before its command has arrived,
+ * so the command moves ahead of that reaction. It never passes another command or process, whose order is evidence.
+ */
+function withFaults(entries: readonly RecordedEntry[]): RecordedEntry[] {
+  const joined: RecordedEntry[] = [];
+  let injected: { fault: RecordedEntry; index: number } | undefined;
+  for (const entry of entries) {
+    if (entry.isWithCommand) {
+      injected = { fault: entry, index: joined.length };
+      continue;
+    }
+    if (entry.process !== injected?.fault.process || entry.atMs !== injected.fault.atMs) injected = undefined;
+    if (injected && entry.fault !== undefined) joined.splice(injected.index, 0, entry);
+    else joined.push(entry);
+    if (entry.kind !== "life" && entry.kind !== "output") injected = undefined;
+  }
+  return joined;
+}
 
 /** Puts each prompt reply into the entry of its command. */
 function withReplies(entries: readonly RecordedEntry[]): RecordedEntry[] {

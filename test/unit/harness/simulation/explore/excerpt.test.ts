@@ -139,3 +139,23 @@ test("a complaint that comes again and again is shown twice, and of a printed st
     "»     at run (/app/a.mjs:3:1)",
   ]);
 });
+
+const terminated = (...between) =>
+  joinEntries([
+    { ...entry(5, "a-1", "fault", "INCR n: got SIGTERM"), isWithCommand: true },
+    ...between,
+    { ...sent(between.at(-1).atMs, "INCR n"), fault: "got SIGTERM" },
+  ]).map(({ text }) => text);
+
+test("a fault stands before what it made its process do", () => {
+  const reactions = [entry(5, "a-1", "output", "closing"), entry(5, "a-1", "life", "was ended by SIGTERM")];
+  expect(terminated(...reactions)).toEqual(["INCR n", "closing", "was ended by SIGTERM"]);
+});
+
+test.each([
+  ["a command of its process", sent(5, "GET n")],
+  ["another process", entry(5, "b-1", "output", "read")],
+  ["a later moment", entry(6, "a-1", "output", "waited")],
+])("a command with a fault stays behind %s", (_, earlier) => {
+  expect(terminated(earlier)).toEqual([earlier.text, "INCR n"]);
+});
