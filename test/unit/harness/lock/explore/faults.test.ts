@@ -1,12 +1,13 @@
 import { expect, test } from "vitest";
 import { subjectOf } from "../../../../../harness/api/explore/explore.ts";
 import { findMatrixLocks } from "../../../../../harness/api/workloads.ts";
-import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS, SEARCH_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
+import { faultNamed } from "../../../../../harness/faults/registry.ts";
 import { aimedAt, contention } from "../../../../../harness/lock/explore/aimed-schedules.ts";
 import { written } from "../../../../../harness/lock/explore/faults.ts";
 import { planOf } from "../../../../../harness/lock/explore/play.ts";
-import { drawFault } from "../../../../../harness/lock/explore/random-schedules.ts";
+import { drawFault, faultNamesOf } from "../../../../../harness/lock/explore/random-schedules.ts";
 
 test("a step names no command that the lock never sent", () => {
   const random = randomStream(1, "faults");
@@ -30,3 +31,9 @@ test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
     );
   },
 );
+
+test("--skip-faults takes exactly the faults that the search draws, by their names in the fault language", () => {
+  const drawn = [1, 5].flatMap((nodes) => faultNamesOf({ capabilities: { nodes } }));
+  expect(new Set(drawn)).toEqual(new Set(LOCK_SEARCH_FAULTS));
+  expect(LOCK_SEARCH_FAULTS.map((name) => faultNamed(name)?.name)).toEqual(LOCK_SEARCH_FAULTS);
+});
