@@ -56,9 +56,24 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
   "not tested": { sign: "?", tone: "strong" },
 };
 
+/** Without this row, the table of an interrupted run could be that of a pass. */
+const REST_OF_RUN: PropertyRow = {
+  name: "the rest of the run",
+  state: "not tested",
+  detail: "A property that held until the interruption may still break.",
+  causes: [],
+  evidence: [],
+  limits: [],
+};
+
+function addRestOfRun(groups: readonly PropertyGroup[]): PropertyGroup[] {
+  if (groups.length > 1) return [...groups, { arm: "all", rows: [REST_OF_RUN], tested: "" }];
+  return groups.map((group) => ({ ...group, rows: [...group.rows, REST_OF_RUN] }));
+}
+
 /** Undefined: this kind of result has no properties, such as a comparison. */
 export function propertyTableOf(
-  result: Pick<Result, "properties" | "leftOut" | "limits" | "assumptions" | "findings" | "known">,
+  result: Pick<Result, "status" | "properties" | "leftOut" | "limits" | "assumptions" | "findings" | "known">,
   { causes, hasOwnEvidence }: Pick<ReportDocument, "causes" | "hasOwnEvidence"> = {},
 ): PropertyTable | undefined {
   const { properties = [], leftOut = [], limits = [], assumptions = [] } = result;
@@ -80,12 +95,13 @@ export function propertyTableOf(
       .filter(({ arm = property.arm, property: name }) => arm === property.arm && name === property.name)
       .map(({ message }) => visible(message, 1000)),
   });
+  const groups: PropertyGroup[] = [...arms].map(([arm, own]) => ({
+    arm: arms.size > 1 && arm !== "" ? visible(arm, 200) : undefined,
+    rows: own.map(rowOf),
+    tested: testedText(own, unitsOf(own).size > MAX_UNITS ? own.find(({ state }) => state === "held") : undefined),
+  }));
   return {
-    groups: [...arms].map(([arm, own]) => ({
-      arm: arms.size > 1 && arm !== "" ? visible(arm, 200) : undefined,
-      rows: own.map(rowOf),
-      tested: testedText(own, unitsOf(own).size > MAX_UNITS ? own.find(({ state }) => state === "held") : undefined),
-    })),
+    groups: result.status === "interrupted" ? addRestOfRun(groups) : groups,
     leftOut: leftOut.length === 0 ? undefined : `Left out: ${visible(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
     assumptions: assumptions.map(({ message, override }) =>

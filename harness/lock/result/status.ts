@@ -65,9 +65,17 @@ export const NO_CONTROL =
   "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Only a run with a control can pass.";
 
 /** That no job ran twice says nothing, unless jobs did without a lock. Undefined: they did, or the run measures only cost. */
-export function whyWithoutPower({ plan, power }: Pick<Concluding, "plan" | "power">): string | undefined {
+export function whyWithoutPower({
+  plan,
+  power,
+  interrupted,
+}: Pick<Concluding, "plan" | "power" | "interrupted">): string | undefined {
   if (costOnly(plan)) return undefined;
-  return power ? (power.enough ? undefined : powerReason(power, plan)) : NO_CONTROL;
+  if (!power) return NO_CONTROL;
+  if (power.enough) return undefined;
+  // The advice rests on the planned duration, which an interrupted run did not have.
+  if (interrupted !== undefined) return "The run was interrupted before enough jobs ran twice without a lock.";
+  return powerReason(power, plan);
 }
 
 /** Why the run could not have failed, and what helps. */

@@ -97,7 +97,7 @@ export function uniteParts(parts: readonly LockResult[], { plan, planned, interr
     properties.map((row): Property => {
       if (row.state !== "not tested") return row;
       const jobs = arms.find(({ name }) => name === row.arm)?.jobs.executed ?? 0;
-      if (row.message === whyWithoutPower({ plan, power }))
+      if (row.message === whyWithoutPower({ plan, power, interrupted: undefined }))
         return weighEvidence({ arm: row.arm, name: row.name }, { claim: "lock: jobs", evidence: { jobs } });
       doubts.push({ arm: row.arm, property: row.name, message: `In part ${index + 1}: ${row.message}` });
       return row;

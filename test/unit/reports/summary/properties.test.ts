@@ -9,3 +9,13 @@ test("the line under the properties counts all schedules, also those that did no
   ];
   expect(propertyTableOf({ properties, findings: [] }).groups[0].tested).toBe("79 schedules, 1,245 contested acquires");
 });
+
+test.each([[["a"]], [["a", "b"]]])("the table of an interrupted run of %j does not look like a pass", (arms) => {
+  const properties = arms.map((arm) => ({ arm, name: "jobs", state: "held", tested: { jobs: 3 } }));
+  const listRows = (status) =>
+    propertyTableOf({ status, properties, findings: [] }).groups.map(({ rows }) =>
+      rows.map(({ name, state }) => `${name}: ${state}`),
+    );
+  expect(listRows("passed")).toEqual(arms.map(() => ["jobs: held"]));
+  expect(listRows("interrupted").flat()).toEqual([...arms.map(() => "jobs: held"), "the rest of the run: not tested"]);
+});

@@ -333,6 +333,15 @@ describe("status", () => {
     expect(silent.statusReason).toMatch(/^No job arrived\. .*--rate.*--duration/);
   });
 
+  test.each([[[]], [[2]]])("interrupted: the planned duration is no evidence, with the duplicates %j", (twice) => {
+    const rounds = [roundOf("none", 1, { twice }), roundOf("set-nx", 1)];
+    const { properties } = resultOf(planned(), rounds, { interrupted: "Ctrl-C in round 2" });
+    expect(properties.find(({ name }) => name === "jobs")).toMatchObject({
+      state: "not tested",
+      message: "The run was interrupted before enough jobs ran twice without a lock.",
+    });
+  });
+
   test("interrupted: before anything ran, and with a finding until then", () => {
     const empty = resultOf(planned(), [], { interrupted: "interrupted before the first round" });
     expect(empty).toMatchObject({ status: "interrupted", statusReason: "Interrupted before the first round." });
