@@ -14,12 +14,21 @@ test.each([
   ["messages", { order: "fifo" }, { oracle: "DIVERGED" }],
   ["messages", { order: "causal", duplicates: true }, { needs: ["add()", "duplicate", "remove()"] }],
   ["odd", { kind: "stuck" }, { actual: "add() never ends" }],
-  ["odd", { kind: "timer" }, { actual: expect.stringContaining("a timer or a listener threw SyntaxError") }],
+  [
+    "odd",
+    { kind: "timer" },
+    { actual: expect.stringContaining("a timer, a listener or a call that nobody awaits threw SyntaxError") },
+  ],
   ["odd", { kind: "deafJoiner" }, { oracle: "LATE-JOINER" }],
 ])("%s with %o fails for one cause", async (name, options, cause) => {
   expect(
     (await search(`apps/${name}`, options, { regions: 3, schedules: name === "libraries" ? 60 : 200 })).causes,
   ).toMatchObject([cause]);
+});
+
+test.each(["floating", "timer", "wrapped"])("a lost request that nobody handles is a crash: %s", async (push) => {
+  const { causes } = await search("apps/background", { push });
+  expect(causes[0]).toMatchObject({ oracle: "CRASH", actual: expect.stringContaining("a call that nobody awaits") });
 });
 
 test("a cursor that is a timestamp fails without any fault", async () => {
@@ -42,6 +51,8 @@ test.each([
   ["libraries", { library: "automerge" }, {}],
   ["notes", { pollMs: 3_600_000, page: 2 }, {}],
   ["notes", { pollMs: 5 }, { schedules: 20 }],
+  ["background", { push: "awaited" }, {}],
+  ["background", { push: "caught" }, {}],
   ["notes", { seeds: 3 }, {}],
   ["notes", { shouts: true, syncChangesView: true }, {}],
   ["notes", { bulk: 100, page: 1, syncChangesView: true }, { schedules: 2, ops: 4, regions: 3 }],

@@ -45,7 +45,7 @@ export class Device {
     this.id = process.name;
     this.process = process;
     this.surroundings = surroundings;
-    process.onCrash = (error) => surroundings.noteError(this, error, undefined, this.lostRequests > 0);
+    process.onCrash = (error) => surroundings.noteError(this, error, undefined, false);
   }
 
   isIn(role: Call["role"]): boolean {

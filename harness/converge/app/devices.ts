@@ -165,22 +165,18 @@ export class Devices implements Surroundings {
   }
 
   noteError(device: Device, error: unknown, call: Call | undefined, hasLostRequest: boolean): void {
-    if (error instanceof NetworkError || (this.isClosing && !device.isUp && call?.name !== "close")) return;
+    if (this.isClosing && !device.isUp && call?.name !== "close") return;
+    // A call may pass a lost request on to its caller. Without a caller, the rejection ends a Node process.
+    if (call && error instanceof NetworkError) return;
     // An application may wrap the error of the network in one of its own.
-    if (
-      hasLostRequest &&
-      call?.role !== "member" &&
-      !isProgrammingError(error) &&
-      (call || Object(error).cause instanceof NetworkError)
-    )
-      return;
+    if (call && hasLostRequest && call.role !== "member" && !isProgrammingError(error)) return;
     if (call?.role !== "member" && this.isDriftGuard(error)) return;
     this.thrown ??= { error, call };
     failByException(
       this.world,
       device.index,
       error,
-      call ? `${call.name}() ` : "a timer or a listener ",
+      call ? `${call.name}() ` : "a timer, a listener or a call that nobody awaits ",
       call?.name === "check" && call.role === "member",
     );
   }
