@@ -8,7 +8,7 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { OfDelivery } from "../../history/journal.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "./connected-worker.ts";
-import { acquireAnswer, ContractBreach, promised, releaseAnswer } from "./contract-answers.ts";
+import { acquireAnswer, ContractBreach, promised, readError, releaseAnswer } from "./contract-answers.ts";
 
 /** The phase that the history gives each answer of acquire and release. */
 const PHASES = {
@@ -125,6 +125,6 @@ async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cy
     (error: unknown): ReleaseOutcome => ({ outcome: "unknown", error }),
   );
   const { outcome } = releaseAnswer(answer, assignment.arm.lock.path);
-  const error = "error" in answer ? messageOf(answer.error) : undefined;
+  const error = readError(answer);
   journal.record({ op: "release", phase: PHASES[outcome], outcome, token, error }, cycle);
 }

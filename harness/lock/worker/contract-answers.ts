@@ -41,6 +41,13 @@ export function releaseAnswer(answer: ReleaseOutcome, path: string): ReleaseOutc
   return answer;
 }
 
+/** The error of an answer. A lock may have the field in all its answers, and leave it empty when nothing went wrong. */
+export function readError(answer: ExtendOutcome | ReleaseOutcome): string | undefined {
+  if (!("error" in answer)) return undefined;
+  const hasFailed = ["failed", "unknown"].includes(answer.outcome);
+  return hasFailed || answer.error ? messageOf(answer.error) : undefined;
+}
+
 /** Validates the argument with which a lock calls its `onLost` listener. @throws ContractBreach */
 export function lostNotice(notice: Parameters<LostListener>[0], path: string): Parameters<LostListener>[0] {
   if (typeof notice?.key === "string" && typeof notice.token === "string") return notice;

@@ -15,7 +15,7 @@ import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal, JournalEntry, OfDelivery } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
-import { acquireAnswer, ContractBreach, extendAnswer, promised, releaseAnswer } from "./contract-answers.ts";
+import { acquireAnswer, ContractBreach, extendAnswer, promised, readError, releaseAnswer } from "./contract-answers.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
 export interface ExecutionTools {
@@ -328,7 +328,7 @@ async function release(
       return { outcome: "failed", error };
     });
   const phase = outcome.outcome === "released" ? "ok" : outcome.outcome === "unknown" ? "info" : "fail";
-  const error = "error" in outcome ? messageOf(outcome.error) : undefined;
+  const error = readError(outcome);
   record({ op: "release", phase, outcome: outcome.outcome, token: hold.token, error });
 }
 
@@ -433,6 +433,6 @@ const noExtend = () => Promise.reject(new Error("the lock has no extend"));
 function described(outcome: ExtendOutcome): Omit<JournalEntry, "op"> {
   const { outcome: word } = outcome;
   const phase = word === "extended" ? "ok" : word === "unknown" ? "info" : "fail";
-  const error = "error" in outcome ? messageOf(outcome.error) : undefined;
+  const error = readError(outcome);
   return { phase, outcome: word, error, validUntilMs: "validUntil" in outcome ? outcome.validUntil : undefined };
 }

@@ -28,12 +28,16 @@ interface Situation {
  * Executes one delivery, or several that came together, and gives the steps as `op phase outcome`, with `| written` after
  * each flush; and how long acquires took, in readings of the clock.
  */
-async function steps(situation: Situation, { deliveries = 1, took = [] as unknown[] } = {}): Promise<string[]> {
+async function steps(
+  situation: Situation,
+  { deliveries = 1, took = [] as unknown[], errors = [] as string[] } = {},
+): Promise<string[]> {
   const log: string[] = [];
   let atNs = 0;
   const journal: Journal = {
     now: () => ++atNs * 1e6,
-    record({ op, phase, outcome, detail }: JournalEntry) {
+    record({ op, phase, outcome, detail, error }: JournalEntry) {
+      if (error !== undefined) errors.push(error);
       log.push([op, phase, outcome].filter(Boolean).join(" "));
       if (op === "acquire" && phase !== "invoke") took.push(detail?.tookNs);
     },
@@ -326,4 +330,15 @@ describe("a lock that its user renews", () => {
     await vi.advanceTimersByTimeAsync(2_000);
     expect(log).toEqual(["100 extend invoke", "250 lost: not renewed before its lease ended"]);
   });
+});
+
+test.each([
+  [{ outcome: "released", error: undefined }, []],
+  [{ outcome: "not-owner", error: null }, []],
+  [{ outcome: "failed", error: new Error("down") }, ["down"]],
+  [{ outcome: "unknown", error: undefined }, ["undefined"]],
+])("a release that answers %o records the errors %j", async (release, recorded) => {
+  const errors = [];
+  await steps({ release }, { errors });
+  expect(errors).toEqual(recorded);
 });
