@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import net from "node:net";
+import { numbered } from "../../contracts/fault.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import type { Accept, Wire } from "../../core/wire.ts";
 import { pipe, wireOf } from "../../core/wire.ts";
@@ -64,7 +65,11 @@ export async function runReal(
   const network = virtual.injects ? await startFaultProxy({ supervisor, seed: schedule.seed }) : undefined;
   const { redis: layout = ONE_SERVER, start } = virtual.options ?? {};
   const folder = makeOwnedFolder(supervisor);
-  const nodes = await startNodes({ redis, supervisor, folder, network }, layout.servers.length);
+  const hasAddresses = network !== undefined && (await canComeFrom([sourceAddress("client:1")]));
+  const tellsNodesApart =
+    hasAddresses && (await canComeFrom(numbered("node", layout.servers.length).map(sourceAddress)));
+  const ofNodes = tellsNodesApart ? { addNode: network.addNode.bind(network), sourceAddress } : network;
+  const nodes = await startNodes({ redis, supervisor, folder, network: ofNodes }, layout.servers.length);
   for (const [index, node] of nodes.entries()) {
     const replicas = findReplicas(layout, index).map((replica) => nodes[replica]!);
     if (replicas.length > 0) await arrangeReplication(node, replicas);
@@ -76,7 +81,6 @@ export async function runReal(
     async reset() {},
     async stop() {},
   };
-  const hasAddresses = network !== undefined && (await canComeFrom([sourceAddress("client:1")]));
   const stage = new RealStage(
     layout,
     { nodes, topology, network },

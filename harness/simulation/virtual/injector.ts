@@ -21,6 +21,7 @@ export async function addInjector(stage: VirtualStage): Promise<void> {
     ports.push((await proxy.addNode(namePostgresNode(nodes.length), port)).port);
   }
   stage.injector = {
+    ports,
     accept(client, from, server) {
       // The proxy knows a process by its address.
       const process = new VirtualProcess("link", time, sourceAddress(`client:${from}`));

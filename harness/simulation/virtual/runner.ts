@@ -117,8 +117,8 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder,
   let options: CheckedOptions | undefined;
   let isLoaded = false;
   const begin = async () => {
-    replicas?.addReplicas(stage);
     await injection?.addInjector(stage);
+    replicas?.addReplicas(stage);
     const definition = await loadDefinition(simulation, scene, stage.host);
     isLoaded = true;
     const given = optionsOf(definition, simulation);

@@ -2,6 +2,7 @@ import { createRequire } from "node:module";
 import { describeFault } from "../../contracts/command-fault.ts";
 import { Random } from "../../core/random-stream.ts";
 import type { Accept, Wire } from "../../core/wire.ts";
+import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
@@ -55,6 +56,8 @@ class StageNetwork extends VirtualNetwork {
 
 /** Faults that a simulation injects itself. */
 export interface Injector {
+  /** For each server, its port at the fault proxy. */
+  ports: readonly number[];
   /** Leads a connection of a process through the fault proxy. Undefined: the proxy refuses it. PostgreSQL is the last server. */
   accept(client: Side, from: number, server: number): Side | undefined;
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
@@ -129,8 +132,9 @@ export class VirtualStage implements Stage {
     simulation.standInHosts = scene.switchboard.standInHosts;
     this.servers = redis.servers.map((_, index) => {
       const port = index === 0 ? 6379 : this.network.freePort();
-      const options = { port, remembers: injects, takesAnyLogin: true };
-      const server = new SimulatedServer(`node:${index + 1}`, time, this.network, options);
+      const name = `node:${index + 1}`;
+      const options = { port, remembers: injects, takesAnyLogin: true, address: sourceAddress(name) };
+      const server = new SimulatedServer(name, time, this.network, options);
       server.model.serverCommands = WITHOUT_SENTINEL;
       server.onCommand = (line) => {
         scene.traffic.executed(line);

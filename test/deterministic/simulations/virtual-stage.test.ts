@@ -681,7 +681,7 @@ describe("faults", () => {
     };
     const play = (first, faults) => run(`sim.spawn("./a.mjs"); ${first}; await sim.run("14s");`, probe, faults);
 
-    // `sim.inject` cannot reach the link of a replica, and in virtual time its `redis-loading` has no restart. It has no `close-handshake`.
+    // This simulation has no replica. In virtual time, the `redis-loading` of `sim.inject` has no restart. It has no `close-handshake`.
     test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading|postgres|close/.test(name)))(
       "%s",
       async (name) => {
@@ -771,6 +771,19 @@ describe("further servers", () => {
       ["came", "null 0 1 1"],
       [2, 2],
     ]);
+  });
+
+  test.each([
+    [writeFault({ name: "replica-lag", ms: 3_000 }), "null 1"],
+    ["partition(a=node:1, b=node:3, for=3s)", "1 null"],
+    ["latency(target=node:2-node:1, base=500ms, for=3s)", "null 1"],
+  ])("sim.inject(%j) holds back only its replica, which then catches up", async (fault, values) => {
+    const code = `const replicas = ["a.example", "b.example"].map((host) => new Redis(host));
+      const read = async () => console.log(String(await replicas[0].get("a")), String(await replicas[1].get("a")));
+      setTimeout(() => redis.set("a", 1), 2_000); setTimeout(read, 2_100); setTimeout(read, 4_900);`;
+    const options = { redis: ["a.example", "b.example"].map((address) => ({ address, replicaOf: "localhost" })) };
+    const { lines } = await runProgram(code, { options, during: `await sim.inject("${fault}")` });
+    expect(lines).toEqual([values, "1 1"]);
   });
 
   test("a fault takes down only the server of its command", async () => {

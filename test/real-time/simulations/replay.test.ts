@@ -73,3 +73,22 @@ test("an injected fault at a statement also happens on real processes", async ()
   expect((await startHarness(["explore", "a.sim.mjs"], cwd)).exitCode).toBe(1);
   expect(await startHarness(["replay", "--real"], cwd)).toMatchObject({ exitCode: 1 });
 });
+
+test("an injected partition of a replica's link has the same effect on real servers", async () => {
+  const code = `const replica = new Redis("replica.example");
+    process.on("message", async () => {
+      await redis.set("a", 1); await redis.wait(1, 500); process.send((await replica.get("a")) === "1");
+    });`;
+  const cwd = project({
+    "a.mjs": `import { Redis } from "ioredis"; const redis = new Redis(); ${code}`,
+    "a.sim.mjs": `import { defineSimulation } from "holdfast";
+      export default defineSimulation(async (sim) => {
+        const [one] = sim.spawn("./a.mjs").processes;
+        sim.always("the replica has the write", () => sim.messages[0]?.data !== false);
+        await sim.inject("partition(target=node:2-node:1)"); one.send("write"); await sim.run("60s");
+      }, { redis: [{ address: "replica.example", replicaOf: "localhost" }] });`,
+  });
+  const found = { property: "the replica has the write", schedule: { faults: [] } };
+  expect((await explore(cwd, "a.sim.mjs")).counterexample).toMatchObject(found);
+  expect(await harness(cwd, "replay", "--real")).toMatchObject({ mode: "real", counterexample: found });
+});
