@@ -172,6 +172,13 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect([refused.exitCode, refused.stderr]).toEqual([64, expect.stringContaining("POST /taken: status 401")]);
   });
 
+  test("a service that ends at once is not told to wait longer", async () => {
+    const { cwd, app } = project();
+    writeFileSync(join(cwd, "ends.mjs"), "");
+    const { exitCode, stderr } = await app(...orders, "--", "node", "ends.mjs");
+    expect([exitCode, stderr]).toEqual([64, expect.stringContaining("The program ended before it listened at PORT.")]);
+  });
+
   test("an end by a signal is a crash, and one key for all jobs loses them", async () => {
     const { cwd, app } = project();
     const source = readFileSync(join(cwd, "server.mjs"), "utf8");

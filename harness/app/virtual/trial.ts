@@ -35,6 +35,8 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   await service.start();
   place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {
+    if (!service.workers.some(({ isExpected }) => isExpected))
+      throw refuse(service, "The program ended before it listened at PORT. Give the command that starts its server.");
     const limit = duration(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
     throw refuse(service, `No process listened within ${limit}. Try --start-within.`);
   }
