@@ -118,6 +118,7 @@ const table = {
     command: "lost",
     effect: ({ length }) => `Redis restarted before the command arrived, and loaded its keys (LOADING) for ${length}`,
     written: { ms: "for" },
+    differs: "In virtual time, the fault language only answers LOADING, and closes no connection.",
   },
   "redis-script-flush": { needs: "hash", effect: () => "Redis had forgotten its scripts (NOSCRIPT)", written: {} },
   "reset-handshake": {
