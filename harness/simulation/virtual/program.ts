@@ -10,6 +10,9 @@ import { useTimeZone, watchTimeZone } from "./time-zone.ts";
 /** A process with nothing to wait for ends after this time, which is longer than an immediate can take. */
 const IDLE_NS = 1.5e6;
 
+/** Node's exit code when nothing is left that could settle a top-level await. */
+const UNSETTLED_AWAIT = 13;
+
 /** A Node program in virtual time, with what `process` and `globalThis` hold for it. See `process-globals.ts`. */
 export class Program extends VirtualProcess implements StagedProcess {
   readonly env: Record<string, string | undefined>;
@@ -26,6 +29,8 @@ export class Program extends VirtualProcess implements StagedProcess {
   readonly events: ProcessEvents;
   /** The number of the last event in which it had an uncaught error, or exited with a code other than 0. */
   failedInEvent: number | undefined;
+  /** True: its main module has not run to its end. */
+  isInMain = false;
   private exitCode: number | undefined;
   private turns = 0;
   private isWatched = false;
@@ -68,12 +73,22 @@ export class Program extends VirtualProcess implements StagedProcess {
     this.finish({ code: 1, error: messageOf(uncaught) }, uncaught, rejected !== undefined && uncaught === error);
   }
 
-  exit(code = this.exitCode ?? 0): void {
-    if (code !== 0) this.failedInEvent = this.time.eventsRun;
+  exit(given?: number): void {
+    this.takeExitCode();
+    this.exitCode = given ?? this.exitCode ?? 0;
     const listeners = this.listeners.listeners("exit");
     this.listeners.removeAllListeners("exit");
-    for (const listener of listeners) listener(code);
-    this.finish({ code });
+    for (const listener of listeners) listener(this.exitCode);
+    this.takeExitCode();
+    if (this.exitCode !== 0) this.failedInEvent = this.time.eventsRun;
+    this.finish({ code: this.exitCode });
+  }
+
+  /** All programs of a thread share `process.exitCode`. */
+  private takeExitCode(): void {
+    if (process.exitCode === undefined) return;
+    this.exitCode = Number(process.exitCode);
+    process.exitCode = undefined;
   }
 
   /** Ends it without calling a listener. */
@@ -104,10 +119,7 @@ export class Program extends VirtualProcess implements StagedProcess {
 
   /** Call it after each event of this process. It ends the process when nothing keeps it alive. */
   afterEvent(): void {
-    if (process.exitCode !== undefined) {
-      this.exitCode = Number(process.exitCode);
-      process.exitCode = undefined;
-    }
+    this.takeExitCode();
     const turn = ++this.turns;
     this.hasWarnedOfExit &&= this.isIdle;
     if (this.isWatched || !this.isIdle) return;
@@ -116,7 +128,8 @@ export class Program extends VirtualProcess implements StagedProcess {
       this.isWatched = false;
       if (this.turns !== turn || !this.isIdle) return;
       // Its listeners may add work. They are called again only if that was more than promises.
-      if (this.hasWarnedOfExit || this.listeners.listenerCount("beforeExit") === 0) return this.exit();
+      if (this.hasWarnedOfExit || this.listeners.listenerCount("beforeExit") === 0)
+        return this.exit(this.exitCode ?? (this.isInMain ? UNSETTLED_AWAIT : 0));
       this.hasWarnedOfExit = true;
       this.listeners.emit("beforeExit", this.exitCode ?? 0);
     };

@@ -259,8 +259,14 @@ export class VirtualStage implements Stage {
   start(launch: Launch, events: ProcessEvents): Program {
     const program = new Program(launch, this.inherited, this.time, events);
     program.onTimeout = (ms) => this.scene.timeoutsMs.add(ms);
+    program.isInMain = true;
     program.soon(() =>
-      new Loader(this.host).start(launch.file, launch.preloads).catch((error: unknown) => program.crash(error)),
+      new Loader(this.host)
+        .start(launch.file, launch.preloads)
+        .catch((error: unknown) => program.crash(error))
+        .finally(() => {
+          program.isInMain = false;
+        }),
     );
     return program;
   }
