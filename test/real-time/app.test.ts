@@ -299,6 +299,12 @@ test.concurrent.for([
     says: [/No line of the output matched mailed/, / {2}sent invoice \d+/],
   },
   {
+    what: "writes to Redis, but serves another queue",
+    program: ["node", fixture("other-queue.mjs")],
+    options: ["--never", "BAD", "--start", enqueue, "--faults", "none"],
+    says: [/Jobs wait in \S+, but no worker/],
+  },
+  {
     what: "is not there",
     program: ["./no-such-worker", "invoices"],
     says: [/no-such-worker invoices cannot be started/],

@@ -101,6 +101,9 @@ async function untilDone(stage: Stage): Promise<boolean> {
         if (isAnswered || (msSince(startedNs) > firstWorkMs && !isAtWork(stage))) throw silence(stage, depth);
         return false;
       }
+      const untaken = await observation.sharedKeys?.describeUntaken(() => readOpenWork(stage, false));
+      if (untaken && msSince(startedNs) > firstWorkMs) throw new UsageError(untaken, { code: "NO_EFFECTS" });
+      if (untaken) return false;
       if (plan.work.from === "program") return msSince(startedNs) > ENDLESS_MS;
       if (load.pending() > 0) return false;
       const missing = plan.effects && "jobs" in plan.work ? stage.ledger().filter(isUndone).length : undefined;

@@ -6,6 +6,7 @@ import { crossSlot } from "../../redis/cluster-slots.ts";
 import type { LockStep } from "../infer/lock-traffic.ts";
 import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
 import type { Profile, Study } from "../infer/profile.ts";
+import { needsSharedKeys, SharedKeys } from "../infer/shared-keys.ts";
 import type { AppPlan } from "../plan.ts";
 import type { Database } from "../program/effect-lists.ts";
 import { type EffectWatch, type SeenEffect, watchEffects } from "../program/effects.ts";
@@ -33,6 +34,8 @@ const OTHER_TOPOLOGY_MS = 3_000;
 export interface Observation {
   effects: EffectWatch;
   periodicCommands: PeriodicCommands;
+  /** Only the baseline of a run without effects and answers has it. */
+  sharedKeys: SharedKeys | undefined;
   readLine(worker: number, line: string): void;
   /** From now on, effects count. Before that, workers do jobs that an earlier run left in a database. */
   startAdding(): void;
@@ -86,6 +89,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   const listeners = new Set<(request: Request) => void>();
   const idleKinds = new Set<string>();
   const periodicCommands = watchPeriodicCommands(plan, journal.now, incarnationOf);
+  const sharedKeys = !profile && needsSharedKeys(plan) ? new SharedKeys() : undefined;
   const foreign: (Request & { client: string })[] = [];
   /** The last blocking command of each client. */
   const blocking = new Map<string, readonly Command[]>();
@@ -120,6 +124,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   function noteAccepted(request: Pick<Request, "worker" | "commands">): void {
     const kind = kindOf(request);
     periodicCommands.note(request);
+    for (const { keys } of request.commands) sharedKeys?.note("worker", keys);
     if (!isAdding) idleKinds.add(kind);
     else if (!idleKinds.has(kind)) hasReceived = true;
     // If it is not known how a worker asks for work, any request may be that. A service shows by its answers that it works.
@@ -204,6 +209,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
         blocking.set(client, commands);
         noteAccepted({ worker, commands });
       } else if (worker === 0 && !onlyReads({ commands })) {
+        for (const { keys } of commands) sharedKeys?.note("producer", keys);
         if (foreign.length === MAX_FOREIGN_COMMANDS) foreign.pop();
         foreign.push({ client, atNs, worker, incarnation: 1, commands, texts: [] });
       }
@@ -221,6 +227,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   return {
     effects,
     periodicCommands,
+    sharedKeys,
     idleKinds,
     broken,
     readLine(worker, line) {
