@@ -6,7 +6,7 @@ import { jobsOf } from "../plan.ts";
 import { isEndless, type Testbed, waitUntil } from "../trial/testbed.ts";
 import type { Service } from "./service.ts";
 
-/** Faults may be injected, and last, for this long. */
+/** Faults may last for this long, and be injected for at least as long. */
 export const WINDOW_MS = 60_000;
 /** Work comes this often while a fault lasts. */
 const OFFER_EVERY_MS = 10_000;
@@ -31,7 +31,9 @@ export async function offerLoad(service: Service, bed: Testbed, stored: StoredWo
   const { traffic } = service.place.scene;
   if (loadName === "cold") await startCold(service, bed, stored);
   const startMs = clock.nowMs();
-  const leftMs = () => startMs + WINDOW_MS - clock.nowMs();
+  // Faults must also meet the last commands of a slow job.
+  const windowMs = Math.max(WINDOW_MS, 2 * service.paceMs);
+  const leftMs = () => startMs + windowMs - clock.nowMs();
   if (loadName === "burst") await load.add(BURST_FOR_EACH_WORKER * plan.workers, { isAtOnce: true });
   else await load.add(jobsOf(plan.work));
   await clock.sleep(isEndless(service) ? 2 * service.paceMs + 1_000 : 100);

@@ -38,6 +38,9 @@ const DATABASE_HOST = "holdfast-database";
 /** Statements that follow each other within this time are read as one change. */
 const CHANGE_MS = 5;
 
+const RESTARTED =
+  "A worker ended by itself with code 0, and was started again. Make sure that your supervisor does that too.";
+
 const commands = new Map<string, NodeCommand>();
 
 /** The user's program in a simulation, with all that gives it work and writes down what it does. */
@@ -167,6 +170,7 @@ export class Service {
   private startWorker(worker: number, command: readonly string[], role: string | undefined): Actor {
     const { recorder } = this;
     let lastLines: string[] = [];
+    let startedNs = recorder.now();
     const actor = this.spawn(command, worker, {
       name: role,
       onLine: (line) => {
@@ -177,10 +181,16 @@ export class Service {
     });
     actor.onStart = () => {
       lastLines = [];
+      startedNs = recorder.now();
       recorder.noteStart(worker, actor.starts);
     };
-    actor.onEnd = ({ code, signal, error }) =>
+    actor.onEnd = ({ code, signal, error }) => {
       recorder.noteEnd(worker, actor.starts, { code, signal, error, wasAsked: actor.wasSignalled, lastLines });
+      // A real run starts every worker again. One that ends without any work would start for ever in a virtual day.
+      if (code !== 0 || actor.wasSignalled || this.activity.workedNs() <= startedNs) return;
+      actor.restartSoon();
+      this.place.scene.remarks.warnings.restart = RESTARTED;
+    };
     return actor;
   }
 
@@ -264,7 +274,8 @@ export class Service {
     const actor = scene.switchboard.actors.at(-1)!;
     actor.onLine = (line) => {
       const known = this.recorder.events.length;
-      onLine(plainLine(line));
+      // As in a real run, a carriage return ends a line.
+      for (const part of line.split(/\r+(?=[^\r])/)) onLine(plainLine(part));
       return this.recorder.events.length > known;
     };
     return actor;

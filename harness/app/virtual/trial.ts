@@ -23,6 +23,7 @@ import { describeResidue, findResidue, type Leftover } from "./residue.ts";
 import { Service, START_WITHIN_MS } from "./service.ts";
 import { type Baseline, makeTestbed, openStoredWork, PATIENCE_MS } from "./testbed.ts";
 import { TickLoad } from "./tick-load.ts";
+import { watchUntakenJobs } from "./untaken-jobs.ts";
 import { concludeBaseline, concludeTrial, hasNewLoss, narrowPlan } from "./verdict.ts";
 
 /** A pool of pg closes a connection that has been idle for 10 s. What stays for longer is no work under way. */
@@ -32,6 +33,7 @@ const RESIDUE_STAYS_MS = 15_000;
 export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const service = new Service(sim, plan, place);
   const stored = openStoredWork(service);
+  const findUntaken = watchUntakenJobs(service, stored);
   await service.start();
   place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {
@@ -44,7 +46,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   const timetable = findTimetable(plan);
   service.ticker = timetable && new Ticker(timetable, service.recorder);
   const ticks = service.ticker && new TickLoad(service, service.ticker);
-  const baseline = await (ticks ? playFirstTick(service, ticks) : playBaseline(service, stored));
+  const baseline = await (ticks ? playFirstTick(service, ticks) : playBaseline(service, stored, findUntaken));
   // A clock that is wrong from the start makes the first tick a part of the trial.
   if (!(ticks && service.hasHadFaults) && concludeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
@@ -108,7 +110,11 @@ async function playFirstTick(service: Service, ticks: TickLoad): Promise<Baselin
 }
 
 /** Work without faults. It shows how fast the program works, and what its producer adds. */
-async function playBaseline(service: Service, stored: StoredWork): Promise<Baseline> {
+async function playBaseline(
+  service: Service,
+  stored: StoredWork,
+  findUntaken: () => Promise<string | undefined>,
+): Promise<Baseline> {
   const { plan, clock, recorder, load } = service;
   const startNs = recorder.now();
   const readUnits = () => readLedger(plan, recorder.events).units;
@@ -142,7 +148,10 @@ async function playBaseline(service: Service, stored: StoredWork): Promise<Basel
       service,
       `Without any fault, ${plan.effects ? "no job had an effect" : "no work was accepted"}.${advice}`,
     );
-  service.paceMs = measurePaceMs();
+  const acceptedMs = clock.nowMs();
+  const untaken = await findUntaken();
+  if (untaken) throw refuse(service, untaken);
+  service.paceMs = Math.max(measurePaceMs(), clock.nowMs() - acceptedMs);
   const names = learnJobNames(plan, recorder.events);
   const [later] = isEndless(service) ? [] : await stored.noteAllDone();
   if (later !== undefined)

@@ -121,9 +121,12 @@ export class Actor implements InjectedWorker {
     this.isStarting = false;
     this.ports.clear();
     // As under a supervisor: only a process that has finished its work stays down.
-    if (this.restarts && (how.code !== 0 || this.wasSignalled))
-      this.cancelRestart = this.stage.after(RESTART_MS, () => this.start());
+    if (how.code !== 0 || this.wasSignalled) this.restartSoon();
     this.events.ended(this, { process: this.name, atMs: this.stage.nowMs(), ...how }, error, isRejection);
+  }
+
+  restartSoon(): void {
+    if (this.restarts) this.cancelRestart = this.stage.after(RESTART_MS, () => this.start());
   }
 
   /** Does not wait for the rest of the delay before a restart. */

@@ -163,14 +163,14 @@ export class Scene {
     for (const listener of [...this.onListening]) listener();
   }
 
-  private crashed({ name, group }: Actor, exit: ProcessExit, error: unknown, isRejection = false): void {
+  private crashed({ name, group, wasSignalled }: Actor, exit: ProcessExit, error: unknown, isRejection = false): void {
     const hasHadFaults = this.injections > 0 || this.traffic.struck.length > 0;
     if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
     else if (hasHadFaults) {
       const place = findOwnPlace(readStack(error));
       this.firstCrash ??= { line: place && basename(place), error, isRejection };
       this.crashes.add(`${group} ${endOf(exit)}${place ? ` (${basename(place)})` : ""}`);
-    } else {
+    } else if (!wasSignalled) {
       const isTelling = ({ process, text }: OutputLine) => process === name && !/^\s*(at .*|\W*)$/.test(text);
       const lines = exit.error === undefined ? this.output.entries.filter(isTelling).slice(-LAST_LINES) : [];
       // An error is often printed with its fields, so its message is not the last line.

@@ -77,6 +77,8 @@ export class Traffic implements LinkWatcher {
   readonly uses = new Map<Link, Use>();
   readonly requests = new RequestLog();
   shape = 0;
+  /** Is called with the link of each request, also for those of the simulation itself. */
+  onRequest: ((link: Link) => void) | undefined;
   readonly record: LinkWatcher["record"];
   readonly closed: LinkWatcher["closed"];
   private readonly options: TrafficOptions;
@@ -106,6 +108,7 @@ export class Traffic implements LinkWatcher {
   }
 
   sending(link: Link, command: string, name?: string): CommandFault | undefined {
+    this.onRequest?.(link);
     const { actor } = link;
     if (!actor) return undefined;
     const { faults, timeline, isOpen, nowMs } = this.options;

@@ -3,7 +3,7 @@ import { relative } from "node:path";
 import { type AppPlan, listUnseenWork } from "../../../app/plan.ts";
 import { chooseFaults, ONLY_REAL } from "../../../app/virtual/faults.ts";
 import { notVirtual } from "../../../app/virtual/refusal.ts";
-import { shellCommand } from "../../../core/config/option.ts";
+import { flagName, shellCommand } from "../../../core/config/option.ts";
 import { impossible } from "../../../core/errors.ts";
 import { learnSecrets } from "../../../core/secrets.ts";
 import { pathOf } from "../../config/config-file.ts";
@@ -23,6 +23,17 @@ const refuseOnWarm = (what: string): Error =>
   impossible(
     `${what} does not work on warm processes, which have one private Redis and the faults ${WARM_FAULTS.join(", ")}. Leave it out.`,
   );
+
+const ONLY_FOR_REAL_RUNS = ["showOutput", "duration", "listen", "redisBin", "sentinelName"] as const;
+
+/** A command must keep working when `--virtual` is added. So the report names what has no effect, and nothing is refused. */
+function listIgnored({ values, origins }: AppOptions): string[] {
+  const flags = ONLY_FOR_REAL_RUNS.filter((key) => origins[key]?.kind === "flag").map((key) => `--${flagName(key)}`);
+  return [
+    ...(values.never.length > 0 ? ["Node's own warnings, which --never does not see in virtual time"] : []),
+    ...(flags.length > 0 ? [`${flags.join(", ")}, which virtual time ignores`] : []),
+  ];
+}
 
 /** Checks the options of `harness app` for a search: in virtual time, or on warm processes. Starts nothing. @throws UsageError */
 export async function makeVirtualAppRequest(
@@ -67,7 +78,7 @@ export async function makeVirtualAppRequest(
     config: { ...request.config, program: [...command] },
     replay: request.replay + program,
     simulation: findSimulation({ app: stored }, context.cwd),
-    leftOut: hasActions ? [] : [...listUnseenWork(plan), ...ONLY_REAL],
+    leftOut: hasActions ? [] : [...listUnseenWork(plan), ...ONLY_REAL, ...listIgnored(options)],
     ...(isWarm && {
       warm: {
         redisBin: pathOf(values.redisBin, origins.redisBin, context),
