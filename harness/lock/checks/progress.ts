@@ -3,13 +3,11 @@ import { groupBy } from "../../core/collections.ts";
 import { count, duration, withArticle } from "../../core/words.ts";
 import {
   brokenAssumptionsBetween,
-  coveredNs,
   doneNs,
   faultWindows,
   interruptedNs,
   intersects,
   type Span,
-  workerPauses,
 } from "../../history/fault-windows.ts";
 import {
   type Attempt,
@@ -20,13 +18,14 @@ import {
 } from "../../history/round-index.ts";
 import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
 import { sum } from "../../statistics/sums.ts";
-import { type Case, type Checker, commandOf, likely, type Note, proven, whyNoJob, worker } from "./checker.ts";
+import { type Case, type Checker, commandOf, type Note, proven, whyNoJob, worker } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
 import { countHandOvers, describeUnservedKeys, owesHandOver } from "./hand-overs.ts";
+import { hang } from "./hang.ts";
 import type { Hold } from "./holds.ts";
 import { wedgedWorkers } from "./idle-workers.ts";
 import { type LockRound, nameOf } from "./round.ts";
-import { goneNs, type TakenTime, takenTimesOf } from "./taken-times.ts";
+import { isOwn, type TakenTime, takenTimesOf } from "./taken-times.ts";
 import { askingDuring } from "./trace.ts";
 
 const LEFTOVERS = [
@@ -222,10 +221,6 @@ function findFreeSince(
   return freeSince;
 }
 
-/** A key that the worker wrote during a call, without a grant, does not excuse this call. */
-const isOwn = (time: TakenTime, { execution, invoke }: Omit<Attempt, "end">): boolean =>
-  (time.writer === execution.worker || time.execution === execution) && time.startNs >= invoke.atNs;
-
 /** A fault hit the attempt, or a wrapper such as `withLock` sent no command for the key: it may take another lock first. */
 function isExcused(round: LockRound, attempt: Attempt): boolean {
   const { index, capabilities, errorNs } = round;
@@ -329,63 +324,6 @@ function sharedKeys(round: LockRound): Case[] {
     ];
     return [{ ...found, executions: [execution], message, notes }];
   });
-}
-
-/** A lock that states no limit (`budgetMs`) may take a TTL and this many ms more. */
-const GRACE_MS = 5000;
-
-/** A call does not hang while another worker may have the key, or while a fault pauses the process. */
-function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
-  const budgetNs = (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS) * 1e6;
-  const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? goneNs(round, execution) };
-  if (!invoke || pending.endNs - pending.startNs <= budgetNs) return undefined;
-  const taken =
-    invoke.op === "acquire"
-      ? takenTimesOf(round)(execution.key ?? "")
-          .filter((time) => time.execution !== execution && !isOwn(time, { execution, invoke }))
-          .map((time) =>
-            time.isGuess ? { ...time, startNs: Math.max(time.startNs, time.endNs - 2 * round.ttlMs * 1e6) } : time,
-          )
-      : [];
-  const countedNs =
-    pending.endNs - pending.startNs - coveredNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
-  if (countedNs <= budgetNs) return undefined;
-  const fault = round.faultsDuring(pending, execution.worker).find(({ effects }) => effects.server ?? effects.link);
-  const before = round
-    .holdsNamed(execution.key ?? "")
-    .findLast((hold) => hold.startNs < pending.endNs && hold.execution !== execution);
-  const diagnosis = () => {
-    if (fault)
-      return likely(
-        `The lock waits without a time limit for a reply that ${fault.name} held back.`,
-        "Give each Redis command and the whole call a time limit, and return an error when it is over.",
-      );
-    if (invoke.op !== "acquire" || !before || before.endedBy === "release") return undefined;
-    return likely(
-      "The lock waits for a message that the key is free. A holder that dies sends none.",
-      "Try again after the TTL of the key, also without a message.",
-    );
-  };
-  const ending = end ? "returned only after" : "had not returned after";
-  return {
-    tag: `hang: ${invoke.op}`,
-    atNs: pending.endNs,
-    executions: [execution],
-    weight: countedNs,
-    diagnosis,
-    message: () =>
-      `The ${invoke.op} of ${worker(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its budget is ${duration(budgetNs)}.`,
-    notes: () => [
-      [fault?.injected, "a fault begins"],
-      [invoke, `the call of ${invoke.op}`],
-      end
-        ? [end, "only now does it return"]
-        : [
-            round.index.armRound.events.findLast(({ op }) => op !== "trace"),
-            "the last event of the round; the call has not returned",
-          ],
-    ],
-  };
 }
 
 /** A call that failed because it relied on a script that the server did not have any more. */

@@ -1,6 +1,7 @@
 import { oncePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, type Span } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
+import type { Attempt } from "../../history/round-index.ts";
 import { clockErrorNs, type Execution } from "../../history/round-index.ts";
 import { isCommand } from "../../history/trace-events.ts";
 import { type Hold, isGranted } from "./holds.ts";
@@ -107,3 +108,7 @@ function longestLeaseMs(round: LockRound): number {
     return ttlMs < LONG_LEASE_FACTOR * round.ttlMs ? Math.max(longestMs, ttlMs) : longestMs;
   }, round.ttlMs);
 }
+
+/** A key that the worker wrote during a call, without a grant, does not excuse this call. */
+export const isOwn = (time: TakenTime, { execution, invoke }: Omit<Attempt, "end">): boolean =>
+  (time.writer === execution.worker || time.execution === execution) && time.startNs >= invoke.atNs;

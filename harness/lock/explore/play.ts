@@ -50,8 +50,6 @@ function planIfPossible(schedule: Schedule, subject: Subject): LockPlan | undefi
   const names = schedule.faults.map(({ name }) => name);
   const ofRedis = names.filter((name) => name.startsWith("redis-"));
   if (ofRedis.length > 1 && ofRedis.includes("redis-failover")) return undefined;
-  // A client waits longer after each try to connect. After an outage and a further fault, a correct call would seem to hang.
-  if (names.includes("redis-kill") && (ofRedis.length > 1 || names.includes("reset"))) return undefined;
   try {
     return planOf(schedule, subject);
   } catch (error) {

@@ -40,12 +40,19 @@ test("a late grant is a limit, unless a test names it as its defect", async () =
   expect((await findingsOf(await loaded(`validity: ${grant.class}`))).some(({ inherent }) => !inherent)).toBe(true);
 });
 
+test.each(["reset", "redis-kill"])("a release that waits through a %s and a reset is a warning", async (name) => {
+  const outages = [fault(name, 100), fault("reset", 2_550)].map((one) => ({ ...one, forMs: 2_400 }));
+  const { outcome } = await (await loaded()).run({ ...scheduleOf(...outages), workers: 1 });
+  expect(outcome.findings.filter(({ inherent }) => !inherent)).toEqual([]);
+  expect(outcome.warnings.find(({ check }) => check === "hang").message).toContain("2 faults held it up");
+});
+
 test.each([
   [["redis-failover", "worker-stop"], true],
   [["redis-failover", "redis-pause"], false],
   [["redis-kill", "worker-stop"], true],
-  [["redis-kill", "redis-pause"], false],
-  [["redis-kill", "reset"], false],
+  [["redis-kill", "redis-pause"], true],
+  [["redis-kill", "reset"], true],
   [["redis-pause", "redis-oom", "reset"], true],
   [["no-such-fault"], false],
 ])("a schedule with %j is played: %s", async (names, isPlayed) => {

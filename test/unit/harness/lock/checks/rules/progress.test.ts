@@ -282,6 +282,32 @@ describe("a call that hangs", () => {
     [{ release: [200, 6_200] }, ""],
     [{ extend: [[200, 6_201]] }, "extend"],
   );
+  const reset = (fromMs, toMs = fromMs + 2_000, target = "client:2") => during("reset", target, fromMs, toMs);
+  const two = [reset(1_000), reset(4_000)];
+  const SUMMED = "warning: acquire";
+  rule(
+    "is a warning if the short faults of a search add up to its wait",
+    ([events, setting]) => said(events, { plan: { excusesLimits: true }, endMs: 130_000, ...setting }),
+    [[[waits(7_000), two]], SUMMED],
+    [[[waits(12_000), two]], SUMMED],
+    [[[waits(12_001), two]], "acquire"],
+    [[[waits(120_000), two]], "acquire"],
+    [[[waits(18_000), two, reset(9_000)]], SUMMED],
+    [[[waits(7_000), reset(1_000)]], "acquire"],
+    [[[waits(7_000), reset(1_000), reset(4_000, 6_000, "client:3")]], "acquire"],
+    [[[waits(7_000), reset(1_000), during("worker-clock", "worker:2", 4_000, 6_000)]], "acquire"],
+    [[[waits(9_000), reset(1_000, 7_001), reset(8_000)]], "acquire"],
+    [[[refused(8_000, 15_000), reset(1_000), reset(9_000)]], SUMMED],
+    [[[refused(70_000, 77_000), reset(1_000), reset(71_000)]], "acquire"],
+    [[[attempt(2, [1_000]), two], { endMs: 9_000 }], "acquire"],
+    [
+      [[attempt(2, [1_000]), two, during("worker-kill", "worker:2", 8_000), worker(8_000, "killed", { worker: 2 })]],
+      SUMMED,
+    ],
+    [[[waits(7_000), two], { lock: { budgetMs: 6_000 } }], "acquire"],
+    [[[waits(7_000), two], { plan: {} }], "acquire"],
+    [[[waits(7_000), two], { defect: "hang: acquire" }], "acquire"],
+  );
   const dead = hold(1, 100, undefined, { lost: 200 });
   rule(
     "is explained by a fault, or by a holder that never released",

@@ -1,0 +1,86 @@
+import { duration } from "../../core/words.ts";
+import { coveredNs, type FaultWindow, type Span, workerPauses } from "../../history/fault-windows.ts";
+import type { Execution, RecordedCall } from "../../history/round-index.ts";
+import { type Case, likely, worker } from "./checker.ts";
+import type { LockRound } from "./round.ts";
+import { goneNs, isOwn, takenTimesOf } from "./taken-times.ts";
+
+/** A lock that states no limit (`budgetMs`) may take a TTL and this many ms more. */
+const GRACE_MS = 5000;
+
+/** A call does not hang while another worker may have the key, or while a fault pauses the process. */
+export function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
+  const budgetNs = (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS) * 1e6;
+  const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? goneNs(round, execution) };
+  if (!invoke || pending.endNs - pending.startNs <= budgetNs) return undefined;
+  const taken =
+    invoke.op === "acquire"
+      ? takenTimesOf(round)(execution.key ?? "")
+          .filter((time) => time.execution !== execution && !isOwn(time, { execution, invoke }))
+          .map((time) =>
+            time.isGuess ? { ...time, startNs: Math.max(time.startNs, time.endNs - 2 * round.ttlMs * 1e6) } : time,
+          )
+      : [];
+  const countedNs =
+    pending.endNs - pending.startNs - coveredNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
+  if (countedNs <= budgetNs) return undefined;
+  const faults = round.faultsDuring(pending, execution.worker);
+  const fault = faults.find(holdsCommands);
+  const shortFaults = countShortFaults(round, execution, pending, budgetNs);
+  const isHarmless = (end !== undefined || faults.some(endsWorker)) && countedNs <= shortFaults * budgetNs;
+  const excuse = isHarmless ? ` ${shortFaults} faults held it up, and the search allows that time for each.` : "";
+  const before = round
+    .holdsNamed(execution.key ?? "")
+    .findLast((hold) => hold.startNs < pending.endNs && hold.execution !== execution);
+  const diagnosis = () => {
+    if (fault)
+      return likely(
+        `The lock waits without a time limit for a reply that ${fault.name} held back.`,
+        "Give each Redis command and the whole call a time limit, and return an error when it is over.",
+      );
+    if (invoke.op !== "acquire" || !before || before.endedBy === "release") return undefined;
+    return likely(
+      "The lock waits for a message that the key is free. A holder that dies sends none.",
+      "Try again after the TTL of the key, also without a message.",
+    );
+  };
+  const ending = end ? "returned only after" : "had not returned after";
+  return {
+    tag: `hang: ${invoke.op}`,
+    atNs: pending.endNs,
+    executions: [execution],
+    weight: countedNs,
+    isHarmless,
+    diagnosis,
+    message: () =>
+      `The ${invoke.op} of ${worker(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its budget is ${duration(budgetNs)}.${excuse}`,
+    notes: () => [
+      [fault?.injected, "a fault begins"],
+      [invoke, `the call of ${invoke.op}`],
+      end
+        ? [end, "only now does it return"]
+        : [
+            round.index.armRound.events.findLast(({ op }) => op !== "trace"),
+            "the last event of the round; the call has not returned",
+          ],
+    ],
+  };
+}
+
+const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? effects.link) !== undefined;
+
+/**
+ * How many short faults a search has put in the way of one call. Their waits add up, and how many meet depends on the seed. So each has a
+ * budget of its own. None counts if the user chose the faults, if the lock states a limit, or if one fault alone outlasts the budget.
+ */
+function countShortFaults(round: LockRound, execution: Execution, pending: Span, budgetNs: number): number {
+  if (!round.plan.excusesLimits || round.capabilities.budgetMs !== undefined) return 0;
+  // After an earlier fault, the client may still wait for its next try to connect.
+  const faults = round
+    .faultsDuring({ ...pending, startNs: pending.startNs - budgetNs }, execution.worker)
+    .filter(holdsCommands);
+  return faults.some((fault) => coveredNs(pending, [fault]) > budgetNs) ? 0 : new Set(faults.map(({ id }) => id)).size;
+}
+
+const endsWorker = ({ effects }: FaultWindow): boolean =>
+  effects.worker === "killed" || effects.worker === "told to end";
