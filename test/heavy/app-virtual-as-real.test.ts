@@ -1,4 +1,4 @@
-// Programs for which virtual time must give the answer of a real run.
+// These programs run only in virtual time. They test rules that it shares with real runs.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -24,7 +24,7 @@ const serve = (afterAnswer = "") => `createServer(async ({ url }, response) => {
 test.each([
   [70, 1],
   [250, 1],
-  // The run does not wait this long for a first effect, and says so.
+  // The run does not wait this long for a first effect.
   [600, 64],
 ])("an unsafe command %d s into a job ends with exit code %d", async (seconds, exitCode) => {
   const late = `setTimeout(async () => {
@@ -51,6 +51,24 @@ test("a worker that ends after each job is started again", async () => {
   const code = 'console.log("done", (await redis.blpop("jobs", 0))[1]); process.exit(0);';
   const { exitCode, result } = await runProgram(code, ...queue, ...effect, ...calm);
   expect([exitCode, result.warnings]).toEqual([0, [expect.stringContaining("ended by itself with code 0")]]);
+});
+
+test("a worker that ends with code 0 before any work stays down, and the others do the jobs", async () => {
+  const code = `const starts = await redis.incr("starts");
+    if (starts === 1) process.exit(0);
+    if (starts > 2) console.log("BAD");
+    for (;;) console.log("done", (await redis.blpop("jobs", 0))[1]);`;
+  const { exitCode, stdout, stderr } = await runProgram(
+    code,
+    ...queue,
+    ...effect,
+    ...calm,
+    "--workers",
+    "2",
+    "--never",
+    "BAD",
+  );
+  expect(exitCode, stdout + stderr).toBe(0);
 });
 
 test("an error after the run's own SIGTERM is no crash without faults", async () => {

@@ -113,6 +113,9 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
 /** A line without colour codes. */
 export const plainLine = (line: string): string => (line.includes("\u001b") ? stripVTControlCharacters(line) : line);
 
+/** A carriage return ends a line too, because progress bars write no line feed. */
+export const LINE_END = /\r*\n|\r(?=[^\r\n])/;
+
 /** A program may never end its line. So a line is split after this many characters. */
 const LONGEST_LINE = 1 << 20;
 
@@ -121,7 +124,7 @@ export function readLines(output: Readable, onLine: (line: string) => void): Pro
   const decoder = new StringDecoder("utf8");
   let rest = "";
   output.on("data", (chunk: Buffer) => {
-    const lines = (rest + decoder.write(chunk)).split(/\r*\n|\r(?=[^\r\n])/);
+    const lines = (rest + decoder.write(chunk)).split(LINE_END);
     rest = lines.pop() ?? "";
     for (const line of lines) onLine(line);
     if (rest.length < LONGEST_LINE) return;

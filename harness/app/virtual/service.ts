@@ -19,7 +19,7 @@ import { type EffectWatch, watchEffects } from "../program/effects.ts";
 import { makeEnvironment } from "../program/environment.ts";
 import { type Balancer, connectTo, startBalancer } from "../program/http.ts";
 import { createLoad, type Load } from "../program/load.ts";
-import { plainLine } from "../program/program.ts";
+import { LINE_END, plainLine } from "../program/program.ts";
 import { type CommandEnd, type Environment, keepLine, quotable } from "../program/shell.ts";
 import type { Ticker } from "../program/ticker.ts";
 import { Recorder } from "../record/recorder.ts";
@@ -274,8 +274,7 @@ export class Service {
     const actor = scene.switchboard.actors.at(-1)!;
     actor.onLine = (line) => {
       const known = this.recorder.events.length;
-      // As in a real run, a carriage return ends a line.
-      for (const part of line.split(/\r+(?=[^\r])/)) onLine(plainLine(part));
+      for (const part of line.split(LINE_END)) onLine(plainLine(part));
       return this.recorder.events.length > known;
     };
     return actor;

@@ -814,6 +814,15 @@ describe("further servers", () => {
     expect(lines).toEqual([values, "1 1"]);
   });
 
+  test("latency on a primary also delays what it sends to its replica", async () => {
+    const code = `const replica = new Redis("a.example");
+      const read = async () => console.log(String(await replica.get("a")));
+      setTimeout(() => redis.set("a", 1), 2_000); setTimeout(read, 2_100); setTimeout(read, 4_900);`;
+    const options = { redis: [{ address: "a.example", replicaOf: "localhost" }] };
+    const during = 'await sim.inject("latency(target=node:1, base=500ms, for=3s)")';
+    expect((await runProgram(code, { options, during })).lines).toEqual(["null", "1"]);
+  });
+
   test("a fault takes down only the server of its command", async () => {
     const code = `const other = new Redis("cache.example").on("error", () => {}); await other.ping();
       redis.get("a").then(() => console.log("first")); ${WAIT} await other.get("b"); console.log("second");`;
