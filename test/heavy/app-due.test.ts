@@ -1,3 +1,5 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { project } from "../deterministic/virtual-project.ts";
 
@@ -118,6 +120,27 @@ describe("late work", { timeout: 300_000 }, () => {
     const { violated, result } = await runQueue(HOUR_MS / 4, "worker-kill", "--recover-within", "1m");
     expect(violated).toEqual(["recovery"]);
     expect(result.counterexample.message).toContain("late, but not lost");
+  });
+
+  test("a missed run and a later repeat are not said to have lost nothing", async () => {
+    const { cwd, app } = project();
+    writeFileSync(
+      join(cwd, "repeats.mjs"),
+      `import { setTimeout as sleep } from "node:timers/promises"; import { Redis } from "ioredis";
+      const redis = new Redis(process.env.REDIS_URL);
+      for (;;) {
+        await sleep(600_000 - (Date.now() % 600_000));
+        const tick = Math.round(Date.now() / 600_000);
+        if (!(await redis.set(tick, "taken", "NX"))) continue;
+        if ((await redis.get(tick - 1)) === "taken") console.log("report sent", tick);
+        console.log("report sent", tick);
+        await redis.set(tick, "done");
+      }`,
+    );
+    const flags = ["--due", "10m", "--effect", "report sent", "--only-faults", "worker-kill"];
+    const limits = JSON.stringify((await app(...flags, "--", "node", "repeats.mjs")).result.limits);
+    expect(limits).toMatch(/A run counts as late.*it may have been lost/);
+    expect(limits).not.toContain("not lost");
   });
 
   test("a job that would come back after ten days fails", async () => {

@@ -7,6 +7,7 @@ import { assembleAppResult } from "../../app/result/assemble-result.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
+import { count } from "../../core/words.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
@@ -127,7 +128,7 @@ function showProgress({ progress }: CommandIo) {
     const elapsedMs = performance.now() - startedMs;
     progress.update({
       phase: `${phase.step.name}: ${phase.activity}`,
-      done: endsAtMs === undefined ? `${phase.effects()} effects` : undefined,
+      done: endsAtMs === undefined ? count(phase.effects(), "effect") : undefined,
       elapsedMs,
       totalMs: endsAtMs === undefined ? undefined : endsAtMs() - startedMs,
       violations,

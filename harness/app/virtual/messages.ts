@@ -25,7 +25,7 @@ const ONLY_COUNTED =
 const USED_UP =
   "The fault had to happen several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
 const MAY_BE_REPEAT =
-  "Unless a group in --effect captures the name of each run, that effect may also be the repeat of a later run.";
+  "Unless a group in --effect captures the name of each run, it may have been lost, and a later run done twice.";
 const WOKE_LATE =
   "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
 const SHOWN = 4;
@@ -60,8 +60,9 @@ function describeLateness({ units }: Harm): string {
   const lateNs = Math.max(
     ...units.map(({ effects, tick, offeredNs }) => effects[0]!.atNs - (tick?.dueNs ?? offeredNs)),
   );
-  const [what, since, guess] = units[0]!.tick ? ["run", "due", ` ${MAY_BE_REPEAT}`] : ["job", "accepted", ""];
-  return `A ${what} was late, but not lost: it had its effect ${duration(lateNs)} after it was ${since}.${guess}`;
+  return units[0]!.tick
+    ? `A run counts as late, because an effect came ${duration(lateNs)} after it was due. ${MAY_BE_REPEAT}`
+    : `A job was late, but not lost: it had its effect ${duration(lateNs)} after it was accepted.`;
 }
 
 /** The sentence of a harm that is a limit. Undefined: the report has none. */

@@ -258,7 +258,7 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
   if (count === 0) return [];
   const what = count === 1 ? "one counterexample" : `${count} counterexamples`;
   return [
-    `${name}: ${what} could be smaller: shrinking was cut short. The command of a failure runs its schedule again without a limit of time.`,
+    `${name}: ${what} could be smaller: shrinking was cut short. To shrink one fully, run the command that is shown with it.`,
   ];
 }
 

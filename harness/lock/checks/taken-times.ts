@@ -1,8 +1,7 @@
 import { oncePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, type Span } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import type { Attempt } from "../../history/round-index.ts";
-import { clockErrorNs, type Execution } from "../../history/round-index.ts";
+import { type Attempt, clockErrorNs, type Execution } from "../../history/round-index.ts";
 import { isCommand } from "../../history/trace-events.ts";
 import { type Hold, isGranted } from "./holds.ts";
 import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
