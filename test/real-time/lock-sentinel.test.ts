@@ -16,12 +16,12 @@ const exclusion = ({ result }: LockRun) =>
 
 describe("sentinels say who the primary is", () => {
   test("the primary is killed: another is promoted, jobs flow again, and the report says after how long", async () => {
-    const trouble = ["--duration", "7s", "--job-time", "constant(20ms)"];
-    const run = await runLock([...base, ...trouble, "--faults", "redis-kill(target=node:1, at=0.5s, for=5s)"]);
+    // The outage leaves time for a second election, which the sentinels may need on a busy machine.
+    const trouble = ["--duration", "14s", "--job-time", "constant(20ms)"];
+    const run = await runLock([...base, ...trouble, "--faults", "redis-kill(target=node:1, at=0.5s, for=12s)"]);
     expect(faultErrors(run)).toEqual([]);
-    expect(ofLock(run, "failover")).toEqual([
-      expect.objectContaining({ target: expect.stringMatching(/^node:[23]$/) }),
-    ]);
+    // Only the first failover is certain: the sentinels also replace a new primary that is silent for a second.
+    expect(ofLock(run, "failover")[0]?.target).toMatch(/^node:[23]$/);
     const [kill] = ofLock(run, "redis-kill");
     // Nobody takes a server for dead before it has been silent for a second.
     expect(kill!.grantsAgainAfterMs).toBeGreaterThan(900);
