@@ -3,7 +3,7 @@ import { coveredNs, type FaultWindow, type Span, workerPauses } from "../../hist
 import type { Execution, RecordedCall } from "../../history/round-index.ts";
 import { type Case, likely, worker } from "./checker.ts";
 import type { LockRound } from "./round.ts";
-import { goneNs, isOwn, takenTimesOf } from "./taken-times.ts";
+import { goneNs, isOwn, processEndNs, takenTimesOf } from "./taken-times.ts";
 
 /** A lock that states no limit (`budgetMs`) may take a TTL and this many ms more. */
 const GRACE_MS = 5000;
@@ -27,8 +27,11 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
   const faults = round.faultsDuring(pending, execution.worker);
   const fault = faults.find(holdsCommands);
   const shortFaults = countShortFaults(round, execution, pending, budgetNs);
-  const isHarmless = (end !== undefined || faults.some(endsWorker)) && countedNs <= shortFaults * budgetNs;
-  const excuse = isHarmless ? ` ${shortFaults} faults held it up, and the search allows that time for each.` : "";
+  const isCutShort = faults.some(endsWorker) && processEndNs(round, execution) !== undefined;
+  const isHarmless = (end !== undefined || isCutShort) && countedNs <= shortFaults * budgetNs;
+  const excuse = isHarmless
+    ? ` Holdfast injected ${shortFaults} Redis or network faults during the call or shortly before it, and allows one budget for each.`
+    : "";
   const before = round
     .holdsNamed(execution.key ?? "")
     .findLast((hold) => hold.startNs < pending.endNs && hold.execution !== execution);
@@ -70,7 +73,7 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
 const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? effects.link) !== undefined;
 
 /**
- * How many short faults a search has put in the way of one call. Their waits add up, and how many meet depends on the seed. So each has a
+ * How many short faults a search or a trial has put near one call. Their waits add up, and how many meet depends on the seed. So each has a
  * budget of its own. None counts if the user chose the faults, if the lock states a limit, or if one fault alone outlasts the budget.
  */
 function countShortFaults(round: LockRound, execution: Execution, pending: Span, budgetNs: number): number {

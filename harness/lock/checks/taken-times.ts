@@ -94,9 +94,12 @@ function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold,
   return { execution, startNs, endNs: Math.max(endNs, (mayRenew ? renewedNs : acquire.end.atNs) + leaseNs) + errorNs };
 }
 
+export const processEndNs = ({ index }: LockRound, { worker, incarnation }: Execution): number | undefined =>
+  index.incarnations.get(`${worker}.${incarnation}`)?.ended?.atNs;
+
 /** When the process of an execution ended, or else the round. */
-export const goneNs = ({ index }: LockRound, { worker, incarnation }: Execution): number =>
-  index.incarnations.get(`${worker}.${incarnation}`)?.ended?.atNs ?? endOfRoundNs(index);
+export const goneNs = (round: LockRound, execution: Execution): number =>
+  processEndNs(round, execution) ?? endOfRoundNs(round.index);
 
 /** A lock that names no TTL may keep its lease in any of its keys. */
 function longestLeaseMs(round: LockRound): number {

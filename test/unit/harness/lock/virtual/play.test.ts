@@ -44,7 +44,7 @@ test.each(["reset", "redis-kill"])("a release that waits through a %s and a rese
   const outages = [fault(name, 100), fault("reset", 2_550)].map((one) => ({ ...one, forMs: 2_400 }));
   const { outcome } = await (await loaded()).run({ ...scheduleOf(...outages), workers: 1 });
   expect(outcome.findings.filter(({ inherent }) => !inherent)).toEqual([]);
-  expect(outcome.warnings.find(({ check }) => check === "hang").message).toContain("2 faults held it up");
+  expect(outcome.warnings.find(({ check }) => check === "hang").message).toContain("2 Redis or network faults");
 });
 
 test.each([

@@ -284,6 +284,7 @@ describe("a call that hangs", () => {
   );
   const reset = (fromMs, toMs = fromMs + 2_000, target = "client:2") => during("reset", target, fromMs, toMs);
   const two = [reset(1_000), reset(4_000)];
+  const sigterm = during("worker-terminate", "worker:2", 8_000);
   const SUMMED = "warning: acquire";
   rule(
     "is a warning if the short faults of a search add up to its wait",
@@ -304,6 +305,8 @@ describe("a call that hangs", () => {
       [[attempt(2, [1_000]), two, during("worker-kill", "worker:2", 8_000), worker(8_000, "killed", { worker: 2 })]],
       SUMMED,
     ],
+    [[[attempt(2, [1_000]), two, sigterm, worker(8_500, "killed", { worker: 2 })]], SUMMED],
+    [[[attempt(2, [1_000]), two, sigterm], { endMs: 9_000 }], "acquire"],
     [[[waits(7_000), two], { lock: { budgetMs: 6_000 } }], "acquire"],
     [[[waits(7_000), two], { plan: {} }], "acquire"],
     [[[waits(7_000), two], { defect: "hang: acquire" }], "acquire"],
