@@ -79,9 +79,13 @@ export function openCommand(root: string, cwd: string) {
 /** Runs test files of a project with vitest. For each file: why each of its tests failed, or undefined if it passed. */
 export async function failuresOfTests(cwd: string, files: readonly string[]) {
   const vitest = join(thisPackage, "node_modules/vitest/vitest.mjs");
+  const config = fileURLToPath(new URL("linked-package.config.mjs", import.meta.url));
   const options = ["--maxWorkers", "1", "--no-isolate", "--reporter", "json", "--outputFile", "tests.json"];
   // The oldest emitted tests name no timeout, and vitest's 5 s must not decide them on a busy machine.
-  await execa("node", [vitest, "run", "--testTimeout", "120000", ...options, ...files], { cwd, reject: false });
+  await execa("node", [vitest, "run", "--config", config, "--testTimeout", "120000", ...options, ...files], {
+    cwd,
+    reject: false,
+  });
   const report: { testResults: { name: string; assertionResults: { failureMessages: string[] }[] }[] } = JSON.parse(
     readFileSync(join(cwd, "tests.json"), "utf8"),
   );
