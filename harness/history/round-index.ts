@@ -291,16 +291,19 @@ export const capabilitiesOf = oncePerObject(({ incarnations }: RoundIndex): Know
   };
 });
 
+type IncarnationId = Pick<Incarnation, "worker" | "incarnation">;
+
+export function findIncarnation(index: RoundIndex, { worker, incarnation }: IncarnationId): Incarnation | undefined {
+  return index.incarnations.get(`${worker}.${incarnation}`);
+}
+
 /**
  * How far the times that a process recorded may be from the truth, ns. It is 0 for workers on the orchestrator's machine. The
  * clocks of other machines are compared with it, and the comparison has a known error. Every check uses this error in favour
  * of the lock: no finding comes from a wrong clock.
  */
-export function clockErrorNs(
-  { incarnations }: RoundIndex,
-  { worker, incarnation }: { worker: number; incarnation: number },
-): number {
-  return incarnations.get(`${worker}.${incarnation}`)?.clockErrorNs ?? 0;
+export function clockErrorNs(index: RoundIndex, id: IncarnationId): number {
+  return findIncarnation(index, id)?.clockErrorNs ?? 0;
 }
 
 /** A worker reports the delay of its event loop about once a second. On a busy machine, this can take a little longer, ns. */

@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { oncePerObject } from "../../core/collections.ts";
-import { capabilitiesOf, clockErrorNs, type RoundIndex } from "../../history/round-index.ts";
+import { capabilitiesOf, clockErrorNs, findIncarnation, type RoundIndex } from "../../history/round-index.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
 import { plannedKill } from "./holds.ts";
 
@@ -71,6 +71,6 @@ export function redeliveryCause(index: RoundIndex, { steps }: ExecutionEffect): 
   // test.
   const gone = steps.acks.find(({ end }) => end?.phase === "fail" && end.outcome === "gone");
   if (gone && capabilitiesOf(index).decides) return gone.end;
-  const incarnation = index.incarnations.get(`${steps.worker}.${steps.incarnation}`);
+  const incarnation = findIncarnation(index, steps);
   return incarnation && plannedKill(index, incarnation)?.event;
 }

@@ -4,6 +4,7 @@ import { endOfRoundNs, faultWindows } from "../../history/fault-windows.ts";
 import {
   clockErrorNs,
   type Execution,
+  findIncarnation,
   type Incarnation,
   type RecordedCall,
   type RoundIndex,
@@ -70,7 +71,7 @@ function endOfHold(
   granted: HistoryEvent,
   nextGrantNs: number,
 ): Pick<Hold, "endNs" | "endedBy" | "endEvent"> {
-  const incarnation = index.incarnations.get(`${execution.worker}.${execution.incarnation}`);
+  const incarnation = findIncarnation(index, execution);
   const reported = reportedEnd(index, execution, granted, nextGrantNs);
   const kill = incarnation && plannedKill(index, incarnation);
   // The kill is stamped before its signal is sent. The worker may write events in between; the earlier time counts.

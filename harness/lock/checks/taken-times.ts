@@ -1,7 +1,7 @@
 import { oncePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, type Span } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type Attempt, clockErrorNs, type Execution } from "../../history/round-index.ts";
+import { type Attempt, clockErrorNs, type Execution, findIncarnation } from "../../history/round-index.ts";
 import { isCommand } from "../../history/trace-events.ts";
 import { type Hold, isGranted } from "./holds.ts";
 import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
@@ -94,8 +94,8 @@ function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold,
   return { execution, startNs, endNs: Math.max(endNs, (mayRenew ? renewedNs : acquire.end.atNs) + leaseNs) + errorNs };
 }
 
-export const processEndNs = ({ index }: LockRound, { worker, incarnation }: Execution): number | undefined =>
-  index.incarnations.get(`${worker}.${incarnation}`)?.ended?.atNs;
+export const processEndNs = ({ index }: LockRound, execution: Execution): number | undefined =>
+  findIncarnation(index, execution)?.ended?.atNs;
 
 /** When the process of an execution ended, or else the round. */
 export const goneNs = (round: LockRound, execution: Execution): number =>

@@ -1,7 +1,7 @@
 import { groupBy, oncePerObject } from "../../core/collections.ts";
 import { type Span, spansDuring } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import type { Execution, RoundIndex } from "../../history/round-index.ts";
+import { type Execution, findIncarnation, type RoundIndex } from "../../history/round-index.ts";
 import {
   type CommandEvent,
   containsWord,
@@ -28,7 +28,7 @@ export const askingDuring = oncePerObject((index: RoundIndex): ((span: Span) => 
   const calls = [...index.executions.values()].flatMap((execution) =>
     execution.acquires.flatMap(({ invoke, end }): Asking[] => {
       if (!invoke || execution.key === undefined) return [];
-      const gone = index.incarnations.get(`${execution.worker}.${execution.incarnation}`)?.ended;
+      const gone = findIncarnation(index, execution)?.ended;
       const endNs = (end ?? gone ?? index.armRound.events.at(-1)!).atNs;
       return [{ execution, name: execution.key, startNs: invoke.atNs, endNs }];
     }),
