@@ -25,7 +25,7 @@ const ONLY_COUNTED =
 const USED_UP =
   "The fault had to happen several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
 const MAY_BE_REPEAT =
-  "A lost run and a later double run can look the same, unless a group in --effect captures the name of each run.";
+  "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
 const WOKE_LATE =
   "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
 const SHOWN = 4;
