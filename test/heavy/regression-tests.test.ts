@@ -9,7 +9,12 @@ const node = (cwd, args, env = {}) =>
   execa(process.execPath, args, { cwd, reject: false, all: true, env: { NODE_PATH: undefined, ...env } });
 
 const RUNNERS = {
-  vitest: [resolve("node_modules/vitest/vitest.mjs"), "run"],
+  vitest: [
+    resolve("node_modules/vitest/vitest.mjs"),
+    "run",
+    "--config",
+    resolve("test/compatibility/linked-package.config.mjs"),
+  ],
   jest: [resolve("node_modules/jest/bin/jest.js"), "--no-cache", "--no-watchman", "--cacheDirectory=jest-cache"],
   "node:test": ["--test"],
 };
