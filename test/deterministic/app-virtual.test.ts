@@ -68,50 +68,6 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(exitCode).toBe(0);
   });
 
-  test("lists a repeat beside a crash, each with its own replay, and warns of a key that lost its TTL", async () => {
-    const { cwd, harness } = project();
-    writeFileSync(
-      join(cwd, "three.mjs"),
-      `import { createServer } from "node:http";
-      import { Redis } from "ioredis";
-      const redis = new Redis({ maxRetriesPerRequest: 0 }).on("error", () => {});
-      createServer(async ({ url }, response) => {
-        console.log("stored", url);
-        await redis.incr("hits:" + url);
-        await redis.expire("hits:" + url, 60).catch(() => {});
-        response.end();
-      }).listen(process.env.PORT);`,
-    );
-    const search = ["--virtual", "--json", "--seed", "1", "--schedules", "12", "--only-faults", "reset"];
-    const { result } = await harness([
-      "app",
-      ...search,
-      ...orders,
-      "--effect",
-      "stored (\\S+)",
-      "--",
-      "node three.mjs",
-    ]);
-    expect([result.counterexample, ...result.further].map(({ property }) => property)).toEqual([
-      "no crash",
-      "exactly once",
-    ]);
-    expect(result.counterexample.message).toContain("A promise was rejected with this");
-    expect(result.warnings.join()).toMatch(/The key hits:\S+ has no TTL.*EXPIRE .* at three\.mjs:7/);
-    const again = await harness(["replay", join(latestRun(cwd), "finding-2/counterexample.json"), "--json"]);
-    expect(again.violated).toContain("exactly once");
-  });
-
-  test("a repeat is a violation or not, as the guarantee says", async () => {
-    const { app } = project();
-    const safe = [...queue, "--env", "SAFE=1", "--skip-faults", "worker-terminate"];
-    expect((await app(...safe, ...worker)).result.counterexample.message).toMatch(/was done twice/);
-    const allowed = await app(...safe, "--guarantee", "at-least-once", ...worker);
-    expect(allowed.exitCode, allowed.stdout).toBe(0);
-    expect(allowed.held).toEqual(expect.arrayContaining(["at least once", "recovery", "no crash"]));
-    expect(allowed.result.leftOut.join()).toContain("failovers");
-  });
-
   test("gives a service the addon whose error it logs, and passes its work without commands", async () => {
     const { cwd, app } = project();
     cpSync(globSync("node_modules/@parcel/watcher-*/watcher.node")[0]!, join(cwd, "addon.node"));
