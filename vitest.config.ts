@@ -23,7 +23,7 @@ const longest = [
   "real-time/warm-processes",
   "real-time/app",
   "real-time/lock",
-  "deterministic/documentation",
+  "heavy/documentation",
   "compatibility/simulations",
   "compatibility/stored",
   "compatibility/services",

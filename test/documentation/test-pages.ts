@@ -1,0 +1,34 @@
+import { readFileSync } from "node:fs";
+import { describe, test, vi } from "vitest";
+import { missingFrom, readPage } from "./page.ts";
+import { readersFolder, removeFolder, runPage } from "./run-page.ts";
+
+/** The commands of these pages run before each change. Those of the other pages take many minutes, so test/heavy runs them. */
+export const FIRST_PAGES = ["README.md", "docs/tutorial.md"];
+
+/** `npm run soak:docs` runs every command as it is written; otherwise the long ones are shortened as the pages say. */
+const full = process.env.HOLDFAST_DOCS_FULL === "1";
+
+export function testPages(paths: readonly string[]): void {
+  // Most commands start servers and workers: on two cores, more pages at once only starve each other.
+  vi.setConfig({ maxConcurrency: 2 });
+
+  describe.concurrent("the commands of the documentation work as pasted", () => {
+    test.for(paths)("%s", { timeout: full ? 3_600_000 : 600_000 }, async (path, { expect, onTestFinished }) => {
+      const page = readPage(readFileSync(path, "utf8"));
+      const folder = readersFolder();
+      onTestFinished(() => removeFolder(folder));
+      const outcomes = await runPage(page, folder, { full });
+      const expected = page.commands.filter(({ directives }) => directives.skip === undefined);
+      outcomes.forEach(({ command, exitCode, output }, index) => {
+        const { exit: usual, soakExit } = expected[index]!.directives;
+        const exit = full ? (soakExit ?? usual) : usual;
+        expect.soft(exitCode, `${path}: ${command}\nended with ${exitCode}:\n${output}`).toBe(exit);
+        // A sample shows the usual verdict, and the full form of a command may have another.
+        const { sample } = expected[index]!;
+        if (sample === undefined || exitCode !== usual) return;
+        expect.soft(missingFrom(output, sample), `${path}: the sample output of ${command}\n${output}`).toEqual([]);
+      });
+    });
+  });
+}
