@@ -9,7 +9,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
@@ -21,6 +21,7 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
           cache: npm
+          cache-dependency-path: "**/package-lock.json"
       - run: .ci/run
   # The tests on real servers and clocks, and the heavy searches, which .ci/run leaves out.
   real-time:
@@ -36,7 +37,9 @@ jobs:
         with:
           node-version: 24
           cache: npm
+          cache-dependency-path: "**/package-lock.json"
       - run: npm ci
+      - run: npm run install:tools
       # The tests of the private network need user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: npm run test:real-time -- --shard ${{ matrix.shard }}/${{ strategy.job-total }}

@@ -15,6 +15,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { findTool } from "../tools/find-tool.ts";
 
 /** The package as npm would publish it, installed into an empty folder, as a user finds it. */
 let folder: string;
@@ -93,15 +94,15 @@ describe("what is packed", () => {
   });
 
   test("has types and entries that are right for ES modules and CommonJS", async () => {
-    const publint = await execa("npx", ["--no-install", "publint", "run", tarball, "--strict"], { reject: false });
+    const publint = await execa(findTool(".bin/publint"), ["run", tarball, "--strict"], { reject: false });
     expect(publint.stdout).toContain("All good!");
     // Vitest is for ES modules only, and so is its helper.
-    const attw = ["--no-install", "attw", tarball, "--format", "ascii", "--no-color"];
+    const attw = [tarball, "--format", "ascii", "--no-color"];
     for (const [profile, ...entries] of [
       ["strict", "--exclude-entrypoints", "./vitest"],
       ["esm-only", "--entrypoints", "./vitest"],
     ] as const) {
-      const found = await execa("npx", [...attw, "--profile", profile, ...entries], { reject: false });
+      const found = await execa(findTool(".bin/attw"), [...attw, "--profile", profile, ...entries], { reject: false });
       expect(found.stdout).toMatch(/from ESM\)?: 🟢/);
       expect(found.exitCode, found.stdout).toBe(0);
     }

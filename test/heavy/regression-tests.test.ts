@@ -4,6 +4,7 @@ import { execa } from "execa";
 import { expect, test } from "vitest";
 import { bin, latestRun } from "../e2e/run-harness.ts";
 import { counter, project } from "../e2e/simulations/project.ts";
+import { findTool } from "../tools/find-tool.ts";
 
 const node = (cwd, args, env = {}) =>
   execa(process.execPath, args, { cwd, reject: false, all: true, env: { NODE_PATH: undefined, ...env } });
@@ -15,7 +16,7 @@ const RUNNERS = {
     "--config",
     resolve("test/compatibility/linked-package.config.mjs"),
   ],
-  jest: [resolve("node_modules/jest/bin/jest.js"), "--no-cache", "--no-watchman", "--cacheDirectory=jest-cache"],
+  jest: [findTool("jest/bin/jest.js"), "--no-cache", "--no-watchman", "--cacheDirectory=jest-cache"],
   "node:test": ["--test"],
 };
 

@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { Stryker } from "@stryker-mutator/core";
 import { z } from "zod";
+import { Stryker, vitestRunner } from "../tools/stryker.ts";
 import { type Area, areas } from "./areas.ts";
 import { identify, NOT_DRAWN } from "./only-sample.mjs";
 import { drawSample, emptiesSentence, listFiles, listMutants, type Mutant } from "./sample.ts";
@@ -54,7 +54,7 @@ async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: numb
       ({ fileName, location: { start, end } }) =>
         `${relative(".", fileName)}:${start.line + 1}:${start.column}-${end.line + 1}:${end.column}`,
     ),
-    plugins: ["@stryker-mutator/vitest-runner", resolve("test/mutants/only-sample.mjs")],
+    plugins: [vitestRunner, resolve("test/mutants/only-sample.mjs")],
     checkers: ["only-sample"],
     sample: mutants.map(identify),
     testRunner: "vitest",

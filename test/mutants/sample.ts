@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { Instrumenter } from "@stryker-mutator/instrumenter";
+import { Instrumenter } from "../tools/stryker.ts";
 
 /** Lines and columns count from 0. */
 interface Position {

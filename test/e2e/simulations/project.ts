@@ -4,6 +4,9 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { onTestFinished } from "vitest";
+import { findTool } from "../../tools/find-tool.ts";
+
+const findPackage = (name) => (name === "jest" ? findTool(name) : resolve("node_modules", name));
 
 /** A project of a user with these files, and with Holdfast and the Redis clients installed. */
 export function project(files, packages = []) {
@@ -12,7 +15,7 @@ export function project(files, packages = []) {
   mkdirSync(join(folder, "node_modules"));
   symlinkSync(resolve("."), join(folder, "node_modules/holdfast"));
   for (const name of ["ioredis", "redis", ...packages])
-    symlinkSync(resolve("node_modules", name), join(folder, "node_modules", name));
+    symlinkSync(findPackage(name), join(folder, "node_modules", name));
   for (const [path, text] of Object.entries(files)) {
     mkdirSync(dirname(join(folder, path)), { recursive: true });
     writeFileSync(join(folder, path), text);
