@@ -29,9 +29,12 @@ const manifestSchema = z
 
 const readManifest = (folder: string) => manifestSchema.parse(peekJson(join(folder, "package.json")));
 
+/** Node has no Corepack from version 25 on. */
+const COREPACK = "(command -v corepack || npm install --global corepack) && corepack enable";
+
 const MANAGERS = [
-  { name: "pnpm", lockFiles: ["pnpm-lock.yaml"], install: "corepack enable && pnpm install --frozen-lockfile" },
-  { name: "yarn", lockFiles: ["yarn.lock"], install: "corepack enable && yarn install --frozen-lockfile" },
+  { name: "pnpm", lockFiles: ["pnpm-lock.yaml"], install: `${COREPACK} && pnpm install --frozen-lockfile` },
+  { name: "yarn", lockFiles: ["yarn.lock"], install: `${COREPACK} && yarn install --frozen-lockfile` },
   {
     name: "bun",
     lockFiles: ["bun.lock", "bun.lockb"],

@@ -1,5 +1,6 @@
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { execa } from "execa";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { readProject } from "../../../../harness/cli/init/project.ts";
@@ -23,6 +24,23 @@ test.each([
   [{ "package.json": [], ".node-version": 22 }, { node: { "node-version-file": ".node-version" } }],
 ])("a project with %j", (files, expected) => {
   expect(projectWith(files)).toMatchObject(expected);
+});
+
+test.each([
+  ["pnpm-lock.yaml", "pnpm"],
+  ["yarn.lock", "yarn"],
+])("with %s, the workflow installs Corepack only where Node lacks it", async (lockFile, manager) => {
+  const bin = join(folderForTest(), "bin");
+  mkdirSync(bin);
+  const says = '#!/bin/sh\necho "ran $(/usr/bin/basename "$0") $1"\n';
+  writeFileSync(join(bin, manager), says, { mode: 0o755 });
+  writeFileSync(join(bin, "npm"), `${says}/bin/cp "$PATH/${manager}" "$PATH/$3"`, { mode: 0o755 });
+  const { command } = projectWith({ [lockFile]: 1 }).install;
+  const install = async () =>
+    (await execa("/bin/sh", ["-ec", command], { env: { PATH: bin } })).stdout.match(/^ran .*/gm);
+  const withCorepack = ["ran corepack enable", `ran ${manager} install`];
+  expect(await install()).toEqual(["ran npm install", ...withCorepack]);
+  expect(await install()).toEqual(withCorepack);
 });
 
 test("each variable of a command gets a secret that GitHub accepts", () => {
