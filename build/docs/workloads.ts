@@ -114,7 +114,7 @@ export function queuesPage(): string {
   ]);
 }
 
-export function scenariosPage(): string {
+export function matrixCasesPage(): string {
   return page(
     "Matrix cases",
     "Names for `--scenario` of `harness matrix`. Without this option, all cases run. If something that the case needs did not " +
