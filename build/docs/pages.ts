@@ -1,6 +1,7 @@
 import { commandsPage } from "./commands.ts";
 import { faultsPage } from "./faults.ts";
 import { checksPage, oraclesPage } from "./judges.ts";
+import { modesPage } from "./modes.ts";
 import { simulatedRedisPage } from "./simulated-redis.ts";
 import { crdtsPage, locksPage, matrixCasesPage, queuesPage } from "./workloads.ts";
 
@@ -8,6 +9,7 @@ import { crdtsPage, locksPage, matrixCasesPage, queuesPage } from "./workloads.t
 export async function referencePages(): Promise<Readonly<Record<string, string>>> {
   return {
     "docs/reference/commands.md": await commandsPage(),
+    "docs/reference/modes.md": modesPage(),
     "docs/reference/locks.md": locksPage(),
     "docs/reference/matrix-cases.md": matrixCasesPage(),
     "docs/reference/faults.md": faultsPage(),

@@ -17,7 +17,7 @@ export const appOptions = {
     group: program,
     type: whole({ max: 64 }),
     default: "3",
-    summary: "How many processes of the command after -- run. With --virtual: 2",
+    summary: "How many processes of the command after -- run",
   }),
   role: listOption({
     group: program,
@@ -38,7 +38,7 @@ export const appOptions = {
     split: false,
     examples: ["QUEUE_REDIS={url}"],
     summary:
-      "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {nodes}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data",
+      "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {nodes}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data. {effects} needs --effect-http",
   }),
   postgres: option({
     group: program,
@@ -50,7 +50,6 @@ export const appOptions = {
   network: option({
     group: program,
     type: oneOf("host", "private"),
-    whenAbsent: "private for --tests, and for --scenario without --virtual. Otherwise host",
     summary:
       "private: the run has a network of its own, in which localhost:5432 and localhost:6379 are its private servers. Needs Linux",
   }),
@@ -72,7 +71,7 @@ export const appOptions = {
     group: program,
     type: duration(),
     whenAbsent: "2 s, and 300 ms with --tests",
-    summary: "For --scenario and --tests on real processes: how long the work of a request may go on after its answer",
+    summary: "How long the work of a request may go on after its answer",
   }),
   showOutput: flag({
     group: program,
@@ -96,8 +95,7 @@ export const appOptions = {
     group: effects,
     type: text("COMMAND"),
     examples: ["psql -Atc 'SELECT order_id FROM payouts'"],
-    summary:
-      "Command that prints one line for each effect so far. The run calls it again and again. Not with --virtual",
+    summary: "Command that prints one line for each effect so far. The run calls it again and again",
   }),
   effectSql: option({
     group: effects,
@@ -208,7 +206,7 @@ export const appOptions = {
     type: whole({ max: 100_000 }),
     default: "100",
     summary:
-      "How many jobs --bullmq, --request, or --start with {id} adds with --faults, or with --virtual, where the default is 4. The default faults of a real run add as many as they need",
+      "How many jobs --bullmq, --request, or --start with {id} adds with --faults or --virtual. The default faults of a real run add as many as they need",
   }),
   rate: option({ group: work, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
 

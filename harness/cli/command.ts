@@ -22,6 +22,8 @@ export interface Command<Table extends OptionTable = OptionTable> {
   name: string;
   /** What a user must know before starting it: one sentence. */
   note?: string;
+  /** The kinds of run that the command has, each with a name and what it does. */
+  modes?: readonly (readonly [name: string, text: string])[];
   positionals?: readonly Positional[];
   /** A command with the option `config` reads the configuration file. */
   options: Table;

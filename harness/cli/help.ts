@@ -47,6 +47,7 @@ export function formatHelp(command: Command, summary: string, width: number, isF
   const { name, positionals = [], examples, note, options } = command;
   const firstOptions = isFull ? undefined : command.firstOptions;
   const sections = [
+    { title: "Modes", rows: (command.modes ?? []).map(([mode, text]): Row => [mode, text]) },
     { title: "Arguments", rows: positionals.map(positionalRow) },
     ...(firstOptions
       ? [{ title: "Options of a first run", rows: firstOptions.map((key) => optionRow(key, options[key]!)) }]

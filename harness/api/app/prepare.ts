@@ -1,40 +1,75 @@
-import { impossible } from "../../core/errors.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
-import { recordInNetwork } from "../private-network/record.ts";
+import { type NetworkNeeds, recordInNetwork } from "../private-network/record.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
-import { type AppOptions, asksForWarmProcesses, makeAppRequest } from "./request.ts";
+import type { SimulationRequest } from "../simulation/request.ts";
+import { checkApp } from "./check.ts";
+import { listIgnoredFlags } from "./describe-modes.ts";
+import type { Mode } from "./modes.ts";
+import { type AppOptions, type CheckedApp, makeAppRequest } from "./request.ts";
 
 export interface PreparedApp extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
 }
 
-/** Checks the options of `harness app`, with or without `--virtual`. Starts nothing. @throws UsageError */
+/** The searches are loaded only for a run that needs them. */
+const RUNNERS: Record<Mode["runner"], (app: CheckedApp) => Promise<PreparedApp>> = {
+  async trials(app) {
+    const request = await makeAppRequest(app);
+    return {
+      request,
+      planText: () => formatPlan(app, { faults: request.given?.faults }),
+      record: (io) => recordInNetwork("app", request, io, { ...readNeeds(app), redis: request }),
+    };
+  },
+  async virtualSearch(app) {
+    const { makeVirtualAppRequest } = await import("./virtual/request.ts");
+    return prepareSearch(app, await makeVirtualAppRequest(app));
+  },
+  async warmSearch(app) {
+    const { makeWarmAppRequest } = await import("./warm-request.ts");
+    return prepareSearch(app, await makeWarmAppRequest(app));
+  },
+};
+
+/** Checks the options of `harness app`, and gives them to the runner of their mode. Starts nothing. @throws UsageError */
 export async function prepareApp(
   options: AppOptions,
   command: readonly string[],
   context: RequestContext,
 ): Promise<PreparedApp> {
-  const { network, postgres, redis } = options.values;
-  const isWarm = asksForWarmProcesses(options);
-  const needs = { isPrivate: isWarm ? network !== "host" : network === "private", hasPostgres: postgres !== undefined };
-  if (network === "private" && redis)
-    throw impossible("A run with --network private cannot reach the server of --redis. Leave one of them out.");
-  if (options.values.virtual || isWarm) {
-    const request = await (await import("./virtual/request.ts")).makeVirtualAppRequest(options, command, context);
-    return {
-      request,
-      planText: () => serializePlan(request.plan),
-      record: (io) => recordInNetwork("simulation", request, io, { ...needs, redis: request.warm }),
-    };
-  }
-  const request = await makeAppRequest(options, command, context);
-  return {
-    request,
-    planText: () => serializePlan({ ...request.plan, faults: request.given?.faults }),
-    record: (io) => recordInNetwork("app", request, io, { ...needs, redis: request }),
-  };
+  const app = await checkApp(options, command, context);
+  return await RUNNERS[app.mode.runner](app);
+}
+
+const prepareSearch = (app: CheckedApp, request: SimulationRequest): PreparedApp => ({
+  request,
+  planText: () => formatPlan(app),
+  record: (io) => recordInNetwork("simulation", request, io, { ...readNeeds(app), redis: request.warm }),
+});
+
+const readNeeds = ({ options: { values } }: CheckedApp): NetworkNeeds => ({
+  isPrivate: values.network === "private",
+  hasPostgres: values.postgres !== undefined,
+});
+
+/** The text of `--dry-run`: the plan, and what its mode adds to it. */
+function formatPlan({ mode, options, plan }: CheckedApp, ofRunner: object = {}): string {
+  const { schema, kind, ...rest } = plan;
+  const { network, faults, onlyFaults, skipFaults } = options.values;
+  const isWanted = (name: Mode["faults"][number]) =>
+    faults.length === 0 && !skipFaults.includes(name) && (onlyFaults.length === 0 || onlyFaults.includes(name));
+  return serializePlan({
+    schema,
+    kind,
+    mode: mode.name,
+    network,
+    possibleFaults: mode.faults.filter(isWanted),
+    ignoredFlags: listIgnoredFlags(mode, options.origins),
+    ...rest,
+    ...ofRunner,
+  });
 }

@@ -1,20 +1,19 @@
 import { z } from "zod";
 import { GUESS_NAMES } from "../../app/infer/guess.ts";
-import type { appOptions } from "../../app/options.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
 import { parseTimetable } from "../../app/program/timetable.ts";
-import type { OptionValues } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
-
-type AppValues = OptionValues<typeof appOptions>;
+import { type AppValues, listAddable } from "./contradictions.ts";
+import type { Mode } from "./modes.ts";
 
 /**
+ * Reads each value. `refuseContradictions` checks whether they make sense together.
  * @param command the program and its arguments
  * @throws UsageError
  */
-export function readPlan(values: AppValues, command: readonly string[]): AppPlan {
+export function readPlan(values: AppValues, command: readonly string[], mode: Mode): AppPlan {
   const roles = readRoles(values, command);
-  const plan: AppPlan = {
+  return {
     schema: "harness.plan/1",
     kind: "app",
     seed: values.seed ?? 0,
@@ -23,7 +22,7 @@ export function readPlan(values: AppValues, command: readonly string[]): AppPlan
     roles,
     env: Object.fromEntries(values.env.map(readVariable)),
     work: readWork(values),
-    effects: readEffects(values),
+    effects: readEffects(values, mode),
     guarantee: values.guarantee,
     check: values.check,
     never: values.never.map((pattern) => readPattern("never", pattern).source),
@@ -36,68 +35,6 @@ export function readPlan(values: AppValues, command: readonly string[]): AppPlan
     startWithinMs: values.startWithin,
     assume: values.assume.length > 0 ? Object.fromEntries(values.assume.map(readStatement)) : undefined,
   };
-  refuseContradictions(values, plan);
-  return plan;
-}
-
-function refuseContradictions(values: AppValues, { effects, check, never = [], http, command }: AppPlan): void {
-  const { scenario = values.tests, start, bullmq, request, answerWithin } = values;
-  const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
-    [
-      scenario &&
-        (effects ||
-          never.length > 0 ||
-          [check, start, bullmq, request, answerWithin].some((value) => value !== undefined)),
-      "A scenario, like --tests, brings its own requests and properties. Leave out --request, --start, --bullmq, --effect, --check, --never and --answer-within.",
-    ],
-    [
-      values.due !== undefined && !effects,
-      "--due counts the effects of each tick. Add --effect, --effect-file, --effect-sql, --effect-command or --effect-http.",
-    ],
-    [
-      values.redis && values.topology !== "single",
-      "--topology starts servers, and --redis uses yours. Leave one of them out.",
-    ],
-    [
-      values.faults.length > 0 && values.skipFaults.length > 0,
-      "--skip-faults leaves out default faults, and --faults replaces them. Leave one of them out.",
-    ],
-    [
-      values.onlyFaults.length > 0 && values.faults.length + values.skipFaults.length > 0,
-      "--only-faults chooses among the default faults. Leave it out, or leave out --faults and --skip-faults.",
-    ],
-    [
-      values.answerWithin !== undefined && !http,
-      "--answer-within measures the requests to APP_URL. Add --request, or --http with --start.",
-    ],
-    [
-      values.header.length > 0 && values.request === undefined,
-      "--header belongs to --request. Add this, or leave the header out.",
-    ],
-    [
-      values.jobOptions !== undefined && values.bullmq === undefined,
-      "--job-options belongs to --bullmq. Add this, or leave the options out.",
-    ],
-    [
-      values.http && values.request === undefined && values.start === undefined,
-      "--http needs requests: add --request 'GET /', or --start with a command that sends them to $APP_URL.",
-    ],
-    [
-      !effects && !scenario && values.guarantee !== "exactly-once",
-      "--guarantee counts the effects of jobs. Add --effect, --effect-file, --effect-sql, --effect-command or --effect-http.",
-    ],
-  ];
-  for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
-  if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
-  const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
-  throw new UsageError(
-    misplaced
-      ? `${misplaced} stands after \`--\`, where the command of your program is. Put it before.`
-      : "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'. " +
-          "If a file, a database or an HTTP request shows it, use --effect-file, --effect-sql, --effect-command or --effect-http. " +
-          "Or say what else must hold, with --check, --never or --request.",
-    { code: "NO_EFFECT" },
-  );
 }
 
 const MAX_WORKERS = 64;
@@ -211,14 +148,8 @@ function readHeader(written: string): [string, string] {
   return [name, value];
 }
 
-function readEffects({
-  due,
-  effect,
-  effectHttp,
-  effectCommand,
-  effectFile,
-  effectSql,
-}: AppValues): EffectSource | undefined {
+function readEffects(values: AppValues, mode: Mode): EffectSource | undefined {
+  const { due, effect, effectHttp, effectCommand, effectFile, effectSql } = values;
   const sources = { file: effectFile, command: effectCommand, sql: effectSql, http: effectHttp };
   const [one, other] = Object.entries(sources).flatMap(([name, value]) =>
     value === undefined ? [] : `--effect-${name}`,
@@ -234,12 +165,11 @@ function readEffects({
   // With an empty alternative, the pattern matches the empty text. The match has one entry for each group, plus one.
   const lacksName =
     effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1;
-  if (lacksName && due === undefined)
-    throw badValue(
-      "effect",
-      pattern,
-      "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'. A scheduled job needs no name if you give --due",
-    );
+  if (lacksName && due === undefined) {
+    const advice = "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'";
+    const mayBeDue = listAddable(["due"], values, mode).length > 0;
+    throw badValue("effect", pattern, mayBeDue ? `${advice}. A scheduled job needs no name if you give --due` : advice);
+  }
   if (effectSql !== undefined) return { in: "sql", query: effectSql, pattern };
   if (effectCommand !== undefined) return { in: "command", command: effectCommand, pattern };
   if (effectFile !== undefined) return { in: "file", path: effectFile, pattern };

@@ -12,8 +12,11 @@ export type GivenToApp = NonNullable<AppPlan["given"]>;
 /** Of the newest run of `harness app`, real or virtual. Undefined: there is none. */
 export function findLatestApp(cwd: string): GivenToApp | undefined {
   const path = findLatestAppPlan(cwd);
-  return path === undefined ? undefined : readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)).given;
+  return path === undefined ? undefined : readAppPlan(path).given;
 }
+
+export const readAppPlan = (path: string): AppPlan =>
+  readStoredPlan(path, "app", (value) => appPlanSchema.parse(value));
 
 export function findLatestAppPlan(cwd: string): string | undefined {
   const out = resolve(cwd, commonOptions.out.read(undefined));

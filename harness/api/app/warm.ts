@@ -14,7 +14,7 @@ import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { keepOutput } from "./output.ts";
 import { openSurroundings } from "./surroundings.ts";
-import { readVirtualPlan } from "./virtual/read-options.ts";
+import { readService } from "./virtual/read-options.ts";
 
 /** The options of a run on warm processes that no counterexample stores. */
 export interface WarmRequest {
@@ -54,7 +54,7 @@ async function withRunner<Result>(
 ): Promise<Result> {
   const { cwd, signal, progress } = io;
   const { postgres, listen: port, warm: _, network: __, ...service } = fillSecretsIn(simulation.app!);
-  const plan = readVirtualPlan(service, cwd);
+  const { plan } = readService(service, cwd, { isVirtual: false });
   const listen = port === undefined ? undefined : Number(port);
   const wanted = { plan, listen, postgres: postgres?.toString(), topology: "single", externalServer: undefined };
   const tell = (sentence: string) => progress.note(sentence);

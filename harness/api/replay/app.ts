@@ -7,8 +7,11 @@ import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible } from "../../core/errors.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
+import { EFFECTS_PLACEHOLDER } from "../app/contradictions.ts";
+import { chooseMode } from "../app/modes.ts";
 import { prepareApp } from "../app/prepare.ts";
 import { appTable } from "../app/request.ts";
+import type { GivenToApp } from "../app/stored-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun } from "../run.ts";
@@ -22,7 +25,7 @@ export async function appReplay(
   context: RequestContext,
 ): Promise<PreparedRun> {
   const stored = fillSecretsIn(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
-  const given = stored.given ?? readOlderOptions(path, stored);
+  const given = dropEmptyPlaceholder(stored.given ?? readOlderOptions(path, stored));
   const { redis, redisBin, network = given.options.network } = options.texts;
   // A file names no server that a run may touch.
   if (given.options.redis && !redis?.length)
@@ -40,6 +43,15 @@ export async function appReplay(
   const known = { values: pick(options.values), texts: pick(options.texts), origins: pick(options.origins) };
   const resolved = resolveOptions(appTable, [{ kind: "flag", nameOf: (key) => `${key} in ${path}`, texts }], known);
   return await prepareApp(resolved, given.command, context);
+}
+
+/** Older releases replaced `{effects}` by an empty text if the run had no `--effect-http`. Their plans replay with that text. */
+function dropEmptyPlaceholder({ options, command }: GivenToApp): GivenToApp {
+  if (options.effectHttp) return { options, command };
+  const drop = (text: string) => text.replaceAll(EFFECTS_PLACEHOLDER, "");
+  const filled = ["env", "role", "data", ...(chooseMode(options).isVirtual ? ["start", "check"] : [])];
+  const entries = Object.entries(options).map(([key, texts]) => [key, filled.includes(key) ? texts.map(drop) : texts]);
+  return { options: Object.fromEntries(entries), command: command.map(drop) };
 }
 
 /** Older plans do not have the options, but the result beside them does. It has no secrets, so variables come from the plan. */

@@ -23,7 +23,8 @@ const RUNS_FILE = /^(node|nodejs|tsx|ts-node)$/;
 const PACKAGE_MANAGER = /^(npm|npx|pnpm|yarn)$/;
 /** A simulation would refuse these anyway, but only after they have built the project. */
 const STARTS_PROCESSES = /^(nest|nodemon|pm2(-runtime)?|turbo|nx|concurrently|npm-run-all|run-[sp]|dotenvx?)$/;
-const ADVICE = "Leave out --virtual, or give the command of the service itself, such as `node dist/main.js`.";
+export const NODE_REMEDY = "give the command of the service itself, such as `node dist/main.js`";
+const ADVICE = `Leave out --virtual, or ${NODE_REMEDY}.`;
 /** The loader of a simulation does what these ask for. */
 const NEEDLESS_FLAG =
   /^(-T|--transpile-only|--enable-source-maps|--no-(warnings|deprecation)|--trace-warnings|--experimental-(strip|transform)-types|--max-old-space-size=\d+)$/;
@@ -79,6 +80,16 @@ export function readNodeCommand(command: readonly string[], cwd: string, given: 
     nested += 1;
   }
   throw refuse("has scripts that call each other");
+}
+
+/** Why a simulation cannot start this command. Undefined: it can, or the command has another flaw, which the run reports. */
+export function explainNonNode(command: readonly string[], cwd: string, given: Environment): string | undefined {
+  try {
+    readNodeCommand(command, cwd, given);
+  } catch (error) {
+    if (error instanceof UsageError && error.code === "NOT_VIRTUAL") return error.message.replace(` ${ADVICE}`, "");
+  }
+  return undefined;
 }
 
 const callsProgram = ({ calls, name, folder }: ManagerCall): boolean =>

@@ -1,3 +1,5 @@
+import { describeByMode } from "../../api/app/describe-modes.ts";
+import { describeChoice, MODES } from "../../api/app/modes.ts";
 import { prepareApp } from "../../api/app/prepare.ts";
 import { appTable } from "../../api/app/request.ts";
 import { defineCommand } from "../command.ts";
@@ -6,6 +8,7 @@ import { printPlan } from "../dry-run.ts";
 export const command = defineCommand({
   name: "app",
   note: "Without --virtual, the program really does its jobs, so use test accounts. The run replaces addresses of Redis, and with --postgres of PostgreSQL, in the environment and in .env files. A Node process that uses another address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
+  modes: MODES.map((mode) => [mode.name, `${mode.summary} (${describeChoice(mode)})`]),
   positionals: [
     {
       name: "COMMAND",
@@ -13,7 +16,7 @@ export const command = defineCommand({
       many: true,
     },
   ],
-  options: appTable,
+  options: describeByMode(appTable),
   firstOptions: [
     "virtual",
     "tests",

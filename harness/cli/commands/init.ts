@@ -106,7 +106,7 @@ async function makeFileOfService(cwd: string, folder: string): Promise<Template>
 
 /** GitHub reads workflows only at the top of a repository. So the file goes there, unless the user names a folder. */
 async function makeFileForCi(cwd: string, isFolderGiven: boolean): Promise<Template> {
-  const subjects = (await import("../init/subjects.ts")).findSubjects(cwd);
+  const subjects = await (await import("../init/subjects.ts")).findSubjects(cwd);
   if (subjects.length === 0) throw noRun("harness app, lock, explore --lock or converge", cwd);
   const project = (await import("../init/project.ts")).readProject(cwd);
   const file = (await import("../init/workflow.ts")).makeWorkflow(subjects, project);

@@ -1,5 +1,7 @@
 // The simulation that `harness init` makes from a run of `harness app`.
 import { join, relative, sep } from "node:path";
+import { chooseMode } from "../../api/app/modes.ts";
+import { listMissingFaults, toRefusal } from "../../api/app/obstacles.ts";
 import { readPostgresSetup } from "../../api/app/postgres.ts";
 import { appTable } from "../../api/app/request.ts";
 import type { GivenToApp } from "../../api/app/stored-options.ts";
@@ -13,6 +15,8 @@ export function makeSimulationFile({ options, command }: GivenToApp, cwd: string
   const wayTo = (path: string) => relative(folder, join(cwd, path)).replaceAll(sep, "/");
   const { postgres, ...app } = describeApp(options, command);
   const { onlyFaults, skipFaults } = options;
+  const [missing] = listMissingFaults(chooseMode({ ...options, virtual: ["true"] }), options);
+  if (missing) throw toRefusal(missing);
   const { values } = resolveOptions(appTable, [{ kind: "flag", nameOf: flagName, texts: { onlyFaults, skipFaults } }]);
   const setup = typeof postgres === "string" ? readPostgresSetup(postgres, cwd) : undefined;
   const definition = {

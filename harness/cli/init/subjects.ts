@@ -1,7 +1,9 @@
 // Turns the latest runs of a project into the commands of a workflow.
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { findLatestApp, findLatestAppPlan, type GivenToApp } from "../../api/app/stored-options.ts";
+import { chooseMode, findTwin, type Mode } from "../../api/app/modes.ts";
+import { listObstacles } from "../../api/app/obstacles.ts";
+import { findLatestAppPlan, readAppPlan } from "../../api/app/stored-options.ts";
 import { SERVICE_OPTIONS } from "../../api/app/virtual/read-options.ts";
 import { commonOptions } from "../../api/config/common-options.ts";
 import { newestOf } from "../../api/stored-run.ts";
@@ -33,7 +35,7 @@ export interface Subject {
 const NAMES = { lock: "the lock", explore: "the search of the lock", converge: "the replicas" } as const;
 
 /** The latest run of each command. One of a shipped lock or data type was only a first try, unless there is no other. */
-export function findSubjects(cwd: string): Subject[] {
+export async function findSubjects(cwd: string): Promise<Subject[]> {
   const out = resolve(cwd, commonOptions.out.read(undefined));
   const runs = Object.entries(NAMES).flatMap(([id, name]) => {
     const folder = newestOf(out, (kind) => kind === id);
@@ -41,12 +43,9 @@ export function findSubjects(cwd: string): Subject[] {
     // The result of a replay names a file of this machine in place of options.
     return result?.replay.startsWith(`npx harness ${id} `) ? [{ id, name, folder: folder!, result }] : [];
   });
-  const app = findLatestApp(cwd);
+  const app = await describeService(cwd);
   const own = runs.filter(({ result: { config } }) => /\.[cm]?[jt]s\b/.test(`${config.lock ?? config.crdt}`));
-  return [
-    ...(app ? [describeService(app, cwd)] : []),
-    ...(app || own.length > 0 ? own : runs).map((run) => describeRun(run, cwd)),
-  ];
+  return [...(app ? [app] : []), ...(app || own.length > 0 ? own : runs).map((run) => describeRun(run, cwd))];
 }
 
 /** One word of a line for a shell. */
@@ -81,30 +80,50 @@ function describeRun(
   return { ...subject, note };
 }
 
-function describeService({ options, command }: GivenToApp, cwd: string): Subject {
-  const keys = new Set([...SERVICE_OPTIONS, "postgres", "network", "skipFaults"] as const);
-  const flags = [...keys].flatMap((key) =>
+/** The options that the workflow repeats. The others name things of this machine, or say how long one run is. */
+const REPEATED = [
+  ...SERVICE_OPTIONS,
+  ...(["effectCommand", "postgres", "topology", "sentinelName", "network", "skipFaults"] as const),
+];
+
+/** The latest run of `harness app`. Undefined: there is none, or its plan is too old to have the options. */
+async function describeService(cwd: string): Promise<Subject | undefined> {
+  const path = findLatestAppPlan(cwd);
+  const plan = path === undefined ? undefined : readAppPlan(path);
+  if (!plan?.given) return undefined;
+  const { options, command } = plan.given;
+  const flags = REPEATED.flatMap((key) =>
     (options[key] ?? []).flatMap((text) =>
       appOptions[key].boolean ? `--${text === "false" ? "no-" : ""}${flagName(key)}` : [`--${flagName(key)}`, text],
     ),
   );
-  const app = (more: string) => ["app", more, shellCommand(flags)].filter(Boolean).join(" ");
-  const hasActions = options.scenario !== undefined || options.tests !== undefined;
-  // Actions that ran on real processes may belong to a service that is not written for Node.
-  const mode = hasActions && options.virtual === undefined ? "" : "--virtual ";
+  const app = ({ isVirtual }: Mode, ...more: (string | false)[]) =>
+    ["app", isVirtual && "--virtual", ...more, shellCommand(flags)].filter(Boolean).join(" ");
+
+  const ran = chooseMode(options);
+  const twin = findTwin(ran);
+  const given = Object.fromEntries(REPEATED.map((key) => [key, options[key]]));
+  // Jobs run in both modes if they can. Actions stay in theirs: a service that ran on real processes may use what no simulation has.
+  const [obstacle] = ran.work === "jobs" ? await listObstacles(twin, { given, plan, cwd }) : [];
+  const modes = ran.work === "jobs" && !obstacle ? [ran, twin] : [ran];
+  const gate = modes.find(({ isVirtual }) => isVirtual) ?? ran;
+  const search = modes.find(({ runner }) => runner !== "trials");
+  const trials = modes.find(({ runner }) => runner === "trials");
+
   // On real processes, each fault costs real time. So a gate without faults stays so, and the night has them.
-  const faults = !mode && options.faults?.join() === "none" ? "--faults none " : "";
-  const schedules = hasActions || options.onlyFaults ? undefined : sizeGate(cwd);
+  const hasNoFaults = !gate.isVirtual && options.faults?.join() === "none";
+  const schedules = gate.work === "actions" || options.onlyFaults ? undefined : sizeGate(dirname(path!));
   return {
     id: "app",
-    needsPrivateNetwork: (options.network?.[0] ?? (mode ? "host" : "private")) === "private",
-    name: mode ? "the service in virtual time" : "the service",
-    gate: app(`${mode}${faults}--seed 1${schedules === undefined ? "" : ` --schedules ${schedules}`}`),
+    needsPrivateNetwork: modes.some(({ defaults }) => (options.network?.[0] ?? defaults.network) === "private"),
+    name: gate.isVirtual ? "the service in virtual time" : "the service",
+    gate: app(gate, hasNoFaults && "--faults none", "--seed 1", schedules !== undefined && `--schedules ${schedules}`),
     nightly: [
-      { name: "A long search with a new seed", command: app(`${mode}--time 20m`) },
-      ...(hasActions ? [] : [{ name: "The service on a real Redis", command: app("") }]),
+      ...(search ? [{ name: "A long search with a new seed", command: app(search, "--time 20m") }] : []),
+      ...(trials ? [{ name: "The service on a real Redis", command: app(trials) }] : []),
     ],
     program: command.length > 0 ? `-- ${shellCommand(command)}` : "",
+    note: obstacle && `The workflow does not test ${twin.name}. ${obstacle.problem}`,
   };
 }
 
@@ -114,8 +133,7 @@ const LEAST_SCHEDULES = 400;
  * Twice each fault at each kind of command, so that restarts, bursts and new commands have room.
  * Undefined: the run does not tell. Without a count, a search makes its whole first pass, or is UNKNOWN.
  */
-function sizeGate(cwd: string): number | undefined {
-  const folder = dirname(findLatestAppPlan(cwd)!);
+function sizeGate(folder: string): number | undefined {
   const result = existsSync(join(folder, RESULT_FILE)) ? readResult(folder) : undefined;
   if (result?.kind !== "simulation" || !result.covered) return undefined;
   const { variants, kinds } = result.covered;

@@ -9,16 +9,18 @@ import { runVirtualTrial } from "../../../app/virtual/trial.ts";
 import { fillSecretsIn } from "../../../core/config/secret-variables.ts";
 import { remembered } from "../../../core/remembered.ts";
 import type { AppDriver, AppInVirtualTime, AppPlace } from "../../../simulation/scene/app-driver.ts";
+import { refuseMissingReceiver } from "../contradictions.ts";
+import type { Mode } from "../modes.ts";
 import { readPostgresSetup } from "../postgres.ts";
-import { readVirtualPlan } from "./read-options.ts";
+import { readService } from "./read-options.ts";
 
-const plans = new Map<string, AppPlan>();
+const services = new Map<string, { plan: AppPlan; mode: Mode }>();
 
-function readGiven(given: AppInVirtualTime, place: AppPlace): { plan: AppPlan; folder: string } {
+function readGiven(given: AppInVirtualTime, place: AppPlace): { plan: AppPlan; mode: Mode; folder: string } {
   const { cwd = ".", ...options } = Object(given);
   const folder = resolve(dirname(place.file), String(cwd));
-  const plan = remembered(plans, JSON.stringify(given), () => readVirtualPlan(fillSecretsIn(options), folder));
-  return { plan, folder };
+  const read = () => readService(fillSecretsIn(options), folder, { isVirtual: true });
+  return { ...remembered(services, JSON.stringify(given), read), folder };
 }
 
 /** The clock of scheduled work starts shortly before a tick. */
@@ -27,15 +29,22 @@ function findStart(plan: AppPlan): { start?: Date } {
   return timetable ? { start: new Date(chooseStartMs(plan, timetable)) } : {};
 }
 
-export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
+const runTrialOf: AppDriver["simulateApp"] = (sim, given, place) => {
   const { plan, folder } = readGiven(given, place);
   if (plan.tests !== undefined) throw notVirtual("--tests");
   const runTrial = plan.scenario === undefined ? runVirtualTrial : runScenarioTrial;
   return runTrial(sim, plan, { ...place, file: resolve(folder, "package.json") });
 };
 
+export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
+  const { plan, mode } = readGiven(given, place);
+  refuseMissingReceiver(plan, mode);
+  return runTrialOf(sim, given, place);
+};
+
+/** The options were checked before the run began. Those of an older counterexample must still replay, also with an empty `{effects}`. */
 export const defineApp: AppDriver["defineApp"] = ({ postgres, network: _, ...options }, place) => ({
-  simulate: (sim) => simulateApp(sim, options, place),
+  simulate: (sim) => runTrialOf(sim, options, place),
   ...(options.due !== undefined && findStart(readGiven(options, place).plan)),
   ...(typeof postgres === "string" && { postgres: readPostgresSetup(postgres, dirname(place.file)) }),
 });

@@ -4,10 +4,13 @@ import { appOptions } from "../../../app/options.ts";
 import type { AppPlan } from "../../../app/plan.ts";
 import { findScenarioFile } from "../../../app/scenario/file.ts";
 import { notVirtual } from "../../../app/virtual/refusal.ts";
-import { flagName, type Given, resolveOptions } from "../../../core/config/option.ts";
+import { flagName, resolveOptions } from "../../../core/config/option.ts";
 import { messageOf, UsageError } from "../../../core/errors.ts";
 import type { AppInVirtualTime } from "../../../simulation/scene/app-driver.ts";
 import { fromCode } from "../../config/from-code.ts";
+import { refuseContradictions } from "../contradictions.ts";
+import { chooseMode, type Mode, ONLY_FOR_JOBS } from "../modes.ts";
+import { findHiddenWork, listRefused, toRefusal } from "../obstacles.ts";
 import { readPlan } from "../read-plan.ts";
 import type { GivenToApp } from "../stored-options.ts";
 
@@ -19,25 +22,32 @@ export const SERVICE_OPTIONS = [
   ...(["due", "tests", "backgroundWithin"] as const),
 ] as const;
 
-/** Each process and each job costs time in every schedule, and two of each show a race. */
-const SMALL: Given = { kind: "derived", nameOf: () => "used in virtual time", texts: { workers: ["2"], jobs: ["4"] } };
-
 const commandSchema = z.union([z.string().transform((line) => [line]), z.array(z.string())]).default([]);
 
-/** @throws UsageError */
-export function readVirtualPlan({ command: given, ...options }: AppInVirtualTime, cwd: string): AppPlan {
+/** Reads the service of a search, as a counterexample stores it or `simulateApp` gets it. @throws UsageError */
+export function readService(
+  { command: given, ...options }: AppInVirtualTime,
+  cwd: string,
+  { isVirtual }: Pick<Mode, "isVirtual">,
+): { plan: AppPlan; mode: Mode } {
   const command = commandSchema.safeParse(given);
   if (!command.success)
     throw new UsageError(`simulateApp: command is a text such as "node worker.js": ${messageOf(command.error)}.`);
   const code = fromCode(appOptions, options, "simulateApp");
   const other = Object.keys(code.texts).find((key) => !SERVICE_OPTIONS.some((known) => known === key));
   if (other) throw notVirtual(`--${flagName(other)}`);
-  const { values } = resolveOptions(appOptions, [code, SMALL]);
-  const plan = readPlan({ ...values, effectFile: values.effectFile && resolve(cwd, values.effectFile) }, command.data);
+  const mode = chooseMode({ ...code.texts, virtual: [String(isVirtual)] });
+  const [ofJobs] = mode.work === "actions" ? listRefused(ONLY_FOR_JOBS, { given: code.texts }) : [];
+  if (ofJobs) throw toRefusal(ofJobs);
+  const texts = Object.fromEntries(Object.entries(mode.defaults).map(([key, text]) => [key, [text]]));
+  const { values } = resolveOptions(appOptions, [code, { kind: "derived", nameOf: () => mode.name, texts }]);
+  const effectFile = values.effectFile && resolve(cwd, values.effectFile);
+  const plan = readPlan({ ...values, effectFile }, command.data, mode);
+  refuseContradictions(values, plan, mode);
   if (plan.scenario !== undefined) findScenarioFile(plan.scenario, cwd);
-  if (!plan.effects && !plan.http && !("jobs" in plan.work))
-    throw notVirtual("Without --effect or --request, the run cannot see whether the program works. This");
-  return plan;
+  const hidden = findHiddenWork({ plan });
+  if (hidden) throw toRefusal(hidden);
+  return { plan, mode };
 }
 
 /** Of the options of a run, those that describe the service, as code gives them. */

@@ -1,9 +1,10 @@
 // Lists the schedules of a scenario, in the order in which they find the most.
-import type { CommandFault, CommandFaultName, FaultVariant } from "../../../contracts/command-fault.ts";
+import type { CommandFault, CommandFaultName } from "../../../contracts/command-fault.ts";
 import { groupBy } from "../../../core/collections.ts";
 import { canStrike, inTurns, type SeenCommand, SHORT_MS } from "../../../simulation/search/strategy.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";
 import { conflict, overlap, readAccess } from "./access.ts";
+import { FAULTS } from "./faults.ts";
 import type { Command, Profile, Study } from "./study.ts";
 
 /** All stages but the last are the first pass, without which nothing holds. */
@@ -19,20 +20,8 @@ export interface Task extends Schedule {
 const PAUSE_MS = 200;
 /** A longer pause would set off the timeouts of the service or of its client, and so be a fault. */
 const LONGEST_PAUSE_MS = 1_000;
-/** Longer than the usual timeouts of HTTP clients. */
-const LATE_MS = 35_000;
 /** A loop or a poll sends many commands of one kind. The first ones and the last stand for all. */
 const MOST_OF_A_KIND = 4;
-
-const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; isWarmToo?: true })[] = [
-  { name: "worker-kill", isWarmToo: true },
-  { name: "worker-kill", isBefore: true },
-  { name: "lose-reply", isWarmToo: true },
-  { name: "reset", isWarmToo: true },
-  { name: "postgres-restart", ms: SHORT_MS, closesPort: true },
-  { name: "redis-restart", only: "redis" },
-  { name: "delay-reply", ms: LATE_MS, only: "outside" },
-];
 
 /** The actions that meet, each pair once. */
 export function listPairs({ actions, isPairOnly }: Study["outline"]): [string, string][] {

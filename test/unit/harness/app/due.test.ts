@@ -6,7 +6,7 @@ import {
   listClockChanges,
   parseTimetable,
 } from "../../../../harness/app/program/timetable.ts";
-import { refuseLongGaps } from "../../../../harness/app/real/ticks.ts";
+import { findLongGap } from "../../../../harness/app/real/ticks.ts";
 import { readTickLedger } from "../../../../harness/app/record/tick-ledger.ts";
 
 function listTicks(written, from, count) {
@@ -44,10 +44,10 @@ describe("a timetable", () => {
   });
 
   test("a real run takes only short periods", () => {
-    const check = (written) => () => refuseLongGaps({ work: { from: "program", due: parseTimetable(written, "UTC") } });
-    expect(check("10s")).not.toThrow();
-    expect(check("11s")).toThrow("Add --virtual");
-    expect(check("0-30 * * * * *")).toThrow("Add --virtual");
+    const check = (written) => findLongGap({ work: { from: "program", due: parseTimetable(written, "UTC") } });
+    expect(check("10s")).toBeUndefined();
+    expect(check("11s")).toBe(11_000);
+    expect(check("0-30 * * * * *")).toBe(30_000);
   });
 });
 

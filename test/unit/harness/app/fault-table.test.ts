@@ -2,7 +2,6 @@ import { expect, test } from "vitest";
 import { chooseFaults } from "../../../../harness/app/virtual/faults.ts";
 
 test("a user who names the redis-kill of a report is led to the outage", () => {
-  expect(() => chooseFaults(["redis-kill"], [])).toThrow("keeps the keys: write refuse");
   expect(chooseFaults(["refuse"], [])).toEqual(["redis-kill"]);
 });
 

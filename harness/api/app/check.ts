@@ -1,0 +1,61 @@
+import { randomInt } from "node:crypto";
+import { appOptions } from "../../app/options.ts";
+import { virtualOptions } from "../../app/virtual/options.ts";
+import { impossible } from "../../core/errors.ts";
+import { learnSecrets } from "../../core/secrets.ts";
+import { pathOf } from "../config/config-file.ts";
+import type { RequestContext } from "../request.ts";
+import { refuseContradictions, refuseMissingReceiver } from "./contradictions.ts";
+import { chooseMode, type Mode, refusesOption } from "./modes.ts";
+import { listRefusedOptions, listUnmetNeeds, refuseObstacles } from "./obstacles.ts";
+import { readPlan } from "./read-plan.ts";
+import type { AppOptions, CheckedApp } from "./request.ts";
+
+/** Chooses the mode of `harness app`, checks the options against it, and makes the plan. Starts nothing. @throws UsageError */
+export async function checkApp(
+  resolved: AppOptions,
+  command: readonly string[],
+  context: RequestContext,
+): Promise<CheckedApp> {
+  learnSecrets(command);
+  const { texts, origins } = resolved;
+  const keys = Object.keys({ ...appOptions, ...virtualOptions }).filter((key) => isSet(resolved, key));
+  const given = Object.fromEntries(keys.map((key) => [key, [...(texts[key] ?? [])]]));
+  const mode = chooseMode(given);
+  const options = applyDefaults(resolved, mode);
+  const { values } = options;
+  const seed = values.seed ?? randomInt(2 ** 32);
+  const effectFile = pathOf(values.effectFile, origins.effectFile, context);
+  const plan = readPlan({ ...values, seed, effectFile }, command, mode);
+  const configured = keys.filter((key) => !/^(flag|code)$/.test(origins[key]!.kind));
+  const wish = { given, configured, plan, cwd: context.cwd };
+
+  // The options that the mode refuses come first, so that no later refusal advises on one of them.
+  await refuseObstacles(listRefusedOptions(mode, wish), mode, wish);
+  refuseContradictions(values, plan, mode);
+  refuseMissingServers(options, mode);
+  refuseMissingReceiver(plan, mode);
+  await refuseObstacles(await listUnmetNeeds(mode, wish), mode, wish);
+
+  const { shard: _, ...stored } = given;
+  return { mode, options, command, context, plan: { ...plan, given: { options: stored, command: [...command] } } };
+}
+
+const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.kind ?? "default") !== "default";
+
+/** Only the values change. The texts and origins go on saying what the user gave, which results store and replays repeat. */
+function applyDefaults(options: AppOptions, { defaults }: Mode): AppOptions {
+  const unset = (Object.keys(defaults) as (keyof typeof defaults)[]).filter((key) => !isSet(options, key));
+  const values = Object.fromEntries(unset.map((key) => [key, appOptions[key].read([defaults[key]!])]));
+  return { ...options, values: { ...options.values, ...values } };
+}
+
+function refuseMissingServers({ values }: AppOptions, mode: Mode): void {
+  if (values.network === "private" && values.redis)
+    throw impossible("A run with --network private cannot reach the server of --redis. Leave one of them out.");
+  if (values.effectSql === undefined || values.postgres !== undefined) return;
+  const other = refusesOption(mode, "effectCommand")
+    ? ""
+    : ", or replace it by --effect-command for a database of yours";
+  throw impossible(`--effect-sql reads the private PostgreSQL of the run. Add --postgres${other}.`);
+}

@@ -1,0 +1,116 @@
+// Refuses options that a mode takes one by one, but not together. Each advice names only options that the user can add.
+import type { appOptions } from "../../app/options.ts";
+import { type AppPlan, listCommands, listRoles } from "../../app/plan.ts";
+import { flagName, type OptionValues } from "../../core/config/option.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
+import { type Mode, refusesOption } from "./modes.ts";
+
+export type AppValues = OptionValues<typeof appOptions>;
+type Key = keyof AppValues;
+
+const EFFECT_OPTIONS = ["effect", "effectFile", "effectSql", "effectCommand", "effectHttp"] as const;
+
+/** A run takes at most one option of each group. */
+const RIVALS: readonly (readonly Key[])[] = [
+  ["start", "bullmq", "request", "due"],
+  ["effectFile", "effectSql", "effectCommand", "effectHttp"],
+  ["effect", "effectHttp"],
+];
+
+/** The flags of those options that the mode takes, and that have no rival among the given ones. */
+export function listAddable(keys: readonly Key[], values: AppValues, mode: Mode): string[] {
+  const hasRival = (key: Key) =>
+    RIVALS.some((group) => group.includes(key) && group.some((other) => other !== key && values[other] !== undefined));
+  return keys.filter((key) => !refusesOption(mode, key) && !hasRival(key)).map((key) => `--${flagName(key)}`);
+}
+
+const joinWithOr = (words: readonly string[]): string =>
+  words.length > 1 ? `${words.slice(0, -1).join(", ")} or ${words.at(-1)}` : words.join();
+
+/** @throws UsageError */
+export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mode): void {
+  const { effects, http } = plan;
+  /** Advises those of `wanted` that can be added, or else to leave out the option that needs them. */
+  const advise = (wanted: readonly Key[], needy: Key) => {
+    const addable = listAddable(wanted, values, mode);
+    const flag = `--${flagName(needy)}`;
+    return addable.length > 0 ? `Add ${joinWithOr(addable)}, or leave out ${flag}.` : `Leave out ${flag}.`;
+  };
+  const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
+    [values.due !== undefined && !effects, `--due counts the effects of each tick. ${advise(EFFECT_OPTIONS, "due")}`],
+    [
+      values.redis && values.topology !== "single",
+      "--topology starts servers, and --redis uses yours. Leave one of them out.",
+    ],
+    [
+      values.faults.length > 0 && values.skipFaults.length > 0,
+      "--skip-faults leaves out default faults, and --faults replaces them. Leave one of them out.",
+    ],
+    [
+      values.onlyFaults.length > 0 && values.faults.length + values.skipFaults.length > 0,
+      "--only-faults chooses among the default faults. Leave it out, or leave out --faults and --skip-faults.",
+    ],
+    [
+      values.answerWithin !== undefined && !http,
+      `--answer-within measures the requests to APP_URL. ${advise(values.start ? ["http"] : ["request"], "answerWithin")}`,
+    ],
+    [
+      values.header.length > 0 && values.request === undefined,
+      `--header belongs to --request. ${advise(["request"], "header")}`,
+    ],
+    [
+      values.jobOptions !== undefined && values.bullmq === undefined,
+      `--job-options belongs to --bullmq. ${advise(["bullmq"], "jobOptions")}`,
+    ],
+    [
+      values.http && values.request === undefined && values.start === undefined,
+      `--http needs requests: those of the run, or those that your command sends to $APP_URL. ${advise(["request", "start"], "http")}`,
+    ],
+    [
+      !effects && mode.work === "jobs" && values.guarantee !== "exactly-once",
+      `--guarantee counts the effects of jobs. ${advise(EFFECT_OPTIONS, "guarantee")}`,
+    ],
+  ];
+  for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
+  requireProperty(values, plan, mode);
+}
+
+function requireProperty(values: AppValues, plan: AppPlan, mode: Mode): void {
+  const { effects, check, never = [], http, command, work } = plan;
+  if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
+  const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
+  if (misplaced)
+    throw new UsageError(`${misplaced} stands after \`--\`, where the command of your program is. Put it before.`, {
+      code: "NO_EFFECT",
+    });
+  const isWorkHidden = mode.needs.includes("visibleWork") && !("jobs" in work);
+  const others = listAddable(isWorkHidden ? ["request"] : ["check", "never", "request"], values, mode);
+  const sentences = [
+    "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'.",
+    `If a file, a database or an HTTP request shows it, use ${joinWithOr(listAddable(EFFECT_OPTIONS.slice(1), values, mode))}.`,
+    ...(others.length > 0 ? [`Or say what else must hold, with ${joinWithOr(others)}.`] : []),
+  ];
+  throw new UsageError(sentences.join(" "), { code: "NO_EFFECT" });
+}
+
+export const EFFECTS_PLACEHOLDER = "{effects}";
+
+/** Refuses `{effects}` where the run would replace it, but has no address for it. @throws UsageError */
+export function refuseMissingReceiver(plan: AppPlan, mode: Mode): void {
+  const { effects, env, work } = plan;
+  if (effects?.in === "requests") return;
+  // Only virtual time fills in the commands of --start and --check.
+  const commands = mode.isVirtual ? listCommands(plan) : listRoles(plan).flatMap(({ command }) => command);
+  const places = [
+    ...Object.entries(env).map(([name, value]) => [`--env ${name}`, value] as const),
+    ...("data" in work ? [["--data", work.data] as const] : []),
+    ...commands.map((line) => ["A command", line] as const),
+  ];
+  const [place] = places.find(([, text]) => text.includes(EFFECTS_PLACEHOLDER)) ?? [];
+  if (place === undefined) return;
+  const remedy = effects ? "Use --effect-http as the only effect option" : "Add --effect-http";
+  const advice = refusesOption(mode, "effectHttp")
+    ? `Write an address in place of ${EFFECTS_PLACEHOLDER}, and give the scenario file a stand-in for it.`
+    : `${remedy}, or write an address in place of ${EFFECTS_PLACEHOLDER}.`;
+  throw impossible(`${place} has ${EFFECTS_PLACEHOLDER}, but this run has no address that receives effects. ${advice}`);
+}

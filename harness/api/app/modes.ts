@@ -1,0 +1,166 @@
+// The one table of the modes of `harness app`. The help, the refusals, `--dry-run`, `init --ci` and docs/reference/modes.md derive from it.
+import { DEFAULT_FAULTS, type DefaultFaultName, lookUpFault } from "../../app/default-faults.ts";
+import type { appOptions } from "../../app/options.ts";
+import { listScenarioFaults } from "../../app/scenario/search/faults.ts";
+import { virtualOptions } from "../../app/virtual/options.ts";
+import type { CommandFaultName } from "../../contracts/command-fault.ts";
+
+export type AppOptionKey = keyof typeof appOptions | keyof typeof virtualOptions;
+
+/** The options that the user has set, as they were written. A stored plan has them in this form, too. */
+export type GivenOptions = Readonly<Record<string, readonly string[] | undefined>>;
+
+/** Options that a mode refuses for one reason. */
+export interface RefusedOptions {
+  options: readonly AppOptionKey[];
+  /** The rest of a sentence that begins with the option. It advises nothing, because the right advice depends on the other options. */
+  reason: string;
+  /** The `code` of the error. Absent: `IMPOSSIBLE`. */
+  code?: "NOT_VIRTUAL";
+  /** True: a configuration file or a variable may set these options for the runs of other modes. Only a flag or a call is refused. */
+  mayBeConfigured?: true;
+}
+
+/** What a mode may need of the program, in the words of the docs. `obstacles.ts` checks each. */
+export const NEEDS = {
+  shortTicks: "ticks of `--due` at most 10 s apart",
+  nodeCommands: "commands that are one Node process each",
+  visibleWork: "an effect option, requests, or jobs that the run adds one by one",
+} as const;
+
+export interface Mode {
+  name: string;
+  /** Actions come from `--scenario` or `--tests`. All other work is jobs. */
+  work: "jobs" | "actions";
+  isVirtual: boolean;
+  /** What the run does, for the help. */
+  summary: string;
+  /** The mode takes every option that is in neither of these lists. */
+  refuses: readonly RefusedOptions[];
+  ignores: readonly AppOptionKey[];
+  needs: readonly (keyof typeof NEEDS)[];
+  /** They replace the defaults of the options, and are written as a user would write them. */
+  defaults: { network: "host" | "private"; workers?: string; jobs?: string };
+  /** The faults that the mode can inject, by their names in `--only-faults`. */
+  faults: readonly DefaultFaultName[];
+  /** The names that `--only-faults` takes, although the mode does not inject these faults. */
+  ignoredFaults: readonly DefaultFaultName[];
+  /** The key of the runner in `prepare.ts`. */
+  runner: "trials" | "virtualSearch" | "warmSearch";
+}
+
+/** Every mode takes these values, also one that refuses the option. */
+export const HARMLESS_VALUES: Partial<Record<AppOptionKey, string>> = { topology: "single", faults: "none" };
+
+export const ONLY_FOR_JOBS: RefusedOptions = {
+  options: [
+    ...(["start", "due", "bullmq", "jobOptions", "http", "request", "header"] as const),
+    ...(["effect", "effectFile", "effectCommand", "effectSql", "effectHttp"] as const),
+    ...(["check", "never", "answerWithin"] as const),
+  ],
+  reason: "is for jobs. A scenario, like --tests, brings its own requests and properties",
+};
+const ONLY_FOR_ACTIONS: RefusedOptions = {
+  options: ["backgroundWithin"],
+  reason: "is for the actions of a scenario or of tests, and this run has jobs",
+};
+const ONLY_FOR_SEARCHES: RefusedOptions = {
+  options: ["time", "schedules", "cores", "shard"],
+  reason: "belongs to a run in virtual time",
+  mayBeConfigured: true,
+};
+const NOT_IN_VIRTUAL_TIME: RefusedOptions = {
+  options: ["effectCommand", "faults", "topology", "redis", "tests", "backgroundWithin"],
+  reason: "does not work in virtual time",
+  code: "NOT_VIRTUAL",
+};
+const NOT_ON_WARM_PROCESSES: RefusedOptions = {
+  options: ["faults", "topology", "redis"],
+  reason: "does not work on warm processes, which have one private Redis and faults of their own",
+};
+
+const IGNORED_IN_VIRTUAL_TIME = ["showOutput", "duration", "listen", "redisBin", "sentinelName"] as const;
+const IGNORED_BY_ACTIONS = ["data", "jobs", "rate", "assume"] as const;
+
+const findFaultsWith = (parts: readonly CommandFaultName[]): DefaultFaultName[] =>
+  DEFAULT_FAULTS.filter((name) => lookUpFault(name).inSearch?.some((part) => parts.includes(part)));
+
+const VIRTUAL_FAULTS = DEFAULT_FAULTS.filter((name) => lookUpFault(name).inSearch);
+const VIRTUAL_ACTION_FAULTS = findFaultsWith(listScenarioFaults("virtual"));
+
+/** In a search, each process and each job costs time in every schedule, and two processes show a race. */
+export const MODES: readonly Mode[] = [
+  {
+    name: "jobs on real processes",
+    work: "jobs",
+    isVirtual: false,
+    summary: "Trials in rounds, in any language",
+    refuses: [ONLY_FOR_SEARCHES, ONLY_FOR_ACTIONS],
+    ignores: [],
+    needs: ["shortTicks"],
+    defaults: { network: "host" },
+    faults: DEFAULT_FAULTS,
+    ignoredFaults: [],
+    runner: "trials",
+  },
+  {
+    name: "jobs in virtual time",
+    work: "jobs",
+    isVirtual: true,
+    summary: "A search with faults at each command, for Node",
+    refuses: [NOT_IN_VIRTUAL_TIME],
+    ignores: IGNORED_IN_VIRTUAL_TIME,
+    needs: ["nodeCommands", "visibleWork"],
+    defaults: { network: "host", workers: "2", jobs: "4" },
+    faults: VIRTUAL_FAULTS,
+    ignoredFaults: [],
+    runner: "virtualSearch",
+  },
+  {
+    name: "actions on real processes",
+    work: "actions",
+    isVirtual: false,
+    summary: "A search for races on warm processes, in any language",
+    refuses: [ONLY_FOR_JOBS, NOT_ON_WARM_PROCESSES],
+    ignores: [...IGNORED_BY_ACTIONS, "duration", "sentinelName", "cores"],
+    needs: [],
+    defaults: { network: "private", workers: "2" },
+    faults: findFaultsWith(listScenarioFaults("warm")),
+    ignoredFaults: [],
+    runner: "warmSearch",
+  },
+  {
+    name: "actions in virtual time",
+    work: "actions",
+    isVirtual: true,
+    summary: "The same search with more faults, for Node",
+    refuses: [ONLY_FOR_JOBS, NOT_IN_VIRTUAL_TIME],
+    ignores: [...IGNORED_BY_ACTIONS, ...IGNORED_IN_VIRTUAL_TIME],
+    needs: ["nodeCommands"],
+    defaults: { network: "host", workers: "2" },
+    faults: VIRTUAL_ACTION_FAULTS,
+    ignoredFaults: VIRTUAL_FAULTS.filter((name) => !VIRTUAL_ACTION_FAULTS.includes(name)),
+    runner: "virtualSearch",
+  },
+];
+
+const findMode = (work: Mode["work"], isVirtual: boolean): Mode =>
+  MODES.find((mode) => mode.work === work && mode.isVirtual === isVirtual)!;
+
+export function chooseMode({ scenario, tests, virtual }: GivenOptions): Mode {
+  const hasActions = (scenario ?? tests) !== undefined;
+  return findMode(hasActions ? "actions" : "jobs", virtualOptions.virtual.read(virtual));
+}
+
+/** The mode that a user gets by adding `--virtual`, or by leaving it out. */
+export const findTwin = ({ work, isVirtual }: Mode): Mode => findMode(work, !isVirtual);
+
+export const refusesOption = (mode: Mode, key: AppOptionKey): boolean =>
+  mode.refuses.some(({ options }) => options.includes(key));
+
+/** The flags that choose the mode, in words. */
+export function describeChoice(mode: Mode): string {
+  if (mode.work === "jobs") return mode.isVirtual ? "--virtual" : "the default";
+  const sources = (["scenario", "tests"] as const).filter((key) => !refusesOption(mode, key)).map((key) => `--${key}`);
+  return `${mode.isVirtual ? "--virtual with " : ""}${sources.join(" or ")}`;
+}

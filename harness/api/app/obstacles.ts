@@ -1,0 +1,134 @@
+// Finds what keeps a mode from running a program, and advises only what would then be accepted.
+import { type DefaultFaultName, listFaultsWith } from "../../app/default-faults.ts";
+import { appOptions } from "../../app/options.ts";
+import { type AppPlan, listRoles } from "../../app/plan.ts";
+import { findLongGap, LONGEST_GAP_MS } from "../../app/real/ticks.ts";
+import { flagName } from "../../core/config/option.ts";
+import { formatDurationMs } from "../../core/config/units.ts";
+import { UsageError } from "../../core/errors.ts";
+import { duration } from "../../core/words.ts";
+import { findTwin, type GivenOptions, HARMLESS_VALUES, type Mode, type NEEDS, type RefusedOptions } from "./modes.ts";
+
+export interface Obstacle {
+  /** A whole sentence. */
+  problem: string;
+  /** How to remove the obstacle within the mode. It continues a sentence: `leave out --redis`. */
+  remedy: string;
+  code: string;
+  /** The flag that the mode refuses, if leaving it out is the remedy. */
+  flag?: string;
+}
+
+/** What a user asks a mode to run. */
+export interface Wish {
+  given: GivenOptions;
+  /** The keys in `given` that come from a configuration file or a variable. */
+  configured?: readonly string[];
+  plan: AppPlan;
+  cwd: string;
+}
+
+export function listRefused(rule: RefusedOptions, { given, configured = [] }: Omit<Wish, "plan" | "cwd">): Obstacle[] {
+  return rule.options.flatMap((key) => {
+    const [texts, harmless, flag] = [given[key] ?? [], HARMLESS_VALUES[key], `--${flagName(key)}`];
+    const isOff = texts.length === 0 || texts.join() === harmless || (key === "http" && !appOptions.http.read(texts));
+    if (isOff || (rule.mayBeConfigured && configured.includes(key))) return [];
+    const what = harmless === undefined ? flag : `${flag} ${texts.join(" ")}`;
+    return { problem: `${what} ${rule.reason}.`, remedy: `leave out ${flag}`, code: rule.code ?? "IMPOSSIBLE", flag };
+  });
+}
+
+export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
+  const isTaken = (name: DefaultFaultName) => mode.faults.includes(name) || mode.ignoredFaults.includes(name);
+  const missing = appOptions.onlyFaults.read(given.onlyFaults).filter((name) => !isTaken(name));
+  return missing.map((name) => {
+    const namesake = listFaultsWith(name).find((other) => mode.faults.includes(other));
+    return {
+      problem: `--only-faults ${name} does not work with ${mode.name}.`,
+      remedy: namesake
+        ? `write ${namesake} for it: the ${name} of a search keeps the keys`
+        : `choose among ${mode.faults.join(", ")}`,
+      code: mode.isVirtual ? "NOT_VIRTUAL" : "IMPOSSIBLE",
+    };
+  });
+}
+
+function findLongTicks({ plan }: Wish): Obstacle | undefined {
+  const gapMs = findLongGap(plan);
+  if (gapMs === undefined) return undefined;
+  return {
+    problem: `--due: a real run would wait ${duration(gapMs * 1e6)} for a tick.`,
+    remedy: `let the job run every ${formatDurationMs(LONGEST_GAP_MS)} or more often in the test`,
+    code: "IMPOSSIBLE",
+  };
+}
+
+async function findOtherCommand({ plan, cwd }: Wish): Promise<Obstacle | undefined> {
+  // This module brings the loader of simulations, which a run on real processes does not need.
+  const { explainNonNode, NODE_REMEDY } = await import("../../app/virtual/node-command.ts");
+  const lines = ["command" in plan.work ? plan.work.command : undefined, plan.check].flatMap((line) => line ?? []);
+  for (const command of [...listRoles(plan).map((role) => role.command), ...lines.map((line) => [line])]) {
+    const problem = explainNonNode(command, cwd, plan.env);
+    if (problem) return { problem, remedy: NODE_REMEDY, code: "NOT_VIRTUAL" };
+  }
+  return undefined;
+}
+
+export function findHiddenWork({ plan }: Pick<Wish, "plan">): Obstacle | undefined {
+  if (plan.effects || plan.http || "jobs" in plan.work) return undefined;
+  return {
+    problem: "Without effects or requests, a run in virtual time cannot see whether the program works.",
+    remedy: "add --effect",
+    code: "NOT_VIRTUAL",
+  };
+}
+
+const CHECKS: Record<keyof typeof NEEDS, (wish: Wish) => Obstacle | undefined | Promise<Obstacle | undefined>> = {
+  shortTicks: findLongTicks,
+  nodeCommands: findOtherCommand,
+  visibleWork: findHiddenWork,
+};
+
+export const listRefusedOptions = (mode: Mode, wish: Wish): Obstacle[] => [
+  ...mode.refuses.flatMap((rule) => listRefused(rule, wish)),
+  ...listMissingFaults(mode, wish.given),
+];
+
+export async function listUnmetNeeds(mode: Mode, wish: Wish): Promise<Obstacle[]> {
+  const found = await Promise.all(mode.needs.map((need) => CHECKS[need](wish)));
+  return found.filter((obstacle) => obstacle !== undefined);
+}
+
+/** Empty: the mode can run this. */
+export const listObstacles = async (mode: Mode, wish: Wish): Promise<Obstacle[]> => [
+  ...listRefusedOptions(mode, wish),
+  ...(await listUnmetNeeds(mode, wish)),
+];
+
+const describeObstacle = ({ problem, remedy }: Obstacle): string =>
+  `${problem} ${remedy[0]!.toUpperCase()}${remedy.slice(1)}.`;
+
+/** The refusal where no other mode is at hand. */
+export const toRefusal = (obstacle: Obstacle): UsageError =>
+  new UsageError(describeObstacle(obstacle), { code: obstacle.code });
+
+/**
+ * Refuses the first of the obstacles, if there is one. The advice names `--virtual` only if the twin mode can then run the wish.
+ * @throws UsageError
+ */
+export async function refuseObstacles([obstacle]: readonly Obstacle[], mode: Mode, wish: Wish): Promise<void> {
+  if (!obstacle) return;
+  const { problem, remedy, code } = obstacle;
+  const twin = findTwin(mode);
+  const ofTwin = await listObstacles(twin, wish);
+  if (ofTwin.length === 0)
+    throw new UsageError(`${problem} ${twin.isVirtual ? "Add" : "Leave out"} --virtual, or ${remedy}.`, { code });
+  if (ofTwin.some((other) => other.remedy === remedy)) throw toRefusal(obstacle);
+  if (!twin.isVirtual && ofTwin.every(({ flag }) => flag)) {
+    const flags = ["--virtual", ...ofTwin.map(({ flag }) => flag)].join(" and ");
+    throw new UsageError(`${problem} Leave out ${flags}, or ${remedy}.`, { code });
+  }
+  const where = twin.isVirtual ? "in virtual time" : "on real processes";
+  const why = ofTwin.map(describeObstacle).join(" ");
+  throw new UsageError(`${describeObstacle(obstacle)}\nAs it is, this cannot run ${where} either. ${why}`, { code });
+}

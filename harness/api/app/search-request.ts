@@ -1,0 +1,50 @@
+// What the searches of `harness app` have in common: in virtual time, and on warm processes.
+import { relative } from "node:path";
+import { chooseFaults } from "../../app/virtual/faults.ts";
+import { resolveRequest } from "../request.ts";
+import { findSimulation } from "../simulation/find.ts";
+import { readShard, type SimulationRequest } from "../simulation/request.ts";
+import { appTable, type CheckedApp, formatProgram } from "./request.ts";
+import { describeApp, readService } from "./virtual/read-options.ts";
+
+const DEFAULT_TIME_MS = 10_000;
+
+/**
+ * Starts nothing.
+ * @param ofRunner what a counterexample must store beside the service, so that the same runner replays it
+ * @throws UsageError
+ */
+export async function makeSearchRequest(
+  { mode, options, command, context, plan }: CheckedApp,
+  ofRunner: object = {},
+): Promise<SimulationRequest> {
+  const { values } = options;
+  const { seed } = plan;
+  const hasActions = mode.work === "actions";
+  const hasNoFaults = values.faults.join() === "none";
+  const effectFile = plan.effects?.in === "file" && { effectFile: [relative(context.cwd, plan.effects.path)] };
+  const app = describeApp({ ...plan.given.options, ...effectFile }, command);
+  const { postgres: _, ...service } = app;
+  readService(service, context.cwd, mode);
+  const request = await resolveRequest("app", appTable, options, context, { seed });
+  const stored = { ...app, ...(values.network === "private" && { network: values.network }), ...ofRunner };
+  return {
+    ...request,
+    config: { ...request.config, program: [...command] },
+    replay: request.replay + formatProgram(command),
+    simulation: findSimulation({ app: stored }, context.cwd),
+    plan,
+    search: {
+      seed,
+      timeMs: values.time ?? DEFAULT_TIME_MS,
+      isTimeGiven: values.time !== undefined,
+      schedules: hasNoFaults ? 1 : values.schedules,
+      defaultFaults: chooseFaults(values.onlyFaults, values.skipFaults, hasActions),
+      // Without faults, a scenario still has its pauses.
+      ...(hasActions && hasNoFaults && { schedules: values.schedules, defaultFaults: [] }),
+      goesOn: !values.bail,
+      cores: values.cores,
+      shard: readShard(values),
+    },
+  };
+}
