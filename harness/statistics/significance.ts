@@ -121,16 +121,21 @@ function knownDistribution(ranks: readonly number[], size: number): RankSumDistr
 /** The chance of each sum of `size` random ranks. The list begins with the lowest possible sum. */
 function rankSumDistribution(ranks: readonly number[], size: number): RankSumDistribution {
   const sorted = ranks.toSorted((a, b) => a - b);
-  const sum = (part: readonly number[]) => part.reduce((total, rank) => total + rank, 0);
-  const lowest = sum(sorted.slice(0, size));
-  const highest = sum(sorted.slice(sorted.length - size));
+  const sumOfFirst = [0];
+  for (const rank of sorted) sumOfFirst.push(sumOfFirst.at(-1)! + rank);
+  const lowest = sumOfFirst[size]!;
+  const highest = sumOfFirst.at(-1)! - sumOfFirst[sorted.length - size]!;
   // ways[k][s]: how many ways to choose k of the ranks so far with sum s. Doubles are exact enough: only ratios count.
   const ways = Array.from({ length: size + 1 }, () => new Float64Array(highest + 1));
   ways[0]![0] = 1;
   for (const [seen, rank] of sorted.entries()) {
-    for (let taken = Math.min(size, seen + 1); taken >= 1; taken--) {
+    // With fewer ranks taken, the remaining ones could not fill the sample.
+    const fewest = Math.max(1, size - (sorted.length - 1 - seen));
+    for (let taken = Math.min(size, seen + 1); taken >= fewest; taken--) {
       const [to, from] = [ways[taken]!, ways[taken - 1]!];
-      for (let total = highest; total >= rank; total--) to[total]! += from[total - rank]!;
+      // The other ranks that are taken have a sum between that of the lowest and that of the highest so far.
+      const [least, most] = [sumOfFirst[taken - 1]!, sumOfFirst[seen]! - sumOfFirst[seen - taken + 1]!];
+      for (let total = least; total <= most; total++) to[total + rank]! += from[total]!;
     }
   }
   const counts = ways[size]!.slice(lowest);

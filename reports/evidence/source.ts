@@ -4,8 +4,9 @@ import { visible } from "../format.ts";
 
 /** A place in a narrow column: `api.ts:12`, or only the name of its package. */
 export function showPlace(place = ""): Cell {
-  const name = /.*node_modules[/\\](?!holdfast[/\\])((?:@[^/\\]+[/\\])?[^/\\]+)/.exec(place)?.[1];
-  return { text: visible(name ?? place.replace(/.*[/\\]/, ""), 60), tone: "quiet" };
+  // Without their anchors, these patterns would begin again at each character of a long place.
+  const name = /^.*node_modules[/\\](?!holdfast[/\\])((?:@[^/\\]+[/\\])?[^/\\]+)/m.exec(place)?.[1];
+  return { text: visible(name ?? place.replace(/^.*[/\\]/m, ""), 60), tone: "quiet" };
 }
 
 export const formatFrame = ({ name, place }: StackFrame): string =>
