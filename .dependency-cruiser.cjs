@@ -1,8 +1,8 @@
-// The import rules of the house. test/unit/import-rules.test.ts plants a violation of each and sees it refused.
+// The import rules of the house. test/deterministic/import-rules.test.ts plants a violation of each and sees it refused.
 const NODE_IO =
   "^(node:)?(fs|fs/promises|net|http|https|http2|tls|dgram|dns|child_process|cluster|worker_threads|readline|os|process)$";
 
-const SUBJECTS = "lock|app|converge";
+const SUBJECTS = "lock|app|scenario|converge";
 
 /** @type {import('dependency-cruiser').IConfiguration} */
 module.exports = {
@@ -65,7 +65,7 @@ module.exports = {
       name: "core-and-results-know-no-engine",
       severity: "error",
       from: { path: "^harness/(core|statistics|results|verdict)/" },
-      to: { path: "^harness/(simulation|faults|redis|postgres)/" },
+      to: { path: "^harness/(simulation|program|search|traffic|faults|redis|postgres)/" },
     },
     {
       name: "history-and-redis-know-no-faults",
@@ -74,10 +74,25 @@ module.exports = {
       to: { path: "^harness/faults/" },
     },
     {
-      name: "real-servers-know-no-simulation",
+      name: "real-runs-know-no-simulation",
       severity: "error",
-      from: { path: "^harness/(postgres|redis)/" },
-      to: { path: "^harness/simulation/" },
+      from: {
+        path: "^harness/(postgres|redis|traffic|search|program|app|scenario)/",
+        pathNot: "^harness/(program|app|scenario)/virtual/",
+      },
+      to: { path: "^harness/(simulation|program/virtual)/" },
+    },
+    {
+      name: "servers-know-no-search",
+      severity: "error",
+      from: { path: "^harness/(postgres|redis|faults)/" },
+      to: { path: "^harness/(search|program)/" },
+    },
+    {
+      name: "searches-know-no-program",
+      severity: "error",
+      from: { path: "^harness/(traffic|search|simulation)/" },
+      to: { path: "^harness/program/" },
     },
     {
       // A contract may be a schema, from which its type is inferred.
@@ -96,8 +111,8 @@ module.exports = {
     {
       name: "scenarios-are-played-and-judged-on-any-testbed",
       severity: "error",
-      from: { path: "^harness/app/scenario/(play|judge)/" },
-      to: { path: "^harness/(simulation|app/(virtual|real|scenario/(virtual|warm|search)))/" },
+      from: { path: "^harness/scenario/(play|judge)/" },
+      to: { path: "^harness/scenario/(virtual|warm|search)/" },
     },
     {
       name: "checks-and-statistics-do-no-io",

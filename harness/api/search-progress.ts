@@ -1,5 +1,5 @@
 import { plural } from "../../reports/format.ts";
-import type { SearchProgress } from "../simulation/search/pool.ts";
+import type { SearchProgress } from "../search/pool.ts";
 import type { ProgressState } from "./terminal.ts";
 
 /**

@@ -1,8 +1,8 @@
 import { duration, flag, listOption, oneOf, option, rate, redisUrl, seed, text, whole } from "../core/config/option.ts";
+import { GUARANTEES } from "../program/plan.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
 import { DEFAULT_FAULTS } from "./default-faults.ts";
-import { GUARANTEES } from "./plan.ts";
 
 const program = "Program";
 const effects = "Effects";

@@ -8,7 +8,7 @@ import { redisFailover, redisKill, redisLoading, redisPowerLoss, redisRestart } 
 import { redisBusy, redisClientPause, redisPause, redisSleep, redisSlow } from "./redis/stalls.ts";
 import { workerBlock, workerClock, workerKill, workerSlow, workerStop, workerTerminate } from "./worker-faults.ts";
 
-/** The faults of servers. `harness/simulation/server-faults.ts` defines how each fault is simulated. */
+/** The faults of servers. `harness/simulation/servers/server-faults.ts` defines how each fault is simulated. */
 export const serverFaults = {
   "redis-pause": redisPause,
   "redis-kill": redisKill,

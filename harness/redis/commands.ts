@@ -80,3 +80,11 @@ export function readTtlMs(command: string, args: readonly string[], serverMs: nu
   const expiry = readExpiry(command, args);
   return expiry && expiry.ms - (expiry.isAbsolute ? serverMs : 0);
 }
+
+/** The pattern of a key. Numbers, and long words of digits and letters, are replaced by `*`. */
+export function keyPattern(key: string): string {
+  return key
+    .split(/([:/.{}|]+)/)
+    .map((part) => (/\d/.test(part) ? "*" : part))
+    .join("");
+}

@@ -8,10 +8,10 @@ import { Backend } from "../../harness/postgres/backend.ts";
 import { makeRunnable } from "../../harness/postgres/data-folder.ts";
 import { findPostgres } from "../../harness/postgres/find.ts";
 import { startPostgres } from "../../harness/postgres/server.ts";
+import { lengthsOf, Strategy, variantsOf } from "../../harness/search/strategy.ts";
 import { Cluster } from "../../harness/simulation/postgres/cluster.ts";
 import { IN_LOCKSTEP } from "../../harness/simulation/postgres/variant.ts";
-import { lengthsOf, Strategy, variantsOf } from "../../harness/simulation/search/strategy.ts";
-import { startWatchedProcess } from "../../harness/simulation/simulation-process.ts";
+import { startWatchedProcess } from "../../harness/simulation/process/simulation-process.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { sized } from "./size.ts";
 

@@ -5,7 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
+import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { bundleProgram } from "../bundle.ts";
 import type { Benchmark, Figure } from "./figure.ts";

@@ -1,7 +1,7 @@
 import { fork } from "node:child_process";
 import { join, resolve } from "node:path";
 import { Channel, childProcessPort } from "../../harness/core/channel.ts";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
+import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
 import type { Benchmark, Figure } from "./figure.ts";
 import { againstBareSchedule, harness, WARM } from "./simulation.ts";
 import { sized } from "./size.ts";

@@ -29,7 +29,7 @@ afterAll(() => rmSync(house, { recursive: true, force: true }));
 const accomplice = { "harness/lock/ring-b.ts": 'import { a } from "./ring-a.ts";\nexport const b = () => a;\n' };
 
 const sound = {
-  "harness/app/scenario/warm/bed.ts": "export const bed = 1;\n",
+  "harness/scenario/warm/bed.ts": "export const bed = 1;\n",
   "harness/contracts/lock.ts": "export interface Lock { name: string }\n",
   "harness/statistics/mean.ts": "export const mean = (a: number, b: number) => (a + b) / 2;\n",
   "harness/lock/checks/exclusion.ts": 'export { mean } from "../../statistics/mean.ts";\n',
@@ -37,6 +37,8 @@ const sound = {
   "harness/app/run.ts": 'export { write as run } from "../history/journal.ts";\n',
   "harness/api/run.ts": 'export { run } from "../lock/run.ts";\n',
   "harness/simulation/clock.ts": "export const now = 1;\n",
+  "harness/program/plan.ts": "export const plan = 1;\n",
+  "harness/scenario/virtual/bed.ts": 'export { now } from "../../simulation/clock.ts";\n',
   "harness/faults/pause.ts": "export const pause = 1;\n",
   "harness/results/schema.ts": "export const version = 1;\n",
   "harness/lock/run.ts": "export const run = 1;\n",
@@ -66,7 +68,15 @@ const planted = [
   ["shared-parts-know-no-subject", "harness/simulation/bad.ts", 'export { run } from "../lock/run.ts";\n'],
   ["core-and-results-know-no-engine", "harness/core/bad-engine.ts", 'export { pause } from "../faults/pause.ts";\n'],
   ["history-and-redis-know-no-faults", "harness/redis/bad.ts", 'export { pause } from "../faults/pause.ts";\n'],
-  ["real-servers-know-no-simulation", "harness/postgres/bad.ts", 'export { now } from "../simulation/clock.ts";\n'],
+  ["no-subject-imports-another", "harness/app/bad-scenario.ts", 'export { bed } from "../scenario/warm/bed.ts";\n'],
+  [
+    "real-runs-know-no-simulation",
+    "harness/scenario/warm/bad.ts",
+    'export { now } from "../../simulation/clock.ts";\n',
+  ],
+  ["servers-know-no-search", "harness/redis/bad-program.ts", 'export { plan } from "../program/plan.ts";\n'],
+  ["searches-know-no-program", "harness/search/bad.ts", 'export { plan } from "../program/plan.ts";\n'],
+  ["real-runs-know-no-simulation", "harness/postgres/bad.ts", 'export { now } from "../simulation/clock.ts";\n'],
   ["only-the-command-line-imports-the-api", "harness/lock/bad-api.ts", 'export { run } from "../api/run.ts";\n'],
   ["cli-is-imported-by-nobody", "harness/api/bad.ts", 'export { default } from "../cli/bin.ts";\n'],
   ["cli-is-imported-by-nobody", "harness/lock/bad-cli.ts", 'export { default } from "../cli/bin.ts";\n'],
@@ -81,7 +91,7 @@ const planted = [
   ["app-judge-reads-only-its-record", "harness/app/judge/bad.ts", 'export { run } from "../run.ts";\n'],
   [
     "scenarios-are-played-and-judged-on-any-testbed",
-    "harness/app/scenario/play/bad.ts",
+    "harness/scenario/play/bad.ts",
     'export { bed } from "../warm/bed.ts";\n',
   ],
   ["not-to-unresolvable", "harness/lock/bad-gone.ts", 'export { gone } from "./gone.ts";\n'],

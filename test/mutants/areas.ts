@@ -20,34 +20,40 @@ export const areas: Area[] = [
   },
   {
     sources: [
-      "harness/simulation/search",
-      "harness/simulation/explore/search.ts",
-      "harness/simulation/explore/tally.ts",
-      "harness/simulation/scene/properties.ts",
-    ],
-    tests: [
-      `${unit}/simulation/search/*.test.ts`,
-      `${unit}/simulation/explore/*.test.ts`,
-      `${unit}/simulation/scene/properties.test.ts`,
-    ],
+      "pool",
+      "shrink",
+      "split",
+      "strategy",
+      "overtaking",
+      "repeats",
+      "midnights",
+      "simpler-faults",
+      "tally",
+      "properties",
+    ]
+      .map((name) => `harness/search/${name}.ts`)
+      .concat("harness/simulation/explore/search.ts"),
+    tests: [`${unit}/search/*.test.ts`, `${unit}/simulation/explore/*.test.ts`],
   },
   { sources: ["harness/lock/explore"], tests: [`${unit}/lock/explore/*.test.ts`, `${unit}/lock/virtual/play.test.ts`] },
   {
     sources: ["compare", "drift", "idle", "judge", "noise", "orders", "times"].map(
-      (name) => `harness/app/scenario/judge/${name}.ts`,
+      (name) => `harness/scenario/judge/${name}.ts`,
     ),
-    tests: [`${unit}/app/scenario-judge.test.ts`],
+    tests: [`${unit}/scenario/judge.test.ts`],
   },
   { sources: ["harness/app/judge"], tests: [`${unit}/app/judge.test.ts`] },
   {
-    sources: ["harness/app/program/effects.ts", "harness/app/program/effect-lists.ts"],
-    tests: [`${unit}/app/effects.test.ts`, `${unit}/app/effect-sources.test.ts`],
+    sources: ["harness/program/effects.ts", "harness/program/effect-lists.ts"],
+    tests: [`${unit}/program/effects.test.ts`, `${unit}/program/effect-sources.test.ts`],
   },
   {
-    sources: ["ledger", "recorder", "read-record", "read-round", "incidents"].map(
-      (name) => `harness/app/record/${name}.ts`,
+    sources: ["ledger", "read-record", "read-round", "incidents"]
+      .map((name) => `harness/app/record/${name}.ts`)
+      .concat("harness/program/record/recorder.ts"),
+    tests: ["app/ledger", "program/recorder", "app/read-record", "app/explain"].map(
+      (name) => `${unit}/${name}.test.ts`,
     ),
-    tests: ["ledger", "recorder", "read-record", "explain"].map((name) => `${unit}/app/${name}.test.ts`),
   },
   {
     sources: ["harness/results/known.ts", "harness/api/known"],

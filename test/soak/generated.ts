@@ -3,7 +3,7 @@ import { parseArgs } from "node:util";
 import { execa } from "execa";
 import { subjectOf } from "../../harness/api/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/api/workloads.ts";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
+import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
 import { bundleProgram } from "../bundle.ts";
 import type { Recipe } from "../fixtures/locks/recipes.ts";
 

@@ -5,7 +5,7 @@ import { execa } from "execa";
 import { subjectOf } from "../../harness/api/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/api/workloads.ts";
 import type { Schedule } from "../../harness/lock/explore/schedule.ts";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
+import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
 import { bundleProgram } from "../bundle.ts";
 
 const SCHEDULES_EACH = 25_000;

@@ -1,8 +1,8 @@
 // Refuses options that a mode takes one by one, but not together. Each advice names only options that the user can add.
 import type { appOptions } from "../../app/options.ts";
-import { type AppPlan, listCommands, listRoles } from "../../app/plan.ts";
 import { flagName, type OptionValues } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
+import { type AppPlan, listCommands, listRoles } from "../../program/plan.ts";
 import { type Mode, refusesOption } from "./modes.ts";
 
 export type AppValues = OptionValues<typeof appOptions>;

@@ -1,9 +1,9 @@
 // The one table of the modes of `harness app`. The help, the refusals, `--dry-run`, `init --ci` and docs/reference/modes.md derive from it.
 import { DEFAULT_FAULTS, type DefaultFaultName, lookUpFault } from "../../app/default-faults.ts";
 import type { appOptions } from "../../app/options.ts";
-import { listScenarioFaults } from "../../app/scenario/search/faults.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
+import { listScenarioFaults } from "../../scenario/search/faults.ts";
 
 export type AppOptionKey = keyof typeof appOptions | keyof typeof virtualOptions;
 

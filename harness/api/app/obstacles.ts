@@ -1,12 +1,12 @@
 // Finds what keeps a mode from running a program, and advises only what would then be accepted.
 import { type DefaultFaultName, listFaultsWith } from "../../app/default-faults.ts";
 import { appOptions } from "../../app/options.ts";
-import { type AppPlan, listRoles } from "../../app/plan.ts";
 import { findLongGap, LONGEST_GAP_MS } from "../../app/real/ticks.ts";
 import { flagName } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { UsageError } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
+import { type AppPlan, listRoles } from "../../program/plan.ts";
 import { findTwin, type GivenOptions, HARMLESS_VALUES, type Mode, type NEEDS, type RefusedOptions } from "./modes.ts";
 
 export interface Obstacle {
@@ -65,7 +65,7 @@ function findLongTicks({ plan }: Wish): Obstacle | undefined {
 
 async function findOtherCommand({ plan, cwd }: Wish): Promise<Obstacle | undefined> {
   // This module brings the loader of simulations, which a run on real processes does not need.
-  const { explainNonNode, NODE_REMEDY } = await import("../../app/virtual/node-command.ts");
+  const { explainNonNode, NODE_REMEDY } = await import("../../program/virtual/node-command.ts");
   const lines = ["command" in plan.work ? plan.work.command : undefined, plan.check].flatMap((line) => line ?? []);
   for (const command of [...listRoles(plan).map((role) => role.command), ...lines.map((line) => [line])]) {
     const problem = explainNonNode(command, cwd, plan.env);

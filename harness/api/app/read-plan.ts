@@ -1,8 +1,8 @@
 import { z } from "zod";
 import { GUESS_NAMES } from "../../app/infer/guess.ts";
-import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
-import { parseTimetable } from "../../app/program/timetable.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../program/plan.ts";
+import { parseTimetable } from "../../program/timetable.ts";
 import { type AppValues, listAddable } from "./contradictions.ts";
 import type { Mode } from "./modes.ts";
 

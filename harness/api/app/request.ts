@@ -1,10 +1,10 @@
 import { appOptions } from "../../app/options.ts";
-import type { AppPlan } from "../../app/plan.ts";
 import { expandAppFaults, makeFaultContext } from "../../app/real/fault-language.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
 import { type Resolved, shellCommand } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { resolvePostgresTarget } from "../../postgres/faults.ts";
+import type { AppPlan } from "../../program/plan.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";

@@ -1,6 +1,5 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { roleOf } from "../../app/plan.ts";
 import { type ExperimentOptions, runAppExperiment } from "../../app/real/experiment.ts";
 import type { RoundPhase } from "../../app/real/round.ts";
 import { assembleAppResult } from "../../app/result/assemble-result.ts";
@@ -11,6 +10,7 @@ import { count } from "../../core/words.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
+import { roleOf } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { selectAccepted } from "../../results/known.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { type AppPlan, appPlanSchema } from "../../app/plan.ts";
 import { peekJson } from "../../core/text-file.ts";
+import { type AppPlan, appPlanSchema } from "../../program/plan.ts";
 import { PLAN_FILE } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
 import { commonOptions } from "../config/common-options.ts";

@@ -1,7 +1,5 @@
 // What the commands of a real run find around them: a private PostgreSQL, and variables that lead away from the user's own servers.
 import { join } from "node:path";
-import { type AppPlan, listCommands } from "../../app/plan.ts";
-import type { Database } from "../../app/program/effect-lists.ts";
 import { learnProjectSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { nameAddress } from "../../core/host-names.ts";
@@ -23,6 +21,8 @@ import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/g
 import { hasPolicies } from "../../postgres/logins.ts";
 import { postgresSetupSchema } from "../../postgres/setup.ts";
 import { startAndSetUp } from "../../postgres/start-plain.ts";
+import type { Database } from "../../program/effect-lists.ts";
+import { type AppPlan, listCommands } from "../../program/plan.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { readPostgresSetup } from "./postgres.ts";

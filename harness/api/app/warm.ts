@@ -1,15 +1,16 @@
 // Searches and replays a scenario, or the user's tests, on warm processes.
 import { join } from "node:path";
-import { TestsSource } from "../../app/scenario/recorded/source.ts";
-import { replayScenario } from "../../app/scenario/search/replay.ts";
-import { ScenarioSearch } from "../../app/scenario/search/search.ts";
-import { WarmRunner } from "../../app/scenario/warm/runner.ts";
-import { openScenarioFile } from "../../app/scenario/warm/scenario-source.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
-import type { Explored, SearchOptions } from "../../simulation/explore/search.ts";
+import { TestsSource } from "../../scenario/recorded/source.ts";
+import { replayScenario } from "../../scenario/search/replay.ts";
+import { ScenarioSearch } from "../../scenario/search/search.ts";
+import { WarmRunner } from "../../scenario/warm/runner.ts";
+import { openScenarioFile } from "../../scenario/warm/scenario-source.ts";
+import type { Explored } from "../../search/explored.ts";
+import type { Observed } from "../../search/observed.ts";
+import type { FaultSchedule } from "../../search/strategy.ts";
+import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
-import type { Observed } from "../../simulation/scene/observed.ts";
-import type { FaultSchedule } from "../../simulation/search/strategy.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { keepOutput } from "./output.ts";
@@ -30,7 +31,7 @@ export interface WarmContext extends WarmRequest {
   io: CommandIo;
 }
 
-export function searchWarm(context: WarmContext, options: SearchOptions): Promise<Explored> {
+export function searchWarm(context: WarmContext, options: SimulationSearchOptions): Promise<Explored> {
   const { areFaultsNamed = false } = context;
   const own = { seed: options.seed, findsPlaces: false, killsSlowStarters: areFaultsNamed || options.isTimeGiven };
   return withRunner(context, own, async (runner, tests) => {

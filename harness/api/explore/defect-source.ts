@@ -4,7 +4,7 @@ import type { Defect } from "../../lock/explore/defects.ts";
 import { written } from "../../lock/explore/faults.ts";
 import { stepsOf } from "../../lock/explore/schedule.ts";
 import type { ExploredDefect } from "../../results/explore-schema.ts";
-import { mentionCall, nameCall, quoteSource } from "../../simulation/quote-source.ts";
+import { mentionCall, nameCall, quoteSource } from "../../traffic/places/quote-source.ts";
 
 const readPlace = ({ detail }: Evidence): string | undefined =>
   typeof detail?.place === "string" ? detail.place : undefined;

@@ -26,7 +26,7 @@ import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
 import { defectFile, serializePlan } from "../../results/store.ts";
-import type { Budget } from "../../simulation/search/pool.ts";
+import type { Budget } from "../../search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { exploreOptions } from "../config/command-options.ts";

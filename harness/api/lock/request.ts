@@ -34,7 +34,7 @@ import { costOnly } from "../../lock/result/status.ts";
 import type { WrittenSweep } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import { notSimulated, SPEED_OF_CODE } from "../../simulation/server-faults.ts";
+import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";

@@ -26,7 +26,7 @@ import { applyAccepted } from "../../results/known.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
-import { SIMULATED } from "../../simulation/server-faults.ts";
+import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { CommandIo } from "../io.ts";
 import { sentModules } from "../other-machines.ts";

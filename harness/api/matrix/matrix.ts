@@ -25,7 +25,7 @@ import { lockOptions } from "../../lock/options.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
 import { openRunFolder, PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import { SIMULATED } from "../../simulation/server-faults.ts";
+import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import { matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";

@@ -1,6 +1,6 @@
 import { translations } from "../../core/load-module.ts";
-import { confine } from "../../simulation/confinement.ts";
-import { useSynchronousFilePromises, useSynchronousTwins } from "../../simulation/escapes.ts";
+import { confine } from "../../simulation/node/confinement.ts";
+import { useSynchronousFilePromises, useSynchronousTwins } from "../../simulation/node/escapes.ts";
 import { callInOverlay, simulateFiles } from "../../simulation/virtual/files.ts";
 
 /** Gives this process the files of a simulation. Only the translations of TypeScript reach the disk, so that the next run finds them. */

@@ -1,10 +1,10 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { appOptions } from "../../app/options.ts";
-import { type AppPlan, appPlanSchema } from "../../app/plan.ts";
 import { type Resolved, resolveOptions } from "../../core/config/option.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible } from "../../core/errors.ts";
+import { type AppPlan, appPlanSchema } from "../../program/plan.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { EFFECTS_PLACEHOLDER } from "../app/contradictions.ts";

@@ -1,10 +1,10 @@
 import { randomInt } from "node:crypto";
-import type { AppPlan } from "../../app/plan.ts";
 import { chooseFaults } from "../../app/virtual/faults.ts";
 import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
+import type { AppPlan } from "../../program/plan.ts";
 import type { Shard } from "../../results/shards.ts";
-import type { SearchOptions } from "../../simulation/explore/search.ts";
+import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
 import type { WarmRequest } from "../app/warm.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
@@ -20,7 +20,7 @@ export type SimulationOptions = Resolved<typeof simulationTable>;
 export interface SimulationRequest extends ResolvedRequest {
   simulation: NamedSimulation;
   search: Pick<
-    SearchOptions,
+    SimulationSearchOptions,
     "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "defaultFaults" | "cores" | "shard" | "goesOn"
   >;
   /** Only `harness app --virtual` has one. */

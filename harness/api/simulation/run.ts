@@ -8,14 +8,15 @@ import { explainKnownOnly, selectAccepted } from "../../results/known.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
 import { makeInnerFolder, type RunFolder } from "../../results/store.ts";
+import type { Confirmed, Explored } from "../../search/explored.ts";
+import type { RecordedTimeline } from "../../search/observed.ts";
+import type { SearchProgress } from "../../search/pool.ts";
+import { isBuiltIn, Tally } from "../../search/tally.ts";
 import { askRealityBeforeAccusing } from "../../simulation/explore/ask-reality.ts";
 import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
 import { judgeReplay } from "../../simulation/explore/replay.ts";
-import type { Confirmed, Explored, SearchOptions } from "../../simulation/explore/search.ts";
-import { isBuiltIn, Tally } from "../../simulation/explore/tally.ts";
-import type { RecordedTimeline } from "../../simulation/scene/observed.ts";
-import type { SearchProgress } from "../../simulation/search/pool.ts";
-import type { ProcessOwner } from "../../simulation/simulation-process.ts";
+import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
+import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import { pickKey } from "../../verdict/finding-key.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
@@ -55,7 +56,7 @@ export function recordSimulationRun(
       `Try it without --virtual. Real processes run any code, and start only once: ${request.warmCommand}`;
     let [violations, hasAdvised] = [0, false];
     let shownMs = startedMs;
-    const options: SearchOptions = {
+    const options: SimulationSearchOptions = {
       ...search,
       ...owner,
       cwd: io.cwd,

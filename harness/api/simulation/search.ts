@@ -1,15 +1,16 @@
 // Chooses who searches or replays a simulation. A scenario has a search and a judge of its own.
-import type { VirtualReplay } from "../../app/scenario/virtual/search.ts";
+import type { VirtualReplay } from "../../scenario/virtual/search.ts";
+import type { Explored } from "../../search/explored.ts";
+import type { FaultSchedule } from "../../search/strategy.ts";
 import { runOnce } from "../../simulation/explore/replay.ts";
-import { type Explored, type SearchOptions, searchSimulation } from "../../simulation/explore/search.ts";
+import { type SimulationSearchOptions, searchSimulation } from "../../simulation/explore/search.ts";
+import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
-import type { FaultSchedule } from "../../simulation/search/strategy.ts";
-import type { ProcessOwner } from "../../simulation/simulation-process.ts";
 
 /** Few simulations need it, and it takes a moment to load. */
-const loadScenarioSearch = () => import("../../app/scenario/virtual/search.ts");
+const loadScenarioSearch = () => import("../../scenario/virtual/search.ts");
 
-export function searchVirtually(simulation: SimulationRef, options: SearchOptions): Promise<Explored> {
+export function searchVirtually(simulation: SimulationRef, options: SimulationSearchOptions): Promise<Explored> {
   return searchSimulation(simulation, {
     ...options,
     searchScenarios: async (...args) => await (await loadScenarioSearch()).searchInVirtualTime(...args),

@@ -1,5 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
-import { type AppEvent, type CommandEvent, type EffectEvent, listEffects } from "../record/events.ts";
+import { type AppEvent, type CommandEvent, type EffectEvent, listEffects } from "../../program/record/events.ts";
 import { commandsByJob } from "./locks.ts";
 
 /** A request by which a worker changed Redis. */

@@ -1,6 +1,6 @@
 // Decides whether an effect belongs to the job whose name it has, or whether effects are only counted.
-import type { AppPlan } from "../plan.ts";
-import { type AppEvent, listEffects, listMarks } from "../record/events.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import { type AppEvent, listEffects, listMarks } from "../../program/record/events.ts";
 import { wordsOf } from "../record/redis-commands.ts";
 import type { Guess } from "./guess.ts";
 

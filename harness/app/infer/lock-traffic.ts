@@ -2,6 +2,7 @@ import type { CommandDetail } from "../../contracts/history.ts";
 import { type KeyChange, keyChangeOf } from "../../history/key-changes.ts";
 import { lastChangeOf, ServerReplay } from "../../history/keys.ts";
 import type { CommandEvent } from "../../history/trace-events.ts";
+import type { LockStep } from "../../program/record/activity.ts";
 import { findKeys } from "../../redis/commands.ts";
 import { isNamedLock } from "./locks.ts";
 import { hasRole } from "./queues.ts";
@@ -17,21 +18,6 @@ export interface SeenCommand {
   client: string;
   /** The command and its arguments. */
   words: readonly string[];
-}
-
-/** What a command did to a lock. */
-export interface LockStep {
-  step: "granted" | "refused" | "extended" | "released";
-  key: string;
-  token: string;
-  /** The worker that sent the command. */
-  worker: number;
-  /** The worker that had the lock before. */
-  holder?: number | undefined;
-  /** For `released`: whether the script that deleted the lock had read it before. If so, it knew whose lock it was. */
-  checked?: boolean;
-  /** The new lease, in ms. Absent: the lock has no TTL, or it has ended. */
-  leaseMs?: number | undefined;
 }
 
 /**

@@ -1,6 +1,13 @@
 import { groupBy } from "../../core/collections.ts";
 import { count } from "../../core/words.ts";
-import { type AppEvent, type CommandEvent, isLockEvent, type LockEvent, processOf } from "../record/events.ts";
+import {
+  type AppEvent,
+  type CommandEvent,
+  isLockEvent,
+  type LockEvent,
+  processOf,
+} from "../../program/record/events.ts";
+import { keyPattern } from "../../redis/commands.ts";
 import type { Guess, Stated } from "./guess.ts";
 import { hasRole, queueWith } from "./queues.ts";
 
@@ -22,14 +29,6 @@ export interface SeenLock {
   ofJobs: boolean;
   /** True: one worker keeps the lock, and does nearly all jobs. */
   ofLeader: boolean;
-}
-
-/** The pattern of a key. Numbers, and long words of digits and letters, are replaced by `*`. */
-export function keyPattern(key: string): string {
-  return key
-    .split(/([:/.{}|]+)/)
-    .map((part) => (/\d/.test(part) ? "*" : part))
-    .join("");
 }
 
 /** The parts of a key: `lock:7` has `lock` and `7`. */

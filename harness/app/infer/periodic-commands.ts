@@ -1,4 +1,4 @@
-import { type AppPlan, listRoles } from "../plan.ts";
+import { type AppPlan, listRoles } from "../../program/plan.ts";
 import { kindOf, type Request } from "../record/redis-commands.ts";
 
 /** A kind of command that a process sent before a fault, and not since. */

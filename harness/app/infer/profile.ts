@@ -1,6 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
-import { isScript } from "../../redis/commands.ts";
-import { type AppPlan, listRoles, servesHttp } from "../plan.ts";
+import { type AppPlan, listRoles, servesHttp } from "../../program/plan.ts";
 import {
   type Allowance,
   type AppEvent,
@@ -10,11 +9,12 @@ import {
   listEffects,
   listMarks,
   processOf,
-} from "../record/events.ts";
+} from "../../program/record/events.ts";
+import { isScript, keyPattern } from "../../redis/commands.ts";
 import { type Command, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 import { type EarlyWrite, earlyWritesIn, type Write } from "./early-writes.ts";
 import { beforeSecondBatch, type JobNames, learnJobNames } from "./job-names.ts";
-import { commandsByJob, keyPattern, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
+import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
 import { hasRole } from "./queues.ts";
 import { guessHeartbeat, readTimeoutMs } from "./timeouts.ts";

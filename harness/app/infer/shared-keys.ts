@@ -1,4 +1,4 @@
-import type { AppPlan } from "../plan.ts";
+import type { AppPlan } from "../../program/plan.ts";
 
 /** Whether only the keys can show that jobs reach the workers. Otherwise effects or answers do. */
 export const needsSharedKeys = ({ effects, http, work }: AppPlan): boolean =>

@@ -1,7 +1,14 @@
 // Guesses whether a stall of the machine can have ended a lease, made an answer late, or kept a program from recovering.
 import { duration } from "../../core/words.ts";
+import {
+  type AnswerEvent,
+  type AppEvent,
+  listAnswers,
+  listMarks,
+  sentNs,
+  WAITS_EVERY_MS,
+} from "../../program/record/events.ts";
 import type { Trial } from "../judge/record.ts";
-import { type AnswerEvent, type AppEvent, listAnswers, listMarks, sentNs, WAITS_EVERY_MS } from "../record/events.ts";
 import type { Guess, Stated } from "./guess.ts";
 import type { SeenHold } from "./locks.ts";
 

@@ -1,5 +1,5 @@
 import type { Redis } from "ioredis";
-import { keyPattern } from "./locks.ts";
+import { keyPattern } from "../../redis/commands.ts";
 import { hasRole } from "./queues.ts";
 
 /** The jobs that Redis has. A server of the user has data of others, too, so nothing is read there. */

@@ -1,8 +1,7 @@
 // Guesses that give a program more time to recover. `--recover-within` replaces them all.
-import { availableParallelism, loadavg } from "node:os";
 import { duration } from "../../core/words.ts";
+import type { Allowance } from "../../program/record/events.ts";
 import { readTtlMs } from "../../redis/commands.ts";
-import type { Allowance } from "../record/events.ts";
 import type { Command } from "../record/redis-commands.ts";
 
 /** A fully loaded machine adds this much to the recovery bound. */
@@ -10,9 +9,6 @@ const BUSY_MACHINE_MS = 15_000;
 /** A longer TTL is rather that of a cache than a lease. */
 const LONGEST_LEASE_MS = 60_000;
 const DAY_MS = 86_400_000;
-
-/** The factor for time limits on a busy machine, from 1 to 2. */
-export const measureSlowdown = (): number => Math.min(2, Math.max(1, (loadavg()[0] ?? 0) / availableParallelism()));
 
 export function allowForBusyMachine(slowdown: number): Allowance | undefined {
   if (slowdown <= 1) return undefined;

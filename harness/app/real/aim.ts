@@ -1,14 +1,14 @@
 import { setMaxListeners } from "node:events";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { FaultWorker } from "../../faults/fault.ts";
+import type { HeldLock } from "../../program/record/activity.ts";
+import { keyPattern } from "../../redis/commands.ts";
 import type { EarlyWrite } from "../infer/early-writes.ts";
-import { keyPattern } from "../infer/locks.ts";
 import { kindWithReply } from "../infer/profile.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
-import type { HeldLock } from "../trial/activity.ts";
 import { isQuiet } from "../trial/progress.ts";
-import { type Injected, inject, planned, type Stage, type TrialStage, until } from "./stage.ts";
+import { type Injected, inject, planned, type RealTestbed, type TrialStage, until } from "./stage.ts";
 
 /**
  * A fault that must hit a worker in a job. A signal from outside would come too late for a short job. So the proxy holds back each reply to the
@@ -59,7 +59,7 @@ const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) 
 
 /** Holds back the bytes between a worker and Redis in one direction. */
 function gate(
-  { servers: { proxy, topology }, startedAtMonotonicNs }: Stage,
+  { servers: { proxy, topology }, startedAtMonotonicNs }: RealTestbed,
   worker: number,
   direction: "requests" | "replies",
 ) {

@@ -1,15 +1,15 @@
 import { existsSync } from "node:fs";
 import { UsageError } from "../../core/errors.ts";
+import { quotedAnswers } from "../../program/http.ts";
+import { listRoles, servesHttp } from "../../program/plan.ts";
+import { listAnswers } from "../../program/record/events.ts";
+import { quotedLines } from "../../program/shell.ts";
 import { capital } from "../../results/causes.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import { listRoles, servesHttp } from "../plan.ts";
-import { quotedAnswers } from "../program/http.ts";
-import { quotedLines } from "../program/shell.ts";
-import { listAnswers } from "../record/events.ts";
 import { who } from "../record/evidence.ts";
 import { refuseOtherTimetable } from "../trial/other-timetable.ts";
 import { isAtWork, isQuiet, readOpenWork, sum } from "../trial/progress.ts";
-import { type Stage, type Step, until } from "./stage.ts";
+import { type RealTestbed, type Step, until } from "./stage.ts";
 
 /** If nothing happens for this time, in ms, the round ends, even if work is left. */
 const PATIENCE_MS = 15_000;
@@ -60,7 +60,7 @@ export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
 });
 
 /** @throws UsageError if neither Redis nor a worker gets anything from the producer */
-async function firstJobArrives(stage: Stage, command: string): Promise<void> {
+async function firstJobArrives(stage: RealTestbed, command: string): Promise<void> {
   const { plan, load, observation, signal } = stage;
   await load.add(1);
   const hasArrived = async () => {
@@ -78,7 +78,7 @@ async function firstJobArrives(stage: Stage, command: string): Promise<void> {
 }
 
 /** Resolves with false if Redis has refused the commands of the program, as a cluster does. */
-async function untilDone(stage: Stage): Promise<boolean> {
+async function untilDone(stage: RealTestbed): Promise<boolean> {
   const firstWorkMs = Math.max(FIRST_WORK_MS * stage.clock.slowdown(), stage.plan.startWithinMs ?? 0);
   const { plan, servers, activity, load, journal, observation, signal } = stage;
   const startedNs = journal.now();
@@ -121,7 +121,7 @@ async function untilDone(stage: Stage): Promise<boolean> {
   return !isRefused();
 }
 
-function silence({ plan, servers, workers, observation, recorder }: Stage, depth: number): UsageError {
+function silence({ plan, servers, workers, observation, recorder }: RealTestbed, depth: number): UsageError {
   const { effects, work } = plan;
   const lines = workers.lastLines();
   const heldBack =
@@ -150,7 +150,7 @@ function silence({ plan, servers, workers, observation, recorder }: Stage, depth
   return new UsageError(message, { code: "NO_EFFECTS" });
 }
 
-function whatIsMissing({ effects, http }: Stage["plan"]): string {
+function whatIsMissing({ effects, http }: RealTestbed["plan"]): string {
   switch (effects?.in) {
     case undefined:
       return http

@@ -1,5 +1,5 @@
+import type { AppPlan } from "../../program/plan.ts";
 import type { Profile } from "../infer/profile.ts";
-import type { AppPlan } from "../plan.ts";
 import type { Expectations } from "../trial/testbed.ts";
 import type { AppServers } from "./servers.ts";
 

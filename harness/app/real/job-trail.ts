@@ -1,10 +1,10 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import { blankSecrets } from "../../core/secrets.ts";
+import type { CommandEvent } from "../../program/record/events.ts";
 import { isScript } from "../../redis/commands.ts";
 import { partsOf } from "../infer/locks.ts";
 import { sha1 } from "../infer/script-names.ts";
-import type { CommandEvent } from "../record/events.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
 
 /** Remembers the commands of a round, so that those of one job can be shown as evidence. */

@@ -2,10 +2,10 @@ import { readFileSync } from "node:fs";
 import { waitedForProcessorMs } from "../../core/process-state.ts";
 import { descendantsOf } from "../../core/supervisor/process-identity.ts";
 import type { Journal } from "../../history/journal.ts";
-import { type Usage, WAITS_EVERY_MS } from "../record/events.ts";
-import type { Recorder } from "../record/recorder.ts";
+import { type Usage, WAITS_EVERY_MS } from "../../program/record/events.ts";
+import type { Recorder } from "../../program/record/recorder.ts";
+import type { Workers } from "../../program/workers.ts";
 import type { AppServers } from "./servers.ts";
-import type { Workers } from "./workers.ts";
 
 const LOOK_EVERY_MS = 100;
 const STALL_MS = 250;

@@ -1,6 +1,6 @@
 import type { FaultWorker } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../../faults/triggers.ts";
-import type { WorkInHand } from "../trial/activity.ts";
+import type { WorkInHand } from "../../program/record/activity.ts";
 
 interface MomentOptions {
   workers(): readonly FaultWorker[];

@@ -7,31 +7,31 @@ import { UsageError } from "../../core/errors.ts";
 import { endForeign, type Supervisor } from "../../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
+import { connectToServers } from "../../program/bullmq-queue.ts";
+import { measureSlowdown } from "../../program/clock.ts";
+import { makeEnvironment } from "../../program/environment.ts";
+import { type Balancer, connectTo, startBalancer } from "../../program/http.ts";
+import { chooseJobOptions } from "../../program/job-options.ts";
+import { createLoad, type Load } from "../../program/load.ts";
+import { findTimetable, listWorkers, roleOf, servesHttp } from "../../program/plan.ts";
+import { Activity } from "../../program/record/activity.ts";
+import { ARM, Recorder } from "../../program/record/recorder.ts";
+import { type Environment, outputFile, quotedLines, runCommand, type Shell } from "../../program/shell.ts";
+import { Ticker } from "../../program/ticker.ts";
+import { startWorkers, type Workers } from "../../program/workers.ts";
 import { beforeSecondBatch } from "../infer/job-names.ts";
-import { chooseJobOptions } from "../infer/job-options.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
-import { measureSlowdown } from "../infer/timeouts.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
-import { findTimetable, listWorkers, roleOf, servesHttp } from "../plan.ts";
-import { connectToServers } from "../program/bullmq-queue.ts";
-import { makeEnvironment } from "../program/environment.ts";
-import { type Balancer, connectTo, startBalancer } from "../program/http.ts";
-import { createLoad, type Load } from "../program/load.ts";
-import { type Environment, outputFile, quotedLines, runCommand, type Shell } from "../program/shell.ts";
-import { Ticker } from "../program/ticker.ts";
 import { readLedger } from "../record/ledger.ts";
 import { DIAGNOSED } from "../record/read-record.ts";
-import { ARM, Recorder } from "../record/recorder.ts";
-import { Activity } from "../trial/activity.ts";
 import { RESTART_GRACE_MS } from "../trial/testbed.ts";
 import { makeExpectations } from "./expectations.ts";
 import { watchMachine } from "./machine.ts";
 import { createMoments } from "./moments.ts";
 import { type Observation, type Observed, observeRound } from "./observe-round.ts";
-import { makeRealTime, type Stage, type Step } from "./stage.ts";
+import { makeRealTime, type RealTestbed, type Step } from "./stage.ts";
 import { hasConnected, untilStarted, watchConnections } from "./start.ts";
 import { findStartDelayMs } from "./ticks.ts";
-import { startWorkers, type Workers } from "./workers.ts";
 
 export interface RoundOptions
   extends Pick<
@@ -181,7 +181,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       producedNs: seen.producedNs,
     });
     const expected = makeExpectations(plan, profile, servers);
-    const stage: Stage = {
+    const stage: RealTestbed = {
       plan,
       expected,
       clock: { ...makeRealTime(signal), stalledMs: machine.stalledMs, slowdown: measureSlowdown },
@@ -270,7 +270,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
 }
 
 /** Only workers that did well get their time to end, and are blamed if they do not. */
-async function endWorkers({ workers, recorder, observation }: Stage, areWell: boolean): Promise<void> {
+async function endWorkers({ workers, recorder, observation }: RealTestbed, areWell: boolean): Promise<void> {
   const killed = await workers.end(areWell ? END_GRACE_MS : 1_000);
   if (areWell) for (const worker of killed) recorder.noteWorker(worker, "killed", { ignoredSigterm: true });
   await observation.caughtUp();
@@ -281,7 +281,7 @@ async function endWorkers({ workers, recorder, observation }: Stage, areWell: bo
  * only its traces in Redis give one.
  * @param baselineUndone the jobs of the baseline's first batch that had no effect, which no ledger can show
  */
-function recordWrongJobs({ plan, profile, recorder, observation }: Stage, baselineUndone: string[]): void {
+function recordWrongJobs({ plan, profile, recorder, observation }: RealTestbed, baselineUndone: string[]): void {
   const { units } = readLedger(plan, beforeSecondBatch(recorder.events), { names: profile?.names });
   const wrong = units.filter((unit) => isMissing(unit) || isRepeated(unit));
   const named = wrong.flatMap(({ name }) => name ?? []);
@@ -301,7 +301,7 @@ function recordFailover(journal: Journal, former: string): void {
 /** Runs the user's check. The workers still run, so that it can ask them. */
 async function check(
   command: string,
-  stage: Stage,
+  stage: RealTestbed,
   at: { shell: Shell; folder: string; temporaryFolder: string; log: string },
 ) {
   stage.show("checking");

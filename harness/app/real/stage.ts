@@ -5,18 +5,19 @@ import type { FaultDefinition } from "../../faults/fault.ts";
 import { readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import { definitionOf } from "../../faults/registry.ts";
 import type { Journal } from "../../history/journal.ts";
+import { waitUntil } from "../../program/clock.ts";
+import type { Load } from "../../program/load.ts";
+import type { Recorder } from "../../program/record/recorder.ts";
+import type { Workers } from "../../program/workers.ts";
 import type { Profile } from "../infer/profile.ts";
-import type { Load } from "../program/load.ts";
-import type { Recorder } from "../record/recorder.ts";
-import { type Testbed, waitUntil } from "../trial/testbed.ts";
+import type { Testbed } from "../trial/testbed.ts";
 import { expandAppFaults, makeFaultContext } from "./fault-language.ts";
 import type { Moments } from "./moments.ts";
 import type { Observation } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
-import type { Workers } from "./workers.ts";
 
 /** The testbed of a real run, with what the injection of its faults needs beside it. */
-export interface Stage extends Testbed {
+export interface RealTestbed extends Testbed {
   recorder: Recorder;
   load: Load;
   /** Undefined: this is the baseline. */
@@ -37,7 +38,7 @@ export interface Stage extends Testbed {
   signal: AbortSignal;
 }
 
-export type TrialStage = Stage & { profile: Profile };
+export type TrialStage = RealTestbed & { profile: Profile };
 
 /** What happens in one round, with new workers on an empty Redis. */
 export interface Step {
@@ -48,9 +49,9 @@ export interface Step {
   /** Further environment of a worker. */
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
   /** `again`: the faults that missed their jobs, which are worth another round. */
-  play(stage: Stage): Promise<{ isWell: boolean; again?: Step | undefined }>;
+  play(stage: RealTestbed): Promise<{ isWell: boolean; again?: Step | undefined }>;
   /** Runs after the user's check. */
-  afterwards?: ((stage: Stage) => Promise<void>) | undefined;
+  afterwards?: ((stage: RealTestbed) => Promise<void>) | undefined;
 }
 
 const LOOK_EVERY_MS = 100;
@@ -79,7 +80,7 @@ export async function until(
 const DAY_MS = 86_400_000;
 
 /** One fault, written in the fault language. */
-export function planned({ plan, topology, servers }: Stage, text: string): PlannedFault {
+export function planned({ plan, topology, servers }: RealTestbed, text: string): PlannedFault {
   if (text.startsWith(RECEIVER_HANG)) {
     const trigger = { kind: "at", atMs: 0 } as const;
     return { id: "", name: RECEIVER_HANG, targets: ["receiver"], parameters: {}, trigger, forMs: LATE_MS };
@@ -101,7 +102,7 @@ export function planned({ plan, topology, servers }: Stage, text: string): Plann
 type DriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs" | "signal" | "fulfilled">;
 
 /** A driver for faults on this stage. */
-export function driverOf(stage: Stage, options: DriverOptions): ReturnType<typeof driveFaults> {
+export function driverOf(stage: RealTestbed, options: DriverOptions): ReturnType<typeof driveFaults> {
   const { servers, workers, journal, observation } = stage;
   const { topology, proxy, postgres } = servers;
   const ownFaults = [receiverHang(observation), postgres?.restart];
@@ -125,7 +126,7 @@ export interface Injected {
 }
 
 /** Injects one fault now, for the trial with this index in its round. `early` heals it before its time is over. */
-export function inject(stage: Stage, fault: PlannedFault, trial: number, early?: AbortSignal): Injected {
+export function inject(stage: RealTestbed, fault: PlannedFault, trial: number, early?: AbortSignal): Injected {
   const { journal, loadStartNs, signal } = stage;
   const id = `f${stage.faults.length + 1}`;
   stage.recorder.mark("strike", { trial, fault: id });

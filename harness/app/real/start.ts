@@ -1,12 +1,12 @@
 import { UsageError } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { duration } from "../../core/words.ts";
+import { measureSlowdown } from "../../program/clock.ts";
+import { connectTo } from "../../program/http.ts";
+import { listRoles, servesHttp } from "../../program/plan.ts";
+import { quotedLines } from "../../program/shell.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
-import { measureSlowdown } from "../infer/timeouts.ts";
-import { listRoles, servesHttp } from "../plan.ts";
-import { connectTo } from "../program/http.ts";
-import { quotedLines } from "../program/shell.ts";
-import { type Stage, until } from "./stage.ts";
+import { type RealTestbed, until } from "./stage.ts";
 
 /** How long a worker may take to connect to Redis, or to listen, on an idle machine, ms. */
 const START_LIMIT_MS = 30_000;
@@ -17,12 +17,12 @@ const STARTED_MS = 300;
 /** The proxy may report a connection this long after the program has reported its first job, ms. */
 const PROXY_DELAY_MS = 200;
 
-const limitMs = ({ plan }: Stage): number => plan.startWithinMs ?? START_LIMIT_MS * measureSlowdown();
-const nameOf = ({ plan }: Stage): string => (plan.roles ? "The program" : plan.command.join(" "));
+const limitMs = ({ plan }: RealTestbed): number => plan.startWithinMs ?? START_LIMIT_MS * measureSlowdown();
+const nameOf = ({ plan }: RealTestbed): string => (plan.roles ? "The program" : plan.command.join(" "));
 
 /** Waits until the workers are ready for jobs. In the baseline, this finds out which of them listen, and which connect unasked. */
 export async function untilStarted(
-  stage: Stage,
+  stage: RealTestbed,
   ports: readonly number[],
 ): Promise<Pick<BaselineFacts, "eager" | "listeners">> {
   const { plan, profile, servers, observation, workers, signal } = stage;
@@ -63,11 +63,11 @@ const WHERE_REDIS_IS =
 const ONLY_POSTGRES = "If it uses only PostgreSQL: --postgres.";
 
 /** Whether the program has reached a server of the run. It may do without Redis, unless its jobs are there. */
-export const hasConnected = ({ plan, servers }: Pick<Stage, "plan" | "servers">): boolean =>
+export const hasConnected = ({ plan, servers }: Pick<RealTestbed, "plan" | "servers">): boolean =>
   servers.connected.size > 0 || (servers.isPostgresUsed && plan.work.from !== "bullmq");
 
 /** Rejects if the program uses no server of the run. Never resolves. */
-export async function watchConnections(stage: Stage): Promise<never> {
+export async function watchConnections(stage: RealTestbed): Promise<never> {
   const { servers, signal, workers, observation } = stage;
   // A program that serves HTTP may connect only at its first request.
   const waitMs = limitMs(stage) + (stage.plan.http ? SOON_MS * measureSlowdown() + START_LIMIT_MS : 0);

@@ -1,6 +1,6 @@
 // `--due` in a real run, which must wait for each tick.
-import { type AppPlan, findTimetable } from "../plan.ts";
-import { findNextTick, listGapsMs } from "../program/timetable.ts";
+import { type AppPlan, findTimetable } from "../../program/plan.ts";
+import { findNextTick, listGapsMs } from "../../program/timetable.ts";
 
 export const LONGEST_GAP_MS = 10_000;
 

@@ -1,8 +1,9 @@
 import { randomBytes } from "node:crypto";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
+import type { LockStep } from "../../program/record/activity.ts";
 import { watchServer } from "../../redis/monitor.ts";
 import { parseMonitorLine } from "../../redis/monitor-line.ts";
-import { createLockReader, type LockStep } from "../infer/lock-traffic.ts";
+import { createLockReader } from "../infer/lock-traffic.ts";
 import type { AppServers } from "./servers.ts";
 
 interface TrafficListeners {

@@ -3,8 +3,8 @@ import type { Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
+import { type CommandEvent, type EffectEvent, processOf, type WorkerEvent } from "../../program/record/events.ts";
 import { partsOf, type SeenHold } from "../infer/locks.ts";
-import { type CommandEvent, type EffectEvent, processOf, type WorkerEvent } from "./events.ts";
 import type { AppFault, ReadRound } from "./read-round.ts";
 import { wordsOf } from "./redis-commands.ts";
 

@@ -1,12 +1,20 @@
 // Finds the single events that violate a property, such as a crash. Real and virtual runs share these rules.
 import type { Evidence } from "../../contracts/check.ts";
 import { duration } from "../../core/words.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import {
+  type AppEvent,
+  isLockEvent,
+  isWork,
+  listAnswers,
+  listMarks,
+  listWorkerEvents,
+  sentNs,
+} from "../../program/record/events.ts";
 import type { Support } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
 import { describeDelayGuess, measureDelayByStalls } from "../infer/stalls.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
-import type { AppPlan } from "../plan.ts";
-import { type AppEvent, isLockEvent, isWork, listAnswers, listMarks, listWorkerEvents, sentNs } from "./events.ts";
 import { eventsOfHold, howEnded } from "./evidence.ts";
 import type { WatchedRound } from "./read-round.ts";
 

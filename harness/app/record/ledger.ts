@@ -1,12 +1,19 @@
 // The ledger has one unit for each job or request, with the effects that it had.
 
 import { groupBy } from "../../core/collections.ts";
+import { type AppPlan, findTimetable } from "../../program/plan.ts";
+import {
+  type AppEvent,
+  listAnswers,
+  listEffects,
+  listMarks,
+  listWorkerEvents,
+  sentNs,
+} from "../../program/record/events.ts";
 import type { Guess } from "../infer/guess.ts";
 import { chooseMatching, type JobNames, learnJobNames, type Matching } from "../infer/job-names.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { Unit } from "../judge/record.ts";
-import { type AppPlan, findTimetable } from "../plan.ts";
-import { type AppEvent, listAnswers, listEffects, listMarks, listWorkerEvents, sentNs } from "./events.ts";
 import { type Downtime, readTickLedger } from "./tick-ledger.ts";
 
 export interface LedgerOptions {

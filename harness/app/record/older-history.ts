@@ -2,9 +2,9 @@
 import { z } from "zod";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
+import { GIVEN_STEP } from "../../program/plan.ts";
+import { type AppEvent, isWork, type MarkDetail, type MarkName, parseEvents } from "../../program/record/events.ts";
 import type { Attempt, TrialKind } from "../judge/record.ts";
-import { GIVEN_STEP } from "../plan.ts";
-import { type AppEvent, isWork, type MarkDetail, type MarkName, parseEvents } from "./events.ts";
 
 const list = z.array(z.coerce.string()).catch([]);
 

@@ -1,9 +1,7 @@
 import type { ArmRound } from "../../contracts/check.ts";
 import { type FaultWindow, faultWindows, intersects, reachesWorker } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
-import { beforeSecondBatch } from "../infer/job-names.ts";
-import { commandsByJob, keyPattern, type SeenHold, type SeenLock, seenHolds, seenLocks } from "../infer/locks.ts";
-import { type AppPlan, roleOf, seesLines } from "../plan.ts";
+import { type AppPlan, roleOf, seesLines } from "../../program/plan.ts";
 import {
   type AppEvent,
   type CommandEvent,
@@ -14,7 +12,10 @@ import {
   processOf,
   type WorkerEvent,
   type WorkerEventName,
-} from "./events.ts";
+} from "../../program/record/events.ts";
+import { keyPattern } from "../../redis/commands.ts";
+import { beforeSecondBatch } from "../infer/job-names.ts";
+import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "../infer/locks.ts";
 import { readEvents } from "./older-history.ts";
 
 /** A fault as it happened. */

@@ -1,6 +1,5 @@
 import { exists, hasFlag } from "@ioredis/commands";
-import { findKeys, isScript } from "../../redis/commands.ts";
-import { keyPattern } from "../infer/locks.ts";
+import { findKeys, isScript, keyPattern } from "../../redis/commands.ts";
 
 export interface Command {
   name: string;

@@ -1,7 +1,8 @@
 // The ledger of `--due` has one unit for each tick. An effect needs no name, because its time tells its tick.
+
+import { type AppPlan, listRoles } from "../../program/plan.ts";
+import { type AppEvent, listEffects, listMarks } from "../../program/record/events.ts";
 import type { Unit } from "../judge/record.ts";
-import { type AppPlan, listRoles } from "../plan.ts";
-import { type AppEvent, listEffects, listMarks } from "./events.ts";
 
 /** A time in which workers could do no work. */
 export interface Downtime {

@@ -1,14 +1,14 @@
 // Finds the guesses that changed a verdict, by judging the same events under the opposite of each.
 import { shellQuote } from "../../core/config/option.ts";
 import { duration } from "../../core/words.ts";
+import { describeRetries } from "../../program/job-options.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import { type AppEvent, listMarks } from "../../program/record/events.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import type { Guess } from "../infer/guess.ts";
-import { describeRetries } from "../infer/job-options.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
 import { measureRecovery } from "../judge/recovery.ts";
-import type { AppPlan } from "../plan.ts";
-import { type AppEvent, listMarks } from "../record/events.ts";
 
 /** A record with the guesses that went into it, and the events of each trial that has a healing. */
 export interface GuessedRecord<Seen extends Incident = Incident> extends AppRecord<Seen> {

@@ -2,10 +2,6 @@ import type { Evidence } from "../../contracts/check.ts";
 import { commandText } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
 import { isInterruption, reachesWorker } from "../../history/fault-windows.ts";
-import { capital } from "../../results/causes.ts";
-import type { SeenHold } from "../infer/locks.ts";
-import { realEffects } from "../judge/guarantee.ts";
-import type { Unit } from "../judge/record.ts";
 import {
   type AppEvent,
   type CommandEvent,
@@ -13,7 +9,11 @@ import {
   listEffects,
   processOf,
   type WorkerEvent,
-} from "../record/events.ts";
+} from "../../program/record/events.ts";
+import { capital } from "../../results/causes.ts";
+import type { SeenHold } from "../infer/locks.ts";
+import { realEffects } from "../judge/guarantee.ts";
+import type { Unit } from "../judge/record.ts";
 import { holdsOfJob, howEnded, storyOf, whatHappened, who } from "../record/evidence.ts";
 import type { AppFault, ReadRound } from "../record/read-round.ts";
 

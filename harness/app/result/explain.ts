@@ -1,12 +1,12 @@
 import type { Evidence } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
+import { type AppEvent, isWork, listAnswers, listMarks, processOf } from "../../program/record/events.ts";
 import { capital } from "../../results/causes.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { Healing } from "../judge/record.ts";
 import { measureRecovery, unitsOfProbe } from "../judge/recovery.ts";
-import { type AppEvent, isWork, listAnswers, listMarks, processOf } from "../record/events.ts";
 import { eventsOfFault, eventsOfHold, whatHappenedIn, whichJobs, who } from "../record/evidence.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { DIAGNOSED, type ReadRecord, type ReadTrial } from "../record/read-record.ts";

@@ -1,10 +1,10 @@
 import { groupBy } from "../../core/collections.ts";
 import { reachesWorker } from "../../history/fault-windows.ts";
+import { isWork, listAnswers, listWorkerEvents, sentNs } from "../../program/record/events.ts";
 import type { FaultOutcome, TrialRow } from "../../results/app-schema.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
 import type { Harm } from "../judge/record.ts";
 import { measureRecovery } from "../judge/recovery.ts";
-import { isWork, listAnswers, listWorkerEvents, sentNs } from "../record/events.ts";
 import type { ReadRecord, ReadTrial } from "../record/read-record.ts";
 
 /** The row of a trial in the reports. */

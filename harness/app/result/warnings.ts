@@ -1,6 +1,6 @@
 import { duration } from "../../core/words.ts";
+import { listWorkerEvents } from "../../program/record/events.ts";
 import type { SeenLock } from "../infer/locks.ts";
-import { listWorkerEvents } from "../record/events.ts";
 import type { ReadTrial } from "../record/read-record.ts";
 import type { ParsedRound } from "../record/read-round.ts";
 

@@ -1,9 +1,10 @@
 // The last two parts of a trial: the program gets its time to finish older work, and then a probe.
-import { keyPattern } from "../infer/locks.ts";
+
+import type { HeldLock } from "../../program/record/activity.ts";
+import { keyPattern } from "../../redis/commands.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { Attempt, Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
-import type { HeldLock } from "./activity.ts";
 import { canProbe, probeSilentWorkers, probeUntilServed } from "./probe.ts";
 import { awaitWork, isQuiet, SETTLE_MS, UNSEEN_MS, unseenMs, type WaitEnd } from "./progress.ts";
 import { findBound } from "./recovery-bound.ts";

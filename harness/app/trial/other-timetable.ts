@@ -1,10 +1,10 @@
 // Tells a program that has another timetable than `--due` from one that has a bug.
 import { UsageError } from "../../core/errors.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import { type AppEvent, listEffects } from "../../program/record/events.ts";
+import type { Ticker } from "../../program/ticker.ts";
 import { isMissing } from "../judge/guarantee.ts";
 import type { Unit } from "../judge/record.ts";
-import type { AppPlan } from "../plan.ts";
-import type { Ticker } from "../program/ticker.ts";
-import { type AppEvent, listEffects } from "../record/events.ts";
 import { readLedger } from "../record/ledger.ts";
 import { msToNs } from "./testbed.ts";
 

@@ -1,12 +1,13 @@
 // A probe is fresh work after a fault. It is served if all of it is accepted and done.
 
+import { waitUntil } from "../../program/clock.ts";
+import { listRoles, servesHttp } from "../../program/plan.ts";
+import type { Ticker } from "../../program/ticker.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
-import { listRoles, servesHttp } from "../plan.ts";
-import type { Ticker } from "../program/ticker.ts";
 import { awaitWork, unseenMs } from "./progress.ts";
-import { isEndless, msToNs, nsToMs, type Testbed, waitUntil } from "./testbed.ts";
+import { isEndless, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
 export const canProbe = (bed: Testbed): boolean => isEndless(bed) || bed.load.canAdd();
 

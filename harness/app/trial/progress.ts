@@ -1,6 +1,8 @@
 // Tells whether work moves, stands still or is done.
+
+import { waitUntil } from "../../program/clock.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import { isEndless, msToNs, nsToMs, type Testbed, waitUntil } from "./testbed.ts";
+import { isEndless, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
 /** How long a job may take while Redis shows no trace of it, beside the program's timeouts. */
 export const UNSEEN_MS = 5_000;

@@ -1,6 +1,6 @@
+import type { AppPlan } from "../../program/plan.ts";
+import type { Allowance } from "../../program/record/events.ts";
 import { allowForBusyMachine, allowForUnseenTimeout } from "../infer/timeouts.ts";
-import type { AppPlan } from "../plan.ts";
-import type { Allowance } from "../record/events.ts";
 import type { Expectations, Testbed } from "./testbed.ts";
 
 /** Clients wait up to about this long between two tries to connect, and after an error. */

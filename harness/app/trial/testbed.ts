@@ -1,28 +1,17 @@
 // All that a trial needs of a run. A real run and a run in virtual time each implement it, and so does the fake of the tests.
 
+import type { Clock } from "../../program/clock.ts";
+import type { Load } from "../../program/load.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import type { Activity } from "../../program/record/activity.ts";
+import type { Allowance } from "../../program/record/events.ts";
+import type { Recorder } from "../../program/record/recorder.ts";
+import type { Ticker } from "../../program/ticker.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
 import type { Unit } from "../judge/record.ts";
-import type { AppPlan } from "../plan.ts";
-import type { Load } from "../program/load.ts";
-import type { Ticker } from "../program/ticker.ts";
-import type { Allowance } from "../record/events.ts";
-import type { Recorder } from "../record/recorder.ts";
-import type { Activity } from "./activity.ts";
 
 /** How long workers have to end after SIGTERM when a trial tries new ones. */
 export const RESTART_GRACE_MS = 2_000;
-
-export interface Clock {
-  nowMs(): number;
-  /** Rejects if the run is interrupted. */
-  sleep(ms: number): Promise<void>;
-  /** The time until the next look at a condition that has been false for `waitedMs`. */
-  lookAfterMs(waitedMs: number): number;
-  /** For how long the machine has given the run no time so far. */
-  stalledMs(): number;
-  /** The factor for time limits on a busy machine, from 1 to 2. */
-  slowdown(): number;
-}
 
 /** What the baseline has shown of the program, as far as it decides how long a trial waits, and for what. */
 export interface Expectations {
@@ -76,21 +65,6 @@ export interface Testbed {
   readonly retireWorkers?: ((workers: readonly number[], silent: readonly number[]) => Promise<void>) | undefined;
   /** Tells the user what the run waits for. */
   show(activity: string): void;
-}
-
-/** Waits until the condition holds. Resolves with false if the time is over first. */
-export async function waitUntil(
-  clock: Pick<Clock, "nowMs" | "sleep" | "lookAfterMs">,
-  holds: () => unknown,
-  limitMs = Number.POSITIVE_INFINITY,
-): Promise<boolean> {
-  const startMs = clock.nowMs();
-  while (!(await holds())) {
-    const waitedMs = clock.nowMs() - startMs;
-    if (waitedMs >= limitMs) return false;
-    await clock.sleep(Math.ceil(Math.min(clock.lookAfterMs(waitedMs), limitMs - waitedMs)));
-  }
-  return true;
 }
 
 export const nsToMs = (ns: number): number => ns / 1e6;

@@ -1,9 +1,10 @@
+import { waitUntil } from "../../program/clock.ts";
 import { isServed } from "../judge/recovery.ts";
 import { type HealingOptions, heal } from "./healing.ts";
 import { probeUntilServed } from "./probe.ts";
 import { isAtWork, unseenMs } from "./progress.ts";
 import { recoveryBoundMs } from "./recovery-bound.ts";
-import { isEndless, nsToMs, type Testbed, waitUntil } from "./testbed.ts";
+import { isEndless, nsToMs, type Testbed } from "./testbed.ts";
 
 export interface TrialOptions extends Omit<HealingOptions, "usualMs"> {
   /** Injects the faults, with work for as long as they last. Resolves when they have healed. */

@@ -1,12 +1,13 @@
 // Where the mistake behind a harm may be, and in which part of the schedule it showed.
-import type { Violation } from "../../simulation/scene/properties.ts";
+
+import { listMarks } from "../../program/record/events.ts";
+import { takeInventory } from "../../program/virtual/inventory.ts";
+import type { Service } from "../../program/virtual/service.ts";
+import type { Violation } from "../../search/properties.ts";
 import { realEffects } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
-import { listMarks } from "../record/events.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { nsToMs } from "../trial/testbed.ts";
-import { takeInventory } from "./inventory.ts";
-import type { Service } from "./service.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
 

@@ -1,12 +1,12 @@
 // Late is not lost: some queues give the job of a dead worker back only after hours. So a schedule runs on before it calls a job lost.
 
+import { listMarks } from "../../program/record/events.ts";
+import type { Service } from "../../program/virtual/service.ts";
+import type { FaultSchedule } from "../../search/strategy.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
-import type { FaultSchedule } from "../../simulation/search/strategy.ts";
 import type { Trial, Unit } from "../judge/record.ts";
-import { listMarks } from "../record/events.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
 import { awaitLateWork, passUntil } from "./pass-time.ts";
-import type { Service } from "./service.ts";
 
 /** pg-boss takes a job back after 15 minutes, and graphile-worker after 4 hours. */
 const LONGEST_WAIT_MS = 24 * 3_600_000;

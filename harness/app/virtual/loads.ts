@@ -1,10 +1,12 @@
 // The work during which the search injects its faults. A schedule names its load, unless it is the usual one.
-import type { LoadOffer } from "../../simulation/scene/observed.ts";
+
+import { waitUntil } from "../../program/clock.ts";
+import { jobsOf } from "../../program/plan.ts";
+import type { Service } from "../../program/virtual/service.ts";
+import type { LoadOffer } from "../../search/observed.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import { jobsOf } from "../plan.ts";
-import { isEndless, type Testbed, waitUntil } from "../trial/testbed.ts";
-import type { Service } from "./service.ts";
+import { isEndless, type Testbed } from "../trial/testbed.ts";
 
 /** Faults may last for this long, and be injected for at least as long. */
 export const WINDOW_MS = 60_000;

@@ -1,20 +1,26 @@
 // Puts a harm of a schedule into words. The first line says what broke, and later lines are its evidence.
 import { count, duration } from "../../core/words.ts";
-import type { Violation } from "../../simulation/scene/properties.ts";
+import { describeAnswer } from "../../program/http.ts";
+import { seesLines } from "../../program/plan.ts";
+import {
+  type AnswerEvent,
+  listAnswers,
+  listEffects,
+  listMarks,
+  listWorkerEvents,
+} from "../../program/record/events.ts";
+import type { Service } from "../../program/virtual/service.ts";
+import type { Violation } from "../../search/properties.ts";
 import type { Crash } from "../../simulation/scene/scene.ts";
 import { isMissing, realEffects } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { unitsOfProbe } from "../judge/recovery.ts";
-import { seesLines } from "../plan.ts";
-import { describeAnswer } from "../program/http.ts";
-import { type AnswerEvent, listAnswers, listEffects, listMarks, listWorkerEvents } from "../record/events.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { describeSharedKey } from "../result/diagnosis.ts";
 import { describeLongWait, NOBODY_COULD_RUN, OF_NEW_WORKERS } from "../result/explain.ts";
 import { listStruckServers } from "./causes.ts";
 import { describeSilences } from "./residue.ts";
-import type { Service } from "./service.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
 

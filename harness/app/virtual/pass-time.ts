@@ -1,8 +1,9 @@
 // Lets hours pass in a schedule. That costs nothing while the program sleeps, but a day of polling takes a minute. So such a program is paused.
 import { duration } from "../../core/words.ts";
+import { waitUntil } from "../../program/clock.ts";
+import type { Service } from "../../program/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
-import { msToNs, nsToMs, waitUntil } from "../trial/testbed.ts";
-import type { Service } from "./service.ts";
+import { msToNs, nsToMs } from "../trial/testbed.ts";
 
 /** After a tick and before the next, the program runs for this long. That outlasts the usual leases and retries. */
 const AROUND_TICK_MS = 65_000;

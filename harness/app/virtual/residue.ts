@@ -1,33 +1,11 @@
 // A probe shows that the service works now, and not that it is as it was. So the servers' state after a trial is compared with that after the baseline.
+
 import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
 import { count, duration, withoutIds } from "../../core/words.ts";
 import { showStatement } from "../../postgres/statement-log.ts";
-import type { SessionState, StoredKey } from "../../simulation/scene/stage.ts";
-import { withTitles } from "../../simulation/scene/timeline.ts";
-
-/** An open connection of a worker. Times are ms since the start. */
-export interface Connection {
-  process: string;
-  server: string;
-  openedMs: number;
-  /** When it last carried a request or a reply. */
-  activeMs: number;
-  /** The kind of its last command, and whether a fault met it. */
-  last: { kind: string; wasStruck: boolean } | undefined;
-  kinds: ReadonlySet<string>;
-}
-
-/** Facts from the servers and the network. Taking them sends nothing, so it does not change the run. */
-export interface Inventory {
-  keys: readonly StoredKey[];
-  /** The patterns of the keys that a command has given a TTL so far. */
-  expiring: ReadonlySet<string>;
-  sessions: readonly SessionState[];
-  connections: readonly Connection[];
-  /** All connections so far, also those that are closed. */
-  opened: readonly Connection[];
-}
+import type { Connection, Inventory } from "../../program/virtual/inventory.ts";
+import { withTitles } from "../../traffic/timeline.ts";
 
 export interface Leftover {
   /** The same for the same mistake, in whichever schedule and process. */

@@ -1,14 +1,15 @@
 import { Redis } from "ioredis";
+import { waitUntil } from "../../program/clock.ts";
+import { listRoles, listWorkers } from "../../program/plan.ts";
+import type { Inventory } from "../../program/virtual/inventory.ts";
+import type { Service } from "../../program/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
 import type { JobNames } from "../infer/job-names.ts";
 import { type StoredWork, storedWork } from "../infer/stored-work.ts";
 import { guessLease } from "../infer/timeouts.ts";
 import type { Unit } from "../judge/record.ts";
-import { listRoles, listWorkers } from "../plan.ts";
 import { readLedger } from "../record/ledger.ts";
-import { type Expectations, RESTART_GRACE_MS, type Testbed, waitUntil } from "../trial/testbed.ts";
-import type { Inventory } from "./residue.ts";
-import type { Service } from "./service.ts";
+import { type Expectations, RESTART_GRACE_MS, type Testbed } from "../trial/testbed.ts";
 
 /** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
 export const PATIENCE_MS = 300_000;

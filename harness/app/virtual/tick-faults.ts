@@ -7,15 +7,15 @@ import {
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
 import { remembered } from "../../core/remembered.ts";
-import type { FaultSchedule } from "../../simulation/search/strategy.ts";
-import { EPOCH_MS } from "../../simulation/virtual-time.ts";
-import type { AppPlan, Timetable } from "../plan.ts";
-import type { Ticker } from "../program/ticker.ts";
-import { chooseSkewMs, findNextTick, findPreviousTick, listClockChanges } from "../program/timetable.ts";
-import { listEffects, listWorkerEvents } from "../record/events.ts";
+import type { AppPlan, Timetable } from "../../program/plan.ts";
+import { listEffects, listWorkerEvents } from "../../program/record/events.ts";
+import type { Ticker } from "../../program/ticker.ts";
+import { chooseSkewMs, findNextTick, findPreviousTick, listClockChanges } from "../../program/timetable.ts";
+import { type Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
+import type { FaultSchedule } from "../../search/strategy.ts";
+import { EPOCH_MS } from "../../simulation/time/virtual-time.ts";
 import type { Downtime } from "../record/tick-ledger.ts";
 import { msToNs } from "../trial/testbed.ts";
-import { type Service, START_WITHIN_MS } from "./service.ts";
 
 type Offered = Omit<FaultSchedule, "seed">;
 

@@ -1,12 +1,14 @@
 // The load of `--due` in virtual time: one tick without faults, and one with them. The trial's probe is a third.
+
+import { waitUntil } from "../../program/clock.ts";
+import type { Ticker } from "../../program/ticker.ts";
+import type { Service } from "../../program/virtual/service.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import type { Ticker } from "../program/ticker.ts";
 import { readLedger } from "../record/ledger.ts";
 import { limitRunMs, refuseOtherTimetable } from "../trial/other-timetable.ts";
-import { msToNs, nsToMs, waitUntil } from "../trial/testbed.ts";
+import { msToNs, nsToMs } from "../trial/testbed.ts";
 import { isFaultOn, WINDOW_MS } from "./loads.ts";
 import { passUntil } from "./pass-time.ts";
-import type { Service } from "./service.ts";
 import {
   chooseLongFaultMs,
   JUST_BEFORE_MS,

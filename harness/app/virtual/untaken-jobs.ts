@@ -1,8 +1,8 @@
+import { waitUntil } from "../../program/clock.ts";
+import type { Service } from "../../program/virtual/service.ts";
 import { findKeys } from "../../redis/commands.ts";
 import { needsSharedKeys, SharedKeys } from "../infer/shared-keys.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
-import { waitUntil } from "../trial/testbed.ts";
-import type { Service } from "./service.ts";
 import { PATIENCE_MS } from "./testbed.ts";
 
 /**

@@ -1,22 +1,22 @@
 // Gives a schedule to the judge of `harness app`, and the judge's properties to the search.
 
+import type { AppPlan } from "../../program/plan.ts";
+import { listAnswers, listMarks } from "../../program/record/events.ts";
+import { describeStrays } from "../../program/virtual/inventory.ts";
+import type { Service } from "../../program/virtual/service.ts";
 import { nameHarmKind } from "../../results/tested.ts";
-import type { Violation } from "../../simulation/scene/properties.ts";
+import type { Violation } from "../../search/properties.ts";
 import { covers } from "../../verdict/finding-key.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { Harm, Trial, Unit } from "../judge/record.ts";
-import type { AppPlan } from "../plan.ts";
-import { listAnswers, listMarks } from "../record/events.ts";
 import { readIncidents, type SeenIncident } from "../record/incidents.ts";
 import { readLedger } from "../record/ledger.ts";
 import { readHealing } from "../record/read-record.ts";
 import type { WatchedRound } from "../record/read-round.ts";
 import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
 import { findCauses, findSpan } from "./causes.ts";
-import { describeStrays } from "./inventory.ts";
 import { listLateUnits } from "./late-work.ts";
 import { describeCalmDoubt, describeCalmRefusals, describeHarm, describeLimit, listJobWords } from "./messages.ts";
-import type { Service } from "./service.ts";
 import type { Baseline } from "./testbed.ts";
 import { listDowntimes } from "./tick-faults.ts";
 

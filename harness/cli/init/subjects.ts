@@ -14,7 +14,7 @@ import { onlyReal } from "../../lock/options.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import { notSimulated } from "../../simulation/server-faults.ts";
+import { notSimulated } from "../../simulation/servers/server-faults.ts";
 
 /** Something that the workflow tests. All commands are lines for a shell, without `harness`. */
 export interface Subject {

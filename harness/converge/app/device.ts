@@ -17,7 +17,7 @@ export interface Call {
   excuses?(error: unknown): boolean;
 }
 
-export interface Surroundings {
+export interface DeviceHost {
   /** @param call undefined: a timer or a listener threw, or nobody handled a rejection */
   noteError(device: Device, error: unknown, call: Call | undefined, hasLostRequest: boolean): void;
   /** An action, a sync or the receipt of a message has returned a promise. */
@@ -38,9 +38,9 @@ export class Device {
   readonly requests: Request[] = [];
   /** How many of its requests got no answer. */
   lostRequests = 0;
-  private readonly surroundings: Surroundings;
+  private readonly surroundings: DeviceHost;
 
-  constructor(index: number, process: ReplicaProcess, surroundings: Surroundings) {
+  constructor(index: number, process: ReplicaProcess, surroundings: DeviceHost) {
     this.index = index;
     this.id = process.name;
     this.process = process;

@@ -11,7 +11,7 @@ import type { World } from "../world/world.ts";
 import type { Application } from "./application.ts";
 import { copyMessage } from "./copy.ts";
 import { describeMistake } from "./definition.ts";
-import { type Call, Device, type Surroundings } from "./device.ts";
+import { type Call, Device, type DeviceHost } from "./device.ts";
 import { type Letter, Network, NetworkError, type Request } from "./network.ts";
 import type { Story } from "./story.ts";
 import { ReplicaProcess, ScheduleTime } from "./time.ts";
@@ -38,7 +38,7 @@ export const nameReplica = (index: number, hasServer: boolean): string =>
 export const isProgrammingError = (error: unknown): boolean =>
   /^(Type|Reference|Syntax|Assertion)Error$/.test(Object(error).name);
 
-export class Devices implements Surroundings {
+export class Devices implements DeviceHost {
   readonly world: World;
   readonly application: Application;
   readonly story: Story | undefined;

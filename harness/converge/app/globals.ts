@@ -3,9 +3,9 @@ import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
-import { makeHrtime, replaceDate, replaceRandomNumbers } from "../../simulation/replace-globals.ts";
-import { replaceTimers } from "../../simulation/replace-timers.ts";
-import { digest } from "../../simulation/web-crypto.ts";
+import { makeHrtime, replaceDate, replaceRandomNumbers } from "../../simulation/node/replace-globals.ts";
+import { digest } from "../../simulation/node/web-crypto.ts";
+import { replaceTimers } from "../../simulation/time/replace-timers.ts";
 import { runningReplica } from "./time.ts";
 
 let isShared = false;

@@ -1,8 +1,8 @@
 // The virtual time of a schedule. Each replica is a process in it, and Holdfast's own code runs between their events.
 import { Random } from "../../core/random-stream.ts";
-import { type Simulation, setSimulation } from "../../simulation/current-simulation.ts";
-import { timersById } from "../../simulation/timers.ts";
-import { ORCHESTRATOR, type VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/virtual-time.ts";
+import { type Simulation, setSimulation } from "../../simulation/time/current-simulation.ts";
+import { timersById } from "../../simulation/time/timers.ts";
+import { ORCHESTRATOR, type VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 
 let running: ReplicaProcess | undefined;
 

@@ -1,6 +1,6 @@
-import type { Listener, VirtualNetwork } from "../../simulation/network.ts";
-import { isResp } from "../../simulation/scene/link.ts";
-import type { VirtualProcess } from "../../simulation/virtual-time.ts";
+import type { Listener, VirtualNetwork } from "../../simulation/net/network.ts";
+import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
+import { isResp } from "../../traffic/link.ts";
 
 /** The processes whose connections are redirected, each with the function that is told of its addresses. */
 export type RedirectedProcesses = Map<VirtualProcess, (host: string, port: number) => void>;

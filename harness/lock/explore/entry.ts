@@ -1,5 +1,5 @@
 // The process in which the schedules of a lock search run.
-import { serve } from "../../simulation/serve.ts";
+import { serve } from "../../simulation/process/serve.ts";
 
 await serve({ watches: "call" }, async () => {
   limitErrorOutput();

@@ -1,7 +1,11 @@
 import { availableParallelism } from "node:os";
+import type { Budget } from "../../search/pool.ts";
+import {
+  type ProcessOwner,
+  startWatchedProcess,
+  type WatchedProcess,
+} from "../../simulation/process/simulation-process.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
-import type { Budget } from "../../simulation/search/pool.ts";
-import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../../simulation/simulation-process.ts";
 import { contention } from "./aimed-schedules.ts";
 import type { Defect } from "./defects.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";

@@ -4,12 +4,12 @@ import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
 import { remembered } from "../../core/remembered.ts";
 import { scriptCommands } from "../../faults/proxy/network/command-faults.ts";
 import { isScript } from "../../redis/commands.ts";
-import { Calls, noteRequest } from "../../simulation/calls.ts";
-import type { SentRequest } from "../../simulation/match-requests.ts";
-import type { Call } from "../../simulation/quote-source.ts";
-import { RequestParser } from "../../simulation/redis/resp.ts";
-import { findHandle } from "../../simulation/sockets.ts";
-import type { World } from "../../simulation/world.ts";
+import { RequestParser } from "../../redis/resp.ts";
+import { findHandle } from "../../simulation/net/sockets.ts";
+import type { World } from "../../simulation/servers/world.ts";
+import { Calls, noteRequest } from "../../traffic/places/calls.ts";
+import type { SentRequest } from "../../traffic/places/match-requests.ts";
+import type { Call } from "../../traffic/places/quote-source.ts";
 
 /** The command of a fault, and the line of the lock that sends it. */
 export interface FaultCall extends Call {

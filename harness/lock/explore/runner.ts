@@ -1,4 +1,4 @@
-import { withCpuMs } from "../../simulation/search/pool.ts";
+import { withCpuMs } from "../../search/pool.ts";
 import { LockCalls } from "./lock-calls.ts";
 import { type Observed, type Outcome, observe, outcomeOf } from "./observe.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";

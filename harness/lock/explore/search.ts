@@ -3,7 +3,7 @@ import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { count } from "../../core/words.ts";
-import { type Budget, type Runner, runInOrder, type SearchProgress } from "../../simulation/search/pool.ts";
+import { type Budget, type Runner, runInOrder, type SearchProgress } from "../../search/pool.ts";
 import type { Property } from "../../verdict/property.ts";
 import { aimedAt, contention } from "./aimed-schedules.ts";
 import { type Defect, Defects, type DefectsOptions, type Example } from "./defects.ts";

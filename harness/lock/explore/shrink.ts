@@ -1,5 +1,5 @@
 import { randomStream } from "../../core/random-stream.ts";
-import { onceEach, shrink } from "../../simulation/search/shrink.ts";
+import { onceEach, shrink } from "../../search/shrink.ts";
 import { at, type Fault } from "./faults.ts";
 import { outlivesLease, type Schedule, stepsOf } from "./schedule.ts";
 

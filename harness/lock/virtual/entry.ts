@@ -1,5 +1,5 @@
 // The process in which lock plans run in virtual time.
-import { serve } from "../../simulation/serve.ts";
+import { serve } from "../../simulation/process/serve.ts";
 
 const load = async () => new (await import("./simulation-server.ts")).SimulationServer();
 const { crashed } = await serve({ watches: "simulation" }, load);

@@ -3,7 +3,7 @@ import { addFigures } from "../../results/add-figures.ts";
 import { uniteFindings } from "../../results/causes.ts";
 import type { ArmFigures, ArmResult, Latency, LockResult } from "../../results/lock-schema.ts";
 import { addCounts } from "../../results/unite-rounds.ts";
-import type { ProcessOwner } from "../../simulation/simulation-process.ts";
+import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";

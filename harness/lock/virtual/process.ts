@@ -1,6 +1,10 @@
 import { availableParallelism, totalmem } from "node:os";
-import { type Campaign, runInOrder } from "../../simulation/search/pool.ts";
-import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../../simulation/simulation-process.ts";
+import { type Campaign, runInOrder } from "../../search/pool.ts";
+import {
+  type ProcessOwner,
+  startWatchedProcess,
+  type WatchedProcess,
+} from "../../simulation/process/simulation-process.ts";
 import type { SimulationServer } from "./simulation-server.ts";
 
 export type SimulationProcess = WatchedProcess<SimulationServer>;

@@ -7,9 +7,9 @@ import type {
   QueuedJob,
   QueueProducer,
 } from "../../contracts/queue.ts";
-import { currentSimulation } from "../../simulation/current-simulation.ts";
-import type { VirtualNetwork } from "../../simulation/network.ts";
-import type { VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/virtual-time.ts";
+import type { VirtualNetwork } from "../../simulation/net/network.ts";
+import { currentSimulation } from "../../simulation/time/current-simulation.ts";
+import type { VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 
 interface Message extends QueuedJob {
   id: string;

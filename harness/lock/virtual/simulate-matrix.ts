@@ -1,7 +1,7 @@
 import { availableParallelism } from "node:os";
 import { messageOf } from "../../core/errors.ts";
-import { type Runner, runInOrder } from "../../simulation/search/pool.ts";
-import { notSimulated } from "../../simulation/server-faults.ts";
+import { type Runner, runInOrder } from "../../search/pool.ts";
+import { notSimulated } from "../../simulation/servers/server-faults.ts";
 import { planOfCell } from "../matrix/cell-plan.ts";
 import type { Cell, CellOutcome } from "../matrix/cells.ts";
 import type { RunCellsOptions } from "../matrix/run-matrix.ts";

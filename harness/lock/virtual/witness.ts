@@ -1,6 +1,6 @@
 import type { EffectOutcome } from "../../contracts/job.ts";
-import type { VirtualNetwork } from "../../simulation/network.ts";
-import type { VirtualProcess } from "../../simulation/virtual-time.ts";
+import type { VirtualNetwork } from "../../simulation/net/network.ts";
+import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
 import type { WitnessClient, WitnessEntry, WitnessReader } from "../run/witness.ts";
 
 interface Document {

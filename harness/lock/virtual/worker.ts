@@ -1,8 +1,8 @@
 import { remembered } from "../../core/remembered.ts";
 import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
-import type { VirtualNetwork } from "../../simulation/network.ts";
-import { VirtualProcess, type VirtualTime } from "../../simulation/virtual-time.ts";
+import type { VirtualNetwork } from "../../simulation/net/network.ts";
+import { VirtualProcess, type VirtualTime } from "../../simulation/time/virtual-time.ts";
 import { watchOwnAddresses } from "../as-written/own-address.ts";
 import type { RedirectedProcesses } from "../as-written/redirect-virtual.ts";
 import type { WorkerExit } from "../messages.ts";

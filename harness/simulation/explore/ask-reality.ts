@@ -2,14 +2,14 @@
 import { relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
 import { findInstalledRedis } from "../../redis/find.ts";
+import type { Explored } from "../../search/explored.ts";
+import type { Observed } from "../../search/observed.ts";
+import { ENDS, NO_CRASH } from "../../search/properties.ts";
+import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { TryOut } from "../real/try-out.ts";
 import type { SimulationRef } from "../scene/definition.ts";
-import type { Observed } from "../scene/observed.ts";
-import { ENDS, NO_CRASH } from "../scene/properties.ts";
-import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { runOnRealStage } from "./real-process.ts";
-import type { Explored } from "./search.ts";
 import { startSimulationProcess } from "./virtual-process.ts";
 
 export interface Question extends ProcessOwner {

@@ -1,5 +1,5 @@
-import type { Observed } from "../scene/observed.ts";
-import type { EventBudget } from "../search/strategy.ts";
+import type { Observed } from "../../search/observed.ts";
+import type { EventBudget } from "../../search/strategy.ts";
 
 /** A process may have this many events at once, beside ten times all those of the run without faults. So it can work off any backlog. */
 const LEAST_EVENTS = 10_000;

@@ -1,11 +1,11 @@
 import { exists, hasFlag } from "@ioredis/commands";
 import { groupBy } from "../../core/collections.ts";
 import { withoutIds } from "../../core/words.ts";
-import { findPackage, parseFrames } from "../places.ts";
-import type { Violation } from "../scene/properties.ts";
-import type { RecordedEntry } from "../scene/timeline.ts";
+import type { Violation } from "../../search/properties.ts";
+import { BLOCKING, HTTP_REQUEST } from "../../traffic/join-entries.ts";
+import { findPackage, parseFrames } from "../../traffic/places/places.ts";
+import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
-import { BLOCKING, HTTP_REQUEST } from "./join-entries.ts";
 import { chooseRaceEntries } from "./race-excerpt.ts";
 
 /** As many rows as a reader takes in at a glance. */

@@ -1,13 +1,13 @@
 import { relative } from "node:path";
 import { describeFault } from "../../contracts/command-fault.ts";
 import type { SimulationCounterexample, TimelineEntry } from "../../results/simulation-schema.ts";
-import { mentionCall, nameCall, quoteSource } from "../quote-source.ts";
-import type { RecordedTimeline } from "../scene/observed.ts";
-import type { Violation } from "../scene/properties.ts";
-import type { RecordedEntry } from "../scene/timeline.ts";
+import type { RecordedTimeline } from "../../search/observed.ts";
+import type { Violation } from "../../search/properties.ts";
+import { lookPastHelpers } from "../../traffic/helper-lines.ts";
+import { joinEntries } from "../../traffic/join-entries.ts";
+import { mentionCall, nameCall, quoteSource } from "../../traffic/places/quote-source.ts";
+import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { excerptOf } from "./excerpt.ts";
-import { lookPastHelpers } from "./helper-lines.ts";
-import { joinEntries } from "./join-entries.ts";
 import { findOvertakers } from "./meanwhile.ts";
 
 /** A whole timeline, as a reader gets it. */

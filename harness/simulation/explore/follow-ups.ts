@@ -2,9 +2,9 @@
 import type { CommandFault, CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import type { Shard } from "../../results/shards.ts";
-import type { Observed } from "../scene/observed.ts";
-import { dealTo } from "../search/split.ts";
-import { canStrike, type FaultSchedule, type SeenCommand } from "../search/strategy.ts";
+import type { Observed } from "../../search/observed.ts";
+import { dealTo } from "../../search/split.ts";
+import { canStrike, type FaultSchedule, type SeenCommand } from "../../search/strategy.ts";
 
 /** A pool has 10 connections by default, and seldom more than 20. */
 export const MOST_TIMES = 25;

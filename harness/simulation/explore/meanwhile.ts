@@ -1,7 +1,7 @@
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
-import type { StruckFault } from "../scene/observed.ts";
-import type { RecordedEntry } from "../scene/timeline.ts";
+import type { StruckFault } from "../../search/observed.ts";
+import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { isOfLibrary, isWrite } from "./excerpt.ts";
 

@@ -2,12 +2,12 @@ import { groupBy } from "../../core/collections.ts";
 import { shardText } from "../../results/shards.ts";
 import { type SimulationResult, sortRoutes } from "../../results/simulation-schema.ts";
 import { addDepths } from "../../results/simulation-suite.ts";
+import { describeTooFew, FIRST_PASS } from "../../search/first-pass.ts";
+import { NOT_REACHED } from "../../search/tally.ts";
 import { sum } from "../../statistics/sums.ts";
 import { describeKey } from "../../verdict/finding-key.ts";
 import type { Property } from "../../verdict/property.ts";
 import { isKnownViolation, isNewViolation, mergeProperties } from "../../verdict/verdict.ts";
-import { describeTooFew, FIRST_PASS } from "./first-pass.ts";
-import { NOT_REACHED } from "./tally.ts";
 
 type Merged = Required<
   Pick<

@@ -1,9 +1,9 @@
 // The excerpt of a scenario's finding: the reads and writes of what was harmed. Lines of a log would push them out.
 import { withoutIds } from "../../core/words.ts";
-import type { Violation } from "../scene/properties.ts";
-import type { RecordedEntry } from "../scene/timeline.ts";
+import type { Violation } from "../../search/properties.ts";
+import { BLOCKING } from "../../traffic/join-entries.ts";
+import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
-import { BLOCKING } from "./join-entries.ts";
 
 const MOST_ROWS = 14;
 const ENDS_TRANSACTION = /^(COMMIT|ROLLBACK|EXEC)\b/;

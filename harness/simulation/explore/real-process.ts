@@ -1,10 +1,10 @@
 import { Channel } from "../../core/channel.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { keepSeenSecrets } from "../../core/seen-secrets.ts";
+import type { Observed } from "../../search/observed.ts";
+import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { RealRunner } from "../real/entry.ts";
 import type { RealOrder } from "../real/stage.ts";
-import type { Observed } from "../scene/observed.ts";
-import type { ProcessOwner } from "../simulation-process.ts";
 
 /** Runs a schedule on real processes and a real Redis. */
 export async function runOnRealStage(order: RealOrder, { supervisor, signal }: ProcessOwner): Promise<Observed> {

@@ -1,11 +1,11 @@
 import { describeFault } from "../../contracts/command-fault.ts";
+import type { Explored } from "../../search/explored.ts";
+import type { Observed, RunOrder } from "../../search/observed.ts";
+import type { FaultSchedule } from "../../search/strategy.ts";
+import { Tally } from "../../search/tally.ts";
+import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { SimulationRef } from "../scene/definition.ts";
-import type { Observed, RunOrder } from "../scene/observed.ts";
-import type { FaultSchedule } from "../search/strategy.ts";
-import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
-import type { Explored } from "./search.ts";
-import { Tally } from "./tally.ts";
 import { startSimulationProcess } from "./virtual-process.ts";
 
 export const makeReplayOrder = (schedule: FaultSchedule): RunOrder => ({

@@ -7,68 +7,40 @@ import {
   NO_BUSY_LOOP,
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
-import type { Shard } from "../../results/shards.ts";
-import type { RouteRow, Share } from "../../results/simulation-schema.ts";
-import { covers, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
-import type { Assumption, Limit, Property } from "../../verdict/property.ts";
-import { nameCall } from "../quote-source.ts";
-import type { SimulationRef } from "../scene/definition.ts";
-import type { Observed, RecordedTimeline, RunOrder } from "../scene/observed.ts";
-import { ENDS, type Violation } from "../scene/properties.ts";
-import { AHEAD, runInOrder, type SearchProgress } from "../search/pool.ts";
-import { onceEach, shrink, smallerFaults } from "../search/shrink.ts";
-import { simplerFaults } from "../search/simpler-faults.ts";
-import { countShare, WHOLE } from "../search/split.ts";
+import type { Confirmed, Explored, SearchOptions } from "../../search/explored.ts";
+import { describeMissed, describeNeededTime, describeTooFew, FIRST_PASS } from "../../search/first-pass.ts";
+import { KnownFindings } from "../../search/known-findings.ts";
+import type { Observed, RecordedTimeline, RunOrder } from "../../search/observed.ts";
+import { AHEAD, runInOrder } from "../../search/pool.ts";
+import { ENDS, type Violation } from "../../search/properties.ts";
+import { onceEach, shrink, smallerFaults } from "../../search/shrink.ts";
+import { simplerFaults } from "../../search/simpler-faults.ts";
+import { countShare, WHOLE } from "../../search/split.ts";
 import {
-  type Covered,
   type EventBudget,
   type FaultSchedule,
   lengthsOf,
   SHORT_MS,
   Strategy,
   variantsOf,
-} from "../search/strategy.ts";
-import type { ProcessOwner } from "../simulation-process.ts";
+} from "../../search/strategy.ts";
+import { Tally } from "../../search/tally.ts";
+import { nameCall } from "../../traffic/places/quote-source.ts";
+import { covers, pickKey } from "../../verdict/finding-key.ts";
+import type { Limit } from "../../verdict/property.ts";
+import type { ProcessOwner } from "../process/simulation-process.ts";
+import type { SimulationRef } from "../scene/definition.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { makeBudget } from "./budget.ts";
-import { describeMissed, describeNeededTime, describeTooFew, FIRST_PASS } from "./first-pass.ts";
 import { FollowUps, weigh } from "./follow-ups.ts";
-import { KnownFindings, type PassedOver } from "./known-findings.ts";
 import { asShard } from "./shard.ts";
-import { Tally } from "./tally.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
-export interface SearchOptions extends ProcessOwner {
-  seed: number;
-  /** Processor time of all cores together. */
-  timeMs: number;
-  /** False: the time is only a default, and gives way to `schedules` and to the first pass of the search. */
-  isTimeGiven: boolean;
-  /** These two override the options of the simulation. */
-  schedules?: number | undefined;
-  faults?: readonly CommandFaultName[] | undefined;
-  /** The faults to try if nobody has named any. Default: all. */
-  defaultFaults?: readonly CommandFaultName[] | undefined;
-  cores?: number | undefined;
-  /** `schedules` are those of all shards together, and `timeMs` is for each. */
-  shard?: Shard | undefined;
-  /** The search goes on past these. */
-  known?: readonly FindingKey[] | undefined;
-  /** True: each violation becomes a known one. */
-  collects?: boolean | undefined;
-  /** True: the search goes on for its time after a violation, and reports one for each property, kind and cause. */
-  goesOn?: boolean | undefined;
-  /** Warnings name lines of code from here. */
-  cwd?: string | undefined;
-  onProgress?(progress: SearchProgress): void;
-  /** Called for a violation before it is shrunk. */
-  onFound?(violation: Violation): void;
-  /** Called with all findings so far, whenever there is a new one. */
-  onConfirmed?(findings: readonly Confirmed[]): void;
+export interface SimulationSearchOptions extends SearchOptions, ProcessOwner {
   /** Takes over if the first run shows that the simulation plays scenarios. */
   searchScenarios?(
     begun: BegunSearch,
-    options: SearchOptions,
+    options: SimulationSearchOptions,
   ): Promise<{ hasUnconfirmed: boolean; conclude(): Explored }>;
 }
 
@@ -79,40 +51,6 @@ interface BegunSearch {
   budget: EventBudget | undefined;
   order: Omit<RunOrder, "schedule">;
   tally: Tally;
-}
-
-/** A violation as a fresh process showed it. */
-export interface Confirmed {
-  schedule: FaultSchedule;
-  violation: Violation;
-  timeline: RecordedTimeline;
-  residue?: Observed["residue"];
-  foundAfter?: number | undefined;
-  needsExactTiming?: boolean | undefined;
-  /** The other kinds that have the same cause. */
-  alike?: string[] | undefined;
-}
-
-export interface Explored {
-  properties: Property[];
-  leftOut: string[];
-  limits: Limit[];
-  assumptions?: Assumption[] | undefined;
-  warnings: string[];
-  schedules: number;
-  schedulesByFaults?: number[] | undefined;
-  covered?: Covered | undefined;
-  struck?: string[][] | undefined;
-  passedOver?: PassedOver[] | undefined;
-  /** The gravest violation. */
-  confirmed?: Confirmed | undefined;
-  /** The other violations of a search that went on, the gravest first. */
-  further?: Confirmed[] | undefined;
-  share?: Share | undefined;
-  scheduleMs?: number | undefined;
-  routes?: RouteRow[] | undefined;
-  /** What happened in a replay, also if nothing was violated. */
-  timeline?: RecordedTimeline | undefined;
 }
 
 /** Without `--time`, the first pass may take this much processor time. */
@@ -130,7 +68,7 @@ const DETERMINISTIC = "the same schedule gives the same run";
 /** Searches for a schedule that violates a property of a simulation, shrinks it, and runs it again in a fresh process. */
 export async function searchSimulation(
   simulation: SimulationRef,
-  options: SearchOptions,
+  options: SimulationSearchOptions,
   startProcess = startSimulationProcess,
 ): Promise<Explored> {
   const started: SimulationProcess[] = [];
@@ -163,7 +101,7 @@ class Search {
   /** For each busy loop that is a limit, the names of its faults. */
   private readonly loopCauses: CommandFaultName[][] = [];
   private readonly start: () => SimulationProcess;
-  private readonly options: SearchOptions;
+  private readonly options: SimulationSearchOptions;
   private readonly isFresh: boolean;
   private readonly first: SimulationProcess;
   private readonly known: KnownFindings<VirtualRun>;
@@ -175,7 +113,7 @@ class Search {
   private isOutOfTime = false;
   private freshProcess: SimulationProcess | undefined;
 
-  constructor(start: () => SimulationProcess, options: SearchOptions, isFresh: boolean) {
+  constructor(start: () => SimulationProcess, options: SimulationSearchOptions, isFresh: boolean) {
     this.start = start;
     this.options = options;
     this.isFresh = isFresh;

@@ -1,11 +1,11 @@
 import { createHash } from "node:crypto";
 import { type Shard, shardText } from "../../results/shards.ts";
 import type { Share } from "../../results/simulation-schema.ts";
+import { describeTooFew } from "../../search/first-pass.ts";
+import type { Covered } from "../../search/strategy.ts";
+import { NOT_REACHED } from "../../search/tally.ts";
 import type { Property } from "../../verdict/property.ts";
-import type { Covered } from "../search/strategy.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
-import { describeTooFew } from "./first-pass.ts";
-import { NOT_REACHED } from "./tally.ts";
 
 interface Claims {
   properties: Property[];

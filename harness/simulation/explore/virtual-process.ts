@@ -1,17 +1,17 @@
 import { deserialize } from "node:v8";
 import { HarnessError, impossible } from "../../core/errors.ts";
 import { keepSeenSecrets } from "../../core/seen-secrets.ts";
-import { oneAtATime } from "../one-at-a-time.ts";
+import type { RunOrder } from "../../search/observed.ts";
 import { withPostgres } from "../postgres/provide.ts";
-import type { SimulationRef } from "../scene/definition.ts";
-import type { RunOrder } from "../scene/observed.ts";
+import { oneAtATime } from "../process/one-at-a-time.ts";
 import {
   isSpinning,
   isStuck,
   type ProcessOwner,
   startWatchedProcess,
   type WatchedProcess,
-} from "../simulation-process.ts";
+} from "../process/simulation-process.ts";
+import type { SimulationRef } from "../scene/definition.ts";
 import type { VirtualRun, virtualRunner } from "../virtual/runner.ts";
 
 /** A process that runs one simulation in virtual time, as often as it is asked to. */

@@ -6,9 +6,9 @@ import { findBlockers, findHolders, hasAdvisoryLock, isInCycle, isWaiting } from
 import { Logins, readDirectory } from "../../postgres/logins.ts";
 import * as wire from "../../postgres/protocol.ts";
 import { real } from "../../postgres/real.ts";
-import type { Side, VirtualNetwork } from "../network.ts";
+import type { Side, VirtualNetwork } from "../net/network.ts";
 import type { SessionState, StrayStatements } from "../scene/stage.ts";
-import type { VirtualProcess } from "../virtual-time.ts";
+import type { VirtualProcess } from "../time/virtual-time.ts";
 import { formatTime } from "./clock.ts";
 import type { Cluster } from "./cluster.ts";
 import { findTimeWords } from "./day-words.ts";

@@ -3,7 +3,7 @@ import { type Batch, Batcher } from "../../postgres/batches.ts";
 import { parseSql } from "../../postgres/parser.ts";
 import { PendingAnswers } from "../../postgres/pending-answers.ts";
 import { readType } from "../../postgres/protocol.ts";
-import type { Side, Way } from "../network.ts";
+import type { Side, Way } from "../net/network.ts";
 import { Timeouts } from "./timeouts.ts";
 
 /** After DISCARD ALL, such a setting is empty and no longer unknown. So the next client of that backend would see a difference. */

@@ -1,5 +1,5 @@
 import type { Wire } from "../../core/wire.ts";
-import { encodeReply, RequestParser } from "../redis/resp.ts";
+import { encodeReply, RequestParser } from "../../redis/resp.ts";
 
 const LOGIN = /^\*\d+\r\n\$[45]\r\n(auth|hello)\r\n/i;
 

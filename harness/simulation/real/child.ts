@@ -6,7 +6,7 @@ import { builtFile } from "../../core/folders.ts";
 import { type Supervisor, spawnForeign } from "../../core/supervisor/parent.ts";
 import type { Accept } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
-import { confinement } from "../confinement.ts";
+import { confinement } from "../node/confinement.ts";
 import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
 import { FILES, NOTICES, type Notice, type Order, type Preparation } from "./program/messages.ts";
 import { serveFiles } from "./shared-files.ts";

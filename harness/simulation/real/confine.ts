@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
-import { type Confinement, confine } from "../confinement.ts";
-import { closeEscapes, replace } from "../escapes.ts";
+import { type Confinement, confine } from "../node/confinement.ts";
+import { closeEscapes, replace } from "../node/escapes.ts";
 import { neededAddons } from "../scene/addons.ts";
 import { closeProgramEscapes, PROGRAM_ESCAPES } from "../scene/program-escapes.ts";
 import { type FileCalls, simulateFiles } from "../virtual/files.ts";

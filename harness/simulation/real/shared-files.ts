@@ -2,9 +2,9 @@ import { readSync, writeSync } from "node:fs";
 import type { Duplex } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { deserialize, serialize } from "node:v8";
+import { onDisk } from "../../core/disk.ts";
 import { HarnessError } from "../../core/errors.ts";
-import { onDisk } from "../disk.ts";
-import { refuseCall } from "../escapes.ts";
+import { refuseCall } from "../node/escapes.ts";
 import { callInOverlay, type FileCalls, isAboutRealDescriptor } from "../virtual/files.ts";
 
 // The files of a real run are in the memory of the stage, so that all processes share them. A process sends each call of `node:fs` there, and

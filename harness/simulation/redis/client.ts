@@ -1,5 +1,5 @@
+import { encodeReply, Push, type Reply, RequestParser } from "../../redis/resp.ts";
 import type { Wait } from "./commands/command.ts";
-import { encodeReply, Push, type Reply, RequestParser } from "./resp.ts";
 
 /** The state that the server keeps for one connection. */
 export class Client {

@@ -1,4 +1,4 @@
-import { ErrorReply } from "./resp.ts";
+import { ErrorReply } from "../../redis/resp.ts";
 import { SortedSet } from "./sorted-set.ts";
 import { Stream } from "./stream.ts";
 

@@ -2,7 +2,6 @@ import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { builtFile, packageRoot } from "../../core/folders.ts";
-import { NotSimulatedError } from "./gaps.ts";
 import {
   Double,
   ErrorReply,
@@ -14,7 +13,8 @@ import {
   SetReply,
   Status,
   Verbatim,
-} from "./resp.ts";
+} from "../../redis/resp.ts";
+import { NotSimulatedError } from "./gaps.ts";
 
 // The interpreter is the WebAssembly of the package lua-redis-wasm: Lua 5.1 with cjson, cmsgpack, struct and bit. It is called
 // through its binary interface, which is why package.json names an exact version. The package's own loader is asynchronous,

@@ -1,8 +1,4 @@
 import { createHash } from "node:crypto";
-import { parseFloatOf } from "./commands/command.ts";
-import { NotSimulatedError } from "./gaps.ts";
-import { LuaEngine, type LuaHost, type LuaValue } from "./lua-engine.ts";
-import { PRELUDE } from "./lua-prelude.ts";
 import {
   BigNumber,
   BooleanReply,
@@ -13,7 +9,11 @@ import {
   SetReply,
   Status,
   Verbatim,
-} from "./resp.ts";
+} from "../../redis/resp.ts";
+import { parseFloatOf } from "./commands/command.ts";
+import { NotSimulatedError } from "./gaps.ts";
+import { LuaEngine, type LuaHost, type LuaValue } from "./lua-engine.ts";
+import { PRELUDE } from "./lua-prelude.ts";
 
 /** A library of FUNCTION LOAD. Each such object has Lua variables of its own. */
 export interface Library {

@@ -1,3 +1,4 @@
+import { ErrorReply, type Reply, Status } from "../../redis/resp.ts";
 import { Client } from "./client.ts";
 import { commandHasFlag, LOADING, OUT_OF_MEMORY, READ_ONLY, Wait } from "./commands/command.ts";
 import { publish } from "./commands/pubsub.ts";
@@ -15,7 +16,6 @@ import { COMMANDS, type CommandTable, findCommand, rowName } from "./commands/ta
 import { NotSimulatedError, refuseLackingOption } from "./gaps.ts";
 import { cloneValue, Keyspace, type KeyspaceHost, NEVER, type StoredEntry } from "./keyspace.ts";
 import { Memory } from "./memory.ts";
-import { ErrorReply, type Reply, Status } from "./resp.ts";
 import { DIRECTIVES, isNotified } from "./settings.ts";
 
 export interface RedisModelOptions {

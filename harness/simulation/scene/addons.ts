@@ -1,6 +1,6 @@
 import { UnavailableError } from "../../core/errors.ts";
-import { confinement } from "../confinement.ts";
-import { refuseCall, replace } from "../escapes.ts";
+import { confinement } from "../node/confinement.ts";
+import { refuseCall, replace } from "../node/escapes.ts";
 
 // A native addon has its own clocks, threads and sockets. So only one that just computes may be called. Any other fails to load, because many
 // packages then take their JavaScript. If a process fails over that, its run begins again, and the addon loads but refuses each call.

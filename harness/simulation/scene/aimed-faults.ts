@@ -2,9 +2,9 @@ import { type CommandFault, DOWN_MS } from "../../contracts/command-fault.ts";
 import { ERRORS } from "../../postgres/errors.ts";
 import { canFail, makeFailingQuery } from "../../postgres/faults.ts";
 import { encodeError, type SqlError } from "../../postgres/protocol.ts";
+import type { Link } from "../../traffic/link.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
-import type { Link } from "./link.ts";
 import { findReplicas } from "./redis-layout.ts";
 import type { Stage } from "./stage.ts";
 import type { Switchboard } from "./switchboard.ts";
@@ -17,13 +17,13 @@ interface FaultEvents {
 }
 
 /**
- * Carries out the faults that strike at commands, and heals them. `Link` drops the command itself where `SEARCH_FAULTS` says so. Redis fails only for
+ * Carries out the faults that strike at commands, and heals them. `Link<Actor>` drops the command itself where `SEARCH_FAULTS` says so. Redis fails only for
  * the processes, so that the connections of the simulation stay open.
  */
 export class AimedFaults {
   private readonly heals = new Set<() => void>();
   /** What the present faults do to a new connection. */
-  private readonly onLink = new Set<(link: Link) => void>();
+  private readonly onLink = new Set<(link: Link<Actor>) => void>();
   private readonly stage: Stage;
   private readonly switchboard: Switchboard;
   private readonly fail: FaultEvents["fail"];
@@ -40,7 +40,7 @@ export class AimedFaults {
   }
 
   /** @param healed is called when a fault that lasts is over */
-  strike({ name, ms = 0, closesPort }: CommandFault, link: Link, actor: Actor, healed: () => void): void {
+  strike({ name, ms = 0, closesPort }: CommandFault, link: Link<Actor>, actor: Actor, healed: () => void): void {
     const lasting = (heal: () => void) =>
       this.until(ms, () => {
         healed();
@@ -139,7 +139,7 @@ export class AimedFaults {
   }
 
   /** A real server cannot be a replica for its old connections alone. It is one for all of them, for a moment. */
-  private demote({ redisServer, up }: Link): void {
+  private demote({ redisServer, up }: Link<Actor>): void {
     const { stage } = this;
     if (stage.demote) stage.demote(redisServer);
     else
@@ -147,11 +147,12 @@ export class AimedFaults {
   }
 
   /** Breaks the connections of a process to a server. As many new ones end when the client sends its first bytes. */
-  private breakHandshakes(struck: Link, actor: Actor, how: "reset" | "closed"): void {
-    const isHit = (link: Link) => link.actor === actor && link.isToRedis && link.redisServer === struck.redisServer;
+  private breakHandshakes(struck: Link<Actor>, actor: Actor, how: "reset" | "closed"): void {
+    const isHit = (link: Link<Actor>) =>
+      link.actor === actor && link.isToRedis && link.redisServer === struck.redisServer;
     const open = [...this.switchboard.links].filter(isHit);
     let left = open.length;
-    const reset = (link: Link) => {
+    const reset = (link: Link<Actor>) => {
       if (!isHit(link) || left-- <= 0) return;
       link.onFirstBytes = () => {
         this.note(actor, `a new connection was ${how} in its handshake`);
@@ -165,7 +166,7 @@ export class AimedFaults {
     this.heals.add(() => this.onLink.delete(reset));
   }
 
-  private afterReply(link: Link, act: () => void): void {
+  private afterReply(link: Link<Actor>, act: () => void): void {
     link.afterReply = () => this.stage.after(0, act);
     this.heals.add(() => {
       link.afterReply = undefined;
@@ -174,7 +175,7 @@ export class AimedFaults {
 
   private cutOff(actor: Actor): () => void {
     const releases: (() => void)[] = [];
-    const hold = (link: Link) => {
+    const hold = (link: Link<Actor>) => {
       if (link.actor === actor) releases.push(link.up.hold(), link.down.hold());
     };
     for (const link of this.switchboard.links) hold(link);
@@ -213,7 +214,7 @@ export class AimedFaults {
   }
 
   /** The replica has all that happened before this command. */
-  private failOver(link: Link): void {
+  private failOver(link: Link<Actor>): void {
     const release = link.up.hold();
     const server = link.redisServer;
     // A replica has no writes of its own to lose.
@@ -230,6 +231,6 @@ export class AimedFaults {
   }
 }
 
-function failStatement({ request }: Link, error: SqlError): void {
+function failStatement({ request }: Link<Actor>, error: SqlError): void {
   if (request?.batch && canFail(request.kind!, request.batch)) request.bytes = makeFailingQuery(request.kind!, error);
 }

@@ -1,7 +1,7 @@
 import { createRequire } from "node:module";
 import type { Sim, SimulationDefinition } from "../../contracts/simulation.ts";
+import { onDisk } from "../../core/disk.ts";
 import { builtFile } from "../../core/folders.ts";
-import { onDisk } from "../disk.ts";
 import type { LoaderHost } from "./loader.ts";
 import type { Scene } from "./scene.ts";
 

@@ -1,5 +1,5 @@
 import { resolve } from "node:path";
-import { type EscapeOptions, refuseCall, replace } from "../escapes.ts";
+import { type EscapeOptions, refuseCall, replace } from "../node/escapes.ts";
 import { confineAddons } from "./addons.ts";
 
 /** What the programs of a simulation may call, in virtual time and with `replay --real`. */

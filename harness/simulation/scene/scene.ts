@@ -7,18 +7,26 @@ import { blankSecretsIn, blankSeenSecretsIn, cut } from "../../core/secrets.ts";
 import { forgetSeenSecrets, listSeenSecrets } from "../../core/seen-secrets.ts";
 import { looksLikeError } from "../../core/words.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { Observed, Remarks, RunOrder } from "../../search/observed.ts";
+import {
+  assertionAt,
+  ENDS,
+  isAssertion,
+  NO_CRASH,
+  placeIn,
+  type Violation,
+  violationOf,
+} from "../../search/properties.ts";
+import { findOwnPlace, listFrames } from "../../traffic/places/places.ts";
+import { type RecordedEntry, Timeline, withTitles } from "../../traffic/timeline.ts";
 import type { Support } from "../../verdict/evidence.ts";
 import { covers, nameFaults } from "../../verdict/finding-key.ts";
-import { findOwnPlace, listFrames } from "../places.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
 import { AimedFaults } from "./aimed-faults.ts";
 import { BoundedLog } from "./bounded-log.ts";
-import type { Observed, Remarks, RunOrder } from "./observed.ts";
-import { assertionAt, ENDS, isAssertion, NO_CRASH, placeIn, type Violation, violationOf } from "./properties.ts";
 import type { Stage } from "./stage.ts";
 import { Steering } from "./steering.ts";
 import { Switchboard } from "./switchboard.ts";
-import { type RecordedEntry, Timeline, withTitles } from "./timeline.ts";
 import { TEST, Traffic } from "./traffic.ts";
 
 /** The error that ended a process is looked for in so many of its lines. */

@@ -1,8 +1,6 @@
 import type { CommandPlace } from "../../contracts/command-fault.ts";
+import type { TimedCommand } from "../../search/observed.ts";
 import type { Stage } from "./stage.ts";
-
-/** A command of a run, and when it was sent. */
-export type TimedCommand = CommandPlace & { atMs: number };
 
 /** How long anything waits for the commands that came before it in the other run. */
 const PATIENCE_MS = 1_000;

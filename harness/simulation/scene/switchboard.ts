@@ -4,9 +4,9 @@ import type { Accept, Wire } from "../../core/wire.ts";
 import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { refuseLogin } from "../../postgres/faults.ts";
 import { isPostgres } from "../../postgres/protocol.ts";
-import { makeStandInAddress } from "../names.ts";
+import { isHttp, isResp, Link, type LinkEnds, type LinkWatcher } from "../../traffic/link.ts";
+import { makeStandInAddress } from "../net/names.ts";
 import type { Actor } from "./actor.ts";
-import { isHttp, isResp, Link, type LinkEnds, type LinkWatcher } from "./link.ts";
 import { FIRST_ADDRESS } from "./redis-layout.ts";
 import type { Stage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
@@ -27,7 +27,7 @@ export class Switchboard {
   /** The hosts that were dialled, and can only mean Redis. */
   readonly redisHosts = new Set<string>();
   /** The open connections of processes. */
-  readonly links = new Set<Link>();
+  readonly links = new Set<Link<Actor>>();
   /** The Redis servers to which processes cannot connect, once for each fault. */
   readonly redisOutages: number[] = [];
   /** How many faults keep processes from PostgreSQL. */
@@ -35,7 +35,7 @@ export class Switchboard {
   /** How many of them have closed its port. */
   postgresPortOutages = 0;
   /** Called for each new connection of a process. */
-  onLink: (link: Link) => void = () => {};
+  onLink: (link: Link<Actor>) => void = () => {};
   /** Called whenever PostgreSQL sends something to a process. */
   onPostgresReply: (() => void) | undefined;
   /** True: all addresses of Redis that are not declared lead to the first server. */
@@ -46,11 +46,11 @@ export class Switchboard {
   /** The address by which each process has reached the first server. */
   private readonly firstAddresses = new Map<Actor | undefined, string>();
   private readonly stage: Stage;
-  private readonly watcher: LinkWatcher;
+  private readonly watcher: LinkWatcher<Actor>;
   private readonly escaped: (message: string) => void;
 
   /** @param escaped is told of a connection to something that the simulation does not have */
-  constructor(stage: Stage, watcher: LinkWatcher, escaped: (message: string) => void) {
+  constructor(stage: Stage, watcher: LinkWatcher<Actor>, escaped: (message: string) => void) {
     this.stage = stage;
     this.watcher = watcher;
     this.escaped = escaped;
@@ -70,7 +70,7 @@ export class Switchboard {
    * @param isNoRedis true: the client does not mean Redis, so a closed port can refuse it before it has said anything
    */
   route(from: Actor | undefined, host: string, port: number, isNoRedis = false): Accept | undefined {
-    const to = (accept: Accept | undefined, more?: Partial<LinkEnds>): Accept | undefined =>
+    const to = (accept: Accept | undefined, more?: Partial<LinkEnds<Actor>>): Accept | undefined =>
       accept && ((client) => this.link(client, accept, { actor: from, host, ...more }));
     const service = this.services.get(`${host}:${port}`) ?? this.services.get(host);
     if (service) return to(service);
@@ -145,7 +145,7 @@ export class Switchboard {
     };
   }
 
-  private link(client: Wire, accept: Accept, to: LinkEnds): Link {
+  private link(client: Wire, accept: Accept, to: LinkEnds<Actor>): Link<Actor> {
     const link = new Link(client, accept, to.actor?.isSpared ? { ...to, actor: undefined } : to, this.watcher);
     if (link.actor) {
       this.links.add(link);

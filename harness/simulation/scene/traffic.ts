@@ -12,14 +12,14 @@ import type { Batch } from "../../postgres/batches.ts";
 import { canFail } from "../../postgres/faults.ts";
 import { readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { TimedCommand } from "../../search/observed.ts";
+import { canStrike, type SeenCommand } from "../../search/strategy.ts";
+import type { Link, LinkWatcher } from "../../traffic/link.ts";
+import { RequestLog } from "../../traffic/request-log.ts";
+import { MOST_ENTRIES, type RecordedEntry, type Timeline } from "../../traffic/timeline.ts";
 import { commandHasFlag } from "../redis/commands/command.ts";
 import type { CommandLine } from "../redis/model.ts";
-import { canStrike, type SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
-import type { Link, LinkWatcher } from "./link.ts";
-import { RequestLog } from "./request-log.ts";
-import type { TimedCommand } from "./steering.ts";
-import { MOST_ENTRIES, type RecordedEntry, type Timeline } from "./timeline.ts";
 
 /** The lane of the simulation's own code. */
 export const TEST = "test";
@@ -33,7 +33,7 @@ interface Sent {
   actor: Actor;
   /** The name of the command as it was sent. An HTTP request has none. */
   name: string | undefined;
-  link: Link;
+  link: Link<Actor>;
   /** Only what goes to PostgreSQL has it. */
   batch: Batch | undefined;
   words: readonly string[] | undefined;
@@ -59,14 +59,14 @@ export interface TrafficOptions {
   hasReplicas(server: number): boolean;
   /** Whether faults may strike now. */
   isOpen(): boolean;
-  strike(fault: CommandFault, link: Link, actor: Actor, healed: () => void): void;
-  closed(link: Link): void;
+  strike(fault: CommandFault, link: Link<Actor>, actor: Actor, healed: () => void): void;
+  closed(link: Link<Actor>): void;
   /** Calls `go` when the command may be sent. Default: at once. */
   admit?: ((place: CommandPlace, go: () => void) => void) | undefined;
 }
 
 /** Counts the commands of the processes, and lets each fault strike at its command. */
-export class Traffic implements LinkWatcher {
+export class Traffic implements LinkWatcher<Actor> {
   readonly struck: CommandFault[] = [];
   /** For each of them, when it struck. */
   readonly struckAtMs: number[] = [];
@@ -74,18 +74,18 @@ export class Traffic implements LinkWatcher {
   readonly ttlsMs = new Set<number>();
   /** The patterns of the keys that a command has given a TTL. */
   readonly expiring = new Set<string>();
-  readonly uses = new Map<Link, Use>();
+  readonly uses = new Map<Link<Actor>, Use>();
   readonly requests = new RequestLog();
   shape = 0;
   /** Is called with the link of each request, also for those of the simulation itself. */
-  onRequest: ((link: Link) => void) | undefined;
-  readonly record: LinkWatcher["record"];
-  readonly closed: LinkWatcher["closed"];
+  onRequest: ((link: Link<Actor>) => void) | undefined;
+  readonly record: LinkWatcher<Actor>["record"];
+  readonly closed: LinkWatcher<Actor>["closed"];
   private readonly options: TrafficOptions;
   private readonly counts = new Map<string, number>();
   private readonly strikes = new Map<CommandFault, { index: number; times: number }>();
   private sent: Sent[] = [];
-  private readonly lastOf = new Map<Link | Actor, Sent>();
+  private readonly lastOf = new Map<Link<Actor> | Actor, Sent>();
   private running: Sent | undefined;
 
   constructor(options: TrafficOptions) {
@@ -101,13 +101,13 @@ export class Traffic implements LinkWatcher {
       });
   }
 
-  admit({ actor }: Link, command: string, go: () => void): void {
+  admit({ actor }: Link<Actor>, command: string, go: () => void): void {
     const { admit } = this.options;
     if (!admit || !actor) go();
     else admit({ process: actor.name, command, nth: (this.counts.get(`${actor.name} ${command}`) ?? 0) + 1 }, go);
   }
 
-  sending(link: Link, command: string, name?: string): CommandFault | undefined {
+  sending(link: Link<Actor>, command: string, name?: string): CommandFault | undefined {
     this.onRequest?.(link);
     const { actor } = link;
     if (!actor) return undefined;
@@ -145,11 +145,11 @@ export class Traffic implements LinkWatcher {
     return fault;
   }
 
-  replying(link: Link): void {
+  replying(link: Link<Actor>): void {
     if (link.actor) this.noteUse(link);
   }
 
-  private noteUse(link: Link): Use {
+  private noteUse(link: Link<Actor>): Use {
     const nowMs = this.options.nowMs();
     const use = this.uses.get(link) ?? { openedMs: nowMs, activeMs: nowMs, last: undefined, kinds: new Set() };
     use.activeMs = nowMs;
@@ -175,7 +175,7 @@ export class Traffic implements LinkWatcher {
     if (entry) this.requests.addFaultAtMoment(fault, entry);
   }
 
-  private strike(fault: CommandFault, link: Link, actor: Actor): void {
+  private strike(fault: CommandFault, link: Link<Actor>, actor: Actor): void {
     const note = (kind: TimelineEntry["kind"], text: string) => this.record?.(link, kind, text);
     // A repeated fault is listed once, with the number of times that it has struck.
     const { times: _, ...once } = fault;
@@ -189,7 +189,7 @@ export class Traffic implements LinkWatcher {
     this.options.strike(fault, link, actor, () => note("life", `${nameFault(fault)} is over`));
   }
 
-  arriving(link: Link): void {
+  arriving(link: Link<Actor>): void {
     this.running = this.lastOf.get(link);
   }
 
@@ -243,7 +243,7 @@ const OF_A_STATEMENT: readonly CommandTrait[] = ["postgres"];
 const ON_A_TABLE: readonly CommandTrait[] = ["postgres", "table"];
 const OF_AN_EFFECT: readonly CommandTrait[] = ["effect"];
 
-function findTraitsOfLink({ isToPostgres, isToReceiver }: Link, isOnTable: boolean): readonly CommandTrait[] {
+function findTraitsOfLink({ isToPostgres, isToReceiver }: Link<Actor>, isOnTable: boolean): readonly CommandTrait[] {
   if (isToPostgres) return isOnTable ? ON_A_TABLE : OF_A_STATEMENT;
   return isToReceiver ? OF_AN_EFFECT : [];
 }

@@ -4,7 +4,7 @@ import Module from "node:module";
 import type { Writable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import workerThreads from "node:worker_threads";
-import { replace } from "../escapes.ts";
+import { replace } from "../node/escapes.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 
 // pino runs its transports in a worker thread, through the package thread-stream. Here the same transports run on the thread of their process.

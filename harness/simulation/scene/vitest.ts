@@ -1,10 +1,10 @@
 import { createRequire } from "node:module";
+import { onDisk } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
-import { callerOf } from "../caller.ts";
-import { onDisk } from "../disk.ts";
+import { placeIn } from "../../search/properties.ts";
+import { callerOf } from "../../traffic/places/caller.ts";
 import { type LoaderHost, resolveFile } from "./loader.ts";
-import { placeIn } from "./properties.ts";
 
 type Expect = (...args: unknown[]) => unknown;
 

@@ -1,11 +1,11 @@
 import { relative } from "node:path";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import { remembered } from "../../core/remembered.ts";
-import { takeStack } from "../caller.ts";
-import { findOwnPlace, isHoldfastFile } from "../places.ts";
+import { takeStack } from "../../traffic/places/caller.ts";
+import { findOwnPlace, isHoldfastFile } from "../../traffic/places/places.ts";
+import { withTitles } from "../../traffic/timeline.ts";
 import type { Scene } from "../scene/scene.ts";
-import { withTitles } from "../scene/timeline.ts";
-import type { VirtualProcess, VirtualTime } from "../virtual-time.ts";
+import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
 /** So many stacks show every part of a loop. */
 export const STACKS = 200;

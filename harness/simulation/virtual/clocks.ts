@@ -1,9 +1,9 @@
 import perfHooks, { type PerformanceEntry } from "node:perf_hooks";
 import { remembered } from "../../core/remembered.ts";
-import { currentSimulation } from "../current-simulation.ts";
-import { replace } from "../escapes.ts";
-import { makeHrtime } from "../replace-globals.ts";
-import type { VirtualTime } from "../virtual-time.ts";
+import { replace } from "../node/escapes.ts";
+import { makeHrtime } from "../node/replace-globals.ts";
+import { currentSimulation } from "../time/current-simulation.ts";
+import type { VirtualTime } from "../time/virtual-time.ts";
 import { currentProgram } from "./process-globals.ts";
 
 /** These parts of Node read a true clock themselves, without `Date.now` or `performance.now`. */

@@ -1,8 +1,8 @@
 // The process in which simulations run in virtual time.
 import "../../postgres/real.ts";
 import { learnProjectSecrets } from "../../core/env-files.ts";
+import { serve } from "../process/serve.ts";
 import { PROGRAM_ESCAPES } from "../scene/program-escapes.ts";
-import { serve } from "../serve.ts";
 
 learnProjectSecrets(process.cwd());
 await serve({ escapes: PROGRAM_ESCAPES, watches: "event" }, async () => {

@@ -2,10 +2,10 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { takeStack } from "../caller.ts";
-import { confinement } from "../confinement.ts";
-import { isOnDisk, offDisk, onDisk } from "../disk.ts";
-import { refuseCall, replace } from "../escapes.ts";
+import { isOnDisk, offDisk, onDisk } from "../../core/disk.ts";
+import { takeStack } from "../../traffic/places/caller.ts";
+import { confinement } from "../node/confinement.ts";
+import { refuseCall, replace } from "../node/escapes.ts";
 import { Overlay, TRUE_CWD } from "./overlay.ts";
 
 // Each schedule reads the real disk and writes into memory. The asynchronous functions and the streams of `node:fs` call the synchronous

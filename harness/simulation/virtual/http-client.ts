@@ -2,8 +2,8 @@ import http from "node:http";
 import https from "node:https";
 import net, { type Socket } from "node:net";
 import { remembered } from "../../core/remembered.ts";
-import { replace } from "../escapes.ts";
-import { findHandle } from "../sockets.ts";
+import { findHandle } from "../net/sockets.ts";
+import { replace } from "../node/escapes.ts";
 import { DISPATCHERS } from "./dispatchers.ts";
 import { currentProgram } from "./process-globals.ts";
 

@@ -1,6 +1,6 @@
 import http from "node:http";
 import net from "node:net";
-import { findSymbol } from "../sockets.ts";
+import { findSymbol } from "../net/sockets.ts";
 
 /** Node's parser of one connection. Its callbacks have numbers. */
 interface Parser {

@@ -1,10 +1,10 @@
 import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { namePostgresNode } from "../../postgres/faults.ts";
-import { SimulatedProxy } from "../proxy.ts";
 import { injectFaults } from "../scene/injection.ts";
-import { simulatedFault } from "../server-faults.ts";
-import { VirtualProcess } from "../virtual-time.ts";
-import { topologyOf } from "../world.ts";
+import { SimulatedProxy } from "../servers/proxy.ts";
+import { simulatedFault } from "../servers/server-faults.ts";
+import { topologyOf } from "../servers/world.ts";
+import { VirtualProcess } from "../time/virtual-time.ts";
 import type { VirtualStage } from "./stage.ts";
 
 /** Puts the fault proxy between the processes and their servers, so that `sim.inject` has every fault of the fault language. */

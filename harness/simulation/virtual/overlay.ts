@@ -2,7 +2,7 @@ import fs from "node:fs";
 import { createRequire } from "node:module";
 import { devNull } from "node:os";
 import { dirname, join, resolve } from "node:path";
-import { refuseCall, replace } from "../escapes.ts";
+import { refuseCall, replace } from "../node/escapes.ts";
 
 /** A simulated process may have another working folder than the system knows. */
 export const TRUE_CWD = process.cwd();

@@ -2,9 +2,9 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { parseEnv } from "node:util";
-import { currentSimulation } from "../current-simulation.ts";
-import { replace } from "../escapes.ts";
+import { replace } from "../node/escapes.ts";
 import { isTransportWriting } from "../scene/transports.ts";
+import { currentSimulation } from "../time/current-simulation.ts";
 import { asMessage, Program } from "./program.ts";
 
 /** The program whose code runs now. */

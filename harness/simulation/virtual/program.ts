@@ -3,7 +3,7 @@ import { messageOf } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
 import { learnVariables } from "../../core/secrets.ts";
 import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
-import { VirtualProcess, type VirtualTime } from "../virtual-time.ts";
+import { VirtualProcess, type VirtualTime } from "../time/virtual-time.ts";
 import { useDispatchers } from "./dispatchers.ts";
 import { useTimeZone, watchTimeZone } from "./time-zone.ts";
 

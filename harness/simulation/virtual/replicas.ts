@@ -1,5 +1,5 @@
 import { remembered } from "../../core/remembered.ts";
-import { ReplicatingNode } from "../replication.ts";
+import { ReplicatingNode } from "../servers/replication.ts";
 import type { VirtualStage } from "./stage.ts";
 
 /** Makes the declared replicas follow their primaries. With `sim.inject`, their links pass the fault proxy, as on real servers. */

@@ -3,11 +3,11 @@
 import { deepStrictEqual, strictEqual } from "node:assert";
 import { randomUUID } from "node:crypto";
 import { randomStream } from "../../../harness/core/random-stream.ts";
-import { setSimulation } from "../../../harness/simulation/current-simulation.ts";
-import { VirtualNetwork } from "../../../harness/simulation/network.ts";
-import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
-import { SimulatedServer } from "../../../harness/simulation/servers.ts";
-import { VirtualTime } from "../../../harness/simulation/virtual-time.ts";
+import { VirtualNetwork } from "../../../harness/simulation/net/network.ts";
+import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
+import { SimulatedServer } from "../../../harness/simulation/servers/servers.ts";
+import { setSimulation } from "../../../harness/simulation/time/current-simulation.ts";
+import { VirtualTime } from "../../../harness/simulation/time/virtual-time.ts";
 
 await prepareThread();
 const { Redis } = await import("ioredis");

@@ -1,9 +1,9 @@
 // Calls `createLock` of each given file twice in each of four simulated processes. Prints a line for each file, with what the calls returned.
 
 import { loadCopies } from "../../../harness/lock/virtual/load-copies.ts";
-import { currentSimulation, setSimulation } from "../../../harness/simulation/current-simulation.ts";
-import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
-import { VirtualProcess, VirtualTime } from "../../../harness/simulation/virtual-time.ts";
+import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
+import { currentSimulation, setSimulation } from "../../../harness/simulation/time/current-simulation.ts";
+import { VirtualProcess, VirtualTime } from "../../../harness/simulation/time/virtual-time.ts";
 
 async function count(lock: string, job: string): Promise<unknown[]> {
   const { time } = currentSimulation();

@@ -1,8 +1,8 @@
 // Searches one lock after the other for mistakes, as `harness explore` does, but in one process: node search-locks.mjs SUBJECTS, as JSON. Prints a
 // line for each lock.
 
-import { oneAtATime } from "../../../harness/simulation/one-at-a-time.ts";
-import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
+import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
+import { oneAtATime } from "../../../harness/simulation/process/one-at-a-time.ts";
 
 const trueExit = process.exit.bind(process);
 await prepareThread();

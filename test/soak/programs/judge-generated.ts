@@ -2,7 +2,7 @@
 import type { Finding } from "../../../harness/contracts/check.ts";
 import { type RandomStream, randomStream } from "../../../harness/core/random-stream.ts";
 import type { Schedule } from "../../../harness/lock/explore/schedule.ts";
-import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
+import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
 import { drawRecipe, MISTAKES, type Mistake, type Recipe, whyWrong } from "../../fixtures/locks/recipes.ts";
 import type { Answer } from "../generated.ts";
 

@@ -2,7 +2,7 @@
 // how many were played, what they found, and a hash of all events.
 import { createHash } from "node:crypto";
 import type { Subject } from "../../../harness/lock/explore/play.ts";
-import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
+import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
 import type { PlayedPart } from "../virtual.ts";
 
 await prepareThread();

@@ -5,9 +5,9 @@ import { parseArgs } from "node:util";
 import { COMMAND_FAULTS } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
 import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
+import { lengthsOf, Strategy, variantsOf } from "../../../harness/search/strategy.ts";
 import { withPostgres } from "../../../harness/simulation/postgres/provide.ts";
-import { lengthsOf, Strategy, variantsOf } from "../../../harness/simulation/search/strategy.ts";
-import { FOR_SHORT_RUNS } from "../../../harness/simulation/simulation-process.ts";
+import { FOR_SHORT_RUNS } from "../../../harness/simulation/process/simulation-process.ts";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { happensForReal, harness } from "./explore.ts";
 

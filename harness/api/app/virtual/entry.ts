@@ -1,13 +1,13 @@
 // A process that simulates loads this file when it needs the trial of `harness app`.
 
 import { dirname, resolve } from "node:path";
-import { type AppPlan, findTimetable } from "../../../app/plan.ts";
-import { runScenarioTrial } from "../../../app/scenario/virtual/run-trial.ts";
-import { notVirtual } from "../../../app/virtual/refusal.ts";
 import { chooseStartMs } from "../../../app/virtual/tick-faults.ts";
 import { runVirtualTrial } from "../../../app/virtual/trial.ts";
 import { fillSecretsIn } from "../../../core/config/secret-variables.ts";
 import { remembered } from "../../../core/remembered.ts";
+import { type AppPlan, findTimetable } from "../../../program/plan.ts";
+import { notVirtual } from "../../../program/virtual/refusal.ts";
+import { runScenarioTrial } from "../../../scenario/virtual/run-trial.ts";
 import type { AppDriver, AppInVirtualTime, AppPlace } from "../../../simulation/scene/app-driver.ts";
 import { refuseMissingReceiver } from "../contradictions.ts";
 import type { Mode } from "../modes.ts";

@@ -1,11 +1,11 @@
 import { resolve } from "node:path";
 import { z } from "zod";
 import { appOptions } from "../../../app/options.ts";
-import type { AppPlan } from "../../../app/plan.ts";
-import { findScenarioFile } from "../../../app/scenario/file.ts";
-import { notVirtual } from "../../../app/virtual/refusal.ts";
 import { flagName, resolveOptions } from "../../../core/config/option.ts";
 import { messageOf, UsageError } from "../../../core/errors.ts";
+import type { AppPlan } from "../../../program/plan.ts";
+import { notVirtual } from "../../../program/virtual/refusal.ts";
+import { findScenarioFile } from "../../../scenario/file.ts";
 import type { AppInVirtualTime } from "../../../simulation/scene/app-driver.ts";
 import { fromCode } from "../../config/from-code.ts";
 import { refuseContradictions } from "../contradictions.ts";

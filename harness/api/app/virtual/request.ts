@@ -1,5 +1,5 @@
-import { listUnseenWork } from "../../../app/plan.ts";
 import { ONLY_REAL } from "../../../app/virtual/faults.ts";
+import { listUnseenWork } from "../../../program/plan.ts";
 import { replayCommand } from "../../request.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
 import { listIgnoredFlags } from "../describe-modes.ts";

@@ -1,8 +1,8 @@
 import { exists, getKeyIndexes } from "@ioredis/commands";
+import { MapReply, type Reply } from "../../../redis/resp.ts";
 import { NotSimulatedError } from "../gaps.ts";
 import { globMatcher } from "../glob.ts";
 import { cloneValue, NEVER } from "../keyspace.ts";
-import { MapReply, type Reply } from "../resp.ts";
 import { currentName, DIRECTIVES, normalValue } from "../settings.ts";
 import { fail, failSyntax, pairsOf, parseChoice, parseInteger, parseOptions } from "./command.ts";
 import { acting } from "./connection.ts";

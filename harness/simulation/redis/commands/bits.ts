@@ -1,5 +1,5 @@
+import type { Reply } from "../../../redis/resp.ts";
 import { NEVER } from "../keyspace.ts";
-import type { Reply } from "../resp.ts";
 import {
   type Call,
   type Command,

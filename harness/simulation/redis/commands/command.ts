@@ -1,6 +1,6 @@
 import { exists, hasFlag } from "@ioredis/commands";
+import { ErrorReply, NULL_ARRAY, type Reply } from "../../../redis/resp.ts";
 import { type Keyspace, typeOf } from "../keyspace.ts";
-import { ErrorReply, NULL_ARRAY, type Reply } from "../resp.ts";
 
 /** The arguments of a command, and the state that it may read and change. */
 export interface Call {

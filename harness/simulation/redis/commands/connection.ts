@@ -1,5 +1,5 @@
+import { ErrorReply, MapReply, OK, type Reply, Status, Verbatim } from "../../../redis/resp.ts";
 import type { Client } from "../client.ts";
-import { ErrorReply, MapReply, OK, type Reply, Status, Verbatim } from "../resp.ts";
 import { fail, failArity, failSyntax, parseAtLeast, parseChoice, parseInteger, parseOptions } from "./command.ts";
 import { parseDatabase, type ServerCall, type ServerCommand, VERSION } from "./server.ts";
 import { endTransaction } from "./transactions.ts";

@@ -1,4 +1,4 @@
-import { MapReply, OK, PairList, type Reply } from "../resp.ts";
+import { MapReply, OK, PairList, type Reply } from "../../../redis/resp.ts";
 import { addFloats, addIntegers, parseFloatOrFail } from "./arithmetic.ts";
 import { type Call, type Command, fail, failArity, pairsOf, parseBigInteger } from "./command.ts";
 import { parseCursor, parseSample, SMALL_COLLECTION, sample, scanPage } from "./sampling.ts";

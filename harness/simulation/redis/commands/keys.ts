@@ -1,6 +1,6 @@
+import { OK, type Reply, Status } from "../../../redis/resp.ts";
 import { globMatcher } from "../glob.ts";
 import { type Keyspace, NEVER, typeOf } from "../keyspace.ts";
-import { OK, type Reply, Status } from "../resp.ts";
 import { SortedSet } from "../sorted-set.ts";
 import { parseFloatOrFail } from "./arithmetic.ts";
 import { type Call, type Command, fail, parseBigInteger, parseInteger, parseOptions } from "./command.ts";

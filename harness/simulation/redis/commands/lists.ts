@@ -1,5 +1,5 @@
+import { NULL_ARRAY, OK, type Reply } from "../../../redis/resp.ts";
 import type { Keyspace } from "../keyspace.ts";
-import { NULL_ARRAY, OK, type Reply } from "../resp.ts";
 import {
   type Call,
   type Command,

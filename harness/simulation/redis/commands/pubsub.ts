@@ -1,6 +1,6 @@
+import { Push } from "../../../redis/resp.ts";
 import type { Client } from "../client.ts";
 import { globMatcher } from "../glob.ts";
-import { Push } from "../resp.ts";
 import type { Server, ServerCommand } from "./server.ts";
 
 type Kind = "channels" | "patterns" | "shardChannels";

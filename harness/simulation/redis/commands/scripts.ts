@@ -1,9 +1,9 @@
+import { ErrorReply, MapReply, type Reply, SetReply, Status } from "../../../redis/resp.ts";
 import { Client } from "../client.ts";
 import { NotSimulatedError } from "../gaps.ts";
 import { globMatcher } from "../glob.ts";
 import { compileScript, type Library, loadLibrary, ownerScript, runFunction, runScript, sha1 } from "../lua.ts";
 import type { LuaHost } from "../lua-engine.ts";
-import { ErrorReply, MapReply, type Reply, SetReply, Status } from "../resp.ts";
 import { fail, parseInteger } from "./command.ts";
 import { acting } from "./connection.ts";
 import type { ScriptRun, Server, ServerCall, ServerCommand } from "./server.ts";

@@ -1,7 +1,7 @@
+import { type Reply, Verbatim } from "../../../redis/resp.ts";
 import type { Client } from "../client.ts";
 import type { Keyspace } from "../keyspace.ts";
 import type { Library } from "../lua.ts";
-import { type Reply, Verbatim } from "../resp.ts";
 import { type Call, fail, parseInteger, type Wait } from "./command.ts";
 
 export { NotSimulatedError } from "../gaps.ts";

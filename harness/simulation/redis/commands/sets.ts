@@ -1,5 +1,5 @@
+import { type Reply, SetReply } from "../../../redis/resp.ts";
 import { NEVER } from "../keyspace.ts";
-import { type Reply, SetReply } from "../resp.ts";
 import {
   type Call,
   type Command,

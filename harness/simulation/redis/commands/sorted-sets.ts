@@ -1,5 +1,5 @@
+import { Double, formatDouble, NULL_ARRAY, PairList, type Reply } from "../../../redis/resp.ts";
 import { type Keyspace, NEVER } from "../keyspace.ts";
-import { Double, formatDouble, NULL_ARRAY, PairList, type Reply } from "../resp.ts";
 import { firstNot, type ScoredMember, SortedSet } from "../sorted-set.ts";
 import { parseFloatOrFail } from "./arithmetic.ts";
 import {

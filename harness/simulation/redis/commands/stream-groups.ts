@@ -1,4 +1,4 @@
-import { ErrorReply, MapReply, NULL_ARRAY, OK, type Reply } from "../resp.ts";
+import { ErrorReply, MapReply, NULL_ARRAY, OK, type Reply } from "../../../redis/resp.ts";
 import {
   type ConsumerGroup,
   findById,

@@ -1,4 +1,4 @@
-import { NULL_ARRAY, OK, PairsReply, type Reply } from "../resp.ts";
+import { NULL_ARRAY, OK, PairsReply, type Reply } from "../../../redis/resp.ts";
 import { firstNot } from "../sorted-set.ts";
 import {
   formatId,

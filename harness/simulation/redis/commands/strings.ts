@@ -1,5 +1,5 @@
+import { MapReply, OK, type Reply } from "../../../redis/resp.ts";
 import { NEVER } from "../keyspace.ts";
-import { MapReply, OK, type Reply } from "../resp.ts";
 import { addFloats, addIntegers } from "./arithmetic.ts";
 import {
   type Call,

@@ -1,5 +1,5 @@
+import { ErrorReply } from "../../../redis/resp.ts";
 import { isRealCommand, NotSimulatedError, refuseLackingOption } from "../gaps.ts";
-import { ErrorReply } from "../resp.ts";
 import { administrationCommands } from "./administration.ts";
 import { bitCommands } from "./bits.ts";
 import { connectionCommands } from "./connection.ts";

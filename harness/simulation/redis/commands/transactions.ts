@@ -1,5 +1,5 @@
+import { ErrorReply, NULL_ARRAY, OK, type Reply } from "../../../redis/resp.ts";
 import type { Client } from "../client.ts";
-import { ErrorReply, NULL_ARRAY, OK, type Reply } from "../resp.ts";
 import { fail, Wait } from "./command.ts";
 import type { Server, ServerCall, ServerCommand } from "./server.ts";
 

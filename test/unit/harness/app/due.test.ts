@@ -1,13 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { judgeGuarantee } from "../../../../harness/app/judge/guarantee.ts";
-import {
-  findNextTick,
-  formatTime,
-  listClockChanges,
-  parseTimetable,
-} from "../../../../harness/app/program/timetable.ts";
 import { findLongGap } from "../../../../harness/app/real/ticks.ts";
 import { readTickLedger } from "../../../../harness/app/record/tick-ledger.ts";
+import { findNextTick, formatTime, listClockChanges, parseTimetable } from "../../../../harness/program/timetable.ts";
 
 function listTicks(written, from, count) {
   const timetable = parseTimetable(written, "Europe/Berlin");

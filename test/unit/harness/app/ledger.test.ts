@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { learnJobNames } from "../../../../harness/app/infer/job-names.ts";
-import { parseEvents } from "../../../../harness/app/record/events.ts";
 import { readLedger } from "../../../../harness/app/record/ledger.ts";
+import { parseEvents } from "../../../../harness/program/record/events.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
 

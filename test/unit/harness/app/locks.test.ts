@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { seenLocks } from "../../../../harness/app/infer/locks.ts";
-import { parseEvents } from "../../../../harness/app/record/events.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
+import { parseEvents } from "../../../../harness/program/record/events.ts";
 
 const event = (atMs: number, worker: number, more: Partial<HistoryEvent>): HistoryEvent => ({
   atNs: atMs * 1e6,

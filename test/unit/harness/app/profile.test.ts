@@ -5,8 +5,8 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { createStudy } from "../../../../harness/app/infer/profile.ts";
 import { describeTimeouts, planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
 import { makeExpectations } from "../../../../harness/app/real/expectations.ts";
-import { parseEvents } from "../../../../harness/app/record/events.ts";
 import { recoveryBoundMs } from "../../../../harness/app/trial/recovery-bound.ts";
+import { parseEvents } from "../../../../harness/program/record/events.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { GIVEN_STEP } from "../../../../harness/app/plan.ts";
-import { processOf } from "../../../../harness/app/record/events.ts";
 import { readRecord } from "../../../../harness/app/record/read-record.ts";
 import { parseRounds } from "../../../../harness/app/record/read-round.ts";
+import { GIVEN_STEP } from "../../../../harness/program/plan.ts";
+import { processOf } from "../../../../harness/program/record/events.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
 

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { judgeApp } from "../../../../harness/app/judge/judge.ts";
 import { measureRecovery } from "../../../../harness/app/judge/recovery.ts";
-import { listMarks } from "../../../../harness/app/record/events.ts";
 import { readLedger } from "../../../../harness/app/record/ledger.ts";
 import { readHealing } from "../../../../harness/app/record/read-record.ts";
-import { Recorder } from "../../../../harness/app/record/recorder.ts";
-import { Activity } from "../../../../harness/app/trial/activity.ts";
 import { playTrial } from "../../../../harness/app/trial/trial.ts";
+import { Activity } from "../../../../harness/program/record/activity.ts";
+import { listMarks } from "../../../../harness/program/record/events.ts";
+import { Recorder } from "../../../../harness/program/record/recorder.ts";
 import { plan as basePlan } from "../../../fixtures/results/app-result.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;

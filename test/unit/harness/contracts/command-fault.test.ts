@@ -4,7 +4,7 @@ import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../../../harness/faults/registry.ts";
 import { definePostgresRestart } from "../../../../harness/postgres/faults.ts";
-import { variantsOf } from "../../../../harness/simulation/search/strategy.ts";
+import { variantsOf } from "../../../../harness/search/strategy.ts";
 
 const context = {
   faults: [...faultRegistry, definePostgresRestart()],

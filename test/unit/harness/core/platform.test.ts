@@ -1,8 +1,8 @@
 import { afterEach, expect, test } from "vitest";
-import { startProgram } from "../../../../harness/app/program/program.ts";
 import { startSupervisor } from "../../../../harness/core/supervisor/parent.ts";
 import { descendantsOf, identify, isAlive } from "../../../../harness/core/supervisor/process-identity.ts";
 import { startLocalProcess } from "../../../../harness/lock/run/worker-process.ts";
+import { startProgram } from "../../../../harness/program/program.ts";
 import { findRedis } from "../../../../harness/redis/find.ts";
 
 const actual = process.platform;

@@ -15,13 +15,13 @@ import { promisify } from "node:util";
 import workerThreads from "node:worker_threads";
 import zlib from "node:zlib";
 import { afterAll, expect, test } from "vitest";
-import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
-import { callerIn } from "../../../../harness/simulation/escapes.ts";
-import { VirtualNetwork } from "../../../../harness/simulation/network.ts";
-import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
+import { VirtualNetwork } from "../../../../harness/simulation/net/network.ts";
+import { callerIn } from "../../../../harness/simulation/node/escapes.ts";
+import { prepareThread } from "../../../../harness/simulation/node/replace-globals.ts";
 import { guardAddon } from "../../../../harness/simulation/scene/addons.ts";
 import { Loader, prepareLoader } from "../../../../harness/simulation/scene/loader.ts";
-import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
+import { setSimulation } from "../../../../harness/simulation/time/current-simulation.ts";
+import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/time/virtual-time.ts";
 
 const trueSetTimeout = setTimeout;
 // A library may keep the true functions before they are replaced. This listener shows whether they still reach a real socket.

@@ -1,6 +1,6 @@
 import { createRequire } from "node:module";
 import { expect, test } from "vitest";
-import { speedUpNodeRedis } from "../../../../harness/simulation/node-redis.ts";
+import { speedUpNodeRedis } from "../../../../harness/simulation/node/node-redis.ts";
 
 speedUpNodeRedis();
 const { createClient, defineScript } = createRequire(import.meta.url)("@redis/client");

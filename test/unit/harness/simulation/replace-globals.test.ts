@@ -4,10 +4,10 @@ import { once } from "node:events";
 import net from "node:net";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
-import { VirtualNetwork } from "../../../../harness/simulation/network.ts";
-import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
-import { VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
+import { VirtualNetwork } from "../../../../harness/simulation/net/network.ts";
+import { prepareThread } from "../../../../harness/simulation/node/replace-globals.ts";
+import { setSimulation } from "../../../../harness/simulation/time/current-simulation.ts";
+import { VirtualTime } from "../../../../harness/simulation/time/virtual-time.ts";
 
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();

@@ -1,15 +1,15 @@
 import type { Redis } from "ioredis";
 import { expect, test } from "vitest";
-import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
-import { VirtualNetwork } from "../../../../harness/simulation/network.ts";
-import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
-import { VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
+import { VirtualNetwork } from "../../../../harness/simulation/net/network.ts";
+import { prepareThread } from "../../../../harness/simulation/node/replace-globals.ts";
+import { setSimulation } from "../../../../harness/simulation/time/current-simulation.ts";
+import { VirtualTime } from "../../../../harness/simulation/time/virtual-time.ts";
 
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();
-const { SimulatedServer } = await import("../../../../harness/simulation/servers.ts");
-const { ReplicatingNode } = await import("../../../../harness/simulation/replication.ts");
-const { startSentinels } = await import("../../../../harness/simulation/sentinels.ts");
+const { SimulatedServer } = await import("../../../../harness/simulation/servers/servers.ts");
+const { ReplicatingNode } = await import("../../../../harness/simulation/servers/replication.ts");
+const { startSentinels } = await import("../../../../harness/simulation/servers/sentinels.ts");
 const ioredis = await import("ioredis");
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));

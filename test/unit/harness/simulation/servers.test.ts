@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { floodDelay } from "../../../../harness/simulation/servers.ts";
+import { floodDelay } from "../../../../harness/simulation/servers/servers.ts";
 
 /** How many of 100 commands are delayed, if each one comes so long after the reply to the one before. */
 function delayed(pauseMs: number, keyOf: (nth: number) => string): number {

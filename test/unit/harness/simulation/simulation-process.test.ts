@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Watchdog } from "../../../../harness/simulation/simulation-process.ts";
+import { Watchdog } from "../../../../harness/simulation/process/simulation-process.ts";
 
 /** The first error in five minutes, for a process that uses so much processor time in each second. */
 function watched(usedMsPerSecond: number, { sendsMessages = false } = {}): string | undefined {

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from "vitest";
-import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
+import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/time/virtual-time.ts";
 
 afterEach(() => useImmediates(false));
 

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { currentSimulation } from "../../../../../harness/simulation/current-simulation.ts";
-import { prepareThread } from "../../../../../harness/simulation/replace-globals.ts";
+import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
+import { currentSimulation } from "../../../../../harness/simulation/time/current-simulation.ts";
 
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();
-const { SimulatedServer } = await import("../../../../../harness/simulation/servers.ts");
+const { SimulatedServer } = await import("../../../../../harness/simulation/servers/servers.ts");
 const { Queue, Worker } = await import("bullmq");
 
 const HOUR_MS = 3_600_000;

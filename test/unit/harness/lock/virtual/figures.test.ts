@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { Job } from "../../../../../harness/contracts/job.ts";
 import type { LockModule } from "../../../../../harness/contracts/lock-adapter.ts";
 import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
-import { prepareThread } from "../../../../../harness/simulation/replace-globals.ts";
+import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Job } from "../../../../../harness/contracts/job.ts";
 import type { LockModule } from "../../../../../harness/contracts/lock-adapter.ts";
-import { prepareThread } from "../../../../../harness/simulation/replace-globals.ts";
+import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 
 await prepareThread();
 const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");

@@ -1,9 +1,9 @@
 import { createRequire } from "node:module";
 import { expect, test } from "vitest";
 import { requireInProcess } from "../../../../../harness/lock/virtual/load-copies.ts";
-import { setSimulation } from "../../../../../harness/simulation/current-simulation.ts";
-import { VirtualNetwork } from "../../../../../harness/simulation/network.ts";
-import { VirtualProcess, VirtualTime } from "../../../../../harness/simulation/virtual-time.ts";
+import { VirtualNetwork } from "../../../../../harness/simulation/net/network.ts";
+import { setSimulation } from "../../../../../harness/simulation/time/current-simulation.ts";
+import { VirtualProcess, VirtualTime } from "../../../../../harness/simulation/time/virtual-time.ts";
 
 test("each process has its own copy of a library, and all share the client of Redis", () => {
   const time = new VirtualTime();

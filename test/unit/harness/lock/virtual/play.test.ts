@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { prepareThread } from "../../../../../harness/simulation/replace-globals.ts";
+import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 
 const { subjectOf } = await import("../../../../../harness/api/explore/explore.ts");
 const { findMatrixLocks } = await import("../../../../../harness/api/workloads.ts");

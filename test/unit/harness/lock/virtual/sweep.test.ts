@@ -3,7 +3,7 @@ import type { Job } from "../../../../../harness/contracts/job.ts";
 import type { LockModule } from "../../../../../harness/contracts/lock-adapter.ts";
 import type { PlannedSweep } from "../../../../../harness/lock/sweep/steps.ts";
 import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
-import { prepareThread } from "../../../../../harness/simulation/replace-globals.ts";
+import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 
 await prepareThread();
 const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { excerptOf } from "../../../../../harness/simulation/explore/excerpt.ts";
-import { joinEntries } from "../../../../../harness/simulation/explore/join-entries.ts";
+import { joinEntries } from "../../../../../harness/traffic/join-entries.ts";
 import { timelineText } from "../../../../../reports/documents/simulation.ts";
 
 const entry = (atMs, process, kind, text) => ({ atMs, process, kind, text });

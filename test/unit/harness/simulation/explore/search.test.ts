@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { searchSimulation } from "../../../../../harness/simulation/explore/search.ts";
 import { covers } from "../../../../../harness/verdict/finding-key.ts";
 import { verdictOf } from "../../../../../harness/verdict/verdict.ts";
-import { commandsNamed, observed } from "../search/fake-runs.ts";
+import { commandsNamed, observed } from "../../search/fake-runs.ts";
 
 const commands = commandsNamed("SET", "GET", "DEL");
 const FIRST_PASS = "each fault at each kind of command";

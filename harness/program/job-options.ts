@@ -1,0 +1,21 @@
+// Guesses how the user's own producer would add the jobs of `--bullmq`.
+import type { Assumption } from "../verdict/property.ts";
+import type { AppPlan } from "./plan.ts";
+
+/** These attempts outlast the longest default fault. */
+const WITH_RETRIES = { attempts: 50, backoff: 2_000 };
+
+/** A fault can make a statement fail, and with BullMQ's default of one attempt, that would lose a job in every program. No fault fails a line or a request. */
+const needsRetries = ({ work, effects }: AppPlan): boolean =>
+  work.from === "bullmq" && work.jobOptions === undefined && effects?.in === "sql";
+
+export function chooseJobOptions(plan: AppPlan): Record<string, unknown> | undefined {
+  if (plan.work.from !== "bullmq") return undefined;
+  return needsRetries(plan) ? WITH_RETRIES : plan.work.jobOptions;
+}
+
+export function describeRetries(plan: AppPlan): Assumption | undefined {
+  if (!needsRetries(plan)) return undefined;
+  const message = `Your producer was taken to let failed jobs be tried again, so the run added them with ${JSON.stringify(WITH_RETRIES)}. With BullMQ's default of one attempt, a job whose statement fails is lost.`;
+  return { name: "job-options", message, override: "--job-options" };
+}

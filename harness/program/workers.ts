@@ -1,0 +1,198 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { messageOf, UsageError } from "../core/errors.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
+import { createFailureChannel } from "../core/waiting.ts";
+import { type FaultWorker, nowNs } from "../faults/fault.ts";
+import { type Program, type ProgramExit, type ProgramOptions, startProgram } from "./program.ts";
+import type { Recorder } from "./record/recorder.ts";
+import { keepLine, outputFile, quotedLines } from "./shell.ts";
+
+interface WorkersOptions {
+  supervisor: Supervisor;
+  recorder: Pick<Recorder, "noteStart" | "noteEnd" | "noteWorker">;
+  cwd: string;
+  workers: number;
+  programOf(worker: number): Pick<ProgramOptions, "command" | "env">;
+  /** The file in which the output of a worker is kept. */
+  logOf(worker: number): string;
+  onLine(worker: number, line: string): void;
+  /** Whether the program has done any work yet. A program that ends before that cannot be tested. */
+  hasWorked(): boolean;
+}
+
+/** The processes of the program under test. If one ends, it is started again, as in a deployment. */
+export interface Workers {
+  /** The workers, as faults see them. */
+  readonly all: readonly FaultWorker[];
+  pidOf(worker: number): number | undefined;
+  /** True from the moment at which the run tells a worker to end, until its next process starts. */
+  isEnding(worker: number): boolean;
+  /** The last lines of the worker that has written last. */
+  lastLines(): readonly string[];
+  /** Ends all workers, and starts them again. `meanwhile` runs in between, while no worker has a job. */
+  restart(graceMs: number, meanwhile?: () => Promise<void>): Promise<void>;
+  /** Ends all workers. Returns the numbers of those that did not end in time, and were killed. */
+  end(graceMs: number): Promise<number[]>;
+  /** Kills what is left, and closes the files with the output. */
+  close(): Promise<void>;
+  /** Rejects if the program cannot be started, or ends before it has done any work. */
+  readonly broken: Promise<never>;
+}
+
+const RESTART_AFTER_MS = 300;
+/** If a worker ends sooner than this, in ms, the next start waits twice as long as the last one. For example, Redis may not answer. */
+const SOON_MS = 3_000;
+const LONGEST_RESTART_MS = 5_000;
+
+/** The event for SIGTERM, or that for SIGKILL. */
+type Signal = "stopping" | "killed";
+
+interface Process {
+  worker: number;
+  incarnation: number;
+  program: Program;
+  startedMs: number;
+  /** True: the run ends this process on purpose. */
+  isMeantToEnd: boolean;
+}
+
+export function startWorkers(options: WorkersOptions): Workers {
+  const { supervisor, recorder, cwd, workers: count, programOf, logOf, onLine, hasWorked } = options;
+  const processes = new Map<number, Process>();
+  const linesOf = new Map<number, string[]>();
+  let lastWriter = 1;
+  const files = Array.from({ length: count }, (_, index) => outputFile(logOf(index + 1)));
+  let isOver = false;
+  let restartAfterMs = RESTART_AFTER_MS;
+  const { broken, breakWith } = createFailureChannel();
+
+  function start(worker: number, incarnation: number): void {
+    const lines: string[] = [];
+    linesOf.set(worker, lines);
+    const program = startProgram({
+      ...programOf(worker),
+      supervisor,
+      cwd,
+      onLine(line) {
+        lastWriter = worker;
+        keepLine(lines, line);
+        files[worker - 1]?.write(line);
+        onLine(worker, line);
+      },
+    });
+    const started: Process = { worker, incarnation, program, startedMs: performance.now(), isMeantToEnd: false };
+    processes.set(worker, started);
+    recorder.noteStart(worker, incarnation, program.pid);
+    void program.exited.then((exit) => ended(started, exit, lines));
+  }
+
+  function ended(one: Process, exit: ProgramExit, lines: readonly string[]): void {
+    const { code, signal } = exit;
+    const isPlanned = one.isMeantToEnd || isOver;
+    recorder.noteEnd(one.worker, one.incarnation, { code, signal, wasAsked: isPlanned, lastLines: lines });
+    if (isPlanned) return;
+    const livedMs = performance.now() - one.startedMs;
+    if (exit.error || !hasWorked()) {
+      breakWith(refusal(programOf(one.worker).command, exit, livedMs, lines));
+      return;
+    }
+    restartAfterMs = livedMs < SOON_MS ? Math.min(2 * restartAfterMs, LONGEST_RESTART_MS) : RESTART_AFTER_MS;
+    void sleep(restartAfterMs).then(() => {
+      if (!one.isMeantToEnd) startAfter(one);
+    });
+  }
+
+  /** Two faults may end the same process. Only one of them starts the next. */
+  function startAfter(one: Process): void {
+    if (!isOver && processes.get(one.worker) === one) start(one.worker, one.incarnation + 1);
+  }
+
+  const processOf = (worker: number): Process => {
+    const found = processes.get(worker);
+    if (!found) throw new Error(`there is no worker ${worker}`);
+    return found;
+  };
+
+  /** Ends a process on purpose. */
+  async function endOne(one: Process, signal: Signal, end: (program: Program) => unknown): Promise<void> {
+    one.isMeantToEnd = true;
+    recorder.noteWorker(one.worker, signal, {}, one.incarnation);
+    await end(one.program);
+    await one.program.exited;
+  }
+
+  async function replace(worker: number, signal: Signal, end: (program: Program) => unknown): Promise<bigint> {
+    const one = processOf(worker);
+    const atNs = nowNs();
+    await endOne(one, signal, end);
+    startAfter(one);
+    return atNs;
+  }
+
+  for (let worker = 1; worker <= count; worker++) start(worker, 1);
+  return {
+    broken,
+    all: [...processes.keys()].map((worker) => ({
+      name: `worker:${worker}`,
+      stop: () => processOf(worker).program.stop(),
+      resume: async () => processOf(worker).program.resume(),
+      kill: () => replace(worker, "killed", (program) => program.kill()),
+      terminate: (graceMs) => replace(worker, "stopping", (program) => program.end(graceMs)),
+      // The wrong clock is in the environment with which the process starts.
+      async setClock() {},
+      setCpuLoad: refuseInside,
+      block: refuseInside,
+    })),
+    pidOf: (worker) => processOf(worker).program.pid,
+    isEnding: (worker) => processOf(worker).isMeantToEnd,
+    lastLines: () => linesOf.get(lastWriter) ?? [],
+    async restart(graceMs, meanwhile) {
+      const all = [...processes.values()];
+      await Promise.all(all.map((one) => endOne(one, "stopping", (program) => program.end(graceMs))));
+      await meanwhile?.();
+      for (const one of all) startAfter(one);
+    },
+    async end(graceMs) {
+      isOver = true;
+      const ends = await Promise.all([...processes.values()].map(({ program }) => program.end(graceMs)));
+      return [...processes.keys()].filter((_, index) => !ends[index]);
+    },
+    async close() {
+      isOver = true;
+      for (const { program } of processes.values()) program.kill();
+      await Promise.all(files.map((file) => file.close()));
+    },
+  };
+}
+
+/** For faults that act inside a worker. Never called, because a plan with such a fault is refused. */
+const refuseInside = () => Promise.reject(new Error("this fault works only with the workers of Holdfast"));
+
+function refusal(
+  command: readonly string[],
+  { code, signal, error }: ProgramExit,
+  livedMs: number,
+  lines: readonly string[],
+) {
+  const name = command.join(" ");
+  if (error) {
+    return new UsageError(
+      `${name} cannot be started: ${messageOf(error)}. Check the path. It is relative to this folder.`,
+      {
+        code: "PROGRAM_NOT_STARTED",
+        cause: error,
+      },
+    );
+  }
+  const how = signal ? `was ended by ${signal}` : `ended by itself with code ${code}`;
+  const advice =
+    code === 0
+      ? "A worker has to stay: if it goes into the background, start it in the foreground."
+      : lines.some((line) => /EADDRINUSE|address already in use/i.test(line))
+        ? "Each worker must listen at its own PORT. For a program with a fixed port, add --workers 1 --env PORT=THAT_PORT."
+        : "Start it by hand to see whether it works without the harness.";
+  return new UsageError(
+    `${name} ${how} after ${(livedMs / 1000).toFixed(1)} s, before it had done any work. ${advice}${quotedLines(lines)}`,
+    { code: "PROGRAM_ENDED" },
+  );
+}

@@ -1,0 +1,94 @@
+// Reads the user's tables for both testbeds.
+import type pg from "pg";
+import { IN_USER_SCHEMA, READ_CHANGES } from "../postgres/journal.ts";
+import type { Catalog, Row, Table, Tables } from "./outcome.ts";
+
+// Each statement about the catalog returns one row. The simulation takes several rows from the catalog for a service that lists its
+// tables, and then switches to slow resets.
+const LIST_TABLES = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tables FROM (SELECT c.oid::regclass::text AS name,
+  ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
+  ARRAY(SELECT attname::text FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+    WHERE attrelid = c.oid AND attnum > 0 AND (attidentity <> '' OR attgenerated = '' AND pg_get_expr(adbin, adrelid) ~* $1)) AS generated,
+  (SELECT attname FROM pg_constraint JOIN pg_attribute ON (attrelid, attnum) = (conrelid, conkey[1])
+    WHERE conrelid = c.oid AND contype = 'p' AND cardinality(conkey) = 1) AS key,
+  (SELECT json_object_agg(own.attname, json_build_object('table', replace(confrelid::regclass::text, '"', ''), 'column', other.attname))
+    FROM pg_constraint JOIN pg_attribute own ON (own.attrelid, own.attnum) = (conrelid, conkey[1])
+    JOIN pg_attribute other ON (other.attrelid, other.attnum) = (confrelid, confkey[1])
+    WHERE conrelid = c.oid AND contype = 'f' AND cardinality(conkey) = 1) AS links,
+  EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'holdfast_rows') AS "hasJournal"
+  FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+  WHERE relkind IN ('r', 'p') AND NOT relispartition AND ${IN_USER_SCHEMA}) found`;
+const GENERATES = String.raw`(nextval|random|uuid\w*)\(`;
+
+const LIST_OPAQUE = `SELECT ARRAY(
+  SELECT relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE ${IN_USER_SCHEMA}
+    AND (relhasrules OR relrowsecurity OR relispartition
+      OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal AND tgname !~ '^holdfast'))
+  UNION SELECT proname::text FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace WHERE ${IN_USER_SCHEMA} AND provolatile <> 'i'
+  ORDER BY 1) AS names`;
+
+const SKIP_IDS = `SELECT count(setval(c.oid, nextval(c.oid) + $1)) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+  WHERE relkind = 'S' AND ${IN_USER_SCHEMA}`;
+
+export interface ListedTable {
+  /** As SQL writes it. */
+  name: string;
+  columns: string[];
+  generated: string[];
+  key: string | null;
+  links: Table["links"] | null;
+  hasJournal: boolean;
+}
+
+const unquote = (name: string): string => name.replaceAll('"', "");
+const describeTable = ({ generated, key, links }: ListedTable) => ({
+  generated,
+  key: key ?? undefined,
+  links: links ?? {},
+});
+
+export const listTables = async (client: pg.Client): Promise<ListedTable[]> =>
+  (await client.query<{ tables: ListedTable[] }>(LIST_TABLES, [GENERATES])).rows[0]!.tables;
+
+export async function readCatalog(client: pg.Client): Promise<Catalog> {
+  const tables = (await listTables(client)).map((table) => [
+    unquote(table.name),
+    { ...describeTable(table), columns: table.columns },
+  ]);
+  const { rows } = await client.query<{ names: string[] }>(LIST_OPAQUE);
+  return { tables: Object.fromEntries(tables), opaque: rows[0]!.names };
+}
+
+export async function readWholeTables(client: pg.Client, listed: readonly ListedTable[]): Promise<Tables> {
+  if (listed.length === 0) return {};
+  const lists = listed.map(
+    ({ name }, index) => `SELECT ${index} AS index, json_agg("row".*) AS rows FROM ${name} "row"`,
+  );
+  const { rows: lines } = await client.query<{ index: number; rows: Row[] | null }>(lists.join(" UNION ALL "));
+  return Object.fromEntries(
+    lines.map(({ index, rows }): [string, Table] => [
+      unquote(listed[index]!.name),
+      { source: "rows", rows: rows ?? [], ...describeTable(listed[index]!) },
+    ]),
+  );
+}
+
+/** The rows that have changed since the checkpoint, in the tables that have a journal. */
+export async function readChangedRows(client: pg.Client, listed: readonly ListedTable[]): Promise<Tables> {
+  const changes = await client.query<{ name: string; row: Row; n: number }>(READ_CHANGES);
+  const tables: Tables = {};
+  for (const { name, row, n } of changes.rows) {
+    if (!Object.hasOwn(tables, unquote(name))) {
+      const known = listed.find((table) => table.name === name);
+      tables[unquote(name)] = { source: "rows", rows: [], before: [], ...(known && describeTable(known)) };
+    }
+    const { rows, before } = tables[unquote(name)]!;
+    for (let copies = Math.abs(n); copies > 0; copies--) (n > 0 ? rows : before!).push(row);
+  }
+  return tables;
+}
+
+/** Lets every sequence skip some numbers, as a rollback does. So the columns that copy such a number show as noise. */
+export async function skipIds(client: pg.Client, count: number): Promise<void> {
+  await client.query(SKIP_IDS, [count]);
+}

@@ -1,0 +1,189 @@
+// Puts a ruling into words. The first line is the harm, and the rows have only the columns that matter.
+import { groupBy } from "../../core/collections.ts";
+import { cut } from "../../core/secrets.ts";
+import { count } from "../../core/words.ts";
+import { type Answer, type Outcome, showStatus } from "../outcome.ts";
+import { isRetried, type Trial } from "../trial.ts";
+import { type Difference, joinCells } from "./compare.ts";
+import { isRepeatedCall, type Ruling } from "./judge.ts";
+import type { Order } from "./orders.ts";
+import { describeLength } from "./times.ts";
+
+const MOST_LINES = 8;
+const MOST_COLUMNS = 5;
+const LABEL_COLUMNS = 2;
+/** Each missing row is compared with each extra one, so only the first of a table are. */
+const MOST_PAIRED = 50;
+const TIMES = ["not at all", "once", "twice", "three times"];
+const KEYS_DIFFER = "Each call had another Idempotency-Key. Make it from a value that exists before the request.";
+
+/** A row that has other values than in the reference, or that only one side has. */
+interface Change {
+  /** The row of this run, or else the missing one. */
+  row: Difference;
+  /** The same row in the reference. */
+  expected?: Difference;
+  /** The columns in which the two differ. */
+  columns: string[];
+}
+
+export function explainRuling(trial: Trial, seen: Outcome, ruling: Ruling): string[] {
+  const { grade, nearest } = ruling;
+  const subject = describeSubject(trial);
+  if (grade === "blocked") {
+    const { answer, waitedMs } = seen.probe!;
+    return [
+      `${subject} no longer works: it gets ${listStatuses([answer])}${waitedMs > 0 ? `, even ${describeLength(waitedMs)} later` : ""}.`,
+      "Without the fault, the same call succeeds. Look for a lock without a TTL, or a connection that is never given back.",
+    ];
+  }
+  const changes = pairRows(nearest.data);
+  const harm =
+    changes.length > 0
+      ? describeHarm(changes)
+      : `got ${listStatuses(seen.answers)}. One after the other, they get ${listStatuses(nearest.reference.answers)}`;
+  return [
+    `${subject} ${harm}.`,
+    ...(isRetried(trial) ? [describeTries(seen.answers, ruling)] : []),
+    `+ is this run, and - the nearest serial run (${describeOrder(nearest.order)}):`,
+    ...describeDifferences([...nearest.data, ...nearest.statuses]),
+    ...(changes.some(({ row }) => isRepeatedCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
+      ? [KEYS_DIFFER]
+      : []),
+    ...(isRetried(trial) ? describeMissingHalf(ruling) : []),
+    ...advise(trial, changes, ruling),
+  ];
+}
+
+function describeSubject({ mode, actions: [first, second], failingHost }: Trial): string {
+  if (mode === "retried") return `After a fault, ${first}`;
+  if (mode === "refused") return `After an error of ${failingHost}, ${first}`;
+  if (mode === "twice") return `A second call of ${first}, which is listed as idempotent,`;
+  if (mode === "early-callback") return `When its callback came before the provider's answer, ${first}`;
+  if (mode === "double-callback") return `When its callback came twice, ${first}`;
+  return first === second ? `Two calls of ${first} at once` : `${first} and ${second} at once`;
+}
+
+const listStatuses = (answers: readonly Answer[], between = " and "): string => answers.map(showStatus).join(between);
+
+/** Example: `It got no answer, then 200. So the result must be as if it had been called once or twice, without a fault.` */
+function describeTries(tries: readonly Answer[], { comparisons }: Ruling): string {
+  const counts = TIMES.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
+  const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
+  return `It got ${listStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
+}
+
+/** Beside no request at all, a half-done one shows only what it has done. The harm is what it has not. */
+function describeMissingHalf({ nearest, comparisons }: Ruling): string[] {
+  const whole = comparisons.find(({ order }) => order.actions.length === 1);
+  if (nearest.order.actions.length > 0 || !whole) return [];
+  return [`Compared with a whole call, it ${describeHarm(pairRows(whole.data))}.`];
+}
+
+export function describeOrder({ actions }: Order): string {
+  return actions.length === 0 ? "no request at all" : actions.join(", then ") + (actions.length === 1 ? " alone" : "");
+}
+
+/** Joins each missing row with the extra row of its table that is most like it. */
+function pairRows(differences: readonly Difference[]): Change[] {
+  return [...groupBy(differences, ({ table }) => table).values()].flatMap((rows) => {
+    const extras = rows.filter(({ isExtra }) => isExtra);
+    const changes = rows
+      .filter(({ isExtra }) => !isExtra)
+      .map((expected): Change => {
+        const [best] = extras
+          .slice(0, MOST_PAIRED)
+          .map((row) => ({ row, expected, columns: findUnequalColumns(row, expected) }))
+          .sort((a, b) => a.columns.length - b.columns.length);
+        if (best) extras.splice(extras.indexOf(best.row), 1);
+        return best ?? { row: expected, columns: [] };
+      });
+    return [...changes, ...extras.map((row) => ({ row, columns: [] }))];
+  });
+}
+
+/** Where rows differ, as `ignore` would name it: a table, or one of its columns. */
+export function nameChanges(differences: readonly Difference[]): string[] {
+  const names = pairRows(differences).flatMap(({ row: { table, source }, columns }) =>
+    source === "rows" && columns.length > 0 ? columns.map((column) => `${table}.${column}`) : table,
+  );
+  return [...new Set(names)].slice(0, MOST_COLUMNS);
+}
+
+const findUnequalColumns = (row: Difference, other: Difference): string[] =>
+  Object.keys(row.cells).filter((column) => row.cells[column] !== other.cells[column]);
+
+/** An outside call cannot be taken back, so it comes first. */
+function describeHarm(changes: readonly Change[]): string {
+  const rank = ({ row, expected }: Change) => (row.source === "calls" ? 0 : expected ? 2 : row.isRepeat ? 1 : 3);
+  const sorted = changes.toSorted((a, b) => rank(a) - rank(b));
+  const tables = [...groupBy(sorted, ({ row }) => row.table).values()];
+  // The first two by name may be the logs of the third.
+  const doubled = tables.filter(([first]) => rank(first!) === 1).map(([first]) => first!.row.table);
+  if (doubled.length > 1 && doubled.length === tables.length)
+    return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MOST_LINES))}`;
+  return tables.slice(0, 2).map(describeChanges).join(", and ");
+}
+
+function describeChanges(changes: readonly Change[]): string {
+  const [{ row, expected, columns }] = changes as [Change];
+  const { table, source, isExtra, isRepeat } = row;
+  if (expected) {
+    const [is, should] = [row, expected].map(({ cells }) => cut(cells[columns[0]!] ?? "nothing", 60));
+    if (source === "reads") return `made a later read give ${is} instead of ${should}`;
+    if (source === "calls") return `sent ${table} with ${is} instead of ${should}`;
+    return `left ${table}.${columns[0]} at ${is} instead of ${should}`;
+  }
+  const alike = changes.filter((change) => !change.expected).length;
+  if (source === "calls")
+    return isExtra ? `sent ${table} ${TIMES[alike] ?? `${alike} times`} too often` : `left out a ${table}`;
+  if (isRepeat) return `stored the same row twice in ${table}`;
+  return `left ${count(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
+}
+
+export function describeDifferences(differences: readonly Difference[]): string[] {
+  const lines = pairRows(differences).flatMap(({ row, expected, columns }) => {
+    const telling = Object.keys(row.cells).filter(
+      (column) => !/^(\*|null|""|0|false)$|\(…\)$/.test(row.cells[column]!),
+    );
+    // A few equal columns say which row it is.
+    const labels = telling.filter((column) => !columns.includes(column)).slice(0, LABEL_COLUMNS);
+    const all = Object.keys(row.cells);
+    const shown = expected
+      ? [...labels, ...columns]
+      : all.length <= MOST_COLUMNS
+        ? all
+        : telling.slice(0, MOST_COLUMNS);
+    return [...(expected ? [expected] : []), row].map(({ table, cells, text, isExtra }) => {
+      const kept = Object.entries(cells).filter(([column]) => shown.includes(column));
+      return cut(`${isExtra ? "+" : "-"} ${table}: ${joinCells(Object.fromEntries(kept)) || text}`, 240);
+    });
+  });
+  return lines.length > MOST_LINES ? [...lines.slice(0, MOST_LINES), `and ${lines.length - MOST_LINES} more`] : lines;
+}
+
+/** Only the user can tell a log from data, and a counter of tries from a sum that was added twice. */
+function advise(trial: Trial, changes: readonly Change[], { comparisons, nearest }: Ruling): string[] {
+  const [first] = changes;
+  if (!first) return [];
+  const { table, host } = first.row;
+  const advice: string[] = [];
+  // What is too much beside no request at all is the first half of the action.
+  const isRepeated = trial.actions.length === 1 && nearest.order.actions.length > 0;
+  if (isRetried(trial) && comparisons.some(({ data }) => data.every(isRepeatedCall)))
+    advice.push(
+      "Send the same Idempotency-Key with each try. If the outside service may get a call twice, add --guarantee at-least-once.",
+    );
+  if (host !== undefined && changes.every(({ row }) => row.host === host))
+    advice.push(`That is a bug, unless ${host} only collects logs or metrics. Then add: ignore: ["${host}"]`);
+  if (!isRepeated || !changes.every(({ row }) => row.table === table && row.source === "rows")) return advice;
+  const isOnlyAddedTo = !nearest.reference.tables[table]?.before?.length;
+  if (isOnlyAddedTo && changes.every(({ row, expected }) => row.isExtra && !expected))
+    advice.push(`That is a bug, unless ${table} is a mere log. For a log, add: ignore: ["${table}"]`);
+  const [column] = first.columns;
+  const countsTries = ({ row, expected, columns }: Change) =>
+    columns.join() === column && [1, 2].includes(Number(row.cells[column!]) - Number(expected?.cells[column!]));
+  if (changes.every(countsTries))
+    advice.push(`That is a bug, unless the column counts tries. Then add: ignore: ["${table}.${column}"]`);
+  return advice;
+}

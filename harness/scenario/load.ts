@@ -1,0 +1,83 @@
+import { relative } from "node:path";
+import { z } from "zod";
+import type { AppScenario } from "../contracts/app-scenario.ts";
+import { HarnessError, messageOf } from "../core/errors.ts";
+import { findOwnPlace } from "../traffic/places/places.ts";
+import { findScenarioFile, refuseScenario } from "./file.ts";
+import type { Outline } from "./trial.ts";
+
+export type Scenario = AppScenario<unknown>;
+
+const functionSchema = z.custom((value) => typeof value === "function", "must be a function");
+const scenarioSchema = z.strictObject({
+  setup: functionSchema.optional(),
+  actions: z.record(z.string(), functionSchema).refine((actions) => Object.keys(actions).length > 0, "has no action"),
+  observe: functionSchema.optional(),
+  services: z.record(z.string().regex(/^[\w.-]+(:\d+)?$/), z.union([z.literal("smtp"), functionSchema])).optional(),
+  idempotent: z.array(z.string()).optional(),
+  ignore: z.array(z.string()).optional(),
+});
+
+/** Gives the exports of a file. */
+type Evaluate = (path: string) => Promise<unknown>;
+
+async function readExports(written: string, cwd: string, evaluate: Evaluate) {
+  const { path, member } = findScenarioFile(written, cwd);
+  const exports = await evaluate(path).catch((error: unknown) => {
+    throw explainMistake(`${written} could not be loaded`, error, cwd);
+  });
+  return { loaded: Object(exports) as Record<string, unknown>, member };
+}
+
+/** Beside the user's tests, a scenario file adds only stand-ins and what to ignore. @throws UsageError */
+export async function loadAdditions(written: string, cwd: string, evaluate: Evaluate): Promise<Additions> {
+  const { loaded, member = "default" } = await readExports(written, cwd, evaluate);
+  const given = loaded[member] ?? (member === "default" ? { ...loaded } : undefined);
+  const { error } = scenarioSchema.pick({ services: true, ignore: true }).safeParse(given);
+  if (!error) return given as Additions;
+  throw refuseScenario(`With --tests, ${written} may export only { services, ignore }: ${messageOf(error)}.`);
+}
+
+export type Additions = Pick<Scenario, "services" | "ignore">;
+
+export const listOutlines = (scenarios: ReadonlyMap<string, Scenario>): Outline[] =>
+  [...scenarios].map(([name, { actions, idempotent = [], ignore = [], services = {} }]) => ({
+    name,
+    actions: Object.keys(actions),
+    idempotent,
+    ignore,
+    hosts: Object.keys(services),
+  }));
+
+/** Evaluates the file anew, and gives its scenarios by the names of their exports. @throws UsageError */
+export async function loadScenarios(written: string, cwd: string, evaluate: Evaluate): Promise<Map<string, Scenario>> {
+  const { loaded, member } = await readExports(written, cwd, evaluate);
+  const exports = "actions" in loaded ? { default: loaded } : loaded;
+  const objects = Object.keys(exports).filter((name) => typeof exports[name] === "object");
+  const withActions = objects.filter((name) => "actions" in Object(exports[name]));
+  const chosen = member ?? (objects.includes("default") ? "default" : undefined);
+  const names = chosen === undefined ? withActions : objects.filter((name) => name === chosen);
+  if (names.length > 0) return new Map(names.map((name) => [name, checkScenario(exports[name], name, written)]));
+  const next =
+    withActions.length > 0 ? `It has ${withActions.join(", ")}.` : "Write `export default { actions: { … } }`.";
+  throw refuseScenario(`--scenario ${written}: the file exports no such scenario. ${next}`);
+}
+
+function checkScenario(value: unknown, name: string, written: string): Scenario {
+  const refuse = (problem: string) => refuseScenario(`The scenario "${name}" of ${written} is wrong: ${problem}.`);
+  const { error } = scenarioSchema.safeParse(value);
+  if (error) throw refuse(`${messageOf(error)}. Its members are ${Object.keys(scenarioSchema.shape).join(", ")}`);
+  const scenario = value as Scenario;
+  const stray = scenario.idempotent?.find((action) => !Object.hasOwn(scenario.actions, action));
+  if (stray !== undefined) throw refuse(`idempotent names "${stray}", which is none of its actions`);
+  return scenario;
+}
+
+/** An error of the scenario's own code, with its line. */
+export function explainMistake(what: string, error: unknown, cwd: string, more: readonly string[] = []): Error {
+  if (error instanceof HarnessError) return error;
+  const place = findOwnPlace(Object(error).stack);
+  return refuseScenario(
+    [`${what}${place ? ` at ${relative(cwd, place)}` : ""}: ${messageOf(error)}`, ...more].join("\n"),
+  );
+}

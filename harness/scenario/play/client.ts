@@ -1,0 +1,42 @@
+import { CookieJar } from "tough-cookie";
+import type { ScenarioClient } from "../../contracts/app-scenario.ts";
+import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
+
+export type Send = (path: string, init: RequestInit) => Promise<Response>;
+
+/** The jar takes the service for one secure site, whatever domain its cookies name. */
+const SITE = "https://localhost";
+
+/** A client's cookies. Warm processes put them back with the data. */
+export interface Cookies {
+  jar: CookieJar;
+}
+
+export const makeCookies = (): Cookies => ({ jar: new CookieJar(null, { prefixSecurity: "unsafe-disabled" }) });
+
+export function createClient(send: Send, defaults: RequestInit = {}, cookies = makeCookies()): ScenarioClient {
+  return async (path, { json, ...init } = {}) => {
+    // A link from a mail names the public host of the service.
+    const { pathname, search } = new URL(path, SITE);
+    const headers = new Headers(defaults.headers);
+    const cookie = joinCookies(headers.get("cookie") ?? "", cookies.jar.getCookieStringSync(SITE + pathname));
+    if (cookie) headers.set("cookie", cookie);
+    for (const [name, value] of new Headers(init.headers)) headers.set(name, value);
+    if (json !== undefined && !headers.has("content-type")) headers.set("content-type", "application/json");
+    const body = json === undefined ? {} : { body: JSON.stringify(json) };
+    learnHeaders(headers);
+    learnFields(json ?? init.body);
+    const response = await send(pathname + search, { redirect: "manual", ...defaults, ...init, ...body, headers });
+    learnHeaders(response.headers);
+    for (const line of response.headers.getSetCookie())
+      cookies.jar.setCookieSync(line.replace(/; *domain=[^;]*/gi, ""), SITE + pathname, { ignoreError: true });
+    return response;
+  };
+}
+
+/** A cookie that the scenario gives its client wins over one of the service with the same name. */
+function joinCookies(given: string, stored: string): string {
+  const [own, others] = [given, stored].map((text) => text.split(/; */).filter(Boolean)) as [string[], string[]];
+  const names = new Set(own.map((pair) => pair.split("=", 1)[0]));
+  return [...own, ...others.filter((pair) => !names.has(pair.split("=", 1)[0]))].join("; ");
+}

@@ -1,0 +1,141 @@
+import type { ScenarioTools } from "../../contracts/app-scenario.ts";
+import { cut } from "../../core/secrets.ts";
+import { learnFields } from "../../core/seen-secrets.ts";
+import { withoutIds } from "../../core/words.ts";
+import { refuseScenario } from "../file.ts";
+import { explainMistake, type Scenario } from "../load.ts";
+import { type Answer, type Outcome, parseBody, type Tables } from "../outcome.ts";
+import { ANSWER_WITHIN_MS, type ScenarioBed } from "./bed.ts";
+import { type Cookies, createClient, makeCookies, type Send } from "./client.ts";
+import { StandIns } from "./stand-ins.ts";
+
+const BUSY_STATUSES = [409, 423, 429];
+
+/** Runs the code of a scenario against the user's service, and reads what it leaves. */
+export class Player {
+  /** The requests of the setup that got an error, each with its answer. */
+  readonly refusals: string[] = [];
+  readonly standIns: StandIns;
+  readonly bed: ScenarioBed;
+  private readonly scenario: Scenario;
+  private readonly cwd: string;
+  /** The errors of requests that got no answer. Any other error of an action is a mistake in the scenario. */
+  private readonly networkErrors = new WeakSet<object>();
+  private readonly cookiesOfSetup: Cookies[] = [];
+  private state: unknown;
+  private isInSetup = true;
+
+  constructor(scenario: Scenario, bed: ScenarioBed, cwd: string) {
+    this.scenario = scenario;
+    this.bed = bed;
+    this.cwd = cwd;
+    this.standIns = new StandIns(scenario, bed);
+  }
+
+  async setUp(): Promise<void> {
+    const tools: ScenarioTools = {
+      client: (defaults) => {
+        const cookies = makeCookies();
+        if (this.isInSetup) this.cookiesOfSetup.push(cookies);
+        return createClient(this.send, defaults, cookies);
+      },
+      received: this.standIns.received,
+    };
+    try {
+      this.state = this.scenario.setup ? await this.scenario.setup(tools) : tools;
+    } catch (error) {
+      throw explainMistake("The setup of the scenario failed", error, this.cwd, this.refusals);
+    }
+    this.isInSetup = false;
+  }
+
+  /** Returns the function that gives each client the cookies that it has now. */
+  keepCookies(): () => void {
+    const jars = this.cookiesOfSetup.map(({ jar }) => jar);
+    return () => {
+      for (const [index, jar] of jars.entries()) this.cookiesOfSetup[index]!.jar = jar.cloneSync()!;
+    };
+  }
+
+  private readonly send: Send = async (path, init) => {
+    // A mistake in the request must not look like a failure of the network.
+    new Request(`http://service${path}`, init);
+    try {
+      const response = await this.bed.send(path, { signal: AbortSignal.timeout(ANSWER_WITHIN_MS), ...init });
+      const text = await response.clone().text();
+      learnFields(parseBody(text));
+      if (this.isInSetup && response.status >= 400)
+        this.refusals.push(
+          `In the setup, ${init.method ?? "GET"} ${cut(path, 80)} got ${response.status}: ${cut(text, 300).replace(/\s+/g, " ")}`,
+        );
+      return response;
+    } catch (error) {
+      this.networkErrors.add(Object(error));
+      throw error;
+    } finally {
+      await this.standIns.callBack();
+    }
+  };
+
+  async act(action: string): Promise<Answer> {
+    let response: unknown;
+    try {
+      response = await this.scenario.actions[action]!(this.state);
+    } catch (error) {
+      if (this.networkErrors.has(Object(error))) return { action, status: 0, isBusy: false, body: null };
+      throw explainMistake(`The action "${action}" failed`, error, this.cwd);
+    }
+    if (!isResponse(response))
+      throw refuseScenario(
+        `The action "${action}" must return the response to its request, as in ({ ann }) => ann("/orders").`,
+      );
+    const { status, headers } = response;
+    const isBusy = BUSY_STATUSES.includes(status) || (status === 503 && headers.has("retry-after"));
+    return { action, status, isBusy, body: await readBody(response), location: readLocation(headers) };
+  }
+
+  /** The rows and the outside calls. It sends the service no request. */
+  async readEffects(): Promise<Tables> {
+    return { ...(await this.bed.readTables()), ...this.standIns.listCalls() };
+  }
+
+  async readOutcome(answers: Answer[]): Promise<Outcome> {
+    const tables = { ...(await this.readEffects()), ...(await this.observe()) };
+    return { answers, tables, clock: { fromMs: this.bed.startedAtMs, untilMs: Date.now() } };
+  }
+
+  private async observe(): Promise<Tables> {
+    if (!this.scenario.observe) return {};
+    try {
+      const reads = await Promise.all([await this.scenario.observe(this.state)].flat().map(readObserved));
+      const rows = [Object.fromEntries(reads.map((read, index) => [`read${index + 1}`, read]))];
+      return { observe: { source: "reads", rows } };
+    } catch (error) {
+      if (!this.networkErrors.has(Object(error))) throw explainMistake("observe failed", error, this.cwd);
+      return { observe: { source: "reads", rows: [{ read1: "no answer" }] } };
+    }
+  }
+}
+
+/** Example: `https://shop.example/orders/7?error=1`. Returns `/orders/*?error=*`. */
+const readLocation = (headers: Headers): string | undefined =>
+  headers
+    .get("location")
+    ?.replace(/^\w+:\/\/[^/]*/, "")
+    .replace(/[^?&=]+/g, withoutIds);
+
+/** In virtual time, a framework such as Hono may have put its own class in the place of `Response`. */
+const isResponse = (value: unknown): value is Response => Object.prototype.toString.call(value) === "[object Response]";
+
+const readBody = async (response: Response): Promise<unknown> =>
+  response.bodyUsed ? null : parseBody(await response.text());
+
+async function readObserved(promised: unknown): Promise<unknown> {
+  const read = await promised;
+  if (isResponse(read)) return { status: read.status, body: await readBody(read) };
+  const isPlain = typeof read === "object" && read !== null && !Array.isArray(read) && !(read instanceof Date);
+  if (!isPlain) return JSON.parse(JSON.stringify(read ?? null));
+  return Object.fromEntries(
+    await Promise.all(Object.entries(read).map(async ([name, inner]) => [name, await readObserved(inner)])),
+  );
+}

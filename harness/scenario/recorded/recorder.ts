@@ -1,0 +1,245 @@
+// Watches the requests of the user's tests as they pass, and finds out what each one changes. No request waits for the answer to another.
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { remembered } from "../../core/remembered.ts";
+import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
+import { withinTime } from "../../core/waiting.ts";
+import { NO_CATALOG, parseBody } from "../outcome.ts";
+import { ANSWER_WITHIN_MS } from "../play/bed.ts";
+import { readAccess } from "../search/access.ts";
+import type { Checkpoint } from "../warm/data.ts";
+import type { Deployment } from "../warm/deployment.ts";
+import type { WarmCommand } from "../warm/traffic.ts";
+import { readFootprint } from "./changes.ts";
+import {
+  DistinctRequests,
+  type Exchange,
+  isRead,
+  isRefused,
+  LIMITS,
+  nameOperation,
+  type RecordedRequest,
+} from "./distinct.ts";
+import { LastSuccesses } from "./last-successes.ts";
+
+/** A request under way. */
+interface Watched {
+  method: string;
+  /** True: the changes since its checkpoint may not be its own. */
+  isOverlapped: boolean;
+  /** The commands of the service while it runs. Each checkpoint begins a new list. */
+  logs: WarmCommand[][];
+}
+
+/** A request that rests this long is a long poll or a stream. A writing one may sleep on its way, as for a slow provider. */
+const LONGEST_REST_MS = { read: 250, write: 3_000 };
+/** The next request waits this long at most for the work that a new route does after its answer. */
+const AFTER_ANSWER_MS = 100;
+/** `fetch` sets these itself, or refuses them. */
+const OF_THE_CONNECTION =
+  /^(host|connection|keep-alive|content-length|transfer-encoding|accept-encoding|upgrade|http2-settings|expect)$/;
+
+export class Recorder {
+  readonly requests = new DistinctRequests();
+  seen = 0;
+  private readonly lastSuccesses = new LastSuccesses();
+  private readonly deployment: Deployment;
+  private readonly onAdded: () => void;
+  private readonly knownReads = new Set<string>();
+  private readonly isWriteByKind = new Map<string, boolean>();
+  private readonly underWay = new Set<Watched>();
+  private readonly watches = new Set<Promise<void>>();
+  /** A checkpoint empties the journal, so it waits until the changes of the last request are read. */
+  private lastStep: Promise<unknown> = Promise.resolve();
+  private nextCheckpoint: Promise<Checkpoint> | undefined;
+  private error: unknown;
+
+  /** @param onAdded is called when one more request may have been chosen */
+  constructor(deployment: Deployment, onAdded: () => void) {
+    this.deployment = deployment;
+    this.onAdded = onAdded;
+  }
+
+  /** Resolves when the request may go on to the service. */
+  admit(request: IncomingMessage, response: ServerResponse): Promise<void> | undefined {
+    this.seen += 1;
+    learnHeaders(listHeaders(request));
+    if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!))) return undefined;
+    return new Promise((go) => {
+      const watch = this.watch(request, response, go)
+        .catch((error: unknown) => {
+          this.error ??= error;
+          go();
+        })
+        .finally(() => this.watches.delete(watch));
+      this.watches.add(watch);
+    });
+  }
+
+  /** The requests that the search gets. */
+  listChosen(): RecordedRequest[] {
+    const { kept } = this.requests;
+    return [...kept, ...this.lastSuccesses.listBeside(kept)];
+  }
+
+  async finish(): Promise<void> {
+    await Promise.all(this.watches);
+    if (this.error !== undefined) throw this.error;
+  }
+
+  /** Sends each overlapped request once more, alone, on the data of its moment. Call this after the last checkpoint. */
+  async repeatOverlapped(): Promise<void> {
+    const { requests } = this;
+    const failures = new Map<string, number>();
+    for (const first of requests.overlapped.toSorted((a, b) => a.checkpoint.number - b.checkpoint.number)) {
+      if (requests.isKnown(first) || failures.get(first.route) === 0) continue;
+      await this.deployment.bed.reset(first.checkpoint);
+      const commands = this.beginLog();
+      const again = this.describe({ ...first, status: await this.sendAgain(first) }, commands);
+      await this.deployment.processes.awaitRest();
+      if (isRefused(again) && !isRefused(first)) failures.set(first.route, again.status);
+      else if (this.isNew(again, commands)) await this.add(again);
+    }
+    for (const [route, status] of failures)
+      if (!isRead(route.split(" ", 1)[0]!) && !requests.hasKept(route))
+        requests.leaveOut(route, `It succeeded beside other requests, but alone it got ${status || "no answer"}.`);
+  }
+
+  private async watch(request: IncomingMessage, response: ServerResponse, go: () => void): Promise<void> {
+    const { requests, underWay } = this;
+    const { method = "", url = "" } = request;
+    const ended = new Promise((resolve) => response.once("close", resolve));
+    const readBody = copyBody(request);
+    const watched: Watched = { method, isOverlapped: [...underWay].some((other) => !isRead(other.method)), logs: [] };
+    for (const other of underWay) other.isOverlapped = true;
+    underWay.add(watched);
+    const checkpoint = await this.makeCheckpoint();
+    go();
+    const hasEnded = await this.awaitEnd(method, ended);
+    underWay.delete(watched);
+    const [body, commands] = [readBody(), watched.logs.flat()];
+    learnFields(new URLSearchParams(url.split("?")[1]));
+    learnFields(parseBody(String(body), request.headers["content-type"]));
+    const status = response.headersSent ? response.statusCode : 0;
+    const exchange = this.describe({ method, url, headers: listHeaders(request), body, status, checkpoint }, commands);
+    if (isRead(method) && !(hasEnded && isRefused(exchange))) this.knownReads.add(requests.nameRoute(method, url));
+    if (!hasEnded && !isRead(method))
+      requests.leaveOut(
+        exchange.route,
+        `It had not ended after ${LONGEST_REST_MS.write / 1_000} s in which the service rested.`,
+      );
+    if (!hasEnded) return;
+    this.lastSuccesses.note(exchange);
+    if (!this.isNew(exchange, commands)) return this.onAdded();
+    if (watched.isOverlapped) requests.addOverlapped(exchange);
+    else await this.enqueue(() => this.add(exchange));
+  }
+
+  private enqueue<Result>(step: () => Promise<Result>): Promise<Result> {
+    const result = this.lastStep.then(step);
+    this.lastStep = result.catch(() => {});
+    return result;
+  }
+
+  /** The requests that arrive before it begins share it, and go on together. */
+  private makeCheckpoint(): Promise<Checkpoint> {
+    this.nextCheckpoint ??= this.enqueue(async () => {
+      this.nextCheckpoint = undefined;
+      const checkpoint = await this.deployment.data.makeCheckpoint();
+      const commands = this.beginLog();
+      for (const { logs } of this.underWay) logs.push(commands);
+      return checkpoint;
+    });
+    return this.nextCheckpoint;
+  }
+
+  /** Returns the list that gets the next commands of the service. */
+  private beginLog(): WarmCommand[] {
+    const { traffic, processes } = this.deployment;
+    processes.forget();
+    traffic.begin([], []);
+    traffic.isOpen = true;
+    return traffic.log.commands;
+  }
+
+  /** Resolves with false if the request rests too long. */
+  private async awaitEnd(method: string, end: Promise<unknown>): Promise<boolean> {
+    const { read, write } = LONGEST_REST_MS;
+    const ended = end.then(() => true);
+    for (let restedMs = 0; !(await withinTime(read, ended, () => false)); ) {
+      if (await this.deployment.processes.rests()) restedMs += read;
+      if (restedMs >= (isRead(method) ? read : write)) return await withinTime(0, ended, () => false);
+    }
+    return true;
+  }
+
+  /** Resolves with the status, or with 0 if the answer does not end. */
+  private async sendAgain(exchange: Exchange): Promise<number> {
+    const giveUp = new AbortController();
+    const send = async () => {
+      const response = await this.deployment.bed.send(exchange.url, { ...makeInit(exchange), signal: giveUp.signal });
+      await response.body?.pipeTo(new WritableStream());
+      return response.status;
+    };
+    const status = withinTime(ANSWER_WITHIN_MS, send(), () => 0).catch(() => 0);
+    await this.awaitEnd(exchange.method, status);
+    giveUp.abort();
+    return await status;
+  }
+
+  private describe(sent: Omit<Exchange, "route" | "writes" | "wroteElsewhere">, commands: WarmCommand[]): Exchange {
+    const { method, url, body } = sent;
+    const route = this.requests.nameRoute(method, url, (part) => hasValue(commands, part));
+    const operation = body && nameOperation(body);
+    const writes = commands.filter((command) => this.isWrite(command));
+    return {
+      ...sent,
+      route: operation ? `${route} ${operation}` : route,
+      writes: [...new Set(writes.filter(({ words }) => !words).map(({ plainKind }) => plainKind))].sort(),
+      wroteElsewhere: writes.some(({ sql }) => sql === undefined),
+    };
+  }
+
+  private isWrite(command: WarmCommand): boolean {
+    const read = () => readAccess(command, NO_CATALOG).writes.length > 0;
+    return command.sql === undefined ? read() : remembered(this.isWriteByKind, command.plainKind, read);
+  }
+
+  private isNew(exchange: Exchange, commands: readonly WarmCommand[]): boolean {
+    return !this.requests.isKnown(exchange) && (commands.length > 0 || !isRead(exchange.method));
+  }
+
+  /** Adds the request that has just run alone. */
+  private async add(exchange: Exchange): Promise<void> {
+    const { processes, data, traffic } = this.deployment;
+    await processes.awaitRest(AFTER_ANSWER_MS);
+    const { wroteElsewhere } = this.describe(exchange, traffic.log.commands);
+    this.requests.add({ ...exchange, wroteElsewhere }, readFootprint(await data.readChanges(), Date.now()));
+    this.onAdded();
+  }
+}
+
+export const makeInit = ({ method, headers, body }: Exchange): RequestInit => ({
+  ...{ method, headers, redirect: "manual" },
+  body: body?.length && !isRead(method) ? body : null,
+});
+
+const listHeaders = ({ headers }: IncomingMessage): [string, string][] =>
+  Object.entries(headers).flatMap(([name, value]) => (OF_THE_CONNECTION.test(name) ? [] : [[name, String(value)]]));
+
+/** Copies a body as it passes. The returned function gives undefined if the body is too large or incomplete. */
+function copyBody(request: IncomingMessage): () => Buffer | undefined {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  request.pause().on("data", (chunk: Buffer) => {
+    bytes += chunk.length;
+    if (bytes <= LIMITS.bodyBytes) chunks.push(chunk);
+  });
+  return () => (request.readableEnded && bytes <= LIMITS.bodyBytes ? Buffer.concat(chunks) : undefined);
+}
+
+const hasValue = (commands: readonly WarmCommand[], part: string): boolean =>
+  commands.some(
+    ({ sql, listValues }) =>
+      sql !== undefined &&
+      (sql.includes(`'${part}'`) || listValues().some((value) => value?.toLowerCase() === part.toLowerCase())),
+  );

@@ -1,0 +1,189 @@
+// Makes actions of the user's own tests: they run once through a proxy, and each distinct writing request becomes a scenario.
+
+import type { ScenarioTools } from "../../contracts/app-scenario.ts";
+import { UsageError } from "../../core/errors.ts";
+import { importTypeScript } from "../../core/load-module.ts";
+import { cut } from "../../core/secrets.ts";
+import { count } from "../../core/words.ts";
+import { loadSqlParser } from "../../postgres/parser.ts";
+import { connectTo, startBalancer } from "../../program/http.ts";
+import { type Environment, quotedLines, runCommand } from "../../program/shell.ts";
+import type { RouteRow } from "../../results/simulation-schema.ts";
+import type { FaultSchedule } from "../../search/strategy.ts";
+import { type Additions, loadAdditions, type Scenario } from "../load.ts";
+import type { Outline } from "../trial.ts";
+import type { Checkpoint } from "../warm/data.ts";
+import type { Deployment } from "../warm/deployment.ts";
+import type { ActionSource } from "../warm/runner.ts";
+import { findBookkeeping } from "./changes.ts";
+import { isRead } from "./distinct.ts";
+import { adviseOnBaseUrl } from "./own-process.ts";
+import { makeInit, Recorder } from "./recorder.ts";
+
+/** It stands between the names of two requests that meet. */
+const PAIR = " + ";
+
+const refuseTests = (message: string): UsageError => new UsageError(message, { code: "BAD_TESTS" });
+
+export class TestsSource implements ActionSource {
+  /** Tests have many routes, and each is watched. */
+  readonly watchMs = 300;
+  outlines: Outline[] = [];
+  unrecorded: RouteRow[] = [];
+  bookkeeping: string[] | undefined;
+  private refused: string[] = [];
+  private readonly command: string;
+  private readonly additions: Additions;
+  private readonly tell: (sentence: string) => void;
+  /** The player has this object before the requests are known. */
+  private actions: Scenario["actions"] = {};
+  /** The tests are ended as soon as these requests are recorded. */
+  private lastActions: string[] | undefined;
+
+  /** @param scenario the file with `services` and `ignore` @throws UsageError */
+  static async open(
+    command: string,
+    scenario: string | undefined,
+    cwd: string,
+    tell: (sentence: string) => void,
+  ): Promise<TestsSource> {
+    await loadSqlParser();
+    return new TestsSource(
+      command,
+      scenario === undefined ? {} : await loadAdditions(scenario, cwd, importTypeScript),
+      tell,
+    );
+  }
+
+  private constructor(command: string, additions: Additions, tell: (sentence: string) => void) {
+    this.command = command;
+    this.additions = additions;
+    this.tell = tell;
+  }
+
+  /** Runs the tests only up to the requests of a stored schedule. If it lacks the bookkeeping, only all tests can tell that. */
+  stopAt({ trial = [], bookkeeping }: FaultSchedule): void {
+    this.bookkeeping = bookkeeping;
+    this.lastActions = bookkeeping && trial[0]?.split(PAIR);
+  }
+
+  /** What the table of routes does not show, for the report. */
+  get leftOut(): string[] {
+    const { refused, bookkeeping = [] } = this;
+    return [
+      "races between different requests, unless they follow each other and change the same row (a scenario has them)",
+      "requests that repeat the writes of an earlier one, except the last success before a refusal",
+      ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
+      ...(bookkeeping.length > 0 ? [`bookkeeping, which reading requests write, too (${bookkeeping.join(", ")})`] : []),
+    ];
+  }
+
+  async load(): Promise<Scenario> {
+    this.actions = {};
+    return { ...this.additions, actions: this.actions };
+  }
+
+  async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
+    const recorder = await this.record(deployment);
+    const isFirst = this.outlines.length === 0;
+    const { kept, reads, leftOut } = recorder.requests;
+    this.bookkeeping ??= findBookkeeping([...reads.values()]);
+    const ignore = [...(this.additions.ignore ?? []), ...this.bookkeeping];
+    const counts = (field: string) => !ignore.some((entry) => field === entry || field.startsWith(`${entry}.`));
+    const requests = recorder
+      .listChosen()
+      .toSorted((a, b) => a.checkpoint.number - b.checkpoint.number)
+      .filter(({ method, status, fields }) => fields.some(counts) || (!isRead(method) && status < 400));
+    const common = { idempotent: [], ignore, hosts: Object.keys(this.additions.services ?? {}) };
+    const outlines: Outline[] = [];
+    const checkpoints = new Map<string, Checkpoint>();
+    for (const [index, request] of requests.entries()) {
+      const { name, status, checkpoint, fields, wroteElsewhere } = request;
+      const recorded = { status, hasWritten: wroteElsewhere || fields.some(counts) };
+      const next = requests.slice(index + 1).find((other) => kept.includes(other));
+      const own: Outline[] = [{ ...common, name, actions: [name], recorded }];
+      const isCounted = (row: string) =>
+        fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
+      if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row)))
+        own.push({ ...common, name: name + PAIR + next.name, actions: [name, next.name], recorded, isPairOnly: true });
+      this.actions[name] = (tools) => (tools as ScenarioTools).client()(request.url, makeInit(request));
+      outlines.push(...own);
+      for (const outline of own) checkpoints.set(outline.name, checkpoint);
+    }
+    if (!isFirst) return checkpoints;
+    this.outlines = outlines;
+    this.refused = recorder.requests.listRefused();
+    this.unrecorded = [...leftOut.values()];
+    if (requests.length + this.unrecorded.length > 0) return checkpoints;
+    throw refuseTests(
+      `The tests sent ${count(recorder.seen, "request")}, and none wrote anything. Name tests that change data.`,
+    );
+  }
+
+  private async record(deployment: Deployment): Promise<Recorder> {
+    const { processes, data, player, bed, signal } = deployment;
+    const enough = new AbortController();
+    const recorder = new Recorder(deployment, () => {
+      if (this.lastActions?.every((action) => recorder.listChosen().some(({ name }) => name === action)))
+        enough.abort();
+    });
+    let isRecording = false;
+    const proxy = await startBalancer({
+      workers: 1,
+      // The tests get one process, as they do without Holdfast.
+      connect() {
+        const server = bed.frontUrl ? processes.nextServer() : processes.servers[0];
+        return server && connectTo(server.port, [server.host!]);
+      },
+      admit: (request, response) => (isRecording ? recorder.admit(request, response) : undefined),
+      onAnswer: () => void (isRecording && player.standIns.callBack()),
+    });
+    signal.addEventListener("abort", proxy.close);
+    const variables = { BASE_URL: proxy.url };
+    await deployment.startService(variables);
+    await data.beginJournal();
+    await player.setUp();
+    const env = await deployment.makeTestEnvironment(variables);
+    isRecording = true;
+    await this.runTests(deployment, env, recorder, enough.signal);
+    isRecording = false;
+    await recorder.finish();
+    await bed.watch("idle");
+    await data.makeCheckpoint();
+    // Through the proxy, a request has the host that its Origin and its cookies name.
+    bed.frontUrl = proxy.url;
+    await recorder.repeatOverlapped();
+    return recorder;
+  }
+
+  /** @param enough ends the tests early @throws UsageError */
+  private async runTests(
+    deployment: Deployment,
+    env: Environment,
+    recorder: Recorder,
+    enough: AbortSignal,
+  ): Promise<void> {
+    const { supervisor, cwd, onLine } = deployment.options;
+    const startMs = performance.now();
+    const { failure, lastLines } = await runCommand(
+      this.command,
+      { supervisor, cwd, env },
+      {
+        signal: AbortSignal.any([deployment.signal, enough]),
+        onLine: (line) => onLine?.("tests", line),
+      },
+    );
+    const sent = count(recorder.seen, "request");
+    if (enough.aborted) return this.tell(`The tests ran up to ${this.lastActions!.at(-1)}, and sent ${sent}.`);
+    if (recorder.seen === 0)
+      throw refuseTests(
+        `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}sent no request to BASE_URL. ${await adviseOnBaseUrl(cwd)}\n${quotedLines(lastLines).trimStart()}`,
+      );
+    if (failure)
+      throw refuseTests(
+        `--tests '${this.command}' ${failure}. The tests must pass, on the data that --postgres makes. ` +
+          `If some fail without Holdfast, too, end the command with "|| true". --show-output prints all lines.${quotedLines(lastLines)}`,
+      );
+    this.tell(`The tests passed in ${((performance.now() - startMs) / 1_000).toFixed(2)} s, and sent ${sent}.`);
+  }
+}

@@ -1,0 +1,107 @@
+// Says which tables, keys and hosts a command reads and writes. Two actions with nothing in common cannot race.
+import { exists, hasFlag } from "@ioredis/commands";
+import { withoutIds } from "../../core/words.ts";
+import { parseSql } from "../../postgres/parser.ts";
+import { findKeys } from "../../redis/commands.ts";
+import type { SeenCommand } from "../../search/strategy.ts";
+import type { Catalog } from "../outcome.ts";
+
+/** Each subject begins with its sort: `table:orders`, `key:lock:*` or `host:pay.example`. A bare sort stands for all of its subjects. */
+export interface Access {
+  reads: string[];
+  writes: string[];
+  /** True also for a command that makes writes take effect, such as COMMIT. */
+  isWrite: boolean;
+}
+
+const [ANY_TABLE, ANY_KEY] = ["table:", "key:"];
+const WRITES_ROWS = new Set(["InsertStmt", "UpdateStmt", "DeleteStmt", "MergeStmt"]);
+const TRANSPARENT = new Set([...WRITES_ROWS, "SelectStmt", "TransactionStmt", "VariableSetStmt", "VariableShowStmt"]);
+const CHANGES_SHARED_STATE = /^(setval|pg_notify)$/;
+/** All advisory locks are one subject, because their keys are values. */
+const ADVISORY_LOCKS = "lock:advisory";
+
+export function readAccess({ at, sql, words }: SeenCommand, catalog: Catalog): Access {
+  if (sql !== undefined) return readStatement(sql, catalog);
+  if (words) return readRedisCommand(words);
+  const [method = "", host] = at.command.split(/[ /]/);
+  return makeAccess([`host:${host}`], !/^(GET|HEAD|OPTIONS)$/.test(method));
+}
+
+const makeAccess = (subjects: string[], isWrite: boolean): Access => ({
+  reads: subjects,
+  writes: isWrite ? subjects : [],
+  isWrite,
+});
+
+function readRedisCommand([word = "", ...args]: readonly string[]): Access {
+  const name = word.toLowerCase();
+  if (name === "exec") return makeAccess([], true);
+  // A script may use keys that it does not declare, and a message may lead to anything.
+  if (!exists(name) || /^(eval|fcall|s?publish|flush)/.test(name)) return makeAccess([ANY_KEY], true);
+  if (name === "scan" || name === "keys") return makeAccess([ANY_KEY], false);
+  const keys = findKeys(name.toUpperCase(), args).map((key) => ANY_KEY + withoutIds(key));
+  return makeAccess(keys, hasFlag(name, "write"));
+}
+
+/** A statement may leave the schema out, so only the table's own name counts. */
+export const nameTable = (name: string): string => ANY_TABLE + name.split(".").at(-1);
+
+function readStatement(sql: string, { tables, opaque }: Catalog): Access {
+  const statements = parseSql(sql).map(({ node }) => node);
+  const access: Access = { reads: [], writes: [], isWrite: false };
+  let isOpaque = !statements.every((node) => TRANSPARENT.has(Object.keys(node)[0]!));
+  const visit = (node: unknown): void => {
+    if (typeof node !== "object" || node === null) return;
+    for (const [name, inner] of Object.entries(node)) {
+      if (name === "relname") access.reads.push(opaque.includes(inner) ? ANY_TABLE : nameTable(inner));
+      if (name === "TransactionStmt") access.isWrite ||= inner.kind === "TRANS_STMT_COMMIT";
+      if (name === "funcname") {
+        const called = inner.at(-1).String.sval;
+        isOpaque ||= opaque.includes(called) || CHANGES_SHARED_STATE.test(called);
+        if (called.includes("advisory")) access.writes.push(ADVISORY_LOCKS);
+      }
+      if (WRITES_ROWS.has(name)) {
+        const { relname } = inner.relation;
+        isOpaque ||= opaque.includes(relname);
+        access.writes.push(nameTable(relname));
+        // PostgreSQL reads the rows that foreign keys point to.
+        access.reads.push(...Object.values(tables[relname]?.links ?? {}).map(({ table }) => nameTable(table)));
+      }
+      visit(inner);
+    }
+  };
+  visit(statements);
+  if (isOpaque) access.writes.push(ANY_TABLE);
+  return { ...access, isWrite: access.isWrite || access.writes.length > 0 };
+}
+
+const isCovered = (subject: string, by: string): boolean =>
+  subject === by || ((by === ANY_TABLE || by === ANY_KEY) && subject.startsWith(by));
+
+export const overlap = (subjects: readonly string[], others: readonly string[]): boolean =>
+  subjects.some((subject) => others.some((other) => isCovered(subject, other) || isCovered(other, subject)));
+
+/** True: one writes what the other reads or writes. */
+export const conflict = (first: Access, second: Access): boolean =>
+  overlap(first.writes, [...second.reads, ...second.writes]) || overlap(second.writes, first.reads);
+
+export const joinAccesses = (accesses: readonly Access[]): Access => ({
+  reads: [...new Set(accesses.flatMap(({ reads }) => reads))],
+  writes: [...new Set(accesses.flatMap(({ writes }) => writes))],
+  isWrite: accesses.some(({ isWrite }) => isWrite),
+});
+
+/** True: it writes more than the tables that `ignore` names as a whole. */
+export const writesBeyond = ({ writes }: Access, ignoredTables: readonly string[]): boolean =>
+  writes.some((subject) => !ignoredTables.some((table) => nameTable(table) === subject));
+
+/** The last write that is worth a wait, or its commit. A commit of nothing but reads and ignored tables is none. */
+export function findLastEffect<Write extends Access & Pick<SeenCommand, "isInTransaction">>(
+  commands: readonly Write[],
+  ignoredTables: readonly string[],
+): Write | undefined {
+  const index = commands.findLastIndex((command) => writesBeyond(command, ignoredTables));
+  const commit = commands.slice(index).find(({ writes }) => writes.length === 0);
+  return (commands[index]?.isInTransaction && commit) || commands[index];
+}

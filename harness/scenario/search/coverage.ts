@@ -1,0 +1,160 @@
+// What a search has tried, and what it could not. A property holds only by this record.
+
+import { createHash } from "node:crypto";
+import { ATOMIC, SERIALIZABLE } from "../../contracts/app-scenario.ts";
+import { groupBy } from "../../core/collections.ts";
+import { cut } from "../../core/secrets.ts";
+import type { Shard } from "../../results/shards.ts";
+import type { Tally } from "../../search/tally.ts";
+import { type Answer, isServerError, isSuccess } from "../outcome.ts";
+import { LONG_PAUSE, qualify } from "../trial.ts";
+import { nameProperty } from "./finding.ts";
+import type { Run } from "./runner.ts";
+import type { Task } from "./schedules.ts";
+import type { Study } from "./study.ts";
+
+/** The pair or the action that a schedule tests. Shards split the search by it. */
+export const nameTarget = ({ trial }: Task): string =>
+  qualify(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
+
+/**
+ * A shard gets whole pairs and actions by their names, because warm processes may send other commands on each machine.
+ * One that would get nothing repeats the first pair, so that it has a verdict.
+ */
+export function takeShare(tasks: Task[], shard: Shard | undefined): Task[] {
+  if (!shard) return tasks;
+  const name = (task: Task) => `${task.study.outline.recorded ? "" : nameProperty(task.trial)} ${nameTarget(task)}`;
+  const own = tasks.filter(
+    (task) => createHash("sha1").update(name(task)).digest().readUInt32BE() % shard.count === shard.index,
+  );
+  return own.length > 0 ? own : tasks.filter((task) => name(task) === name(tasks[0]!));
+}
+
+const STATE_OUTSIDE =
+  "So the service keeps state that a reset does not reach, as in memory or on disk, or it acts by chance.";
+
+export class Coverage {
+  /** For each scenario, the actions that could not be tested, each with its reason. */
+  private readonly reasons = new Map<Study, Map<string, string>>();
+  private readonly planned: Task[] = [];
+  private readonly tried = new Set<Task>();
+  private readonly succeeded = new Set<string>();
+  /** The schedules whose pause or fault was not injected, because its command did not come. */
+  readonly missed = new Set<Task>();
+
+  plan(tasks: readonly Task[]): void {
+    // These two may find nothing to act on: no call to that host, or no lease.
+    const isNeeded = ({ stage, trial, faults }: Task) =>
+      stage !== "further" && trial.mode !== "refused" && faults[0]?.name !== LONG_PAUSE;
+    this.planned.push(...tasks.filter(isNeeded));
+  }
+
+  /** Returns true if the run has tested its property: its pause or fault came. */
+  noteRun(task: Task, { struck, outcome }: Run): boolean {
+    const { trial, faults } = task;
+    for (const answer of outcome?.answers.filter(isSuccess) ?? [])
+      this.succeeded.add(qualify(trial.scenario, answer.action));
+    const needsStandIn = trial.mode === "refused" || trial.mode.endsWith("-callback");
+    const wasInjected = needsStandIn ? outcome?.hasStandInFault === true : struck.length === faults.length;
+    if (!wasInjected && this.planned.includes(task)) this.missed.add(task);
+    if (wasInjected && outcome) this.tried.add(task);
+    return this.tried.has(task);
+  }
+
+  leaveOut(study: Study, action: string, reason: string): void {
+    const reasons = this.reasons.get(study) ?? new Map<string, string>();
+    if (!reasons.has(action)) this.reasons.set(study, reasons.set(action, reason));
+  }
+
+  noteDrift(study: Study, action: string, drift: string): void {
+    const advice = study.outline.recorded ? "" : " Switch that off for the run, or name mere bookkeeping in ignore.";
+    this.leaveOut(study, action, `On the same data, it ${drift}. ${STATE_OUTSIDE}${advice}`);
+  }
+
+  findReason(study: Study, actions: readonly string[] = study.outline.actions): string | undefined {
+    return actions.map((action) => this.reasons.get(study)?.get(action)).find(Boolean);
+  }
+
+  /** Leaves out what the runs of single actions show to be untestable. */
+  checkProfiles(study: Study): void {
+    const { profiles, outline, idle } = study;
+    const all = [...profiles.values()];
+    const problems = [
+      ...idle.refusals,
+      ...all.flatMap(({ answer }) => (isSuccess(answer) ? [] : describeRefusal(answer))),
+    ];
+    const next = problems.join(" ") || "If the service keeps its state in Redis, read it with observe.";
+    // A read may rightly ask for something that must never exist.
+    const failed = listRefusedReads(study).find((status) => status !== 404);
+    if (failed !== undefined)
+      this.leaveOut(
+        study,
+        "observe",
+        `One of its reads always gets ${failed || "no answer"}, so what it should read was not compared.`,
+      );
+    for (const [action, { answer }] of profiles) {
+      const { status } = (!outline.isPairOnly && outline.recorded) || answer;
+      if (answer.status !== status)
+        this.noteDrift(study, action, `got ${status} in the tests, and ${answer.status} later`);
+      if (all.some(({ hasEffect }) => hasEffect)) continue;
+      const reason = outline.recorded
+        ? "It changes only what is not compared, such as Redis, times or tokens."
+        : `No action of the scenario "${outline.name}" changes a row, an outside service or a read, so nothing was tested. ${next}`;
+      this.leaveOut(study, action, reason);
+    }
+  }
+
+  /** An action that is always refused agrees with every reference, and proves nothing. Call this after all pairs have run. */
+  checkAnswers(study: Study): void {
+    for (const [action, { answer, hasEffect }] of study.profiles) {
+      const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
+      if (!works && !this.succeeded.has(qualify(study.outline.name, action)))
+        this.leaveOut(study, action, `It succeeded in no run. ${describeRefusal(answer)}`);
+    }
+  }
+
+  /** For each target of a property, whether at least half of its played pauses or faults came. A start at once counts only where no pause exists. */
+  listTried(property: string, isWanted: (task: Task) => boolean = () => true): Record<string, boolean> {
+    const own = this.planned.filter(
+      (task) =>
+        nameProperty(task.trial) === property && isWanted(task) && !this.findReason(task.study, task.trial.actions),
+    );
+    const entries = [...groupBy(own, nameTarget)].map(([name, tasks]) => {
+      const pauses = tasks.filter(({ faults }) => faults.length > 0 && property === SERIALIZABLE);
+      const countIn = (set: Set<Task>) => (pauses.length > 0 ? pauses : tasks).filter((task) => set.has(task)).length;
+      return [name, countIn(this.tried) >= Math.max(1, countIn(this.missed))];
+    });
+    return Object.fromEntries(entries);
+  }
+
+  /** @param isCutShort true: the user has limited the schedules, so each action must have been tried, but not each pair */
+  addEvidence(tally: Tally, isCutShort: boolean): void {
+    const pairs = this.listTried(
+      SERIALIZABLE,
+      (task) => !isCutShort || task.stage === "itself" || this.tried.has(task),
+    );
+    const actions = this.listTried(ATOMIC);
+    if (Object.keys(pairs).length > 0)
+      tally.addSupport(SERIALIZABLE, { claim: "scenario: serializable", evidence: { pairs } });
+    if (Object.keys(actions).length > 0) tally.addSupport(ATOMIC, { claim: "scenario: atomic", evidence: { actions } });
+    for (const [{ outline }, reasons] of this.reasons)
+      for (const [reason, same] of outline.recorded ? [] : groupBy([...reasons], ([, text]) => text))
+        tally.doubt(qualify(outline.name, same.map(([action]) => action).join(", ")), reason);
+  }
+}
+
+export const describeRefusal = ({ action, status, body }: Answer): string =>
+  `Even alone, ${action} → ${status || "no answer"}: ${cut(JSON.stringify(body), 200)}`;
+
+/** The status of each read of `observe` that succeeds neither before nor after any action. */
+export function listRefusedReads({ profiles }: Study): number[] {
+  const rows = [...profiles.values()].flatMap(({ reads }) => reads);
+  const readStatus = (read: unknown): unknown =>
+    read === "no answer" ? 0 : "body" in Object(read) && Object(read).status;
+  return Object.keys(rows[0] ?? {}).flatMap((name) => {
+    const statuses = rows.map((row) => readStatus(row[name]));
+    return statuses.every((status) => typeof status === "number" && !isSuccess({ status }))
+      ? [Number(statuses[0])]
+      : [];
+  });
+}

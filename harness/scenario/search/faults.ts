@@ -1,0 +1,23 @@
+// The faults that the search of a scenario injects. The table of the modes of `harness app` takes its faults of actions from here.
+import type { CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
+import { SHORT_MS } from "../../search/strategy.ts";
+import { LONG_PAUSE } from "../trial.ts";
+
+/** Longer than the usual timeouts of HTTP clients. */
+const LATE_MS = 35_000;
+
+export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; isWarmToo?: true })[] = [
+  { name: "worker-kill", isWarmToo: true },
+  { name: "worker-kill", isBefore: true },
+  { name: "lose-reply", isWarmToo: true },
+  { name: "reset", isWarmToo: true },
+  { name: "postgres-restart", ms: SHORT_MS, closesPort: true },
+  { name: "redis-restart", only: "redis" },
+  { name: "delay-reply", ms: LATE_MS, only: "outside" },
+];
+
+/** Only warm processes get the long pause, which lets a lease expire. */
+export function listScenarioFaults(testbed: "virtual" | "warm"): CommandFaultName[] {
+  if (testbed === "virtual") return FAULTS.map(({ name }) => name);
+  return [...FAULTS.filter(({ isWarmToo }) => isWarmToo).map(({ name }) => name), LONG_PAUSE];
+}

@@ -1,0 +1,104 @@
+// What a search says beside its verdict.
+import { ATOMIC } from "../../contracts/app-scenario.ts";
+import { blankSecretsIn } from "../../core/secrets.ts";
+import type { Remarks } from "../../search/observed.ts";
+import { describeDifferences, describeOrder } from "../judge/harm.ts";
+import { compareBodies } from "../judge/judge.ts";
+import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
+import { describeLength } from "../judge/times.ts";
+import { isSuccess } from "../outcome.ts";
+import { isRetried } from "../trial.ts";
+import { describeRefusal, listRefusedReads } from "./coverage.ts";
+import type { Examined } from "./examine.ts";
+import { changesNothing } from "./routes.ts";
+import type { Study } from "./study.ts";
+
+export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run, ruling }: Examined): Remarks {
+  const remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
+  if (!ruling) return remarks;
+  const { grade, nearest, masks } = ruling;
+  const { answers, probe } = run.outcome!;
+  const played = trial.actions.toSorted().join(" and ");
+  const noteLimit = (text: string) =>
+    remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.` });
+  // The list has only guesses. A generated column and a reading of the clock are none.
+  const generated = Object.entries(idle.catalog.tables).flatMap(([name, table]) =>
+    (table.generated ?? []).map((column) => `${name}.${column}`),
+  );
+  const obvious = new Set([
+    ...generated,
+    ...[run.outcome!, ...ruling.comparisons.map(({ reference }) => reference)].flatMap(findClockFields),
+  ]);
+  remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
+  if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
+  if (grade !== "held") return blankSecretsIn(remarks);
+  if (probe && probe.waitedMs > 0)
+    noteLimit(`is refused until its lock expires. It worked again ${describeLength(probe.waitedMs)} later`);
+  const equal = ruling.comparisons.filter(({ data }) => data.length === 0);
+  const seeming = answers.filter(isSuccess);
+  if (isRetried(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
+    remarks.warnings[`${outline.name} ${played} failed`] =
+      `After a fault, ${played} got ${seeming[0]!.status} and had no effect. That was taken for an error, because its body or Location differs from that of a success.`;
+  const refused = answers.find((answer) => !answer.isBusy && nearest.order.answers?.includes(answer) === false);
+  if (refused && !outline.recorded)
+    remarks.warnings[`${outline.name} ${played} refused`] =
+      `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. That was taken for the refusal of an optimistic lock.`;
+  const references = equal.map(({ reference }) => reference);
+  for (const field of findRepeatedNoise(run.outcome!, references, masks.noise))
+    remarks.warnings[`${outline.name} repeats ${field}`] =
+      `${played} left the same value twice in ${field}, and no serial run does. If it must be unique, as an invoice number must, that is a race.`;
+  const bodies = outline.recorded ? [] : compareBodies(ruling);
+  if (bodies.length > 0)
+    remarks.warnings[`${outline.name} ${played}`] =
+      `${played} overlapped, and left the right state. But their answers differ from those of ${describeOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`;
+  return blankSecretsIn(remarks);
+}
+
+export function warnOfScenario(study: Study): string[] {
+  const { idle, profiles, outline } = study;
+  const refused = outline.recorded ? [] : [...profiles.values()].filter(({ answer }) => !isSuccess(answer));
+  return [
+    ...idle.refusals,
+    ...refused.map(({ answer }) => describeRefusal(answer)),
+    ...(listRefusedReads(study).includes(404) ? ["A read of observe always gets 404. Check its path."] : []),
+    ...outline.ignore
+      .filter((entry) => !matchesAnything(entry, study))
+      .map((entry) => `ignore has "${entry}", which is no table, column or host of this run. Check its spelling.`),
+  ];
+}
+
+function matchesAnything(entry: string, { idle, outline, seenNames }: Study): boolean {
+  const { tables } = idle.catalog;
+  const fields = [
+    ...Object.entries(tables).flatMap(([name, { columns }]) => columns.map((column) => `${name}.${column}`)),
+    ...[...seenNames].filter((name) => !Object.hasOwn(tables, name)),
+  ];
+  return (
+    Object.hasOwn(tables, entry) ||
+    outline.hosts.some((host) => host === entry || host.startsWith(`${entry}:`)) ||
+    fields.some((field) => `${entry}.`.startsWith(`${field}.`))
+  );
+}
+
+const writesUnreadKeys = ({ profiles }: Study): boolean =>
+  [...profiles.values()].some(
+    ({ commands, reads }) => reads.length === 0 && commands.some(({ words, isWrite }) => words && isWrite),
+  );
+
+/** What the judge has left out of its comparisons. */
+export function listUncompared(studies: readonly Study[], masked: ReadonlySet<string>): string[] {
+  const idleRoutes = studies.filter(changesNothing).map(({ outline }) => outline.name);
+  const unasked = new Set(
+    studies.flatMap(({ idle: { habits }, timerTables }) => [...habits.calls, ...habits.tables, ...timerTables]),
+  );
+  return [
+    ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
+    ...(studies.some(writesUnreadKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
+    "the values of generated ids and past times",
+    ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
+    ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),
+    ...(studies.some(({ outline }) => outline.hosts.length > 0)
+      ? ["reports to Sentry, OpenTelemetry and Elastic APM"]
+      : []),
+  ];
+}

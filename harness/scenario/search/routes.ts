@@ -1,0 +1,64 @@
+// The table of routes of `harness app --tests`.
+import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
+import { blankSecrets } from "../../core/secrets.ts";
+import type { RouteRow } from "../../results/simulation-schema.ts";
+import type { Outline } from "../trial.ts";
+import type { Coverage } from "./coverage.ts";
+import type { Findings } from "./findings.ts";
+import type { Study } from "./study.ts";
+
+/** True for a request that only reads, whatever its method. */
+export const changesNothing = ({ outline, profiles }: Study): boolean =>
+  outline.recorded?.hasWritten === false && ![...profiles.values()].some(({ hasEffect }) => hasEffect);
+
+/** @param errors for each route whose loser got 5xx beside right data, the statuses */
+export function listRoutes(
+  studies: readonly Study[],
+  coverage: Coverage,
+  findings: Findings,
+  errors: ReadonlyMap<Study, string>,
+): RouteRow[] {
+  const tried = coverage.listTried(SERIALIZABLE);
+  const gradeRoute = (study: Study): RouteRow | undefined => {
+    const route = blankSecrets(study.outline.name);
+    const [found] = [...findings.violations, ...findings.passedOver.values()]
+      .filter(({ kind }) => kind === route)
+      .sort((a, b) => (a.rank ?? 0) - (b.rank ?? 0));
+    const harm = found?.message
+      .split("\n", 1)[0]
+      ?.replace(` of ${route}`, "")
+      .replace(route, "it")
+      .replace(/^.* and .* at once/, "Both at once");
+    if (harm) return { route, grade: found!.rank ? "wrong answers" : "wrong data", detail: harm };
+    if (study.outline.isPairOnly || changesNothing(study)) return undefined;
+    const isDoubtful = findings.unconfirmed.some(({ kind }) => kind === route);
+    const reason =
+      coverage.findReason(study) ?? (isDoubtful ? "One run went wrong, but its repeats did not." : undefined);
+    if (reason) return { route, grade: "left out", detail: reason };
+    if (errors.has(study))
+      return { route, grade: "only an error", detail: `Two calls at once got ${errors.get(study)}.` };
+    if (tried[study.outline.name]) return { route, grade: "held" };
+    // Without an entry, the route belongs to another shard.
+    return study.outline.name in tried ? { route, grade: "left out", detail: "No pause was tried." } : undefined;
+  };
+  return studies.flatMap((study) => gradeRoute(study) ?? []);
+}
+
+export const listUnstudied = (outlines: Iterable<Outline>): RouteRow[] =>
+  [...outlines]
+    .filter(({ isPairOnly }) => !isPairOnly)
+    .map(({ name }) => ({ route: blankSecrets(name), grade: "left out", detail: "The search ended before its turn." }));
+
+/** Undefined: at most a quarter of the routes are left out. */
+export function describeTooFewRoutes(routes: readonly RouteRow[]): string | undefined {
+  const leftOut = routes.filter(({ grade }) => grade === "left out").length;
+  if (routes.length === 0) return "No request of the tests changed a row, or called a stand-in.";
+  if (4 * leftOut <= routes.length) return undefined;
+  return `${leftOut} of ${routes.length} routes were left out, which is more than a quarter. The table of routes says why.`;
+}
+
+export function warnOfErrors(routes: readonly RouteRow[]): string[] {
+  const names = routes.filter(({ grade }) => grade === "only an error").map(({ route }) => route);
+  if (names.length === 0) return [];
+  return [`Of two calls at once, one gets an error of 5xx, and the data stays right: ${names.join(", ")}.`];
+}

@@ -1,0 +1,147 @@
+// Lists the schedules of a scenario, in the order in which they find the most.
+import type { CommandFault, CommandFaultName } from "../../contracts/command-fault.ts";
+import { groupBy } from "../../core/collections.ts";
+import { canStrike, inTurns, type SeenCommand, SHORT_MS } from "../../search/strategy.ts";
+import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";
+import { conflict, overlap, readAccess } from "./access.ts";
+import { FAULTS } from "./faults.ts";
+import type { Command, Profile, Study } from "./study.ts";
+
+/** All stages but the last are the first pass, without which nothing holds. */
+export const STAGES = ["itself", "pairs", "faults", "kills", "further"] as const;
+export type Stage = (typeof STAGES)[number];
+
+export interface Task extends Schedule {
+  study: Study;
+  stage: Stage;
+}
+
+/** Long enough for a quick request to pass, and far below a sensible timeout. */
+const PAUSE_MS = 200;
+/** A longer pause would set off the timeouts of the service or of its client, and so be a fault. */
+const LONGEST_PAUSE_MS = 1_000;
+/** A loop or a poll sends many commands of one kind. The first ones and the last stand for all. */
+const MOST_OF_A_KIND = 4;
+
+/** The actions that meet, each pair once. */
+export function listPairs({ actions, isPairOnly }: Study["outline"]): [string, string][] {
+  return actions.flatMap((first, index) =>
+    actions.slice(isPairOnly ? index + 1 : index).map((second): [string, string] => [first, second]),
+  );
+}
+
+export function listTasks(study: Study, allowed: readonly CommandFaultName[]): Task[] {
+  const { outline, profiles } = study;
+  const pairs = listPairs(outline).filter((pair) => pair.every((action) => profiles.has(action)));
+  return [
+    ...pairs.flatMap((pair) => listRaces(study, pair, allowed)),
+    ...(outline.isPairOnly ? [] : [...profiles.keys()]).flatMap((action) => listFailures(study, action, allowed)),
+  ];
+}
+
+/** Within a stage, each pair or action gets its first schedule before any gets its second. */
+export const sortTasks = (tasks: readonly Task[]): Task[] =>
+  STAGES.flatMap((stage) =>
+    inTurns(
+      tasks.filter((task) => task.stage === stage),
+      ({ trial }) => JSON.stringify([trial.scenario, trial.actions.toSorted()]),
+    ).flat(),
+  );
+
+const makeTask = (study: Study, stage: Stage, mode: Mode, actions: string[], faults: CommandFault[] = []): Task => ({
+  study,
+  stage,
+  trial: { scenario: study.outline.name, mode, actions },
+  faults,
+});
+
+function listRaces(study: Study, pair: [string, string], allowed: readonly CommandFaultName[]): Task[] {
+  const isItself = pair[0] === pair[1];
+  const stage = isItself ? "itself" : "pairs";
+  const findProfiles = (actions: string[]) => actions.map((name) => study.profiles.get(name)) as [Profile, Profile];
+  const [one, other] = findProfiles(pair);
+  const together = makeTask(study, stage, "together", pair);
+  if (!conflict(one.access, other.access) && !isItself) return [together];
+  const [writes, rest]: [Task[], Task[]] = [[], []];
+  for (const actions of isItself ? [pair] : [pair, pair.toReversed()]) {
+    const [first, rival] = findProfiles(actions);
+    const pause = (at: CommandFault["at"], when: Stage, name: CommandFaultName = PAUSE) =>
+      makeTask(study, when, "interleaved", actions, [{ name, at, ms: choosePauseMs(first, rival) }]);
+    const own = first.commands.filter(({ isAfterWork }) => !isAfterWork);
+    const leaseAt = study.runner.warm && allowed.includes(LONG_PAUSE) ? own.findIndex(mayTakeLease) : -1;
+    for (const command of thinOut(own)) {
+      // A pause at a read of something that the rival leaves alone is like one at the next command, unless they share memory.
+      // The same holds for a write. Recorded tests have many pairs, so their pauses at such writes come after the first pass.
+      const isAside = study.outline.isPairOnly && command.writes.length > 0 && !conflict(command, rival.access);
+      if (command.isWrite) writes.push(pause(command.at, isAside ? "further" : stage));
+      else rest.push(pause(command.at, overlap(command.reads, rival.access.writes) ? stage : "further"));
+      if (command.isWrite && leaseAt >= 0 && own.indexOf(command) > leaseAt)
+        rest.push(pause(command.at, "faults", LONG_PAUSE));
+    }
+  }
+  return [...writes, together, ...rest];
+}
+
+export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
+  /^(setnx|eval|fcall)/i.test(name) || (/^set$/i.test(name) && args.slice(2).some((word) => /^nx$/i.test(word)));
+
+/** The rival must fit into the pause, but two pauses in a row must not outlast a lease. On warm processes, events end the pause. */
+function choosePauseMs(first: Profile, { pace, shortestTtlMs }: Profile): number {
+  const neededMs = Math.max(PAUSE_MS, Math.ceil(pace.answerMs + pace.backgroundMs) + SHORT_MS);
+  return Math.max(
+    SHORT_MS,
+    Math.min(neededMs, LONGEST_PAUSE_MS, Math.floor(Math.min(first.shortestTtlMs, shortestTtlMs) / 4)),
+  );
+}
+
+function listFailures(study: Study, action: string, allowed: readonly CommandFaultName[]): Task[] {
+  const { outline, runner } = study;
+  const { commands, hasCallback } = study.profiles.get(action)!;
+  const play = (stage: Stage, mode: Mode, faults?: CommandFault[]) => makeTask(study, stage, mode, [action], faults);
+  const targets = thinOut(
+    runner.warm ? commands.filter(({ isWrite, isAfterWork }) => isWrite && !isAfterWork) : commands,
+  );
+  const variants = FAULTS.filter(({ name, isWarmToo }) => allowed.includes(name) && (isWarmToo || !runner.warm));
+  const faults = variants.flatMap(({ only, isWarmToo: _, ...variant }) => {
+    const isRealKill = runner.warm !== undefined && variant.name === "worker-kill";
+    return targets
+      .filter((command) => canStrike(variant, command) && goesTo(only, command))
+      .filter(({ isInTransaction }) => !(isRealKill && isInTransaction))
+      .map(({ at }) => play(isRealKill ? "kills" : "faults", "retried", [{ ...variant, at }]));
+  });
+  // A call that an outside service refuses does not arrive, as with `reset`.
+  const refused = play("faults", "refused");
+  const hosts = allowed.includes("reset") ? outline.hosts : [];
+  return [
+    ...(outline.idempotent.includes(action) ? [play("itself", "twice")] : []),
+    ...(hasCallback ? [play("itself", "early-callback"), play("itself", "double-callback")] : []),
+    ...faults,
+    ...hosts.map((failingHost) => ({ ...refused, trial: { ...refused.trial, failingHost } })),
+  ];
+}
+
+/** While the first command is paused, the rival comes as far as one of its own. That one is paused until the first has gone on. */
+export function listSecondPauses(task: Task, commands: readonly SeenCommand[]): Task[] {
+  const { study, trial, faults, stage } = task;
+  const [first] = faults;
+  if (first?.name !== PAUSE || stage === "further") return [];
+  const { access } = study.profiles.get(trial.actions[0]!)!;
+  const matters = (command: SeenCommand) => {
+    const own = readAccess(command, study.idle.catalog);
+    return own.isWrite || conflict(own, access);
+  };
+  return thinOut(commands.filter(({ at }) => study.runner.warm || at.process !== first.at.process))
+    .filter(matters)
+    .map(({ at }) => ({ ...task, stage: "further", faults: [first, { ...first, at, ms: 2 * first.ms! }] }));
+}
+
+function goesTo(server: "redis" | "outside" | undefined, { traits = [] }: Command): boolean {
+  if (server === undefined) return true;
+  return server === "redis" ? traits.includes("redis") : traits.length === 0;
+}
+
+function thinOut<Sent extends SeenCommand>(commands: readonly Sent[]): Sent[] {
+  const kinds = [...groupBy(commands, ({ kind }) => kind).values()];
+  const kept = new Set(kinds.flatMap((same) => [...same.slice(0, MOST_OF_A_KIND - 1), same.at(-1)]));
+  return commands.filter((command) => kept.has(command));
+}

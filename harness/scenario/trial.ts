@@ -1,0 +1,107 @@
+import type { CommandFault } from "../contracts/command-fault.ts";
+import { refuseScenario } from "./file.ts";
+
+/** The ways to play actions, each with its name in stored counterexamples. */
+const MODES = {
+  /** Two actions start at once. */
+  together: "together",
+  /** The second action starts while a command of the first is paused. */
+  interleaved: "during",
+  /** One action meets a fault, and its client tries again. */
+  retried: "retried",
+  /** The same, and the fault is an error of an outside service. */
+  refused: "refused",
+  /** An idempotent action is called twice. */
+  twice: "twice",
+  /** A stand-in calls back before its own answer. */
+  "early-callback": "early-callback",
+  /** A stand-in sends each callback twice at once. */
+  "double-callback": "double-callback",
+  /** A reference: each action waits for the background work of the one before it. */
+  serial: "serial",
+  /** A reference that waits as long as `retried` does. */
+  "serial-after-recovery": "serial-patient",
+  /** A reference: each action waits only for the answer of the one before it. */
+  "back-to-back": "back-to-back",
+  /** One action alone, to learn its commands. */
+  watched: "watched",
+  /** No action, to learn what the service does unasked. */
+  idle: "idle",
+} as const;
+
+export type Mode = keyof typeof MODES;
+
+export interface Trial {
+  scenario: string;
+  mode: Mode;
+  actions: readonly string[];
+  /** Only `refused` has it. */
+  failingHost?: string | undefined;
+}
+
+export interface Schedule {
+  trial: Trial;
+  faults: readonly CommandFault[];
+  /** Only a reference has it. References with different numbers get other ids, random values and times. */
+  variant?: number | undefined;
+}
+
+/** What a search knows of a scenario. It is plain data, because the scenario's code may run in another process. */
+export interface Outline {
+  name: string;
+  actions: string[];
+  idempotent: readonly string[];
+  ignore: readonly string[];
+  hosts: string[];
+  /** True: only the two different actions meet, because other scenarios test each of them. */
+  isPairOnly?: boolean | undefined;
+  /** Only a request of the user's tests has it. Nobody chose such a request, so its findings are graded. */
+  recorded?: { status: number; hasWritten: boolean } | undefined;
+}
+
+export const PAUSE = "delay-request";
+/** On warm processes, this pause lets the leases of its process expire. */
+export const LONG_PAUSE = "worker-stop";
+
+export const isRetried = ({ mode }: Trial): boolean => mode === "retried" || mode === "refused";
+
+export const storeTrial = ({ scenario, mode, actions, failingHost }: Trial): string[] => [
+  scenario,
+  MODES[mode],
+  ...actions,
+  ...(failingHost === undefined ? [] : [failingHost]),
+];
+
+/**
+ * @param stored undefined: the first two actions of the first scenario start at once
+ * @throws UsageError if the scenarios no longer have this trial
+ */
+export function readTrial(stored: readonly string[] | undefined, outlines: readonly Outline[]): Trial {
+  if (!stored) {
+    const [first = "", second = first] = outlines[0]!.actions;
+    return { scenario: outlines[0]!.name, mode: "together", actions: [first, second] };
+  }
+  const [scenario = "", storedMode, ...rest] = stored;
+  const mode = (Object.keys(MODES) as Mode[]).find((name) => MODES[name] === storedMode);
+  if (!mode) throw refuseScenario(`The counterexample has the unknown trial "${storedMode}". Search again.`);
+  const [actions, failingHost] = mode === "refused" ? [rest.slice(0, -1), rest.at(-1)] : [rest, undefined];
+  const outline = outlines.find(({ name }) => name === scenario);
+  if (outline && actions.every((action) => outline.actions.includes(action)))
+    return { scenario, mode, actions, failingHost };
+  throw refuseScenario(`There is no longer a scenario "${scenario}" with ${actions.join(" and ")}. Search again.`);
+}
+
+/** The name by which a file of known findings knows the findings of a trial. */
+export function nameTrial({ scenario, mode, actions, failingHost }: Trial, { recorded }: Outline): string {
+  if (recorded) return scenario;
+  const endings: Partial<Record<Mode, string>> = {
+    twice: " twice",
+    refused: ` with an error of ${failingHost}`,
+    "early-callback": " with an early callback",
+    "double-callback": " with a repeated callback",
+  };
+  return qualify(scenario, actions.toSorted().join(" and ") + (endings[mode] ?? ""));
+}
+
+export const qualify = (scenario: string, name: string): string =>
+  scenario === "default" || scenario === name ? name : `${scenario}: ${name}`;

@@ -1,0 +1,182 @@
+import pg from "pg";
+import type { Sim } from "../../contracts/simulation.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import { quotedLines } from "../../program/shell.ts";
+import { Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
+import type { Actor } from "../../simulation/scene/actor.ts";
+import type { AppPlace } from "../../simulation/scene/app-driver.ts";
+import type { Scene } from "../../simulation/scene/scene.ts";
+import { fetchFrom } from "../../simulation/scene/sim.ts";
+import { TEST } from "../../simulation/scene/traffic.ts";
+import { listTables, readCatalog, readChangedRows, readWholeTables, skipIds } from "../database.ts";
+import { refuseScenario } from "../file.ts";
+import { type Answer, type Catalog, NO_CATALOG, type Tables } from "../outcome.ts";
+import { type Contender, type Hints, RECOVERY_MS, type ScenarioBed } from "../play/bed.ts";
+import type { Send } from "../play/client.ts";
+
+/** The run looks into PostgreSQL by this name, so that its statements stay out of the timeline. */
+const ADMIN_HOST = "holdfast-rows";
+/** A service is quiet if it sends no command for this long. The idle workers of a queue ask more often. */
+const QUIET_MS = 6_000;
+/** Packets take other times in each run, so a wait lasts this much longer than what a reference has shown. */
+const MARGIN_MS = 50;
+/** Each half of the idle run is longer than a trial, so a timer that can fire in a trial fires in both. */
+const IDLE_HALF_MS = 130_000;
+/** A request that has no answer after this time waits for a lock. */
+const BLOCKED_MS = 1_000;
+/** Locks get an hour to expire, and more than a day if the service sends few commands meanwhile. */
+const LOCK_WAITS = { firstMs: 60_000, leastMs: 3_600_000, mostMs: 90_000_000, mostCommands: 10_000 };
+
+/** The user's service in a simulation. It lives for one schedule. */
+export class VirtualBed implements ScenarioBed {
+  readonly startedAtMs = Date.now();
+  private readonly sim: Sim;
+  private readonly scene: Scene;
+  private readonly plan: AppPlan;
+  private readonly hints: Hints;
+  private workers: readonly Actor[] = [];
+  private servers: readonly Actor[] = [];
+  private turn = 0;
+
+  constructor(sim: Sim, scene: Scene, plan: AppPlan, hints: Hints) {
+    this.sim = sim;
+    this.scene = scene;
+    this.plan = plan;
+    this.hints = hints;
+  }
+
+  async start(place: AppPlace): Promise<void> {
+    const { sim, plan } = this;
+    const service = new Service(sim, plan, place);
+    await service.start();
+    this.workers = service.workers;
+    const listServers = () => this.workers.filter(({ ports }) => ports.size > 0);
+    const isReady = () =>
+      listServers().length > 0 && this.workers.every((actor) => actor.ports.size > 0 || actor.hasReachedRedis);
+    while (!isReady() && sim.nowMs < (plan.startWithinMs ?? START_WITHIN_MS)) await sim.sleep(100);
+    await sim.sleep(500);
+    this.servers = listServers();
+    if (this.servers.length > 0) return;
+    const lines = sim.output.slice(-12).map(({ process, text }) => `${process} | ${text}`);
+    throw refuseScenario(
+      `No process listened. A scenario needs an HTTP server. Try --start-within.${quotedLines(lines)}`,
+    );
+  }
+
+  readonly awaitSetup = (): Promise<void> => this.sim.sleep(QUIET_MS);
+
+  /** @param variant runs with different numbers get other ids from the database, and begin at another process */
+  async beginTrial(variant: number): Promise<void> {
+    if (variant > 0) await this.withDatabase((client) => skipIds(client, 7 * variant));
+    this.turn = variant;
+    this.scene.timeline?.clear();
+  }
+
+  readonly send: Send = (path, init) => {
+    const { servers } = this;
+    const first = this.turn++ % servers.length;
+    return fetchFrom(this.scene, [...servers.slice(first), ...servers.slice(0, first)], path, init);
+  };
+
+  nowMs(): number {
+    return this.sim.nowMs;
+  }
+
+  withFaults(work: () => Promise<void>): Promise<void> {
+    return this.sim.run(work);
+  }
+
+  get faultWasInjected(): boolean {
+    return this.scene.traffic.struck.length > 0;
+  }
+
+  async interleave(first: Contender, second: Contender): Promise<Answer[]> {
+    const { sim } = this;
+    const answers: Promise<Answer>[] = [];
+    await sim.run(async () => {
+      let endMs = Number.POSITIVE_INFINITY;
+      answers.push(first.start().finally(() => (endMs = sim.nowMs + first.backgroundMs + MARGIN_MS)));
+      answers[0]!.catch(() => {});
+      while (!this.faultWasInjected && sim.nowMs < endMs) await sim.sleep(5);
+      answers.push(second.start());
+      await Promise.all(answers);
+    });
+    return await Promise.all(answers);
+  }
+
+  async awaitBlocked(request: Promise<unknown>): Promise<void> {
+    await Promise.race([request, this.sim.sleep(BLOCKED_MS)]);
+  }
+
+  /** A longer wait than needed would let short TTLs expire between two actions. But work that a timer picks up may wait a whole period. */
+  settle(backgroundMs: number): Promise<void> {
+    const mayAwaitTimer = backgroundMs > MARGIN_MS && (this.hints.idleKinds.length > 0 || backgroundMs > QUIET_MS);
+    return this.sim.sleep(mayAwaitTimer ? this.recoveryMs : 2 * backgroundMs + MARGIN_MS);
+  }
+
+  async awaitRest(backgroundMs: number): Promise<void> {
+    await this.settle(backgroundMs);
+    const before = this.countCommands();
+    await this.sim.sleep(QUIET_MS);
+    if (this.countCommands() > before) await this.sim.sleep(QUIET_MS);
+  }
+
+  awaitRecovery(backgroundMs: number): Promise<void> {
+    return this.sim.sleep(this.recoveryMs + backgroundMs);
+  }
+
+  private get recoveryMs(): number {
+    return this.plan.recoverWithinMs ?? RECOVERY_MS;
+  }
+
+  backOff(ms: number): Promise<void> {
+    return this.sim.sleep(ms);
+  }
+
+  watch(subject: "idle" | "background"): Promise<void> {
+    return this.sim.sleep(Math.max(this.recoveryMs, subject === "idle" ? IDLE_HALF_MS : 0));
+  }
+
+  async *outwaitLocks(): AsyncIterable<number> {
+    // A replay on real processes would really wait for hours.
+    if (this.scene.steering) return;
+    const { firstMs, leastMs, mostMs, mostCommands } = LOCK_WAITS;
+    for (let waitedMs = 0; waitedMs < (this.countCommands() < mostCommands ? mostMs : leastMs); ) {
+      const stepMs = Math.max(firstMs, waitedMs);
+      await this.sim.sleep(stepMs);
+      waitedMs += stepMs;
+      yield waitedMs;
+    }
+  }
+
+  private countCommands(): number {
+    const kinds = this.workers.flatMap(({ name }) => this.scene.traffic.countCommands(name));
+    return kinds.reduce((sum, kind) => sum + kind.count, 0);
+  }
+
+  async readTables(): Promise<Tables> {
+    await this.sim.settle();
+    const tables = await this.withDatabase(async (client) => {
+      const listed = await listTables(client);
+      const small = listed.filter(({ hasJournal }) => !hasJournal);
+      const whole = await readWholeTables(client, small);
+      return small.length === listed.length ? whole : { ...whole, ...(await readChangedRows(client, listed)) };
+    });
+    return tables ?? {};
+  }
+
+  async readCatalog(): Promise<Catalog> {
+    return (await this.withDatabase(readCatalog)) ?? NO_CATALOG;
+  }
+
+  /** Undefined: the run has no PostgreSQL. */
+  async withDatabase<Result>(work: (client: pg.Client) => Promise<Result>): Promise<Result | undefined> {
+    const { stage, switchboard } = this.scene;
+    const { postgres } = stage;
+    if (!postgres) return undefined;
+    switchboard.services.set(ADMIN_HOST, (wire) => postgres.accept(wire, TEST, 0));
+    const client = new pg.Client({ host: ADMIN_HOST, ssl: false }).on("error", () => {});
+    await client.connect();
+    return await work(client).finally(() => client.end());
+  }
+}

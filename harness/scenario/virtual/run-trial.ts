@@ -1,0 +1,48 @@
+// One schedule of a scenario, as a simulation. It starts the service, runs the setup, plays the trial, and leaves the outcome for the search.
+import { type AddressInfo, createServer } from "node:net";
+import { dirname } from "node:path";
+import type { Sim } from "../../contracts/simulation.ts";
+import { beginJournal, LARGE_TABLE_ROWS } from "../../postgres/journal.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import type { AppPlace } from "../../simulation/scene/app-driver.ts";
+import { Loader } from "../../simulation/scene/loader.ts";
+import type { Scene } from "../../simulation/scene/scene.ts";
+import { listOutlines, loadScenarios } from "../load.ts";
+import { NO_HINTS } from "../play/bed.ts";
+import { playTrial } from "../play/play.ts";
+import { Player } from "../play/player.ts";
+import { adviseStandIn, type StandIns } from "../play/stand-ins.ts";
+import { readTrial } from "../trial.ts";
+import { VirtualBed } from "./bed.ts";
+import type { VirtualHints } from "./runner.ts";
+
+export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
+  const { scene, host, file } = place;
+  const cwd = dirname(file);
+  const scenarios = await loadScenarios(plan.scenario!, cwd, (path) => new Loader(host).start(path));
+  const outlines = listOutlines(scenarios);
+  scene.scenarios = { outlines, guarantee: plan.guarantee, recoverWithinMs: plan.recoverWithinMs };
+  const trial = readTrial(scene.order.schedule.trial, outlines);
+  const hints = (scene.order.hints ?? NO_HINTS) as VirtualHints;
+  const bed = new VirtualBed(sim, scene, plan, hints);
+  const player = new Player(scenarios.get(trial.scenario)!, bed, cwd);
+  connectStandIns(player.standIns, sim, scene);
+  if (hints.beginsJournal) await bed.withDatabase((client) => client.query(beginJournal(LARGE_TABLE_ROWS)));
+  await bed.start(place);
+  await player.setUp();
+  await player.standIns.callBackAfter(bed.awaitSetup);
+  await bed.beginTrial(hints.variant ?? 0);
+  scene.outcome = await playTrial(player, trial, hints);
+}
+
+function connectStandIns(standIns: StandIns, sim: Sim, { switchboard }: Scene): void {
+  switchboard.adviseStandIn = adviseStandIn;
+  for (const [host, standIn] of Object.entries(standIns.services)) {
+    if (standIn !== "smtp") {
+      sim.service(host, (request) => standIns.answer(host, request));
+      continue;
+    }
+    const server = createServer((socket) => standIns.takeMails(host, socket)).listen(0);
+    switchboard.addStandIn(host, (client) => switchboard.ownPorts.get((server.address() as AddressInfo).port)!(client));
+  }
+}

@@ -1,0 +1,95 @@
+// Plays the schedules of a scenario in processes that simulate.
+import { availableParallelism } from "node:os";
+import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import type { RunOrder } from "../../search/observed.ts";
+import type { EventBudget, FaultSchedule } from "../../search/strategy.ts";
+import type { SimulationProcess } from "../../simulation/explore/virtual-process.ts";
+import type { VirtualRun } from "../../simulation/virtual/runner.ts";
+import { describeLength } from "../judge/times.ts";
+import type { Outcome } from "../outcome.ts";
+import { type Hints, RECOVERY_MS } from "../play/bed.ts";
+import type { PlayOptions, Run, ScenarioRunner, Subject } from "../search/runner.ts";
+import { type Schedule, storeTrial } from "../trial.ts";
+
+export interface VirtualHints extends Hints {
+  variant?: number | undefined;
+  /** True: the server is that of `replay --real`, which comes without the journal of its large tables. */
+  beginsJournal?: boolean | undefined;
+}
+
+export interface VirtualRunnerOptions {
+  subject: Subject;
+  seed: number;
+  first: SimulationProcess;
+  start(): SimulationProcess;
+  cores?: number | undefined;
+  budget?: EventBudget | undefined;
+  /** Applies to each run. */
+  order?: Omit<RunOrder, "schedule">;
+  /** Plays a run that is shown. Default: in a process that has played no other. */
+  show?(order: RunOrder): Promise<VirtualRun>;
+}
+
+/** The clocks of the references. They differ in every part of a date, and none is near midnight. */
+const STARTS_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.789Z", "2026-03-11T13:27:41.321Z"].map(Date.parse);
+/** A further process must first load the service and start its PostgreSQL. A shorter search gains nothing from it. */
+const MORE_CORES_AFTER_MS = 4_000;
+
+export class VirtualRunner implements ScenarioRunner {
+  /** It does not depend on the cores, so that every machine plays the same schedules. */
+  readonly atOnce = 8;
+  readonly subject: Subject;
+  readonly leftOut: readonly string[];
+  spentMs = 0;
+  private readonly options: VirtualRunnerOptions;
+  private readonly pool: { process: SimulationProcess; waiting: number }[];
+  private fresh: SimulationProcess | undefined;
+
+  constructor(options: VirtualRunnerOptions) {
+    const { subject, first } = options;
+    this.options = options;
+    this.subject = subject;
+    this.leftOut = [
+      `work that comes more than ${describeLength(subject.recoverWithinMs ?? RECOVERY_MS)} after its request`,
+    ];
+    this.pool = [{ process: first, waiting: 0 }];
+  }
+
+  async play({ trial, faults, variant }: Schedule, hints: Hints, { isShown }: PlayOptions = {}): Promise<Run> {
+    const { seed, budget, show = this.showInFreshProcess } = this.options;
+    const stored: FaultSchedule = {
+      ...(variant === undefined ? { seed } : { seed: variant + 1, startMs: STARTS_MS[variant] }),
+      trial: storeTrial(trial),
+      faults: [...faults],
+    };
+    const order: RunOrder = {
+      ...this.options.order,
+      schedule: { ...stored, budget },
+      hints: { ...hints, variant } satisfies VirtualHints,
+      keeps: ["idle", "watched", "interleaved"].includes(trial.mode) ? "commands" : undefined,
+    };
+    const run = await (isShown ? show(order) : this.runInPool(order));
+    if (run.violation?.property === NO_BUSY_LOOP) stored.budget = budget;
+    if (run.hasWaitedForStart) stored.waitsForStarts = true;
+    if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
+    const outcome = run.violation || run.gap !== undefined ? undefined : (run.outcome as Outcome);
+    return { ...run, outcome, spentMs: run.cpuMs, stored: { ...stored, faults: run.struck } };
+  }
+
+  private readonly showInFreshProcess = (order: RunOrder): Promise<VirtualRun> => {
+    this.fresh ??= this.options.start();
+    return this.fresh.run({ ...order, isFresh: true, keeps: "timeline", findsPlaces: true, mostCpuMs: undefined });
+  };
+
+  private async runInPool(order: RunOrder): Promise<VirtualRun> {
+    const { pool, options } = this;
+    const hasFreeCore = pool.length < (options.cores ?? availableParallelism());
+    if (hasFreeCore && this.spentMs >= MORE_CORES_AFTER_MS && pool.every(({ waiting }) => waiting > 0))
+      pool.push({ process: options.start(), waiting: 0 });
+    const member = pool.reduce((least, other) => (other.waiting < least.waiting ? other : least));
+    member.waiting += 1;
+    const run = await member.process.run(order).finally(() => (member.waiting -= 1));
+    this.spentMs += run.cpuMs;
+    return run;
+  }
+}

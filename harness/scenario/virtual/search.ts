@@ -1,0 +1,61 @@
+// Searches and replays a scenario in virtual time.
+
+import type { RunOrder } from "../../search/observed.ts";
+import type { FaultSchedule } from "../../search/strategy.ts";
+import { makeReplayOrder } from "../../simulation/explore/replay.ts";
+import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
+import { startSimulationProcess } from "../../simulation/explore/virtual-process.ts";
+import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
+import type { SimulationRef } from "../../simulation/scene/definition.ts";
+import type { VirtualRun } from "../../simulation/virtual/runner.ts";
+import { type Replayed, replayScenario } from "../search/replay.ts";
+import type { Subject } from "../search/runner.ts";
+import { ScenarioSearch } from "../search/search.ts";
+import { type VirtualHints, VirtualRunner } from "./runner.ts";
+
+export const searchInVirtualTime: NonNullable<SimulationSearchOptions["searchScenarios"]> = async (begun, options) => {
+  const { seed, cores } = options;
+  const runner = new VirtualRunner({ ...begun, subject: begun.scenarios as Subject, seed, cores });
+  const search = new ScenarioSearch(runner, options, begun.tally);
+  await search.run();
+  return { hasUnconfirmed: search.findings.unconfirmed.length > 0, conclude: () => search.result };
+};
+
+export interface VirtualReplay extends Pick<Replayed, "judgeOther"> {
+  run: VirtualRun;
+  /** What a further run of the schedule needs: in virtual time, and on real processes. */
+  hints?: unknown;
+  realHints?: unknown;
+}
+
+/** @param first a run of the schedule, which has shown that the simulation is a scenario */
+export async function replayInVirtualTime<Result>(
+  simulation: SimulationRef,
+  schedule: FaultSchedule,
+  first: VirtualRun,
+  owner: ProcessOwner,
+  use: (replay: VirtualReplay) => Promise<Result>,
+): Promise<Result> {
+  const process = startSimulationProcess(simulation, owner);
+  let hints: VirtualHints | undefined;
+  const show = (order: RunOrder) => {
+    hints = order.hints as VirtualHints;
+    return process.run({ ...makeReplayOrder(schedule), schedule: order.schedule, hints });
+  };
+  try {
+    const subject = first.scenarios as Subject;
+    const runner = new VirtualRunner({
+      subject,
+      seed: schedule.seed,
+      first: process,
+      start: () => process,
+      cores: 1,
+      show,
+    });
+    const { run, judgeOther } = await replayScenario(runner, schedule);
+    const realHints = { ...hints, beginsJournal: simulation.app !== undefined };
+    return await use({ run: { ...first, ...run }, judgeOther, hints, realHints });
+  } finally {
+    process.end();
+  }
+}

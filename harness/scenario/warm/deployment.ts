@@ -1,0 +1,213 @@
+// One generation of warm processes, with their private servers, relays and stand-ins.
+import { randomUUID } from "node:crypto";
+import { setMaxListeners } from "node:events";
+import { chmodSync } from "node:fs";
+import type { Socket } from "node:net";
+import { builtFile } from "../../core/folders.ts";
+import type { Guard } from "../../core/own-servers/guard.ts";
+import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { makeOwnedFolder } from "../../core/supervisor/parent.ts";
+import type { Accept } from "../../core/wire.ts";
+import { ConnectionOwners, sourceEnvironment } from "../../faults/proxy/owners.ts";
+import { POSTGRES_PORT } from "../../postgres/address.ts";
+import type { Gateway } from "../../postgres/gateway.ts";
+import type { Database } from "../../program/effect-lists.ts";
+import { makeEnvironment } from "../../program/environment.ts";
+import { type AppPlan, roleOf } from "../../program/plan.ts";
+import type { Environment } from "../../program/shell.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
+import { freePort, type RedisServer, startRedisServer } from "../../redis/server.ts";
+import { explainMistake, type Scenario } from "../load.ts";
+import { Player } from "../play/player.ts";
+import { WarmBed } from "./bed.ts";
+import { WarmData } from "./data.ts";
+import { Outside } from "./outside.ts";
+import { PlaceFinder } from "./places.ts";
+import { LOOPBACK, Ports, relay } from "./ports.ts";
+import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
+import { type Member, Processes, type ProcessOptions } from "./processes.ts";
+import { WarmTraffic } from "./traffic.ts";
+
+/** The private PostgreSQL and the guard, as every real run has them. */
+export interface Surroundings {
+  plan: AppPlan;
+  environment: Environment;
+  database: Database | undefined;
+  gateway: Gateway | undefined;
+  guard: Pick<Guard, "allow" | "check">;
+  stopped: AbortSignal;
+  close(): Promise<void>;
+}
+
+export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fail"> {
+  redis: RedisInstallation;
+  /** A further port for Redis. Default: 6379 in a private network. */
+  listen: number | undefined;
+  watchMs: number;
+  findsPlaces: boolean;
+  openSurroundings(): Promise<Surroundings>;
+  onStranger(host: string): void;
+}
+
+const USUAL_REDIS_PORT = 6_379;
+
+export class Deployment {
+  readonly traffic = new WarmTraffic();
+  readonly places = new PlaceFinder();
+  readonly ports = new Ports();
+  readonly processes: Processes;
+  readonly data: WarmData;
+  readonly bed: WarmBed;
+  readonly player: Player;
+  /** Aborts when the deployment ends or cannot go on. */
+  readonly signal: AbortSignal;
+  readonly options: DeploymentOptions;
+  private readonly id = randomUUID();
+  private readonly owners = new ConnectionOwners(this.id);
+  private readonly stop = new AbortController();
+  private readonly surroundings: Surroundings;
+  private readonly redis: RedisServer;
+  private readonly outside: Outside;
+
+  /** Starts the servers, but not yet the service. */
+  static async open(options: DeploymentOptions, scenario: Scenario): Promise<Deployment> {
+    const { redis, supervisor } = options;
+    const server = await startRedisServer({ redis, supervisor, folder: makeOwnedFolder(supervisor), name: "redis" });
+    try {
+      return new Deployment(options, scenario, server, await options.openSurroundings());
+    } catch (error) {
+      await server.stop();
+      throw error;
+    }
+  }
+
+  private constructor(options: DeploymentOptions, scenario: Scenario, redis: RedisServer, surroundings: Surroundings) {
+    const { plan, cwd, watchMs, supervisor, onStranger } = options;
+    const { traffic, ports, stop } = this;
+    const { signal } = stop;
+    const fail = (error: unknown) => {
+      // A process may have ended because the guard stopped it. That is the better reason.
+      surroundings.guard.check();
+      stop.abort(error);
+    };
+    setMaxListeners(0, signal);
+    for (const other of [options.signal, surroundings.stopped]) {
+      if (other.aborted) stop.abort(other.reason);
+      other.addEventListener("abort", () => stop.abort(other.reason), { signal });
+    }
+    this.options = options;
+    this.redis = redis;
+    this.surroundings = surroundings;
+    this.signal = signal;
+    this.processes = new Processes({ ...options, traffic, signal, fail });
+    this.data = new WarmData(redis.admin, surroundings.database);
+    const { processes, data } = this;
+    this.bed = new WarmBed({ processes, traffic, data, signal, watchMs, recoverWithinMs: plan.recoverWithinMs });
+    this.player = new Player(scenario, this.bed, cwd);
+    const folder = makeOwnedFolder(supervisor);
+    chmodSync(folder, 0o755);
+    this.outside = new Outside({
+      ...{ standIns: this.player.standIns, traffic, ports, folder, onStranger },
+      fail: (error) => fail(explainMistake("A stand-in failed", error, cwd)),
+    });
+  }
+
+  /** @param variables further ones for each process */
+  async startService(variables: Environment = {}): Promise<void> {
+    const { listen = isInPrivateNetwork() ? USUAL_REDIS_PORT : 0 } = this.options;
+    const { members } = this.processes;
+    const findMember = (from = 0, to = 0) => {
+      const source = this.owners.findSource({ from, to });
+      return source === TESTS ? undefined : (members.find(({ name }) => name === source) ?? members[0]);
+    };
+    const findSender = ({ remotePort, localPort }: Socket) => findMember(remotePort, localPort);
+    if (listen > 0) await this.serveRedis(findSender, listen);
+    if (isInPrivateNetwork())
+      await this.surroundings.gateway?.listen(
+        (client, from) => this.toPostgres(findMember(from, POSTGRES_PORT))(client),
+        POSTGRES_PORT,
+      );
+    await this.outside.start((socket) => findSender(socket) ?? members[0]!);
+    await this.processes.start((member) => this.prepare(member, variables));
+  }
+
+  private async prepare(member: Member, variables: Environment) {
+    const { plan, environment } = this.surroundings;
+    const { variables: toStandIns, redirects } = await this.outside.open(member, { ...environment, ...plan.env });
+    const placesPort = this.options.findsPlaces
+      ? await this.ports.listen((socket) => this.places.add(member.name, socket))
+      : undefined;
+    const own = { ...variables, ...toStandIns, ...(await this.openServers(member)), PORT: String(await freePort()) };
+    const { env, fill } = makeEnvironment(plan, member.worker, own, environment);
+    const preload = (redirects.length > 0 || placesPort) && {
+      [SETTINGS_VARIABLE]: JSON.stringify({ redirects, placesPort } satisfies PreloadSettings),
+      NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(builtFile("harness/scenario/warm/preload/entry.js"))}`,
+      // This file also has the certificate of PostgreSQL.
+      NODE_EXTRA_CA_CERTS: toStandIns.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
+    };
+    return { command: roleOf(plan, member.worker).command.map(fill), env: { ...env, ...preload } };
+  }
+
+  /** The user's tests reach the servers unwatched, for their fixtures. */
+  async makeTestEnvironment(variables: Environment): Promise<Environment> {
+    const { plan, environment } = this.surroundings;
+    return makeEnvironment(plan, 0, { ...(await this.openServers(undefined)), ...variables }, environment).env;
+  }
+
+  /** Each process has its own ports, so that each command has an owner. */
+  private async openServers(member: Member | undefined): Promise<Environment> {
+    const redisPort = await this.serveRedis(() => member);
+    const postgresPort = await this.surroundings.gateway?.listen(this.toPostgres(member));
+    return {
+      REDIS_URL: `redis://${LOOPBACK}:${redisPort}`,
+      REDIS_HOST: LOOPBACK,
+      REDIS_PORT: String(redisPort),
+      ...(postgresPort && { PGPORT: String(postgresPort) }),
+      ...sourceEnvironment(this.id, member?.name ?? TESTS),
+    };
+  }
+
+  private async serveRedis(findSender: (socket: Socket) => Member | undefined, wantedPort?: number): Promise<number> {
+    const server = this.ports.dial(this.redis.port, this.redis.host);
+    const port = await this.ports.listen((socket) => {
+      const sender = findSender(socket);
+      relay(socket, sender ? this.traffic.watch(sender, server, {}) : server);
+    }, wantedPort);
+    this.surroundings.guard.allow({ host: LOOPBACK, port });
+    return port;
+  }
+
+  private toPostgres(member: Member | undefined): Accept {
+    const server: Accept = (client) => this.surroundings.gateway!.server.accept(client);
+    return member ? this.traffic.watch(member, server, { host: "postgres", isToPostgres: true }) : server;
+  }
+
+  /** Rejects as soon as the deployment cannot go on, with the reason. */
+  async guard<Result>(work: () => Promise<Result>): Promise<Result> {
+    const { signal } = this;
+    signal.throwIfAborted();
+    let onAbort = () => {};
+    const aborted = new Promise<never>((_, reject) => {
+      onAbort = () => reject(signal.reason);
+    });
+    signal.addEventListener("abort", onAbort);
+    try {
+      return await Promise.race([aborted, work()]);
+    } catch (error) {
+      this.surroundings.guard.check();
+      throw signal.reason ?? error;
+    } finally {
+      signal.removeEventListener("abort", onAbort);
+    }
+  }
+
+  async close(): Promise<void> {
+    this.stop.abort();
+    await this.processes.close();
+    this.ports.close();
+    this.data.close();
+    await Promise.all([this.surroundings.close(), this.redis.stop()]);
+  }
+}
+
+const TESTS = "tests";

@@ -1,0 +1,134 @@
+// Leads the outside calls of real processes to the stand-ins: by the proxy variables, and in Node by the preloaded file.
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { Socket } from "node:net";
+import { join } from "node:path";
+import { LOCAL } from "../../core/host-names.ts";
+import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
+import { pipe, wireOf } from "../../core/wire.ts";
+import type { Environment } from "../../program/shell.ts";
+import { answerWith } from "../../search/stand-in-listener.ts";
+import type { StandIns } from "../play/stand-ins.ts";
+import { LOOPBACK, type Ports, relay } from "./ports.ts";
+import type { Redirect } from "./preload/settings.ts";
+import type { Sender, WarmTraffic } from "./traffic.ts";
+
+export interface OutsideOptions {
+  standIns: StandIns;
+  traffic: WarmTraffic;
+  ports: Ports;
+  /** Every user may read it. */
+  folder: string;
+  /** Is told of a host without a stand-in. */
+  onStranger(host: string): void;
+  /** Gets the mistakes in the code of a stand-in. */
+  fail(error: unknown): void;
+}
+
+const TLS_HANDSHAKE = 0x16;
+/** OpenSSL and Go, Python's requests, curl, AWS's clients and Node each read their own. */
+const CERTIFICATE_VARIABLES = [
+  "SSL_CERT_FILE",
+  "REQUESTS_CA_BUNDLE",
+  "CURL_CA_BUNDLE",
+  "AWS_CA_BUNDLE",
+  "NODE_EXTRA_CA_CERTS",
+];
+const PROXY_VARIABLES = ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"];
+const NO_PROXY = "localhost,127.0.0.1,::1";
+
+const readHost = (place: string): string => place.split(":", 1)[0]!;
+
+export class Outside {
+  private readonly options: OutsideOptions;
+  private readonly places: string[];
+  private readonly tls: TlsTermination;
+  /** The ports at which the stand-ins themselves listen. */
+  private readonly inner = new Map<string, number>();
+
+  constructor(options: OutsideOptions) {
+    this.options = options;
+    this.places = Object.keys(options.standIns.services);
+    this.tls = terminateTls(this.places.map(readHost));
+  }
+
+  /** @param findSender gives the process behind a connection to a port that all share */
+  async start(findSender: (socket: Socket) => Sender): Promise<void> {
+    const { standIns, ports, fail } = this.options;
+    for (const place of this.places) {
+      const http = createServer(answerWith((request) => standIns.answer(place, request), fail));
+      const serve = (socket: Socket) =>
+        this.takesMail(place) ? standIns.takeMails(place, socket) : http.emit("connection", socket);
+      this.inner.set(place, await ports.listen(serve));
+      const [host = "", port] = place.split(":");
+      if (LOCAL.test(host) && port)
+        await ports.listen((socket) => this.accept(socket, findSender(socket), place), Number(port));
+    }
+  }
+
+  private takesMail(place: string): boolean {
+    return this.options.standIns.services[place] === "smtp";
+  }
+
+  /** Opens the ways of one process to the stand-ins. */
+  async open(sender: Sender, inherited: Environment): Promise<{ variables: Environment; redirects: Redirect[] }> {
+    const { ports, folder } = this.options;
+    const redirects: Redirect[] = [];
+    if (this.places.length === 0) return { variables: {}, redirects };
+    for (const place of this.places.filter((other) => !LOCAL.test(readHost(other)))) {
+      const plainPort = await ports.listen((socket) => this.accept(socket, sender, place));
+      const tlsPort = await ports.listen((socket) => this.accept(this.decrypt(socket), sender, place));
+      redirects.push({ place, plainPort, tlsPort });
+    }
+    const proxyUrl = `http://${LOOPBACK}:${await ports.listen((socket) => this.accept(socket, sender))}`;
+    const mail = redirects.find(({ place }) => this.takesMail(place));
+    const [file, others = ""] = [join(folder, `${sender.name}.pem`), inherited.NODE_EXTRA_CA_CERTS];
+    writeFileSync(file, this.tls.ca + (existsSync(others) ? readFileSync(others, "utf8") : ""));
+    const variables = {
+      ...Object.fromEntries(CERTIFICATE_VARIABLES.map((name) => [name, file])),
+      ...Object.fromEntries(PROXY_VARIABLES.map((name) => [name, proxyUrl])),
+      ...{ NO_PROXY, no_proxy: NO_PROXY },
+      ...(mail && { SMTP_HOST: LOOPBACK, SMTP_PORT: String(mail.plainPort) }),
+    };
+    return { variables, redirects };
+  }
+
+  private decrypt(socket: Socket): Socket {
+    return this.tls.decrypt(socket).on("error", () => {});
+  }
+
+  /** @param place undefined: the client speaks to a proxy, and names the host itself */
+  private accept(socket: Socket, sender: Sender, place?: string): void {
+    const { traffic, ports, onStranger } = this.options;
+    const link = (to: string) => traffic.watch(sender, ports.dial(this.inner.get(to)!), { host: readHost(to) });
+    // A mail server speaks first.
+    if (place !== undefined && this.takesMail(place)) return void relay(socket, link(place));
+    socket.once("data", (first: Buffer) => {
+      if (first[0] === TLS_HANDSHAKE) {
+        socket.pause().unshift(first);
+        return this.accept(this.decrypt(socket), sender, place);
+      }
+      const [, method, authority = ""] =
+        /^([A-Z]+) (?:https?:\/\/)?([^/ ]*)/.exec(first.toString("latin1", 0, 300)) ?? [];
+      const wanted = place ?? [authority, `${authority}:80`, readHost(authority)].find((name) => this.inner.has(name));
+      if (wanted === undefined) {
+        onStranger(readHost(authority));
+        return void socket.end("HTTP/1.1 502 No stand-in\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+      }
+      if (method === "CONNECT") {
+        socket.write("HTTP/1.1 200 OK\r\n\r\n");
+        return this.accept(socket, sender, wanted);
+      }
+      const wire = link(wanted)(wireOf(socket));
+      pipe(socket, wire);
+      wire.receive(place === undefined ? toOriginForm(first) : first);
+    });
+  }
+}
+
+/** A request to a proxy has the whole URL. Its connection is closed afterwards, because the next request may be for another host. */
+const toOriginForm = (bytes: Buffer): Buffer =>
+  Buffer.from(
+    bytes.toString("latin1").replace(/^(\S+) https?:\/\/[^/ ]*\/?(.*\r\n)/, "$1 /$2Connection: close\r\n"),
+    "latin1",
+  );

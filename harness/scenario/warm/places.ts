@@ -1,0 +1,66 @@
+// Gives the commands of a timeline their lines of code: from the preloaded file in Node, and otherwise from a comment in the statement.
+import { existsSync } from "node:fs";
+import type { Socket } from "node:net";
+import { resolve } from "node:path";
+import { unescape as decodeLeniently } from "node:querystring";
+import { createInterface } from "node:readline";
+import { withinTime } from "../../core/waiting.ts";
+import type { PlacedCommand } from "./preload/settings.ts";
+import type { WarmCommand } from "./traffic.ts";
+
+/** A process that does not answer only costs its lines. */
+const ANSWER_WITHIN_MS = 20_000;
+/** A tag of sqlcommenter with a file and a line, as Rails writes it for `source_location`. */
+const COMMENTED_PLACE = /\b(?:file|source_location)='([^']+)'/;
+
+export class PlaceFinder {
+  private readonly processes = new Set<{ sender: string; socket: Socket; lines: AsyncIterator<string> }>();
+
+  add(sender: string, socket: Socket): void {
+    const process = {
+      sender,
+      socket,
+      lines: createInterface({ input: socket })
+        .on("error", () => {})
+        [Symbol.asyncIterator](),
+    };
+    this.processes.add(process);
+    socket.on("close", () => this.processes.delete(process));
+  }
+
+  async begin(): Promise<void> {
+    await this.ask("begin");
+  }
+
+  /** A killed process tells nothing. Its commands get the lines that their kinds have in the others. */
+  async finish(commands: readonly WarmCommand[], cwd: string): Promise<void> {
+    const all = await this.ask("finish");
+    const unused = new Set(all);
+    for (const { sender, plainKind, sql, entries } of commands) {
+      const alike = all.filter(({ kind }) => kind === plainKind);
+      const own = alike.find((command) => command.sender === sender && unused.delete(command));
+      const { place = readComment(sql, cwd), caller } = own ?? alike[0] ?? {};
+      for (const entry of entries) Object.assign(entry, { place, caller });
+    }
+  }
+
+  private async ask(line: "begin" | "finish"): Promise<(PlacedCommand & { sender: string })[]> {
+    const answers = [...this.processes].map(async ({ sender, socket, lines }) => {
+      socket.write(`${line}\n`);
+      const answer = lines
+        .next()
+        .then(({ value = "[]" }): PlacedCommand[] => JSON.parse(value))
+        .catch(() => []);
+      return (await withinTime(ANSWER_WITHIN_MS, answer, () => [])).map((command) => ({ ...command, sender }));
+    });
+    return (await Promise.all(answers)).flat();
+  }
+}
+
+function readComment(sql = "", cwd: string): string | undefined {
+  const tag = COMMENTED_PLACE.exec(sql.includes("/*") ? sql.slice(sql.indexOf("/*")) : "")?.[1] ?? "";
+  const [, file, line] = /^([^:]+):(\d+)/.exec(decodeLeniently(tag)) ?? [];
+  const path = file && resolve(cwd, file);
+  // The report quotes the file, so it must be one of the project.
+  return path?.startsWith(`${cwd}/`) && existsSync(path) ? `${path}:${line}` : undefined;
+}

@@ -1,0 +1,43 @@
+import { once } from "node:events";
+import net from "node:net";
+import { UnavailableError } from "../../core/errors.ts";
+import { type Accept, pipe, wireOf } from "../../core/wire.ts";
+
+export const LOOPBACK = "127.0.0.1";
+
+/** The listeners of one generation of warm processes. They close together, with their connections. */
+export class Ports {
+  private readonly listeners: net.Server[] = [];
+  private readonly sockets = new Set<net.Socket>();
+
+  /** @param port default: a free one @throws UnavailableError if it is taken */
+  async listen(onSocket: (socket: net.Socket) => void, port = 0): Promise<number> {
+    const listener = net.createServer({ noDelay: true }, (socket) => onSocket(this.own(socket)));
+    this.listeners.push(listener);
+    await once(listener.listen(port, LOOPBACK), "listening").catch((cause: unknown) => {
+      throw new UnavailableError(`Port ${port} is taken. End what listens there.`, { code: "PORT_TAKEN", cause });
+    });
+    return (listener.address() as net.AddressInfo).port;
+  }
+
+  /** A connection that a fault has broken is only ended, so that the run still sees when its last command is carried out. */
+  dial(port: number, host = LOOPBACK): Accept {
+    return (client) => {
+      const socket = this.own(net.connect({ port, host, noDelay: true }));
+      pipe(socket, client);
+      return { ...wireOf(socket), lost: () => void socket.end() };
+    };
+  }
+
+  private own(socket: net.Socket): net.Socket {
+    this.sockets.add(socket);
+    return socket.on("error", () => {}).on("close", () => this.sockets.delete(socket));
+  }
+
+  close(): void {
+    for (const listener of this.listeners) listener.close();
+    for (const socket of this.sockets) socket.destroy();
+  }
+}
+
+export const relay = (socket: net.Socket, accept: Accept): void => pipe(socket, accept(wireOf(socket)));

@@ -1,0 +1,83 @@
+// Finds the line of code behind each command of a real Node process, in the way that a simulation does.
+import net from "node:net";
+import { createInterface } from "node:readline";
+import type { Wire } from "../../../core/wire.ts";
+import { isPostgres } from "../../../postgres/protocol.ts";
+import { isHttp, isResp, Link, type LinkWatcher } from "../../../traffic/link.ts";
+import { Calls } from "../../../traffic/places/calls.ts";
+import type { PlacedCommand } from "./settings.ts";
+
+const NOWHERE: Wire = { receive() {}, finished() {}, lost() {} };
+
+type Chunk = { chunk: Buffer | string; encoding: BufferEncoding };
+
+export function notePlaces(port: number): void {
+  const time = { eventsRun: 0, current: { name: "service" } };
+  /** A link cuts what a socket sends into commands. Undefined: it is no client of a server. */
+  const links = new WeakMap<object, Link | undefined>();
+  let calls: Calls | undefined;
+  let placed: PlacedCommand[] = [];
+  let control: net.Socket | undefined;
+
+  const watcher: LinkWatcher = {
+    admit: (_link, _kind, go) => go(),
+    sending({ request }, kind) {
+      const command: PlacedCommand = { kind };
+      if (calls) placed.push(command);
+      request?.sent?.shownBy.push(command);
+      return undefined;
+    },
+    record: (_link, kind, text) => ({ atMs: 0, process: "", kind, text }),
+    arriving() {},
+    replying() {},
+    closed() {},
+  };
+
+  function obey(line: string): void {
+    calls?.finish();
+    control!.write(`${JSON.stringify(placed)}\n`);
+    placed = [];
+    calls = line === "begin" ? new Calls(time, {}) : undefined;
+  }
+
+  function openLink(first: Buffer): Link | undefined {
+    const httpHost = isHttp(first) ? /\r\nhost: *([^:\r]+)/i.exec(first.toString("latin1", 0, 8_000))?.[1] : undefined;
+    const ends = isPostgres(first)
+      ? { host: "postgres", isToPostgres: true }
+      : httpHost
+        ? { host: httpHost }
+        : isResp(first) && {};
+    if (!ends) return undefined;
+    // A launcher such as npm has no client, and so is never asked.
+    if (!control) {
+      control = net.connect(port, "127.0.0.1").unref();
+      createInterface({ input: control })
+        .on("line", obey)
+        .on("error", () => {});
+    }
+    return new Link(NOWHERE, () => NOWHERE, { ...ends, actor: undefined }, watcher);
+  }
+
+  const { prototype } = net.Socket;
+  const write = Reflect.get(prototype, "_writeGeneric");
+  Reflect.set(prototype, "_writeGeneric", function (this: net.Socket, ...args: [boolean, never, BufferEncoding]) {
+    const [isList, data, encoding] = args;
+    // Node calls this again when the socket has connected.
+    if (!this.connecting && (!links.has(this) || links.get(this))) {
+      const chunks: Chunk[] = isList ? data : [{ chunk: data, encoding }];
+      const packet = Buffer.concat(
+        chunks.map(({ chunk, encoding: own }) => (typeof chunk === "string" ? Buffer.from(chunk, own) : chunk)),
+      );
+      if (!links.has(this)) links.set(this, openLink(packet));
+      calls?.sending(this, packet);
+      links.get(this)?.receive(packet);
+    }
+    return write.apply(this, args);
+  });
+  const { push } = prototype;
+  prototype.push = function (this: net.Socket, ...args) {
+    time.eventsRun += 1;
+    calls?.receiving(this);
+    return push.apply(this, args);
+  };
+}

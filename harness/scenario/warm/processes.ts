@@ -1,0 +1,239 @@
+// The warm processes of the service: it starts them, knows which ones take requests, and sees when they rest.
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { UsageError } from "../../core/errors.ts";
+import { hasRunnableThread, processorTimeMs } from "../../core/process-state.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { descendantsOf, identify } from "../../core/supervisor/process-identity.ts";
+import { measureSlowdown } from "../../program/clock.ts";
+import { connectTo } from "../../program/http.ts";
+import { type AppPlan, listRoles } from "../../program/plan.ts";
+import type { ProgramOptions } from "../../program/program.ts";
+import { findLastError, quotable, quotedLines } from "../../program/shell.ts";
+import { startWorkers, type Workers } from "../../program/workers.ts";
+import { describeLength } from "../judge/times.ts";
+import type { Sender, WarmTraffic } from "./traffic.ts";
+
+export interface Member extends Sender {
+  worker: number;
+  port: number;
+  /** The address at which it has listened. Undefined: it takes no requests. */
+  host?: string | undefined;
+  isUp: boolean;
+  /** How often it has ended by itself since it was last up. */
+  ends: number;
+  /** Its processes when it came up. The first may only wrap the server, as npm does. */
+  pids?: number[];
+  runner?: Workers;
+}
+
+export interface ProcessOptions {
+  plan: AppPlan;
+  supervisor: Supervisor;
+  cwd: string;
+  /** Gets a file with the output of each process. */
+  outputFolder: string;
+  traffic: WarmTraffic;
+  signal: AbortSignal;
+  onLine?: ((name: string, line: string) => void) | undefined;
+  fail(error: unknown): void;
+}
+
+type Launch = Pick<ProgramOptions, "command" | "env">;
+
+/** The command that started a process does not start it a second time, as when it also makes the first user. */
+export class CannotRestart extends UsageError {}
+
+const START_WITHIN_MS = 60_000;
+/** A process has started when it listens and has rested this long. A role that takes no requests shows that by a longer rest. */
+const STARTED_REST_MS = { listening: 100, silent: 1_500 };
+/** A service may never rest, as with a busy poll. */
+const LONGEST_UNREST_MS = 3_000;
+/** So much output within one schedule is a loop. */
+const FLOOD_CHARACTERS = 50e6;
+
+export class Processes {
+  readonly members: Member[];
+  /** How each process ended by itself, since `forget`. */
+  crashes: string[] = [];
+  /** The processor time that the slowest process took to start. */
+  startCpuMs = 0;
+  private readonly options: ProcessOptions;
+  private printedCharacters = 0;
+  private hasStarted = false;
+  private turn = 0;
+
+  constructor(options: ProcessOptions) {
+    this.options = options;
+    this.members = listRoles(options.plan).flatMap(({ name: group = "server", workers }) =>
+      workers.map((worker, index) => {
+        const member: Member = {
+          ...{ name: `${group}-${index + 1}`, group, worker, port: 0, isUp: false, ends: 0 },
+          kill() {
+            member.isUp = false;
+            void member.runner!.all[0]!.kill();
+          },
+        };
+        return member;
+      }),
+    );
+  }
+
+  get servers(): Member[] {
+    return this.members.filter(({ host }) => host !== undefined);
+  }
+
+  /** The processes of a role start one after the other, because each may migrate the database. @throws UsageError */
+  async start(prepare: (member: Member) => Promise<Launch>): Promise<void> {
+    mkdirSync(this.options.outputFolder, { recursive: true });
+    const groups = [...new Set(this.members.map(({ group }) => group))];
+    const startGroup = async (group: string) => {
+      for (const member of this.members.filter((other) => other.group === group)) {
+        this.launch(member, await prepare(member));
+        await this.awaitUp(member);
+        const times = await Promise.all(this.listPids([member]).map(processorTimeMs));
+        this.startCpuMs = Math.max(
+          this.startCpuMs,
+          times.reduce((sum: number, ms = 0) => sum + ms, 0),
+        );
+      }
+    };
+    await Promise.all(groups.map(startGroup));
+    this.hasStarted = true;
+  }
+
+  private launch(member: Member, launch: Launch): void {
+    const { supervisor, cwd, outputFolder, traffic, onLine, fail, signal } = this.options;
+    const { name } = member;
+    signal.throwIfAborted();
+    member.port = Number(launch.env.PORT);
+    if (this.members.some((other) => other !== member && other.group === member.group && other.port === member.port))
+      throw new UsageError(`Two processes cannot listen at port ${member.port}. With a fixed PORT, add --workers 1.`);
+    member.runner = startWorkers({
+      ...{ supervisor, cwd, workers: 1 },
+      programOf: () => launch,
+      logOf: () => join(outputFolder, `${name}.log`),
+      hasWorked: () => this.hasStarted,
+      onLine: (_, line) => {
+        onLine?.(name, line);
+        this.printedCharacters += line.length + 1;
+        if (this.printedCharacters < FLOOD_CHARACTERS || signal.aborted) return;
+        const problem = `${name} has printed more than ${FLOOD_CHARACTERS / 1e6} MB at once. Look for a loop, or lower its log level.`;
+        fail(new UsageError(problem + quotedLines(member.runner!.lastLines())));
+      },
+      recorder: {
+        noteStart() {},
+        noteWorker() {},
+        noteEnd: (_worker, _incarnation, { wasAsked, code, signal: endedBy, lastLines }) => {
+          member.isUp = false;
+          if (wasAsked) return;
+          member.ends += 1;
+          const error = findLastError(lastLines) ?? quotable(lastLines.at(-1) ?? "");
+          const how = `ended with ${endedBy ?? `code ${code}`}${error ? `, after it printed: ${error}` : ""}`;
+          this.crashes.push(`${member.group} ${how}`);
+          traffic.note(name, "life", how);
+        },
+      },
+    });
+    member.runner.broken.catch(fail);
+  }
+
+  private async awaitUp(member: Member): Promise<void> {
+    const { plan, signal } = this.options;
+    const limitMs = plan.startWithinMs ?? START_WITHIN_MS * measureSlowdown();
+    const endMs = performance.now() + limitMs;
+    const mayBeSilent = () => this.servers.length > 0 && this.servers.every(({ group }) => group !== member.group);
+    const quote = () => quotedLines(member.runner!.lastLines());
+    for (let hasRested = false; ; await sleep(10, undefined, { signal })) {
+      const socket = member.runner!.isEnding(1) ? undefined : await connectTo(member.port);
+      if (socket) member.host = socket.remoteAddress;
+      socket?.destroy();
+      if (socket || hasRested) break;
+      if (member.ends > 1) throw new CannotRestart(`${member.name} does not start a second time.${quote()}`);
+      if (performance.now() > endMs)
+        throw new UsageError(
+          `${member.name} did not listen at the port in the variable PORT within ${describeLength(limitMs)}. ` +
+            `If it needs longer: --start-within. If it reads another variable: --env 'NAME={http}'.${quote()}`,
+          { code: "NEVER_CONNECTED" },
+        );
+      hasRested = mayBeSilent();
+      if (hasRested) await this.awaitStartedRest(STARTED_REST_MS.silent, endMs);
+    }
+    // Many servers listen before they have loaded their code, or migrated.
+    await this.awaitStartedRest(STARTED_REST_MS.listening, endMs);
+    Object.assign(member, { isUp: true, ends: 0, pids: this.listPids([member]) });
+  }
+
+  /** Waits until the service rests at both ends of this time. */
+  private async awaitStartedRest(restMs: number, endMs: number): Promise<void> {
+    do {
+      await this.awaitRest(endMs - performance.now());
+      await sleep(restMs, undefined, { signal: this.options.signal });
+    } while (!(await this.rests()) && performance.now() < endMs);
+  }
+
+  /** Waits for the processes that have ended to start again. @throws CannotRestart */
+  async awaitAllUp(): Promise<void> {
+    // The end of a server is reported only when its wrapper has ended, too. That may be in the next schedule.
+    const down = this.members.filter(({ isUp, pids }) => !isUp || !pids!.every((pid) => identify(pid)));
+    await Promise.all(down.map((member) => this.awaitUp(member)));
+  }
+
+  /** Begins a schedule. @param turn which process gets its first request */
+  forget(turn = 0): void {
+    this.crashes = [];
+    this.printedCharacters = 0;
+    this.turn = turn;
+  }
+
+  /** The last lines of the first process that takes requests, for an error. */
+  quoteOutput(): string {
+    const { name, runner } = this.servers[0]!;
+    const lines = runner!.lastLines();
+    return lines.length > 0 ? `\n${name} may say why.${quotedLines(lines)}` : "";
+  }
+
+  nextServer(): Member {
+    const { servers } = this;
+    return servers[this.turn++ % servers.length]!;
+  }
+
+  private listPids(members: readonly Member[] = this.members): number[] {
+    const firsts = members.flatMap(({ runner }) => identify(runner?.pidOf(1) ?? -1) ?? []);
+    return [...firsts, ...descendantsOf(firsts)].map(({ pid }) => pid);
+  }
+
+  /**
+   * True: no server works on a command, and no thread of the service runs or waits for a processor. Only a timer or a request can wake it.
+   * Unlike a time of silence, this means the same on a busy machine.
+   */
+  async rests(): Promise<boolean> {
+    const { traffic } = this.options;
+    // Listing the processes reads a file for each thread, and keeps the relay waiting.
+    if (traffic.isWaiting()) return false;
+    // A process that ends is no longer listed, while its last threads still hold its port.
+    const pids = [...new Set([...this.listPids(), ...this.members.flatMap((member) => member.pids ?? [])])];
+    const { packets } = traffic;
+    // The threads are read one by one, so one look can miss work that passes from one to another.
+    for (let look = 0; look < 2; look++) {
+      if (traffic.isWaiting() || pids.some(hasRunnableThread)) return false;
+      await nextTurn();
+      await nextTurn();
+    }
+    return traffic.packets === packets;
+  }
+
+  async awaitRest(mostMs = LONGEST_UNREST_MS * measureSlowdown()): Promise<void> {
+    const startMs = performance.now();
+    for (let waitedMs = 0; !(await this.rests()) && waitedMs < mostMs; waitedMs = performance.now() - startMs)
+      await sleep(Math.min(50, 1 + waitedMs / 5), undefined, { signal: this.options.signal });
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.members.map(({ runner }) => runner?.end(END_GRACE_MS).then(runner.close)));
+  }
+}
+
+/** A process gets a moment to remove its own files, such as one with its process id. */
+const END_GRACE_MS = 500;

@@ -1,0 +1,217 @@
+// Plays schedules on warm processes: it puts the data back, and lets the same processes take the next one.
+import { setTimeout as sleep } from "node:timers/promises";
+import { blankSecretsIn } from "../../core/secrets.ts";
+import { NO_CRASH } from "../../search/properties.ts";
+import { withTitles } from "../../traffic/timeline.ts";
+import { describeLength } from "../judge/times.ts";
+import type { Scenario } from "../load.ts";
+import type { Outcome } from "../outcome.ts";
+import type { Hints } from "../play/bed.ts";
+import { playTrial } from "../play/play.ts";
+import type { PlayOptions, Run, ScenarioRunner, Subject, WarmControl } from "../search/runner.ts";
+import { Drifted } from "../search/study.ts";
+import { type Outline, PAUSE, type Schedule, storeTrial } from "../trial.ts";
+import type { Checkpoint } from "./data.ts";
+import { Deployment, type DeploymentOptions } from "./deployment.ts";
+import { CannotRestart } from "./processes.ts";
+
+/** Where the actions come from: a scenario file, or the user's tests. */
+export interface ActionSource {
+  /** How long each action is watched for background work by default. */
+  readonly watchMs: number;
+  /** They are known at the latest when one deployment is set up. */
+  readonly outlines: readonly Outline[];
+  /** What the tests have shown to be no data of any one request. */
+  readonly bookkeeping?: string[] | undefined;
+  load(scenario: string | undefined): Promise<Scenario>;
+  /** Starts the service, and brings the data to where each scenario of this deployment begins. */
+  setUp(deployment: Deployment, scenario: string | undefined): Promise<Map<string, Checkpoint>>;
+}
+
+export interface WarmOptions extends Omit<DeploymentOptions, "watchMs" | "onStranger"> {
+  seed: number;
+  /** True: the user has asked for kills, or given the time for them. */
+  killsSlowStarters: boolean;
+  tell(sentence: string): void;
+}
+
+/** Without `--time`, only a service that starts in this much processor time is killed. */
+const QUICK_START_MS = 2_000;
+const SECOND_MS = 1_050;
+
+interface Running {
+  deployment: Deployment;
+  checkpoints: Map<string, Checkpoint>;
+  restoreCookies(): void;
+}
+
+export class WarmRunner implements ScenarioRunner, WarmControl {
+  readonly atOnce = 1;
+  readonly warm: WarmControl = this;
+  generation = 0;
+  servers = 0;
+  spentMs = 0;
+  private readonly source: ActionSource;
+  private readonly options: WarmOptions;
+  private readonly watchMs: number;
+  private readonly strangers = new Set<string>();
+  private running: Running | undefined;
+  private findsPlaces: boolean;
+  private whyNoKills: string | undefined;
+
+  constructor(source: ActionSource, options: WarmOptions) {
+    this.source = source;
+    this.options = options;
+    this.findsPlaces = options.findsPlaces;
+    this.watchMs = options.plan.backgroundWithinMs ?? source.watchMs;
+  }
+
+  get subject(): Subject {
+    const { guarantee, recoverWithinMs } = this.options.plan;
+    return { outlines: this.source.outlines, guarantee, recoverWithinMs };
+  }
+
+  get canKill(): boolean {
+    return this.whyNoKills === undefined;
+  }
+
+  get leftOut(): string[] {
+    return [
+      `work that comes more than ${describeLength(this.watchMs)} after its answer (--background-within)`,
+      ...(this.strangers.size > 0
+        ? [`calls to hosts without a stand-in, which were refused (${[...this.strangers].join(", ")})`]
+        : []),
+    ];
+  }
+
+  get faultsLeftOut(): string[] {
+    return [
+      ...(this.whyNoKills ? [`kills, because ${this.whyNoKills}`] : []),
+      "faults at reads, restarts of servers, late answers, and failures long after a fault (--virtual has them, for Node)",
+    ];
+  }
+
+  /** @param scenario default: the first */
+  async prepare(scenario?: string): Promise<void> {
+    if (this.running && (scenario === undefined || this.running.checkpoints.has(scenario))) return;
+    await this.renew(this.findsPlaces);
+    const { source, options, watchMs, findsPlaces } = this;
+    const onStranger = (host: string) => this.strangers.add(host);
+    const deployment = await Deployment.open(
+      { ...options, watchMs, findsPlaces, onStranger },
+      await source.load(scenario),
+    );
+    try {
+      const checkpoints = await deployment.guard(() => source.setUp(deployment, scenario));
+      this.running = { deployment, checkpoints, restoreCookies: deployment.player.keepCookies() };
+    } catch (error) {
+      await deployment.close();
+      throw error;
+    }
+    if (scenario !== undefined && !this.running.checkpoints.has(scenario))
+      throw new Drifted("did not come again when the tests ran a second time");
+    const { servers, startCpuMs } = deployment.processes;
+    this.servers = servers.length;
+    if (this.generation === 0 && startCpuMs > QUICK_START_MS && !options.killsSlowStarters)
+      this.whyNoKills = `a start takes ${describeLength(startCpuMs)} of processor time (--time allows them)`;
+  }
+
+  async renew(findsPlaces = false): Promise<void> {
+    const { running } = this;
+    this.findsPlaces = findsPlaces;
+    this.running = undefined;
+    if (running) this.generation += 1;
+    await running?.deployment.close();
+  }
+
+  awaitNextSecond(sinceMs: number): Promise<void> {
+    return sleep(Math.max(0, sinceMs + SECOND_MS - Date.now()));
+  }
+
+  async play(schedule: Schedule, hints: Hints, options: PlayOptions = {}): Promise<Run> {
+    await this.prepare(schedule.trial.scenario);
+    const running = this.running!;
+    const startMs = performance.now();
+    if (options.isRepaired && !hints.outwaitsLocks)
+      this.options.tell(
+        `${schedule.trial.actions[0]} went wrong after a fault. Waiting whether the service repairs that (--recover-within).`,
+      );
+    try {
+      const run = await running.deployment.guard(() => this.playOn(running, schedule, hints, options));
+      return { ...run, spentMs: performance.now() - startMs };
+    } catch (error) {
+      if (!(error instanceof CannotRestart) || schedule.faults.length === 0) throw error;
+      this.whyNoKills = "the command does not start the service a second time";
+      await this.renew(this.findsPlaces);
+      // A run without its fault counts as not tried.
+      return await this.play({ ...schedule, faults: [] }, hints, options);
+    } finally {
+      this.spentMs += performance.now() - startMs;
+    }
+  }
+
+  private async playOn(
+    running: Running,
+    schedule: Schedule,
+    hints: Hints,
+    { isShown, isRepaired }: PlayOptions,
+  ): Promise<Run> {
+    const { deployment, checkpoints, restoreCookies } = running;
+    const { bed, player, traffic, processes, places } = deployment;
+    const { trial, faults, variant } = schedule;
+    await bed.reset(
+      checkpoints.get(trial.scenario)!,
+      isRepaired && (async () => isRepaired(await player.readOutcome([]))),
+    );
+    restoreCookies();
+    if (isShown) await places.begin();
+    processes.forget(variant);
+    traffic.begin(
+      faults,
+      hints.idleKinds,
+      trial.actions.flatMap((action) => hints.paces[action]?.polls ?? []),
+    );
+    traffic.isOpen = isShown === true || trial.mode === "serial";
+    traffic.describesStatements = isShown === true;
+    const outcome = await playTrial(player, trial, hints);
+    // The work of the probe and of `observe` must not reach the next schedule.
+    if (hints.probe !== undefined || outcome.tables.observe)
+      await bed.settle(hints.paces[hints.probe ?? ""]?.backgroundMs ?? 0);
+    await processes.awaitAllUp();
+    if (isShown) await places.finish(traffic.log.commands, this.options.cwd);
+    return this.describeRun(deployment, schedule, outcome, isShown);
+  }
+
+  private describeRun(
+    { traffic, processes, bed }: Deployment,
+    { trial }: Schedule,
+    outcome: Outcome,
+    isShown = false,
+  ): Run {
+    const { struck, commands, entries, requests } = traffic.log;
+    const endMs = traffic.nowMs();
+    const crashes = [...processes.crashes];
+    // A pause is no fault: any two requests may overlap in this way.
+    const hasCrashed = crashes.length > 0 && struck.every(({ name }) => name === PAUSE) && !outcome.hasStandInFault;
+    const isRace = trial.mode === "interleaved" || trial.mode === "together";
+    const message = `${isRace ? `When ${trial.actions.join(" and ")} overlapped, ` : ""}${crashes[0]}`;
+    return {
+      ...{ struck, endMs, situations: {}, shape: 0, checked: [NO_CRASH] },
+      ...(hasCrashed ? { violation: blankSecretsIn({ property: NO_CRASH, message, atMs: endMs }) } : { outcome }),
+      crashes: hasCrashed ? [] : crashes,
+      commands: bed.duringPause ?? [...commands],
+      stored: {
+        seed: this.options.seed,
+        trial: storeTrial(trial),
+        faults: struck,
+        bookkeeping: this.source.bookkeeping,
+      },
+      timeline: isShown
+        ? {
+            entries: entries.map((entry) => ({ ...entry, text: withTitles(entry.text) })),
+            ...{ faults: requests.listFaults(), hashes: [], order: [], starts: 0 },
+          }
+        : undefined,
+    };
+  }
+}

@@ -1,0 +1,27 @@
+import { count } from "../core/words.ts";
+import type { Covered } from "./strategy.ts";
+
+/** The property that is not tested if the first pass did not run, or ran out of time. */
+export const FIRST_PASS = "each fault at each kind of command";
+
+type Kinds = Pick<Covered, "kinds" | "kindsCovered">;
+
+export const describeMissed = ({ kinds, kindsCovered }: Kinds): string =>
+  `${kinds - kindsCovered} of ${kinds} kinds of commands did not get each fault`;
+
+/** The entry of `leftOut` for a first pass that needs more than the given number of schedules. */
+export const describeTooFew = (schedules: number, covered: Kinds): string =>
+  `with ${schedules} schedules, ${describeMissed(covered)}`;
+
+/**
+ * Says how much a search needs whose time was over before its first pass.
+ * @param left the schedules of the first pass that did not run
+ */
+export function describeNeededTime(left: number, spent: { schedules: number; cpuMs: number }): string {
+  const neededMs = (spent.cpuMs / Math.max(1, spent.schedules)) * (spent.schedules + left);
+  const seconds = Math.max(1, Math.ceil((TIME_MARGIN * neededMs) / 1000));
+  return `The first pass needs ${count(left, "more schedule")}: give the search --time ${seconds}s.`;
+}
+
+/** The schedules that are left may be slower than those that ran. */
+const TIME_MARGIN = 1.5;

@@ -1,0 +1,108 @@
+import { covers, type FindingKey, nameFaults, pickKey } from "../verdict/finding-key.ts";
+import type { Observed } from "./observed.ts";
+import type { Violation } from "./properties.ts";
+import { shrink } from "./shrink.ts";
+import type { FaultSchedule } from "./strategy.ts";
+
+/** A search reports at most this many findings of one property and kind. */
+const MOST_CAUSES = 3;
+
+/** A known finding that has occurred. */
+export interface PassedOver extends FindingKey {
+  message: string;
+  /** The number of the schedule that first showed it. */
+  foundAfter: number;
+}
+
+/** A schedule with the faults that struck, and what it showed. */
+export interface Played<Run> {
+  schedule: FaultSchedule;
+  run: Run;
+}
+
+/**
+ * The findings that a search goes on past. A run passes over a violation if the faults of a known finding have struck. This asks whether
+ * the violation needs them. It costs one run for each of them, and no shrinking.
+ */
+export class KnownFindings<Run extends Observed> {
+  readonly keys: FindingKey[];
+  /** Those of `keys` that this search has found and reports itself. Each stands for its causes under any faults. */
+  private readonly reported = new Set<FindingKey>();
+  private readonly occurred = new Map<FindingKey, PassedOver>();
+  private readonly play: (schedule: FaultSchedule) => Promise<Run>;
+  /** Most schedules have one fault, and are the same without it. So the last run without faults is kept. */
+  private calm: { text: string; run: Run } | undefined;
+
+  /** @param play runs a schedule, and passes over `keys` */
+  constructor(keys: readonly FindingKey[], play: (schedule: FaultSchedule) => Promise<Run>) {
+    this.keys = [...keys];
+    this.play = play;
+  }
+
+  get passedOver(): PassedOver[] {
+    return [...this.occurred.values()];
+  }
+
+  /** Resolves with a part of the schedule in which a violation is new. Without one, with what it was given. */
+  async lookBehind(played: Played<Run>, foundAfter: number): Promise<Played<Run>> {
+    const { schedule, run } = played;
+    if (run.violation) return played;
+    for (const violation of run.passedOver ?? []) {
+      const key = this.keys.find((one) => covers(one, violation))!;
+      if (this.reported.has(key)) continue;
+      let isNeeded = true;
+      for (const name of key.faults ?? []) {
+        const without = await this.replay({ ...schedule, faults: schedule.faults.filter((one) => one.name !== name) });
+        const behind = await this.lookBehind(without, foundAfter);
+        if (behind.run.violation) return behind;
+        isNeeded &&= !without.run.passedOver?.some((one) => isSame(one, violation));
+      }
+      if (isNeeded && !this.occurred.has(key))
+        this.occurred.set(key, { ...pickKey(key), message: violation.message, foundAfter });
+    }
+    return played;
+  }
+
+  /** Makes a violation a known one, with the faults that it needs. */
+  async add(schedule: FaultSchedule, violation: Violation, foundAfter: number): Promise<void> {
+    const withOneLess = (one: FaultSchedule) =>
+      one.faults.map((_, at) => ({ ...one, faults: one.faults.toSpliced(at, 1) }));
+    const small = await shrink({ schedule, violation }, withOneLess, async (smaller) => {
+      const { schedule: struck, run } = await this.replay(smaller);
+      return run.violation && isSame(run.violation, violation)
+        ? { schedule: struck, violation: run.violation }
+        : undefined;
+    });
+    const key = { property: violation.property, kind: violation.kind, faults: nameFaults(small.schedule.faults) };
+    this.keys.push(key);
+    this.occurred.set(key, { ...key, message: small.violation.message, foundAfter });
+    this.calm = undefined;
+  }
+
+  /** From now on, runs pass over violations of this property and kind that have its causes, whatever their faults. */
+  noteReported(violation: Violation): void {
+    const { property, kind, causes } = violation;
+    const isLast = [...this.reported].filter((key) => isSame(key, violation)).length + 1 >= MOST_CAUSES;
+    const key = { property, kind, ...(causes && !isLast && { causes }) };
+    this.keys.push(key);
+    this.reported.add(key);
+    this.calm = undefined;
+  }
+
+  /** True: the run began before its violation became known. */
+  isOutdated({ violation, struck }: Observed): boolean {
+    return (
+      violation !== undefined && this.keys.some((key) => covers(key, { ...violation, faults: nameFaults(struck) }))
+    );
+  }
+
+  async replay(schedule: FaultSchedule): Promise<Played<Run>> {
+    const text = JSON.stringify(schedule);
+    const run = this.calm?.text === text ? this.calm.run : await this.play(schedule);
+    if (schedule.faults.length === 0) this.calm = { text, run };
+    return { schedule: { ...schedule, faults: run.struck }, run };
+  }
+}
+
+const isSame = (one: FindingKey, other: FindingKey): boolean =>
+  one.property === other.property && one.kind === other.kind;

@@ -1,0 +1,47 @@
+import type { CommandFault, CommandPlace, CommandTrait } from "../contracts/command-fault.ts";
+import type { RandomStream } from "../core/random-stream.ts";
+
+interface Command {
+  at: CommandPlace;
+  atMs?: number | undefined;
+  traits?: readonly CommandTrait[] | undefined;
+}
+
+/** Held commands go on this far apart, which is more than a few round trips. */
+const GAP_MS = 10;
+const LOOKS_AHEAD = 200;
+
+/**
+ * Draws conflicting commands of different processes, and gives the delays with which they arrive in reverse order. Each delay is one change
+ * of priority in PCT (Burckhardt et al., 2010).
+ * @param commands those of the run without faults, in its order
+ */
+export function drawOvertaking(commands: readonly Command[], mostDelays: number, random: RandomStream): CommandFault[] {
+  const first = random.whole(0, commands.length - 1);
+  const chain = [commands[first]!];
+  for (const command of commands.slice(first + 1, first + LOOKS_AHEAD)) {
+    if (chain.length > mostDelays) break;
+    const isOtherProcess = chain.every(({ at }) => at.process !== command.at.process);
+    if (isOtherProcess && conflict(chain.at(-1)!, command) && random.float() < 2 / 3) chain.push(command);
+  }
+  const { atMs: lastMs = 0 } = chain.pop()!;
+  return chain.map(({ at, atMs = 0 }, index) => ({
+    at,
+    name: "delay-request",
+    ms: Math.ceil(lastMs - atMs) + GAP_MS * (chain.length - index),
+  }));
+}
+
+/** Whether their order can matter: one may write what the other uses. */
+function conflict(one: Command, other: Command): boolean {
+  const [key, otherKey] = [readKey(one), readKey(other)];
+  return (key === undefined || otherKey === undefined || key === otherKey) && (mayWrite(one) || mayWrite(other));
+}
+
+const mayWrite = ({ traits = [] }: Command): boolean => traits.includes("write") || !traits.includes("redis");
+
+/** Undefined: it may use anything, as a script or an HTTP request does. */
+function readKey({ at, traits }: Command): string | undefined {
+  const [name, key] = at.command.split(" ");
+  return traits?.includes("redis") && name !== "EVAL" ? key : undefined;
+}

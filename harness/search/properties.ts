@@ -1,0 +1,106 @@
+import { readFileSync } from "node:fs";
+import { inspect, stripVTControlCharacters } from "node:util";
+import { remembered } from "../core/remembered.ts";
+import { cut } from "../core/secrets.ts";
+import { callerOf } from "../traffic/places/caller.ts";
+import { findOwnPlace, findPackage, parseFrames } from "../traffic/places/places.ts";
+
+/** The properties that every simulation has. */
+export const ENDS = "the simulation runs to its end";
+export const NO_CRASH = "no crash without faults";
+
+export interface Violation {
+  property: string;
+  /** One of several ways in which the property breaks. */
+  kind?: string | undefined;
+  message: string;
+  /** `file:line` of the assertion or the error. */
+  place?: string | undefined;
+  atMs: number;
+  /** Orders the findings of one search: 0 is the gravest. Default: 0. */
+  rank?: number | undefined;
+  /** The words that name the job to which it happened, and those of all other jobs. They choose the excerpt. */
+  jobs?: { own: string[]; others: string[] } | undefined;
+  /** The part of the run that led to it. The excerpt has no entries from outside. Default: all. */
+  span?: { fromMs: number; untilMs: number } | undefined;
+  /** Where its mistake may be. It is a case of an earlier finding if it has all causes of that one. */
+  causes?: string[] | undefined;
+  /** Only the finding of a scenario has them: the tables and hosts that differ, and all that its actions write. They choose the excerpt. */
+  subjects?: { harmed: string[]; written: string[] } | undefined;
+}
+
+const assertions = new Map<string, string>();
+
+/** The innermost `file:line` of a stack that is in a file of the user. It follows no source map, since it names a property. */
+export function placeIn(stack: string | undefined): string | undefined {
+  const frame = parseFrames(stack).find(({ file }) => !findPackage(file));
+  return frame && `${frame.file}:${frame.line}`;
+}
+
+const STRINGS = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`(?:[^`\\]|\\.)*`/g;
+
+/** An assertion is named by its own code, without the message that describes its failure: `assert.equal(sent(), 1)`. */
+export function assertionAt(place: string): string {
+  return remembered(assertions, place, () => {
+    const [, file = "", line] = /^(.*):(\d+)$/.exec(place) ?? [];
+    const lines = readFileSync(file, "utf8")
+      .split("\n")
+      .slice(Number(line) - 1, Number(line) + 9);
+    const begin = Math.max(0, lines[0]?.search(/(?<!["'\w:])(assert|expect)\b/) ?? 0);
+    const code = lines.join("\n").slice(begin).trim();
+    const commas: number[] = [];
+    let [depth, end] = [0, 0];
+    for (const sign of code.replace(STRINGS, (text) => "_".repeat(text.length)).split("")) {
+      if (depth === 0 && ";,)}\n".includes(sign)) break;
+      if (depth === 1 && sign === "," && !/^,\s*\)/.test(code.slice(end))) commas.push(end);
+      depth += Number("([{".includes(sign)) - Number(")]}".includes(sign));
+      end += 1;
+    }
+    const beforeMessage = /^assert(\.ok)?\(/.test(code) ? commas[0] : code.startsWith("assert") ? commas[1] : undefined;
+    const call = beforeMessage === undefined ? code.slice(0, end) : `${code.slice(0, beforeMessage)})`;
+    return (
+      cut(
+        call
+          .replace(/\(\n\s*/g, "(")
+          .replace(/,?\n\s*\)/g, ")")
+          .replace(/\s+/g, " "),
+        100,
+      ) || place
+    );
+  });
+}
+
+export const isAssertion = (error: unknown): boolean =>
+  error instanceof Error && (error.name === "AssertionError" || "matcherResult" in error);
+
+export function violationOf(error: unknown, property: string, atMs: number): Violation {
+  if (!(error instanceof Error)) return { property, message: `It threw ${cut(inspect(error), 300)}`, atMs };
+  const text = isAssertion(error) ? error.message : `${error.name}: ${error.message}${causeOf(error)}`;
+  // Node quotes the code of `assert.ok` from the file, at a column that the translation has moved.
+  const message = stripVTControlCharacters(text).replace(/^(The expression evaluated to a falsy value).*/s, "$1");
+  return { property, message: cut(message.trim(), 1_000), place: findOwnPlace(error.stack), atMs };
+}
+
+const causeOf = ({ cause }: Error): string => (cause instanceof Error ? ` (${cause.message})` : "");
+
+/** Gives `node:assert` in a form that tells where it is called. @param wantsPlace false: the call is part of another property */
+export function watchedAssert<Assert extends object>(
+  assert: Assert,
+  wantsPlace: () => boolean,
+  called: (place: string) => void,
+): Assert {
+  const members = new Map<PropertyKey, unknown>();
+  const apply = (target: Assert, self: unknown, args: unknown[]) => {
+    const place = wantsPlace() && placeIn(callerOf(apply).stack);
+    if (place) called(place);
+    return Reflect.apply(target as () => unknown, self, args);
+  };
+  return new Proxy(assert, {
+    apply,
+    get(target, name) {
+      const member: unknown = Reflect.get(target, name);
+      if (typeof member !== "function" || !Object.hasOwn(target, name) || !/^[a-z]/.test(String(name))) return member;
+      return remembered(members, name, () => watchedAssert(member, wantsPlace, called));
+    },
+  });
+}

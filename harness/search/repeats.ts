@@ -1,0 +1,42 @@
+import type { CommandFault, CommandPlace } from "../contracts/command-fault.ts";
+
+interface Command {
+  at: CommandPlace;
+  kind: string;
+}
+
+const MOST_SERIES = 20_000;
+
+/**
+ * Strikes the last fault of a schedule again, at the next command of the same kind: at a retry, after a restart, or in the next process. A
+ * counter of attempts shows no new branch until it runs over, so nothing else leads there.
+ */
+export class Repeats<Schedule extends { faults: CommandFault[] }> {
+  private readonly waiting: Schedule[] = [];
+  /** The series of faults that have been drawn. Lengths within a factor of 4 count as one. */
+  private readonly known = new Set<string>();
+
+  /** @param kind that of the command of the last fault @param commands those after that fault */
+  learn(schedule: Schedule, kind: string, commands: readonly Command[]): void {
+    const { faults } = schedule;
+    const last = faults.at(-1)!;
+    const series = faults.filter(({ name, at }) => name === last.name && at.command === last.at.command);
+    const struck = new Set(series.map(({ at }) => at.process));
+    const same = commands.filter((command) => command.kind === kind);
+    // A series goes through the processes only if it has done so from its start.
+    const inNextProcess = struck.size === series.length ? same.find(({ at }) => !struck.has(at.process)) : undefined;
+    for (const next of [same[0], inNextProcess]) {
+      if (!next || this.known.size >= MOST_SERIES) continue;
+      const length = last.ms && Math.sign(last.ms) * Math.round(Math.log2(Math.abs(last.ms)) / 2);
+      const processes = new Set([...struck, next.at.process]).size;
+      const key = [kind, last.name, last.isBefore, length, series.length, processes].join();
+      if (this.known.has(key)) continue;
+      this.known.add(key);
+      this.waiting.push({ ...schedule, faults: [...faults, { ...last, at: next.at }] });
+    }
+  }
+
+  next(): Schedule | undefined {
+    return this.waiting.shift();
+  }
+}

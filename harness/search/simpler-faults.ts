@@ -1,0 +1,35 @@
+import { type CommandFault, type CommandFaultName, SEARCH_FAULTS } from "../contracts/command-fault.ts";
+
+const DELAYS = ["delay-request", "delay-reply"] as const;
+
+/** The faults that do a part of what another one does. No way leads back, so shrinking ends. */
+const PARTS: Partial<Record<CommandFaultName, readonly CommandFaultName[]>> = {
+  partition: DELAYS,
+  "redis-kill": ["reset", "delay-request"],
+  "redis-loading": ["reset", "delay-request", "redis-kill"],
+  "redis-failover": ["redis-restart"],
+  "reset-handshake": ["reset"],
+  "close-handshake": ["reset"],
+};
+
+/**
+ * The lists with one delay in place of two successive faults, and then those with one fault of a simpler kind.
+ * @param allowed the faults of the search. A counterexample has no others
+ * @param longestMs a delay of this length lasts until the faults are healed
+ */
+export function* simplerFaults(
+  faults: readonly CommandFault[],
+  allowed: readonly CommandFaultName[],
+  longestMs: number,
+): Generator<CommandFault[]> {
+  const isAllowed = (name: CommandFaultName) => allowed.includes(name);
+  for (let index = 0; index + 1 < faults.length; index++) {
+    const [first, second] = [faults[index]!, faults[index + 1]!];
+    const bothMs = Math.abs(first.ms ?? 0) + Math.abs(second.ms ?? 0);
+    for (const ms of new Set([bothMs || longestMs, longestMs]))
+      for (const name of DELAYS.filter(isAllowed)) yield faults.toSpliced(index, 2, { at: first.at, name, ms });
+  }
+  for (const [index, { at, name: whole, ms }] of faults.entries())
+    for (const name of PARTS[whole]?.filter(isAllowed) ?? [])
+      yield faults.with(index, SEARCH_FAULTS[name].varies === "length" ? { at, name, ms } : { at, name });
+}

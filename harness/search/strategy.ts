@@ -1,0 +1,421 @@
+import {
+  type CommandFault,
+  type CommandFaultName,
+  type CommandPlace,
+  type CommandTrait,
+  type FaultVariant,
+  SEARCH_FAULTS,
+  writeFault,
+} from "../contracts/command-fault.ts";
+import { type RandomStream, randomStream } from "../core/random-stream.ts";
+import { remembered } from "../core/remembered.ts";
+import type { Shard } from "../results/shards.ts";
+import type { FindingKey } from "../verdict/finding-key.ts";
+import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
+import { drawOvertaking } from "./overtaking.ts";
+import { Repeats } from "./repeats.ts";
+import { dealTo, WHOLE } from "./split.ts";
+
+/** A process may have `eventsPerSecond` for any time, and `events` beyond that. */
+export interface EventBudget {
+  events: number;
+  eventsPerSecond: number;
+}
+
+export interface FaultSchedule {
+  /** Decides the delays of packets, and the random numbers of the code under test. */
+  seed: number;
+  faults: CommandFault[];
+  /** Which of its trials the simulation plays, if it has several. Absent: the first. */
+  trial?: string[] | undefined;
+  /** With `--tests`, the tables and columns that are not compared. */
+  bookkeeping?: string[] | undefined;
+  /** The wall clock at the start, ms since the Unix epoch. Absent: the simulation's own start. */
+  startMs?: number | undefined;
+  /** Absent: events are only counted, as in the run without faults from which the budget is made. */
+  budget?: EventBudget | undefined;
+  /** Only a counterexample has it, if `group.fetch` waited for a starting process while another one listened. */
+  waitsForStarts?: boolean | undefined;
+  /** Only a counterexample has it, if it made an HTTP connection. */
+  keepsHttpAlive?: boolean | undefined;
+  /** Known findings. The run notes them, and goes on if it can. */
+  passesOver?: FindingKey[] | undefined;
+}
+
+/** A command at which a fault could have struck. */
+export interface SeenCommand extends Moment {
+  at: CommandPlace;
+  /** The same for commands that the same line of code sends, in whichever process. */
+  kind: string;
+  /** The kind, with the command before it and what its script did. It stands in for a branch of the code. */
+  branch: string;
+  traits?: readonly CommandTrait[] | undefined;
+  /** Only the commands of a scenario have their text: that of a statement, or the words of a command to Redis. */
+  sql?: string | undefined;
+  words?: readonly string[] | undefined;
+  /** Only warm processes tell it. True: its transaction is still open after it. */
+  isInTransaction?: boolean | undefined;
+}
+
+/** The times that the code under test has set, ms. */
+export interface Times {
+  ttlsMs: readonly number[];
+  timeoutsMs: readonly number[];
+  /** How long faults could strike. A longer fault is healed early. */
+  windowMs: number;
+}
+
+/** Longer than a round trip, and shorter than any sensible timeout. */
+export const SHORT_MS = 30;
+const MOST_FAULTS = 5;
+const MOST_REMEMBERED = 50_000;
+/** So often a schedule is drawn again if it has run before. */
+const MOST_DRAWS = 100;
+const MOST_TARGETS = 2_000;
+const MOST_PLACES = 50;
+/** After the first pass, one schedule in so many puts a midnight at a further command. */
+const MIDNIGHT_EVERY = 15;
+
+/** A short length, one just past each of the shortest TTLs and timeouts, and one that lasts until the faults are healed. */
+export function lengthsOf({ ttlsMs, timeoutsMs, windowMs }: Times): number[] {
+  const shortest = (timesMs: readonly number[]) =>
+    timesMs
+      .map((ms) => Math.ceil(1.1 * ms))
+      .filter((ms) => ms > SHORT_MS && ms < windowMs)
+      .sort((a, b) => a - b)
+      .filter((ms, index, all) => index === 0 || ms > 1.2 * all[index - 1]!)
+      .slice(0, 2);
+  const lengths: number[] = [];
+  for (const ms of [...shortest(ttlsMs), Math.ceil(windowMs), SHORT_MS, ...shortest(timeoutsMs)])
+    if (ms > 0 && lengths.every((other) => Math.max(ms / other, other / ms) > 1.2)) lengths.push(ms);
+  return lengths;
+}
+
+/** The faults with each of their lengths. Every name comes once before any comes a second time. */
+export function variantsOf(names: readonly CommandFaultName[], lengthsMs: readonly number[]): FaultVariant[] {
+  const longestMs = Math.max(...lengthsMs);
+  const ofName = (name: CommandFaultName): FaultVariant[] => {
+    const { varies } = SEARCH_FAULTS[name];
+    if (varies === "side") return [{ name }, { name, isBefore: true }];
+    if (varies === "direction") return [longestMs, -longestMs].map((ms) => ({ name, ms }));
+    const more = name === "postgres-restart" && { closesPort: true };
+    if (varies === "extremes")
+      return [...new Set([longestMs, Math.min(...lengthsMs)])].map((ms) => ({ name, ms, ...more }));
+    return varies === "length" ? lengthsMs.map((ms) => ({ name, ms })) : [{ name }];
+  };
+  return inTurns(names.flatMap(ofName), ({ name }) => name).flat();
+}
+
+/** Whether a fault means something at this command. */
+export function canStrike({ name }: FaultVariant, { traits = [] }: Pick<SeenCommand, "traits">): boolean {
+  const { needs, spares } = SEARCH_FAULTS[name];
+  return (needs === undefined || traits.includes(needs)) && !(spares && traits.includes(spares));
+}
+
+/** The first item of each kind, then the second of each kind, and so on. */
+export function inTurns<Item>(items: readonly Item[], kindOf: (item: Item) => string): Item[][] {
+  const turns: Item[][] = [];
+  const counts = new Map<string, number>();
+  for (const item of items) {
+    const turn = counts.get(kindOf(item)) ?? 0;
+    counts.set(kindOf(item), turn + 1);
+    turns[turn] ??= [];
+    turns[turn].push(item);
+  }
+  return turns;
+}
+
+/** Changes a count. One that reaches 0 is removed. */
+function count<Key>(counts: Map<Key, number>, key: Key, change: number): void {
+  const sum = (counts.get(key) ?? 0) + change;
+  if (sum > 0) counts.set(key, sum);
+  else counts.delete(key);
+}
+
+/** A branch of the code, and the schedules that reach it with the fewest faults. */
+interface Target {
+  depth: number;
+  tries: number;
+  variants: FaultVariant[];
+  places: { schedule: FaultSchedule; at: CommandPlace }[];
+}
+
+/** How much of the run without faults has had each fault. */
+export interface Covered {
+  faults: CommandFaultName[];
+  variants: number;
+  commands: number;
+  commandsCovered: number;
+  kinds: number;
+  kindsCovered: number;
+  branches: number;
+}
+
+/** A schedule of the systematic part, and the command that it is for. */
+interface Single {
+  schedule: FaultSchedule;
+  command: SeenCommand;
+}
+
+/**
+ * Chooses the schedules of a search. First each fault strikes, and midnight comes, at one command of each kind. Then each fault at each further
+ * command takes turns with the ways that combine faults.
+ */
+export class Strategy {
+  private readonly random: RandomStream;
+  private readonly variants: readonly FaultVariant[];
+  private readonly commands: readonly SeenCommand[];
+  private readonly firstPass: Iterator<Single, undefined>;
+  private readonly singles: Iterator<Single, undefined>;
+  private readonly midnights: Iterator<Single, undefined>;
+  /** The command of each systematic schedule that was drawn, and whether it belongs to the first pass. */
+  private readonly aims = new WeakMap<FaultSchedule, { command: SeenCommand; isFirst: boolean }>();
+  /** How many single faults have still to run at a command, and how much of the first pass at a kind. Those that had all are not here. */
+  private readonly leftAtCommand = new Map<SeenCommand, number>();
+  private readonly leftAtKind = new Map<string, number>();
+  private readonly kinds: number;
+  private readonly targets = new Map<string, Target>();
+  private readonly repeats = new Repeats<FaultSchedule>();
+  /** The kind of each command, by its process and its name. */
+  private readonly kindAt = new Map<string, string>();
+  private readonly short = new Set<CommandFaultName>();
+  private readonly known = new Set<string>();
+  private readonly longestMs: number;
+  private readonly seed: number;
+  private drawn = 0;
+  /** True: `next` has given all schedules of the first pass. */
+  isFirstPassDrawn = false;
+
+  /**
+   * @param commands those of the run with this seed and without faults
+   * @param movesStart false: the simulation has set its start
+   * @param shard it gets its share of the systematic schedules, and combines faults with random numbers of its own
+   */
+  constructor(
+    seed: number,
+    commands: readonly SeenCommand[],
+    variants: readonly FaultVariant[],
+    movesStart = false,
+    shard: Shard = WHOLE,
+  ) {
+    this.seed = seed;
+    this.random = shard.index === 0 ? randomStream(seed, "strategy") : randomStream(seed, "strategy", shard.index);
+    this.variants = variants;
+    this.commands = commands;
+    this.longestMs = Math.max(SHORT_MS, ...variants.map(({ ms = 0 }) => ms));
+    const [first = [], ...further] = inTurns(commands, ({ kind }) => kind);
+    this.kinds = first.length;
+    this.midnights = dealTo(shard, this.atMidnight(movesStart ? further.flat() : []));
+    const aimed = variants.map((variant) => ({
+      variant,
+      turns: inTurns(
+        commands.filter((command) => canStrike(variant, command)),
+        ({ kind }) => kind,
+      ),
+    }));
+    // The faults that fit every command find the most, so they come first.
+    const general = aimed.filter(({ variant }) => SEARCH_FAULTS[variant.name].needs === undefined);
+    const special = aimed.filter((one) => !general.includes(one));
+    // Each special fault is tried once well before its other commands, so that a busy loop that it causes is known when those are drawn.
+    const [scouts = [], ...others] = inTurns([...dealTo(shard, this.eachAtEach(special, 0, 1))], ({ schedule }) =>
+      writeFault(schedule.faults[0]!),
+    );
+    const firstPass = [
+      ...dealTo(shard, this.eachAtEach(general, 0, 1)),
+      ...scouts,
+      ...dealTo(shard, this.atMidnight(movesStart ? first : [])),
+      ...others.flat(),
+    ];
+    for (const { command } of firstPass) count(this.leftAtKind, command.kind, 1);
+    this.firstPass = firstPass.values();
+    const listSingles = () => dealTo(shard, inSequence(this.eachAtEach(general, 1), this.eachAtEach(special, 1)));
+    this.singles = listSingles();
+    for (const { command, schedule } of inSequence(firstPass, listSingles()))
+      if (schedule.faults.length > 0) count(this.leftAtCommand, command, 1);
+    this.learn({ seed, faults: [] }, commands);
+  }
+
+  next(): FaultSchedule {
+    const schedule = this.draw();
+    schedule.faults = schedule.faults.map((fault) => (this.short.has(fault.name) ? { ...fault, ms: SHORT_MS } : fault));
+    return schedule;
+  }
+
+  /** From now on, this fault has only the short length. */
+  keepShort(name: CommandFaultName): void {
+    this.short.add(name);
+  }
+
+  /** Takes note of a schedule that has run. @param commands those after its last fault */
+  learn(schedule: FaultSchedule, commands: readonly SeenCommand[]): void {
+    const aim = this.aims.get(schedule);
+    const last = schedule.faults.at(-1);
+    if (aim && last) count(this.leftAtCommand, aim.command, -1);
+    if (aim?.isFirst) count(this.leftAtKind, aim.command.kind, -1);
+    const depth = schedule.faults.length + Number(schedule.startMs !== undefined);
+    if (depth >= MOST_FAULTS) return;
+    for (const command of commands) {
+      const { at, branch, kind } = command;
+      if (this.kindAt.size < MOST_REMEMBERED) this.kindAt.set(`${at.process} ${at.command}`, kind);
+      const isKnown = this.targets.has(branch);
+      if (!isKnown && (this.targets.size >= MOST_TARGETS || this.variantsAt(command).length === 0)) continue;
+      const target = remembered(this.targets, branch, () => this.newTarget(depth, command));
+      if (depth < target.depth) Object.assign(target, { depth, places: [] });
+      if (depth === target.depth && target.places.length < MOST_PLACES) target.places.push({ schedule, at });
+    }
+    const kind = last && this.kindAt.get(`${last.at.process} ${last.at.command}`);
+    if (last && kind !== undefined) {
+      const open = commands.filter((command) => canStrike(last, command));
+      this.repeats.learn(schedule, kind, open);
+    }
+  }
+
+  get isFirstPassOver(): boolean {
+    return this.leftAtKind.size === 0;
+  }
+
+  /** How many schedules of the first pass have still to run. */
+  get leftOfFirstPass(): number {
+    return [...this.leftAtKind.values()].reduce((total, left) => total + left, 0);
+  }
+
+  /** Where systematic schedules have still to run, by the number of the kind and of the command. */
+  get left(): { kindsLeft: number[]; commandsLeft: number[] } {
+    const kinds = [...new Set(this.commands.map(({ kind }) => kind))];
+    return {
+      kindsLeft: kinds.flatMap((kind, index) => (this.leftAtKind.has(kind) ? [index] : [])),
+      commandsLeft: this.commands.flatMap((command, index) => (this.leftAtCommand.has(command) ? [index] : [])),
+    };
+  }
+
+  get covered(): Covered {
+    const { commands, kinds } = this;
+    const variants = this.variants.filter((variant) => commands.some((command) => canStrike(variant, command)));
+    return {
+      faults: [...new Set(variants.map(({ name }) => name))],
+      variants: variants.length,
+      commands: commands.length,
+      commandsCovered: commands.length - this.leftAtCommand.size,
+      kinds,
+      kindsCovered: kinds - this.leftAtKind.size,
+      branches: this.targets.size,
+    };
+  }
+
+  private variantsAt(command: SeenCommand): FaultVariant[] {
+    return this.variants.filter((variant) => canStrike(variant, command));
+  }
+
+  private draw(): FaultSchedule {
+    const first = this.firstPass.next().value;
+    this.isFirstPassDrawn = !first;
+    const single = first ?? (++this.drawn % 2 === 0 ? this.singles.next().value : undefined);
+    if (single) {
+      this.aims.set(single.schedule, { command: single.command, isFirst: single === first });
+      this.isNew(single.schedule);
+      return single.schedule;
+    }
+    const midnight = this.drawn % MIDNIGHT_EVERY === 0 && this.midnights.next().value;
+    if (midnight) return midnight.schedule;
+    for (let tries = 0; tries < MOST_DRAWS && this.targets.size > 0; tries++) {
+      const schedule = this.combine();
+      if (schedule && this.isNew(schedule)) return schedule;
+    }
+    return { seed: this.drawSeed(), faults: [] };
+  }
+
+  /** The same schedule always shows the same. */
+  private isNew(schedule: FaultSchedule): boolean {
+    const text = JSON.stringify(schedule);
+    if (this.known.has(text)) return false;
+    if (this.known.size < MOST_REMEMBERED) this.known.add(text);
+    return true;
+  }
+
+  /** `npm run soak -- depth` measures these shares. A way that has nothing to try leaves its share to the others. */
+  private combine(): FaultSchedule | undefined {
+    const way = this.random.float();
+    if (way < 0.3) return this.repeats.next();
+    if (way < 0.65) return this.guided();
+    if (way < 0.8) return this.withOtherSeed();
+    return way < 0.9 ? this.overtaking() : this.swarm();
+  }
+
+  /** The faults at the commands of these turns. Turn 0 has the first command of each kind. */
+  private *eachAtEach(
+    aimed: readonly { variant: FaultVariant; turns: SeenCommand[][] }[],
+    from: number,
+    until = Number.POSITIVE_INFINITY,
+  ): Generator<Single, undefined> {
+    for (let turn = from; turn < until && aimed.some(({ turns }) => turn < turns.length); turn++)
+      for (const { variant, turns } of aimed)
+        for (const command of turns[turn] ?? [])
+          yield { command, schedule: { seed: this.seed, faults: [{ at: command.at, ...variant }] } };
+  }
+
+  private *atMidnight(commands: readonly SeenCommand[]): Generator<Single, undefined> {
+    for (const command of commands)
+      for (const startMs of findStartsBeforeMidnight(command))
+        yield { command, schedule: { seed: this.seed, faults: [], startMs } };
+  }
+
+  private newTarget(depth: number, command: SeenCommand): Target {
+    const drawn = this.variantsAt(command).map((variant) => ({ variant, rank: this.random.float() }));
+    const shuffled = drawn.sort((a, b) => a.rank - b.rank).map(({ variant }) => variant);
+    return { depth, tries: 0, variants: inTurns(shuffled, ({ name }) => name).flat(), places: [] };
+  }
+
+  /** One more fault, at the branch that was tried least. A branch that only a fault reveals, such as a recovery, is a target, too. */
+  private guided(): FaultSchedule {
+    const cost = ({ tries, depth }: Target) => tries * (1 + depth);
+    let target: Target | undefined;
+    for (const one of this.targets.values()) if (!target || cost(one) < cost(target)) target = one;
+    const { places, variants, tries } = target!;
+    target!.tries += 1;
+    const { schedule, at } = this.random.pick(places);
+    const variant = variants[tries % variants.length]!;
+    const fault = { at, ...(tries < variants.length ? variant : this.withOtherLength(variant)) };
+    return { ...schedule, faults: [...schedule.faults, fault] };
+  }
+
+  /** The way to a branch, with other random numbers for the code under test and its packets. */
+  private withOtherSeed(): FaultSchedule {
+    const { places } = this.random.pick([...this.targets.values()]);
+    return { ...this.random.pick(places).schedule, seed: this.drawSeed() };
+  }
+
+  private overtaking(): FaultSchedule | undefined {
+    if (!this.variants.some(({ name }) => name === "delay-request") || this.commands.length === 0) return undefined;
+    const faults = drawOvertaking(this.commands, this.random.whole(1, MOST_FAULTS), this.random);
+    return faults.length > 0 ? { seed: this.seed, faults } : undefined;
+  }
+
+  /** Faults can do harm together although none shows a new branch. With few kinds in a schedule, many of one kind come together. */
+  private swarm(): FaultSchedule | undefined {
+    const { random } = this;
+    if (this.commands.length === 0) return undefined;
+    const names = Array.from({ length: random.whole(1, 3) }, () => random.pick(this.variants).name);
+    const commands = new Set(Array.from({ length: random.whole(2, MOST_FAULTS) }, () => random.pick(this.commands)));
+    const faults = [...commands].flatMap((command) => {
+      const variants = this.variantsAt(command).filter(({ name }) => names.includes(name));
+      return variants.length > 0 ? [{ at: command.at, ...this.withOtherLength(random.pick(variants)) }] : [];
+    });
+    return { seed: random.float() < 0.5 ? this.seed : this.drawSeed(), faults };
+  }
+
+  private drawSeed(): number {
+    return this.random.whole(0, 0x7fff_ffff);
+  }
+
+  /** Some times of the code are neither a TTL nor a timeout. Each order of magnitude is as likely, from a third of the short length on. */
+  private withOtherLength(variant: FaultVariant): FaultVariant {
+    if (variant.ms === undefined) return variant;
+    const leastMs = SHORT_MS / 3;
+    const ms = Math.round(leastMs * (this.longestMs / leastMs) ** this.random.float());
+    return { ...variant, ms: Math.sign(variant.ms) * ms };
+  }
+}
+
+function* inSequence<Item>(...parts: Iterable<Item>[]): Generator<Item, undefined> {
+  for (const part of parts) yield* part;
+}

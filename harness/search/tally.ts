@@ -1,0 +1,160 @@
+import { NO_BUSY_LOOP } from "../contracts/command-fault.ts";
+import { addEvidence, type Support, weighEvidence } from "../verdict/evidence.ts";
+import { nameFaults } from "../verdict/finding-key.ts";
+import { NEEDS } from "../verdict/needs.ts";
+import type { Assumption, Limit, Property } from "../verdict/property.ts";
+import { isNewViolation } from "../verdict/verdict.ts";
+import type { Observed } from "./observed.ts";
+import { ENDS, NO_CRASH, type Violation } from "./properties.ts";
+
+const MOST_CRASHES = 3;
+/** Larger sets of faults are too many to store. */
+const MOST_TOGETHER = 3;
+
+/** Makes the table of properties from the runs of one simulation. */
+export class Tally {
+  schedules = 0;
+  /** At each index, the schedules in which so many faults struck. */
+  readonly schedulesByFaults: number[] = [];
+  /** Each once. */
+  readonly limits: Limit[] = [];
+  readonly assumptions: Assumption[] = [];
+  private readonly held = new Map<string, number>();
+  private readonly support = new Map<string, Support>();
+  private readonly situations = new Map<string, number>();
+  private readonly doubts = new Map<string, string>();
+  private readonly crashes = new Set<string>();
+  private readonly together = new Map<string, string[]>();
+  /** For each property with a known violation, the first message. */
+  private readonly known = new Map<string, string>();
+  private hasBeenCutShort = false;
+  /** The first warning about each subject. */
+  private readonly remarked = new Map<string, string>();
+  readonly masked = new Set<string>();
+
+  /** The sets of kinds of faults that struck in a schedule that ran to its end. */
+  get struck(): string[][] {
+    return [...this.together.values()];
+  }
+
+  add(run: Observed): void {
+    const { checked, situations, violation, gap, crashes, struck, passedOver = [], isCutShort, remarks } = run;
+    for (const limit of remarks?.limits ?? [])
+      if (!this.limits.some((known) => isSameLimit(known, limit))) this.limits.push(limit);
+    for (const assumption of remarks?.assumptions ?? [])
+      if (!this.assumptions.some(({ name }) => name === assumption.name)) this.assumptions.push(assumption);
+    this.schedules += 1;
+    while (this.schedulesByFaults.length <= struck.length) this.schedulesByFaults.push(0);
+    this.schedulesByFaults[struck.length]! += 1;
+    if (gap !== undefined) {
+      this.doubt(ENDS, gap);
+      return;
+    }
+    this.noteKnown(passedOver);
+    for (const [subject, text] of Object.entries(remarks?.warnings ?? {}))
+      if (!this.remarked.has(subject)) this.remarked.set(subject, text);
+    for (const field of remarks?.masked ?? []) this.masked.add(field);
+    this.hasBeenCutShort ||= isCutShort === true;
+    // A run that stopped at a violation did not get to its end.
+    const hasEnded = !violation && !isCutShort;
+    for (const name of checked)
+      if (name !== violation?.property && (hasEnded || name !== ENDS))
+        this.held.set(name, (this.held.get(name) ?? 0) + 1);
+    for (const [name, support] of Object.entries(run.support ?? {})) this.addSupport(name, support);
+    const names = nameFaults(struck);
+    if (hasEnded && names.length > 0 && names.length <= MOST_TOGETHER) this.together.set(names.join(), names);
+    for (const [name, wasReached] of Object.entries(situations))
+      this.situations.set(name, (this.situations.get(name) ?? 0) + Number(wasReached));
+    for (const crash of crashes) if (this.crashes.size < MOST_CRASHES) this.crashes.add(crash);
+  }
+
+  /** Also for what only the search knows, such as a checklist of all that it has to try. */
+  addSupport(name: string, { claim, evidence }: Support): void {
+    this.support.set(name, { claim, evidence: addEvidence(this.support.get(name)?.evidence ?? {}, evidence) });
+  }
+
+  noteKnown(violations: readonly Pick<Violation, "property" | "message">[]): void {
+    for (const { property, message } of violations) if (!this.known.has(property)) this.known.set(property, message);
+  }
+
+  /** Marks a property as not tested. The first reason stays. */
+  doubt(name: string, message: string): void {
+    if (!this.doubts.has(name)) this.doubts.set(name, message);
+  }
+
+  /**
+   * The violated property comes first, and those that every simulation has come last. Beside a violation, none counts as held.
+   * @param further the other violations of a search that went on. Then the other properties were tested, and may have held
+   */
+  properties(violation?: Violation, further?: readonly Violation[]): Property[] {
+    const rows = new Map<string, Property>();
+    for (const [name, support] of violation && !further ? [] : this.gatherSupport())
+      rows.set(name, weighEvidence({ name }, support));
+    for (const [name, message] of this.known) rows.set(name, { ...makeViolated(name, message), isKnown: true });
+    if (!violation && this.hasBeenCutShort && !this.held.has(ENDS))
+      rows.set(ENDS, { name: ENDS, state: "not tested", message: ALL_CUT_SHORT });
+    for (const [name, message] of this.doubts) rows.set(name, { name, state: "not tested", message });
+    const violations = violation ? [violation, ...(further ?? [])] : [];
+    for (const { property } of violations) rows.delete(property);
+    for (const { property, message } of violations)
+      if (!rows.has(property)) rows.set(property, makeViolated(property, message));
+    const rank = (row: Property) => (isNewViolation(row) ? -1 : Number(isBuiltIn(row.name)));
+    return [...rows.values()].sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** The evidence for each property. One that brings none of its own is a check, a situation, or the end of the simulation. */
+  private gatherSupport(): Map<string, Support> {
+    const all = new Map<string, Support>();
+    const hasDoneAnything = [...this.held.keys(), ...this.situations.keys(), ...this.known.keys()].some(
+      (name) => name !== ENDS,
+    );
+    for (const [name, schedules] of this.held) {
+      const claim = name === ENDS ? "simulation: end" : "simulation: check";
+      all.set(name, {
+        claim,
+        evidence: { schedules, evaluations: schedules > 0, "processes or assertions": hasDoneAnything },
+      });
+    }
+    for (const [name, schedules] of this.situations)
+      all.set(name, { claim: "simulation: situation", evidence: { schedules, occurrences: schedules > 0 } });
+    for (const [name, { claim, evidence }] of this.support)
+      all.set(name, { claim, evidence: { schedules: this.held.get(name) ?? 0, ...evidence } });
+    return all;
+  }
+
+  /** The properties that a violation has kept from being tested to the end, as an entry of `leftOut`. */
+  nameUnfinished({ property }: Violation): string[] {
+    const names = [...new Set([...this.held.keys(), ...this.situations.keys()])].filter(
+      (name) => name !== property && !this.doubts.has(name) && !this.known.has(name) && !isBuiltIn(name),
+    );
+    const listed = names.length > 0 ? ` (${names.map((name) => `"${name}"`).join(", ")})` : "";
+    return [`the other properties${listed}, because the first violation ends the run`];
+  }
+
+  /** @param areCrashesFindings true: the report has them already */
+  warnings(areCrashesFindings = false): string[] {
+    const assertsNothing = this.held.has(ENDS) && [...this.held.keys()].every(isBuiltIn);
+    return [
+      ...(assertsNothing
+        ? ["The simulation used neither sim.always nor node:assert, so only an error that it throws can fail it."]
+        : []),
+      ...this.remarked.values(),
+      ...(areCrashesFindings ? [] : [...this.crashes]).map((crash) => `After a fault, ${crash}`),
+    ];
+  }
+}
+
+/** The same limit has other times and job numbers in each schedule. */
+const withoutFigures = (message: string): string => message.replace(/\d[\d.,]*/g, "");
+const isSameLimit = (one: Limit, other: Limit): boolean =>
+  one.property === other.property && withoutFigures(one.message) === withoutFigures(other.message);
+
+function makeViolated(name: string, text: string): Extract<Property, { state: "violated" }> {
+  const [message = "", ...evidence] = text.split("\n").filter((line) => line.trim() !== "");
+  return { name, state: "violated", message, evidence };
+}
+
+const ALL_CUT_SHORT =
+  "Every schedule ended at a known finding, so nothing after it was tested. Fix it, or state it with sim.always, after which a schedule goes on.";
+export const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
+export const NOT_REACHED = NEEDS["simulation: situation"].occurrences;

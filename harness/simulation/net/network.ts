@@ -1,0 +1,98 @@
+import type { SocketWatcher } from "../../traffic/places/calls.ts";
+import { Opaque } from "../time/opaque.ts";
+import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
+
+/** One end of a connection. The other end calls these functions. */
+export interface Side {
+  readonly process: VirtualProcess;
+  /** Of a client's end. With the address of its process, it names the connection. */
+  readonly localPort?: number | undefined;
+  receive(bytes: Buffer): void;
+  /** Calls back when this end has read all that it has received. Absent: it reads at once. */
+  whenRead?: ((callback: () => void) => void) | undefined;
+  /** The other end sends nothing more: a FIN has arrived. */
+  finished(): void;
+  /** The other end is gone: a RST has arrived. */
+  lost(): void;
+}
+
+/** What listens on a port. */
+export interface Listener {
+  readonly process: VirtualProcess;
+  /** Accepts a connection, and returns the server's end. */
+  accept(client: Side): Side;
+}
+
+/** The network of a simulation. Each packet has a random delay. Packets in one direction keep their order. */
+export class VirtualNetwork extends Opaque {
+  readonly listeners = new Map<number, Listener>();
+  /** A Unix socket is a port with a name. */
+  readonly portsOfPaths = new Map<string, number>();
+  /** The local port of the last connection that a client made. */
+  lastClientPort = 40_000;
+  /** The port that a server last saw of a client whose own port it does not learn. */
+  lastUnnamedPort = 50_000;
+  watcher: SocketWatcher | undefined;
+  private lastPort = 20_000;
+  private readonly time: VirtualTime;
+  private readonly random: () => number;
+
+  constructor(time: VirtualTime, random: () => number) {
+    super();
+    this.time = time;
+    this.random = random;
+  }
+
+  /** Who takes a connection to this address. Undefined: it is refused. */
+  listenerAt(_host: string, port: number, _from: VirtualProcess, _speaksHttp = false): Listener | undefined {
+    return this.listeners.get(port);
+  }
+
+  /** Returns the function that frees the port. */
+  listen(port: number, listener: Listener): () => void {
+    this.listeners.set(port, listener);
+    return () => this.listeners.delete(port);
+  }
+
+  freePort(): number {
+    return ++this.lastPort;
+  }
+
+  /** Calls `arrive` in a process after a random delay. Packets on one way keep their order. */
+  send(way: Way, to: VirtualProcess, arrive: () => void): void {
+    const tookNs = MIN_DELAY_NS + Math.floor(this.random() * VARIED_DELAY_NS);
+    way.lastNs = Math.max(way.lastNs, this.time.nowNs + tookNs);
+    this.time.at(way.lastNs, arrive, to);
+  }
+
+  /** Calls `answer` in another process, and sends the result back. A process does not answer while it is stopped, or after its end. */
+  ask<Value>(other: VirtualProcess, answer: () => Value | Promise<Value>): Promise<Value> {
+    const asking = this.time.current;
+    return new Promise((resolve, reject) => {
+      const goBack = (settle: () => void) => this.send({ lastNs: 0 }, asking, settle);
+      this.send({ lastNs: 0 }, other, () => {
+        try {
+          const value = answer();
+          if (value instanceof Promise) {
+            value.then(
+              (each) => goBack(() => resolve(each)),
+              (error: unknown) => goBack(() => reject(error)),
+            );
+          } else goBack(() => resolve(value));
+        } catch (error) {
+          goBack(() => reject(error));
+        }
+      });
+    });
+  }
+}
+
+/** One direction of a connection: when its last packet arrives. */
+export interface Way {
+  lastNs: number;
+}
+
+/** The shortest delay of a packet between two processes of a machine: through the loopback interface and two event loops. */
+const MIN_DELAY_NS = 30_000;
+
+const VARIED_DELAY_NS = 70_000;

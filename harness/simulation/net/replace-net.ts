@@ -1,0 +1,136 @@
+import net from "node:net";
+import tls from "node:tls";
+import { refuseCall, replace } from "../node/escapes.ts";
+import { currentSimulation } from "../time/current-simulation.ts";
+import { ServerHandle } from "./server-handle.ts";
+import { findHandle, findSymbol, type OwnedSocket, SocketHandle } from "./sockets.ts";
+
+// The classes of `node:net` stay Node's own. Wherever they would make a native handle or start a true timer, they get a simulated one.
+
+const LOOPBACK = "127.0.0.1";
+const TIMER = findSymbol(new net.Socket(), "timeout");
+const SET_HANDLE = findSymbol(net.Socket.prototype, "kReinitializeHandle");
+const realClearTimeout = clearTimeout;
+
+type Options = net.TcpNetConnectOpts & { path?: string };
+type Done = (error?: Error) => void;
+type Chunk = { chunk: string; encoding: BufferEncoding };
+
+/** The members of a socket that Node does not declare. */
+interface Internals extends OwnedSocket {
+  _pendingData: unknown;
+  _peername: unknown;
+  _onTimeout(): void;
+  _reset(): unknown;
+  _writeGeneric(isList: boolean, data: string | Chunk[], encoding: BufferEncoding, done: Done): void;
+}
+
+const prototype = net.Socket.prototype as Internals;
+
+export function replaceNet(): void {
+  replaceConnect();
+  replaceWrite();
+  replaceIdleTimer();
+  replaceListen();
+  replace(net, "_createServerHandle", () => refuseCall("net._createServerHandle"));
+  // Native TLS needs a native handle, and would abort the process.
+  replace(tls, "TLSSocket", ([socket], real) => (findHandle(Object(socket)) ? refuseCall("tls.TLSSocket") : real()));
+}
+
+/** Every name is found. Where it leads, the network decides. */
+const lookUpAnything: net.LookupFunction = (_host, _options, done) => process.nextTick(done, null, LOOPBACK, 4);
+
+function replaceConnect(): void {
+  const { connect, resetAndDestroy } = prototype;
+  const normalize = Reflect.get(net, "_normalizeArgs") as (args: unknown[]) => [Options, unknown];
+  prototype.connect = function (this: Internals, ...args: unknown[]) {
+    // `net.connect` passes on a list that is normalized already.
+    const [options, listener] = Array.isArray(args[0]) ? args[0] : normalize(args);
+    const { host, port, path, lookup, autoSelectFamily } = options as Options;
+    if (this.destroyed) Object.assign(this, { _handle: null, _peername: null });
+    if (this._handle && !findHandle(this)) refuseCall("connect of a real socket");
+    const isNew = !this._handle;
+    const handle = findHandle(this) ?? new SocketHandle();
+    if (isNew) Reflect.get(this, SET_HANDLE).call(this, handle);
+    // A value of a wrong type stays, so that Node throws its error.
+    const simulated = Object.assign({}, options, {
+      lookup: lookup == null || typeof lookup === "function" ? lookUpAnything : lookup,
+      autoSelectFamily: autoSelectFamily == null || autoSelectFamily === true ? false : autoSelectFamily,
+    });
+    Reflect.apply(connect, this, [simulated, listener]);
+    const { portsOfPaths } = currentSimulation().network;
+    if (path) handle.dial("localhost", portsOfPaths.get(path) ?? Number.NaN);
+    else handle.dial(host || "localhost", Number(port));
+    return this;
+  };
+  // Node's own function takes only a native handle.
+  prototype.resetAndDestroy = function (this: Internals) {
+    if (!findHandle(this)) return resetAndDestroy.call(this);
+    if (this.connecting) this.once("connect", () => this._reset());
+    else this._reset();
+    return this;
+  };
+}
+
+/** Node's own function makes a native request for each write, and reads its result from native memory. */
+function replaceWrite(): void {
+  const { _writeGeneric: write } = prototype;
+  prototype._writeGeneric = function (isList, data, encoding, done) {
+    const handle = findHandle(this);
+    if (!handle || this.connecting) return write.call(this, isList, data, encoding, done);
+    this._pendingData = null;
+    this._unrefTimer();
+    // The sender may use the memory of these bytes again at once, so they are copied.
+    const bytes = isList
+      ? Buffer.concat((data as Chunk[]).map((one) => Buffer.from(one.chunk, one.encoding)))
+      : Buffer.from(data as string, encoding);
+    handle.write(bytes, done);
+  };
+}
+
+function replaceIdleTimer(): void {
+  const { setTimeout: setRealTimeout, _destroy: destroy } = prototype;
+  const stop = (socket: Internals) => {
+    clearTimeout(Reflect.get(socket, TIMER));
+    Reflect.set(socket, TIMER, null);
+  };
+  prototype.setTimeout = function (this: Internals, ms, listener) {
+    stop(this);
+    // Node checks the arguments and adds the listener. Its timer gives way to a virtual one.
+    setRealTimeout.call(this, ms, listener);
+    const realTimer = Reflect.get(this, TIMER) as (NodeJS.Timeout & { _idleTimeout: number }) | null;
+    if (!realTimer) return this;
+    const timer = setTimeout(() => this._onTimeout(), realTimer._idleTimeout).unref();
+    realClearTimeout(realTimer);
+    Reflect.set(this, TIMER, Object.assign(timer, { isOfNode: findHandle(this)?.isTimeoutOfNode ?? false }));
+    return this;
+  };
+  prototype._destroy = function (this: Internals, error, done) {
+    stop(this);
+    destroy.call(this, error, done);
+  };
+}
+
+interface ServerInternals extends net.Server {
+  _handle: unknown;
+  _listen2(address: string | null, port: number, family: number, backlog: number, fd?: number): void;
+}
+
+function replaceListen(): void {
+  const server = net.Server.prototype as ServerInternals;
+  const { listen, _listen2: listenOnHandle } = server;
+  const isName = (host: unknown) => typeof host === "string" && host !== "" && !net.isIP(host);
+  // A process may listen on its own name, which no name server knows.
+  server.listen = function (this: ServerInternals, ...args: unknown[]) {
+    const [first, second] = args as [net.ListenOptions | undefined, unknown];
+    if (isName(first?.host)) args[0] = { ...first, host: LOOPBACK };
+    if (isName(second)) args[1] = LOOPBACK;
+    return Reflect.apply(listen, this, args);
+  };
+  server._listen2 = function (given, port, family, backlog, fd) {
+    if (this._handle || typeof fd === "number") refuseCall("listen of a real socket");
+    const address = given ?? "::";
+    this._handle = new ServerHandle(address, port);
+    listenOnHandle.call(this, address, port, given ? family : 6, backlog);
+  };
+}

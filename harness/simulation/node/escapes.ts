@@ -1,0 +1,285 @@
+import crypto from "node:crypto";
+import dns from "node:dns";
+import fs from "node:fs";
+import { isIP } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import zlib from "node:zlib";
+import { UnavailableError } from "../../core/errors.ts";
+import { findAddress } from "../net/names.ts";
+import { confinement } from "./confinement.ts";
+import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "./native-work.ts";
+import { makeKeyPair, makeSecretKey, makeWebKey } from "./seeded-keys.ts";
+import { digest, padsAtRandom, sign, signsAlike, verify } from "./web-crypto.ts";
+
+type Call = (...args: unknown[]) => unknown;
+
+/**
+ * Makes each function of Node that uses another thread, another process or the real network run on this thread, or
+ * throw. Virtual time does not wait for them, so every time limit of a lock would end before their answer.
+ */
+export function closeEscapes(options?: EscapeOptions): void {
+  usualAdvice = options?.advice ?? usualAdvice;
+  for (const [path, pattern] of Object.entries(REFUSED)) refuse(path, pattern, options?.allowed);
+  refuseWaits();
+  useSynchronousTwins();
+  useSynchronousFilePromises();
+  useSynchronousZlibStreams();
+  useSynchronousWebAssembly();
+  useSynchronousWebCrypto();
+  awaitWebCrypto();
+  useSeededKeys();
+  lookUpLocalNames();
+}
+
+export interface EscapeOptions {
+  /** The functions that stay, such as `http.request`, because the caller makes them work. */
+  allowed: RegExp;
+  /** What a user can do about a refused function. */
+  advice: string;
+}
+
+let usualAdvice = "Run it on real processes: without --virtual";
+
+const DNS_QUERIES = /^(lookup|resolve|reverse)/;
+
+/**
+ * The functions that cannot be simulated, by their module. New primes come from a source of randomness that cannot be
+ * replaced, and so do the keys that `seeded-keys.ts` cannot make.
+ */
+const REFUSED: Readonly<Record<string, RegExp>> = {
+  globalThis: /^fetch$/,
+  // The ids of simulated processes may be those of real ones.
+  process: /^(kill|execve)$/,
+  child_process: /^(spawn|exec|fork|ChildProcess)/,
+  worker_threads: /^Worker$/,
+  // Agents for metrics make a socket when they load, and may never use it. Only these calls open it.
+  "dgram.Socket.prototype": /^(bind|connect|send)|Membership$/,
+  tls: /^(connect|createServer)$/,
+  http: /^(request|get|createServer)$/,
+  https: /^(request|get|createServer)$/,
+  http2: /^(connect|create.*Server)$/,
+  dns: DNS_QUERIES,
+  "dns.promises": DNS_QUERIES,
+  "dns.Resolver.prototype": DNS_QUERIES,
+  "dns.promises.Resolver.prototype": DNS_QUERIES,
+  fs: /^(watch|watchFile|opendir|openAsBlob)$/,
+  "fs.promises": /^(watch|opendir|glob)$/,
+  crypto: /^generate/,
+  "crypto.subtle": /^(?!importKey)/,
+};
+
+const isRefused = (path: string, name: string): boolean => REFUSED[path]?.test(name) ?? false;
+
+function refuse(path: string, pattern: RegExp, allowed: RegExp | undefined): void {
+  const [module = "", ...members] = path.split(".");
+  const whole = process.getBuiltinModule(module) ?? globalThis;
+  const owner: object = members.reduce<object>((outer, member) => Reflect.get(outer, member), whole);
+  for (const name in owner) {
+    const called = owner === globalThis ? name : `${path.replace(".prototype", "")}.${name}`;
+    if (pattern.test(name) && !allowed?.test(called)) replace(owner, name, (_, real) => onlyForHarness(called, real));
+  }
+}
+
+/** These functions wait in real time, for ever if no other thread wakes them. Node itself needs them to wait for the module hooks. */
+function refuseWaits(): void {
+  for (const name of ["wait", "waitAsync"]) {
+    replace(Atomics, name, (_, real) => {
+      // The first two frames are this function and the proxy of `replace`.
+      const caller = new Error().stack?.split("\n")[3] ?? "node:";
+      return caller.includes("node:") ? real() : onlyForHarness(`Atomics.${name}`, real);
+    });
+  }
+}
+
+function onlyForHarness(called: string, real: () => unknown): unknown {
+  return confinement.isHarness() ? real() : refuseCall(called);
+}
+
+/** Ends the simulation, because its code calls something that cannot be simulated. */
+export function refuseCall(called: string, advice = usualAdvice): never {
+  // The caller may be many frames away.
+  Error.stackTraceLimit += 20;
+  const { stack = "" } = new Error();
+  Error.stackTraceLimit -= 20;
+  const error = new UnavailableError(`${callerIn(stack)} calls ${called}, which cannot be simulated. ${advice}`);
+  // The simulation ends even if the caller catches the error.
+  confinement.giveUp(error);
+  throw error;
+}
+
+/** Names the first caller outside this file, by its package or its path. Node's own modules are passed over. */
+export function callerIn(stack: string): string {
+  const frames = [...stack.matchAll(/^ +at (?:.*? \()?((?:file:|\/).*?)(?:\?.*)?:\d+:\d+\)?$/gm)];
+  const files = frames.map(([, place = ""]) => (place.startsWith("file:") ? fileURLToPath(place) : place));
+  const file = files.find((one) => one !== files[0] && !/[/\\]dist[/\\](chunks|harness)[/\\]/.test(one));
+  if (file === undefined) return "The code under test";
+  const name = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1];
+  return name === undefined ? `The file ${file}` : `The package ${name}`;
+}
+
+/** Replaces a function or a class. It keeps its properties, which `promisify` needs. `real` makes the original call. */
+export function replace(owner: object, name: string, instead: (args: unknown[], real: () => unknown) => unknown): void {
+  const value = new Proxy(Reflect.get(owner, name) as Call, {
+    apply: (target, self, args) => instead(args, () => Reflect.apply(target, self, args)),
+    construct: (target, args, newTarget) => instead(args, () => Reflect.construct(target, args, newTarget)) as object,
+  });
+  Object.defineProperty(owner, name, { configurable: true, writable: true, value });
+}
+
+/** Calls the callback at the end of `args` with the values of `work`. It is called in a promise job, so that its errors end the right process. */
+function callBack(args: unknown[], work: (given: unknown[]) => unknown[]): void {
+  const done = args.at(-1) as Call;
+  new Promise<unknown[]>((resolve) => resolve(work(args.slice(0, -1)))).then((values) => done(null, ...values), done);
+}
+
+const twinOf = (owner: object, name: string) => Reflect.get(owner, `${name}Sync`) as Call;
+const hasTwin = (owner: object, name: string) => twinOf(owner, name) !== undefined;
+
+/**
+ * The functions of `fs` that return a number of bytes and a buffer, with the names of these two values in the result of
+ * a file handle.
+ */
+const TRANSFERS: Readonly<Record<string, readonly [string, string]>> = {
+  read: ["bytesRead", "buffer"],
+  readv: ["bytesRead", "buffers"],
+  write: ["bytesWritten", "buffer"],
+  writev: ["bytesWritten", "buffers"],
+};
+
+function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
+  if (name !== "read" || ArrayBuffer.isView(data)) return [twinOf(fs, name)(fd, data, ...rest), data];
+  // Only the asynchronous `read` may get its buffer among the options, or none.
+  const options = { buffer: Buffer.alloc(16_384), ...(data as object) };
+  return transfer(name, [fd, options.buffer, options]);
+}
+
+/**
+ * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. File streams use them, too.
+ * The synchronous form is looked up at each call, because a stage may replace it later.
+ */
+export function useSynchronousTwins(): void {
+  const use = (owner: object, name: string, twin: Call) => {
+    const work = (given: unknown[]) => (name in TRANSFERS ? transfer(name, given) : [twin(...given)]);
+    replace(owner, name, (args, real) => (typeof args.at(-1) === "function" ? callBack(args, work) : real()));
+  };
+  for (const [path, owner] of Object.entries({ fs, zlib, crypto })) {
+    for (const name of Object.keys(owner)) {
+      // The callback of `exists` has no parameter for an error. Node answers it with `fs.access`.
+      if (hasTwin(owner, name) && name !== "exists" && !isRefused(path, name))
+        use(owner, name, (...args) => twinOf(owner, name)(...args));
+    }
+  }
+  use(fs.realpath, "native", (...args) => (fs.realpathSync.native as Call)(...args));
+  for (const name of ["sign", "verify"] as const) use(crypto, name, crypto[name] as Call);
+}
+
+export function useSynchronousFilePromises(): void {
+  for (const name of Object.keys(fs.promises)) {
+    if (!hasTwin(fs, name) || isRefused("fs.promises", name)) continue;
+    replace(fs.promises, name, (args) => onFile(name, args));
+  }
+}
+
+/** Does what the function of `fs.promises` with this name does. */
+async function onFile(name: string, [file, ...rest]: unknown[]): Promise<unknown> {
+  const [data] = rest;
+  const isStream =
+    data instanceof Object && !ArrayBuffer.isView(data) && (Symbol.asyncIterator in data || Symbol.iterator in data);
+  if (isStream) rest[0] = await buffer(data as AsyncIterable<Buffer>);
+  const value = twinOf(fs, name)(file instanceof Object && "fd" in file ? file.fd : file, ...rest);
+  return name === "open" ? fileHandle(value as number) : value;
+}
+
+/** Takes the place of Node's `FileHandle`, whose methods use the thread pool directly. */
+function fileHandle(fd: number): object {
+  const close = async () => {
+    if (handle.fd === fd) fs.closeSync(fd);
+    handle.fd = -1;
+  };
+  // A stream closes its file through the handle. Closing the descriptor twice could close another file.
+  const ofStream = { fd, fs: { ...fs, close: (_: number, done: Call) => close().then(done, done) } };
+  const handle: Record<PropertyKey, unknown> = {
+    fd,
+    close,
+    [Symbol.asyncDispose]: close,
+    createReadStream: (options?: object) => fs.createReadStream("", { ...options, ...ofStream }),
+    createWriteStream: (options?: object) => fs.createWriteStream("", { ...options, ...ofStream }),
+    readLines: (options?: object) =>
+      process.getBuiltinModule("readline").createInterface(fs.createReadStream("", { ...options, ...ofStream })),
+  };
+  for (const name of "appendFile readFile writeFile fchmod fchown fdatasync fstat fsync ftruncate futimes".split(" "))
+    handle[name.replace(/^f/, "")] = (...args: unknown[]) => onFile(name, [handle, ...args]);
+  for (const [name, [countName, dataName]] of Object.entries(TRANSFERS)) {
+    handle[name] = async (...args: unknown[]) => {
+      const [count, data] = transfer(name, [handle.fd, ...args]);
+      return { [countName]: count, [dataName]: data };
+    };
+  }
+  return handle;
+}
+
+function useSynchronousWebCrypto(): void {
+  const { subtle } = crypto.webcrypto;
+  replace(subtle, "digest", (args) => (digest as Call)(...args));
+  replace(subtle, "verify", (args) => (verify as Call)(...args));
+  replace(subtle, "sign", (args, real) =>
+    signsAlike(args[0] as string)
+      ? (sign as Call)(...args)
+      : onlyForHarness(`crypto.subtle.sign with ${Object(args[0]).name ?? args[0]}`, real),
+  );
+}
+
+/** These calls run on the thread pool while virtual time stands still. Their results depend only on their arguments. */
+function awaitWebCrypto(): void {
+  const { subtle } = crypto.webcrypto;
+  const originals = Object.getPrototypeOf(subtle) as Record<string, () => Promise<unknown>>;
+  for (const name of ["exportKey", "deriveBits", "deriveKey", "encrypt", "decrypt", "wrapKey", "unwrapKey"]) {
+    replace(subtle, name, (args, real) =>
+      padsAtRandom(name, args)
+        ? onlyForHarness(`crypto.subtle.${name} with RSA-OAEP`, real)
+        : confinement.awaitRealWork(Reflect.apply(originals[name]!, subtle, args)),
+    );
+  }
+}
+
+function useSeededKeys(): void {
+  const makePair = makeKeyPair as (...args: unknown[]) => ReturnType<typeof makeKeyPair>;
+  const makeSecret = ([, options]: unknown[]) => makeSecretKey(Object(options).length);
+  replace(crypto, "generateKeySync", makeSecret);
+  replace(crypto, "generateKey", (args) => callBack(args, (given) => [makeSecret(given)]));
+  replace(crypto, "generateKeyPairSync", (args, refused) => makePair(...args) ?? refused());
+  replace(crypto, "generateKeyPair", (args, refused) => {
+    const pair = makePair(...args.slice(0, -1));
+    return pair ? callBack(args, () => [pair.publicKey, pair.privateKey]) : refused();
+  });
+  replace(crypto.webcrypto.subtle, "generateKey", (args, refused) => (makeWebKey as Call)(...args) ?? refused());
+}
+
+/** Addresses, local names and the hosts of stand-ins need no name server. Other names stay refused. */
+function lookUpLocalNames(): void {
+  const lookUp = ([host, options]: unknown[]) => {
+    const address = findAddress(String(host));
+    if (address === undefined) return undefined;
+    const found = { address, family: isIP(address) };
+    return (options as dns.LookupOptions | undefined)?.all ? [found] : found;
+  };
+  replace(dns.promises, "lookup", async (args, refused) => lookUp(args) ?? refused());
+  replace(dns, "lookup", (args, refused) => {
+    const found = lookUp(args);
+    return found ? callBack(args, () => (Array.isArray(found) ? [found] : [found.address, found.family])) : refused();
+  });
+  // Nodemailer asks a resolver first, and `lookup` if that has no record.
+  for (const name of ["resolve4", "resolve6"])
+    replace(dns.Resolver.prototype, name, (args) => {
+      const host = String(args[0]);
+      if (findAddress(host) === undefined)
+        refuseCall(`dns.Resolver.${name} for ${host}`, `${adviseMailServer(host)} ${usualAdvice}`);
+      callBack(args, () => {
+        throw Object.assign(new Error(`${name} ENODATA ${host}`), { code: dns.NODATA, hostname: host });
+      });
+    });
+}
+
+const adviseMailServer = (host: string): string =>
+  `A scenario can stand in for a mail server: services: { "${host}": "smtp" }.`;

@@ -1,0 +1,169 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+import crypto from "node:crypto";
+import { syncBuiltinESMExports } from "node:module";
+import perfHooks from "node:perf_hooks";
+import { VirtualNetwork } from "../net/network.ts";
+import { replaceNet } from "../net/replace-net.ts";
+import { loadLua } from "../redis/lua.ts";
+import { currentSimulation, setSimulation } from "../time/current-simulation.ts";
+import { replaceTimers } from "../time/replace-timers.ts";
+import { ORCHESTRATOR, VirtualTime } from "../time/virtual-time.ts";
+import { closeEscapes, type EscapeOptions } from "./escapes.ts";
+import { speedUpNodeRedis } from "./node-redis.ts";
+
+const virtualTime = () => currentSimulation().time;
+
+/**
+ * Replaces all functions of this thread that tell the time, draw random numbers or use the network. Call it before
+ * any library loads, since libraries keep the functions that they find.
+ */
+function replaceGlobals(escapes: EscapeOptions | undefined): void {
+  replaceDate();
+  replaceMonotonicClocks();
+  replaceTimers();
+  replaceRandomNumbers();
+  replaceNet();
+  replaceExit();
+  closeEscapes(escapes);
+  trackAsyncStorages();
+  Object.assign(process, { getActiveResourcesInfo: openResources });
+  Object.defineProperty(process, "pid", { configurable: true, get: () => virtualTime().current.pid });
+  // Without this, `import { randomBytes } from "node:crypto"` would still give the original function.
+  syncBuiltinESMExports();
+}
+
+export function replaceDate(wallMs = () => virtualTime().current.wallMs()): void {
+  const TrueDate = globalThis.Date;
+
+  function VirtualDate(...args: unknown[]): unknown {
+    if (!new.target) return new TrueDate(wallMs()).toString();
+    return Reflect.construct(TrueDate, args.length === 0 ? [wallMs()] : args, new.target);
+  }
+  Object.setPrototypeOf(VirtualDate, TrueDate);
+  VirtualDate.prototype = TrueDate.prototype;
+  VirtualDate.now = wallMs;
+  TrueDate.prototype.constructor = VirtualDate;
+  globalThis.Date = VirtualDate as unknown as DateConstructor;
+}
+
+function replaceMonotonicClocks(): void {
+  const { performance } = perfHooks;
+  Object.defineProperty(performance, "now", { configurable: true, value: () => virtualTime().nowMs });
+  Object.defineProperty(performance, "timeOrigin", { configurable: true, get: () => virtualTime().epochMs });
+  // Code takes no virtual time, so the event loop is always idle.
+  const utilization = (since?: { idle: number }) => ({
+    idle: virtualTime().nowMs - (since?.idle ?? 0),
+    active: 0,
+    utilization: 0,
+  });
+  Object.defineProperty(performance, "eventLoopUtilization", { configurable: true, value: utilization });
+  Object.assign(process, { hrtime: makeHrtime(() => virtualTime().nowNs), uptime: () => virtualTime().nowMs / 1e3 });
+}
+
+export function makeHrtime(readNs: () => number): NodeJS.HRTime {
+  const hrtime = (since?: [number, number]): [number, number] => {
+    const ns = readNs() - (since ? since[0] * 1e9 + since[1] : 0);
+    return [Math.floor(ns / 1e9), ns % 1e9];
+  };
+  return Object.assign(hrtime, { bigint: () => BigInt(readNs()) });
+}
+
+/** Makes `process.exit` in a lock end only its simulated process, and not the whole thread. */
+function replaceExit(): void {
+  const realExit = process.exit.bind(process);
+  process.exit = (code) => {
+    const { current } = virtualTime();
+    if (current.name === ORCHESTRATOR) return realExit(code);
+    const error = new Error(`process.exit(${code ?? ""}) was called`);
+    current.crash(error);
+    // The code after `process.exit` must not run.
+    throw error;
+  };
+}
+
+/**
+ * Each `AsyncLocalStorage` in use makes all promises slower. So the storages of simulated processes are disabled when
+ * the simulation ends.
+ */
+function trackAsyncStorages(): void {
+  for (const name of ["run", "enterWith"] as const) {
+    const real = AsyncLocalStorage.prototype[name];
+    AsyncLocalStorage.prototype[name] = function (this: AsyncLocalStorage<unknown>, ...args: unknown[]) {
+      virtualTime().asyncStorages.add(this);
+      return Reflect.apply(real, this, args);
+    };
+  }
+}
+
+export function replaceRandomNumbers(): void {
+  const random = () => {
+    const simulation = currentSimulation();
+    return simulation.randomForBytes?.() ?? simulation.random();
+  };
+  const fill = <Bytes extends NodeJS.ArrayBufferView>(view: Bytes, offset = 0, size?: number): Bytes => {
+    const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
+    const end = size === undefined ? bytes.length : offset + size;
+    for (let index = offset; index < end; index += 1) bytes[index] = random() * 256;
+    return view;
+  };
+  type Done<Value> = (error: null, value: Value) => void;
+  const answer = <Value>(value: Value, done: Done<Value> | undefined) => {
+    if (!done) return value;
+    const time = virtualTime();
+    time.at(time.nowNs, () => done(null, value));
+    return undefined;
+  };
+  const randomBytes = (size: number, done?: Done<Buffer>) => answer(fill(Buffer.alloc(size)), done);
+  const realRandomInt = crypto.randomInt;
+  const randomInt = (...args: (number | Done<number>)[]) => {
+    const done = typeof args.at(-1) === "function" ? (args.pop() as Done<number>) : undefined;
+    const [first = 0, second] = args as number[];
+    const [min, max] = second === undefined ? [0, first] : [first, second];
+    // This throws Node's error for wrong limits.
+    realRandomInt(min, max);
+    return answer(min + Math.floor(random() * (max - min)), done);
+  };
+  const uuidBytes = Buffer.alloc(16);
+  const randomUUID = () => {
+    const bytes = fill(uuidBytes);
+    bytes[6] = (bytes[6]! & 0x0f) | 0x40;
+    bytes[8] = (bytes[8]! & 0x3f) | 0x80;
+    const hex = bytes.toString("hex");
+    return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20)}`;
+  };
+  Math.random = () => currentSimulation().random();
+  Object.assign(crypto, {
+    randomBytes,
+    pseudoRandomBytes: randomBytes,
+    randomInt,
+    randomUUID,
+    randomFillSync: fill,
+    randomFill: (view: NodeJS.ArrayBufferView, ...rest: unknown[]) =>
+      answer(fill(view, ...(rest.slice(0, -1) as number[])), rest.at(-1) as Done<unknown>),
+  });
+  const { webcrypto } = crypto;
+  for (const [name, value] of Object.entries({ randomUUID, getRandomValues: fill })) {
+    Object.defineProperty(webcrypto, name, { configurable: true, value });
+  }
+}
+
+/** The open timers and sockets of the simulated process, as `process.getActiveResourcesInfo` lists them. */
+function openResources(): string[] {
+  const { open } = virtualTime().current;
+  return Object.entries(open).flatMap(([kind, count]) => new Array<string>(Math.max(0, count)).fill(kind));
+}
+
+/**
+ * Makes this thread a thread of simulations, until it ends. Call it before any library loads. `simulate.ts` loads
+ * libraries, so import it dynamically afterwards.
+ */
+export async function prepareThread(escapes?: EscapeOptions): Promise<void> {
+  // Node creates these streams when they are first used. On a terminal they are sockets, and need the real functions.
+  void [process.stdout, process.stderr];
+  // Modules may ask for the time while they load. It stands still then.
+  const time = new VirtualTime();
+  setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
+  replaceGlobals(escapes);
+  speedUpNodeRedis();
+  loadLua();
+}

@@ -1,0 +1,203 @@
+import type { Redis } from "ioredis";
+import type { NodeAddress } from "../../core/redis-url.ts";
+import type { RedisNodeHandle } from "../../redis/node-handle.ts";
+import type { RedisServer } from "../../redis/server.ts";
+import type { Listener, Side, VirtualNetwork, Way } from "../net/network.ts";
+import { type CommandLine, RedisModel, type RedisModelOptions } from "../redis/model.ts";
+import { ORCHESTRATOR, VirtualProcess, type VirtualTime } from "../time/virtual-time.ts";
+
+/** The version of Redis that the model imitates. */
+const SIMULATED_VERSION = "7.0";
+
+interface ServerOptions {
+  port?: number;
+  /** True: the server can restart with the keys of an earlier moment. This costs processor time. */
+  remembers?: boolean;
+  /** The address by which the fault proxy knows its connections to other servers. */
+  address?: string;
+  /** True: see `floodDelay`. */
+  slowsFloods?: boolean;
+  /** True: it stands for a server of the user, whose login it does not know. */
+  takesAnyLogin?: boolean;
+}
+
+/** A Redis server of the simulation: a model in a process of its own, which can be stopped, killed and started again. */
+export class SimulatedServer implements Listener {
+  readonly name: string;
+  readonly port: number;
+  readonly model: RedisModel;
+  process: VirtualProcess;
+  /** Called for every command. */
+  onCommand: NonNullable<RedisModelOptions["onCommand"]> = () => {};
+  /** Called when keys may have gone without a command. */
+  onKeysLost: () => void = () => {};
+  /** Called after a restart of the server. */
+  onStart: () => void = () => {};
+  /** Decides which commands the server refuses during a fault. */
+  refusal: RedisModel["refusal"] = () => undefined;
+  /** False: new connections get an error. */
+  takesConnections = true;
+  /** The earliest arrival of the replies to the current commands, ns. */
+  private repliesFromNs = 0;
+  private readonly time: VirtualTime;
+  private readonly network: VirtualNetwork;
+
+  constructor(
+    name: string,
+    time: VirtualTime,
+    network: VirtualNetwork,
+    { port = network.freePort(), remembers = false, address, slowsFloods, takesAnyLogin }: ServerOptions = {},
+  ) {
+    this.name = name;
+    this.time = time;
+    this.network = network;
+    this.port = port;
+    this.process = new VirtualProcess(name, time, address);
+    const delayOf = slowsFloods ? floodDelay() : undefined;
+    this.model = new RedisModel({
+      nowMs: () => this.process.wallMs(),
+      schedule: (atMs, run) => {
+        const event = time.at(time.nowNs + Math.max(0, atMs - this.process.wallMs()) * 1e6, run, this.process);
+        return () => time.cancel(event);
+      },
+      onCommand: (line) => {
+        if (delayOf) this.repliesFromNs = Math.max(this.repliesFromNs, time.nowNs + delayOf(line) * 1e6);
+        this.onCommand(line);
+      },
+      onKeysLost: () => this.onKeysLost(),
+      remembers,
+      takesAnyLogin,
+    });
+    this.model.refusal = (command, isQueued) => this.refusal(command, isQueued);
+    network.listeners.set(this.port, this);
+  }
+
+  /** @param isSpared see `RedisModel.connect` */
+  accept(client: Side, isSpared = false): Side {
+    const { network, process } = this;
+    const way: Way = { lastNs: 0 };
+    const send = (bytes: Buffer) => {
+      way.lastNs = Math.max(way.lastNs, this.repliesFromNs);
+      this.repliesFromNs = 0;
+      network.send(way, client.process, () => client.receive(bytes));
+    };
+    const finish = () => network.send(way, client.process, () => client.finished());
+    if (!this.takesConnections) {
+      send(Buffer.from("-ERR max number of clients reached\r\n"));
+      finish();
+      return { process, receive() {}, finished() {}, lost() {} };
+    }
+    // The trace recognises the orchestrator's commands by this name. Each other connection has its address as its name, as on a
+    // real server.
+    const name = client.process.name === ORCHESTRATOR ? ORCHESTRATOR : `${client.process.address}:${client.localPort}`;
+    const connection = this.model.connect(send, finish, name, isSpared);
+    return {
+      process,
+      receive: (bytes) => connection.receive(bytes),
+      finished() {
+        connection.close();
+        finish();
+      },
+      lost: () => connection.close(),
+    };
+  }
+
+  get isAlive(): boolean {
+    return this.process.state !== "ended";
+  }
+
+  kill(): void {
+    this.process.end();
+    this.model.crash();
+  }
+
+  /** Restarts the server with the keys that it had at `keysOfMs`, by its own clock. -Infinity: no keys. Absent: all keys. */
+  start(keysOfMs?: number): void {
+    if (this.isAlive) this.kill();
+    this.process = new VirtualProcess(this.name, this.time, this.process.address);
+    if (keysOfMs === Number.NEGATIVE_INFINITY) this.model.startEmpty();
+    else this.model.start(keysOfMs);
+    this.onStart();
+  }
+}
+
+/** A flood: a client sends the same command more often than this, and never makes a pause after the reply. */
+const FLOOD_REPEATS = 10;
+const PAUSE_MS = 15;
+const FLOOD_DELAY_MS = 20;
+
+/**
+ * Gives a function that says how long the reply to a command is delayed, ms. A lock that renews without a pause sends thousands of
+ * commands a second, which take long to simulate. With the delay it sends 50. The checks still find that these are too many.
+ */
+export function floodDelay(): (line: CommandLine) => number {
+  const last = new Map<string, { repliedMs: number; repeats: number }>();
+  return ({ atMs, client, words }) => {
+    if (client === "lua") return 0;
+    const command = `${client} ${words.join(" ")}`;
+    const before = last.get(command);
+    const repeats = before && atMs - before.repliedMs < PAUSE_MS ? before.repeats + 1 : 1;
+    const delayMs = repeats > FLOOD_REPEATS ? FLOOD_DELAY_MS : 0;
+    last.set(command, { repliedMs: atMs + delayMs, repeats });
+    return delayMs;
+  };
+}
+
+// The two wrappers below are classes because of their getters. V8 puts the getter of an object literal among the old objects, where it would
+// keep a whole round alive until the next full garbage collection.
+
+/** Wraps a simulated server as a `RedisServer`. It has only the members that the run and the unchanged server faults use. */
+export const ownedServer = (server: SimulatedServer) => new OwnedServer(server) as unknown as RedisServer;
+
+class OwnedServer implements Pick<RedisServer, "name" | "host" | "port" | "version" | "alive" | "kill"> {
+  readonly name: string;
+  readonly host = "127.0.0.1";
+  readonly port: number;
+  readonly version = SIMULATED_VERSION;
+  private readonly server: SimulatedServer;
+
+  constructor(server: SimulatedServer) {
+    this.name = server.name;
+    this.port = server.port;
+    this.server = server;
+  }
+
+  get alive(): boolean {
+    return this.server.isAlive;
+  }
+
+  readonly kill = async () => this.server.kill();
+}
+
+/** The server, as faults and the run see it. */
+export class SimulatedNode implements RedisNodeHandle {
+  readonly name: string;
+  readonly owned = true;
+  readonly version = SIMULATED_VERSION;
+  readonly direct: NodeAddress;
+  readonly address: NodeAddress;
+  readonly server: RedisServer;
+  readonly pause: () => Promise<void>;
+  readonly resume: () => Promise<void>;
+  private readonly connectAdmin: () => Redis;
+  private client: Redis | undefined;
+
+  /**
+   * @param clientPort the port for clients: the proxy's port, if there is a proxy
+   * @param connectAdmin makes the client with which the run controls the server
+   */
+  constructor(server: SimulatedServer, clientPort: number, connectAdmin: () => Redis) {
+    this.name = server.name;
+    this.direct = { host: "127.0.0.1", port: server.port, db: 0 };
+    this.address = { host: "127.0.0.1", port: clientPort, db: 0 };
+    this.server = ownedServer(server);
+    this.pause = async () => server.process.stop();
+    this.resume = async () => server.process.resume();
+    this.connectAdmin = connectAdmin;
+  }
+
+  get admin(): Redis {
+    this.client ??= this.connectAdmin();
+    return this.client;
+  }
+}

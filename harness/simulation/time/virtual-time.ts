@@ -1,0 +1,369 @@
+import type { AsyncLocalStorage } from "node:async_hooks";
+import TinyQueue from "tinyqueue";
+import type { ClockChange } from "../../faults/fault.ts";
+import type { Caller } from "../../traffic/places/caller.ts";
+import { Opaque } from "./opaque.ts";
+
+/** The usual wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
+export const EPOCH_MS = 1_767_225_600_000;
+
+/** The process of the harness itself. */
+export const ORCHESTRATOR = "orchestrator";
+
+/** Something that is to happen at a moment of virtual time. */
+export interface VirtualEvent {
+  atNs: number;
+  /** Events of one moment happen in this order. */
+  order: number;
+  readonly process: VirtualProcess;
+  run: (() => void) | undefined;
+  /** True for `setTimeout` and `setInterval`. */
+  isTimer: boolean;
+}
+
+/** An event that is due within this time goes into the heap `soon`. */
+const SOON_NS = 1e6;
+
+/** After this many immediates at one moment, an immediate takes `LATE_TURN_NS`. Otherwise a loop of immediates would stop the time. */
+const MAX_TURNS_AT_ONCE = 100;
+const LATE_TURN_NS = 1e6;
+
+const inOrder = (a: VirtualEvent, b: VirtualEvent) => a.atNs - b.atNs || a.order - b.order;
+
+/** Called with true before each event, and with false when a simulation ends. So another process can see that this one is stuck. */
+let pulse = (_isRunning: boolean): void => {};
+
+export function setPulse(listener: typeof pulse): void {
+  pulse = listener;
+}
+
+/**
+ * Virtual time: one heap of events, carried out one after the other on one thread. Time jumps from event to event.
+ * After each event, all promise jobs and `nextTick` callbacks that it caused run before the next event. So all code
+ * that runs belongs to the process of the last event.
+ */
+export class VirtualTime {
+  nowNs: number;
+  /** The wall clock at the time 0. With a fraction of a ms, midnight can come between a command and its reply. */
+  epochMs = EPOCH_MS;
+  /** A Node timer is up to 1 ms late. With this delay, a lock that renews its key exactly when the lease ends is too late. */
+  timerLateNs = 1e6;
+  /** The process whose code runs now. */
+  current: VirtualProcess;
+  /** Called whenever an event is scheduled, with the stack of the code that does so. */
+  onSchedule: (() => void) | undefined;
+  /** How many events have begun. */
+  eventsRun = 0;
+  /** The storages that simulated code has used. They are disabled when `run` ends. */
+  readonly asyncStorages = new Set<AsyncLocalStorage<unknown>>();
+  /**
+   * There are two heaps, because a small heap is fast. Nearly all events are due soon. Later events are mostly timers,
+   * which seldom fire.
+   */
+  private readonly soon = new TinyQueue<VirtualEvent>([], inOrder);
+  private readonly later = new TinyQueue<VirtualEvent>([], inOrder);
+  private lastOrder = 0;
+  private turns = { atNs: 0, count: 0 };
+  /** Some locks use the process id in their token, and the checks ignore very short tokens. So ids have six digits. */
+  private lastPid = 100_000;
+  private failure: { error: unknown } | undefined;
+  /** Settles when the events may go on. */
+  private standstill: Promise<unknown> | undefined;
+
+  constructor(startNs = 0) {
+    this.nowNs = startNs;
+    this.current = new VirtualProcess(ORCHESTRATOR, this);
+  }
+
+  get nowMs(): number {
+    return this.nowNs / 1e6;
+  }
+
+  /** Schedules a function in a process. If the moment has passed, it is scheduled for now. */
+  at(atNs: number, run: () => void, process: VirtualProcess = this.current): VirtualEvent {
+    const event = {
+      atNs: Math.max(this.nowNs, Math.round(atNs)),
+      order: ++this.lastOrder,
+      process,
+      run,
+      isTimer: false,
+    };
+    this.add(event);
+    this.onSchedule?.();
+    return event;
+  }
+
+  /** Schedules the function of a `setImmediate`. */
+  inNextTurn(run: () => void): VirtualEvent {
+    if (this.turns.atNs !== this.nowNs) this.turns = { atNs: this.nowNs, count: 0 };
+    this.turns.count += 1;
+    return this.at(this.nowNs + (this.turns.count > MAX_TURNS_AT_ONCE ? LATE_TURN_NS : 0), run);
+  }
+
+  private add(event: VirtualEvent): void {
+    (event.atNs - this.nowNs < SOON_NS ? this.soon : this.later).push(event);
+  }
+
+  private next(): VirtualEvent | undefined {
+    const soon = this.soon.peek();
+    const later = this.later.peek();
+    return (later && (!soon || inOrder(later, soon) < 0) ? this.later : this.soon).pop();
+  }
+
+  /** How many events are still to come. */
+  get pending(): number {
+    return [...this.soon.data, ...this.later.data].filter(({ run }) => run).length;
+  }
+
+  newPid(): number {
+    return ++this.lastPid;
+  }
+
+  /** Schedules an overdue event for now. */
+  catchUp(event: VirtualEvent): void {
+    event.atNs = this.nowNs;
+    event.order = ++this.lastOrder;
+    this.add(event);
+  }
+
+  cancel(event: VirtualEvent): void {
+    // The cancelled event stays in the heap until it is due, because searching for it would take longer.
+    event.run = undefined;
+  }
+
+  /** Ends `run` with this error: the simulation itself cannot go on. */
+  fail(error: unknown): void {
+    this.failure ??= { error };
+  }
+
+  /** No further event happens until the returned function is called. So work in real time takes no virtual time. */
+  standStill(): () => void {
+    let goOn = () => {};
+    const over = new Promise<void>((resolve) => {
+      goOn = resolve;
+    });
+    this.standstill = this.standstill ? Promise.all([this.standstill, over]) : over;
+    return goOn;
+  }
+
+  /** Stands still until work on another thread is done. Each result comes in an event of its own, in the order of these calls. */
+  awaitRealWork<Value>(work: Promise<Value>): Promise<Value> {
+    const goOn = this.standStill();
+    work.then(goOn, goOn);
+    return new Promise((resolve) => this.at(this.nowNs, () => resolve(work)));
+  }
+
+  /**
+   * Runs events until `isOver` returns true, or until no event is left. In the second case it waits for some real time,
+   * because a library may still be compiling WebAssembly.
+   * @throws the error that was given to `fail`
+   */
+  async run(isOver?: () => boolean): Promise<void> {
+    // Node reports an unhandled rejection, or an error in a `nextTick`, before the next event.
+    const crash = (error: unknown) => this.current.crash(error);
+    const reject = (error: unknown, promise: Promise<unknown>) => this.current.crash(error, promise);
+    process.on("unhandledRejection", reject).on("uncaughtException", crash);
+    try {
+      for (let waits = 0; waits <= MOST_WAITS; waits += 1) {
+        await this.runEvents(isOver);
+        if (!isOver || this.failure || isOver()) break;
+        await new Promise((resolve) => realSetTimeout(resolve, WAIT_MS));
+      }
+    } finally {
+      process.off("unhandledRejection", reject).off("uncaughtException", crash);
+      for (const storage of this.asyncStorages) storage.disable();
+    }
+    pulse(false);
+    if (this.failure) throw this.failure.error;
+  }
+
+  /** Runs a function at once as code of another process. */
+  as<Value>(process: VirtualProcess, run: () => Value): Value {
+    const before = this.current;
+    this.switchTo(process);
+    try {
+      return run();
+    } finally {
+      this.switchTo(before);
+    }
+  }
+
+  private switchTo(process: VirtualProcess): void {
+    this.current = process;
+    process.enter();
+  }
+
+  private runEvents(isOver = () => false): Promise<void> {
+    const orchestrator = this.current;
+    return new Promise((resolve) => {
+      // This needs an immediate of its own: the queues cannot be emptied from within a promise job.
+      const goOnSoon = () => void realSetImmediate(goOn);
+      // After an error, the rest of the queues still belongs to the process of the last event.
+      let hasRest = false;
+      const goOn = (): void => {
+        while (!this.standstill) {
+          if (!hasRest && (this.failure || isOver() || !this.step())) {
+            this.switchTo(orchestrator);
+            resolve();
+            return;
+          }
+          if (!drainQueues) break;
+          try {
+            drainQueues();
+            hasRest = false;
+          } catch (error) {
+            hasRest = true;
+            // Only Node can put its queues in order after an error in a `nextTick`. So it must get the error.
+            goOnSoon();
+            throw error;
+          }
+        }
+        if (this.standstill) void this.standstill.then(goOnSoon);
+        else goOnSoon();
+        this.standstill = undefined;
+      };
+      goOnSoon();
+    });
+  }
+
+  /** Carries out the next event. False: there is none. */
+  private step(): boolean {
+    for (;;) {
+      const event = this.next();
+      if (!event) return false;
+      const { run, process } = event;
+      if (!run || process.state === "ended") continue;
+      if (process.state === "stopped") {
+        process.heldBack.push(event);
+        continue;
+      }
+      event.run = undefined;
+      this.nowNs = event.atNs;
+      this.switchTo(process);
+      this.eventsRun += 1;
+      pulse(true);
+      try {
+        run();
+      } catch (error) {
+        process.crash(error);
+      }
+      return true;
+    }
+  }
+}
+
+/**
+ * Empties the queues of `nextTick` and of promise jobs. Node does not document this function, but it is the same in
+ * Node 20 to 26. Where it is missing, each event runs in an immediate of its own: Node empties the queues between two
+ * immediates.
+ */
+let drainQueues = (process as { _tickCallback?: () => void })._tickCallback;
+const realSetImmediate = setImmediate;
+const realSetTimeout = setTimeout;
+/** A simulation without events waits for real work at most `MOST_WAITS` times, for `WAIT_MS` each. */
+const MOST_WAITS = 400;
+const WAIT_MS = 5;
+
+/** For tests: chooses whether each event runs in an immediate of its own. */
+export function useImmediates(wanted: boolean): void {
+  drainQueues = wanted ? undefined : (process as { _tickCallback?: () => void })._tickCallback;
+}
+
+/** A simulated process. It has its own wall clock, and can be stopped, resumed and ended. */
+export class VirtualProcess extends Opaque {
+  readonly name: string;
+  readonly pid: number;
+  /** The source address of its connections. */
+  readonly address: string;
+  readonly time: VirtualTime;
+  state: "running" | "stopped" | "ended" = "running";
+  /** The events that became due while the process was stopped. */
+  heldBack: VirtualEvent[] = [];
+  /** Timers and connections that are open now, by the kind that `process.getActiveResourcesInfo` gives. */
+  readonly open = { Timeout: 0, TCPSocketWrap: 0 };
+  /** How many of its servers keep it alive. */
+  servers = 0;
+  /** How many of its immediates ask for another turn of the event loop. */
+  immediates = 0;
+  /** The callers of the long timers that are open. To find one is slow, so only the first `originsToNote` timers have one. */
+  readonly timerOrigins = new Set<Caller>();
+  originsToNote = 0;
+  /** Called once when the process ends, for any reason. */
+  readonly onEnd = new Set<() => void>();
+  /** Called for an uncaught error in the process. */
+  onCrash: (error: unknown) => void;
+  /** Called when its code clears a timer that has not fired, as it does with a timeout. */
+  onTimeout: ((ms: number) => void) | undefined;
+  private readonly whenResumed: (() => void)[] = [];
+  private offsetMs = 0;
+  private speed = 1;
+  private sinceMs = 0;
+
+  constructor(name: string, time: VirtualTime, address = "127.0.0.1") {
+    super();
+    this.name = name;
+    this.pid = time.newPid();
+    this.address = address;
+    this.time = time;
+    this.onCrash = (error) => time.fail(error);
+  }
+
+  /** Called before code of this process runs. */
+  enter(): void {}
+
+  /** True: no timer and no socket keeps it alive. */
+  get isAboutToExit(): boolean {
+    return false;
+  }
+
+  /** Its wall clock, ms since the epoch. */
+  wallMs(): number {
+    return Math.floor(this.time.epochMs + this.time.nowMs + this.distanceMs());
+  }
+
+  changeClock({ offsetMs, stepMs = 0, speed }: ClockChange): void {
+    this.offsetMs = (offsetMs ?? this.distanceMs()) + stepMs;
+    this.speed = speed ?? this.speed;
+    this.sinceMs = this.time.nowMs;
+  }
+
+  /** No code of the process runs until `resume`. */
+  stop(): void {
+    if (this.state === "running") this.state = "stopped";
+  }
+
+  resume(): void {
+    if (this.state !== "stopped") return;
+    this.state = "running";
+    const { heldBack } = this;
+    this.heldBack = [];
+    for (const resolve of this.whenResumed.splice(0)) this.time.at(this.time.nowNs, resolve, this);
+    // After a stop, Node runs the overdue timers before it reads from its sockets.
+    heldBack.sort((a, b) => Number(b.isTimer) - Number(a.isTimer));
+    for (const event of heldBack) this.time.catchUp(event);
+  }
+
+  /** Resolves when the process is no longer stopped. */
+  resumed(): Promise<void> {
+    return new Promise((resolve) => {
+      if (this.state === "stopped") this.whenResumed.push(resolve);
+      else resolve();
+    });
+  }
+
+  end(): void {
+    if (this.state === "ended") return;
+    this.state = "ended";
+    this.heldBack = [];
+    for (const listener of this.onEnd) listener();
+  }
+
+  /** @param _rejected the promise, if the error is a rejection that nobody has handled */
+  crash(error: unknown, _rejected?: Promise<unknown>): void {
+    this.onCrash(error);
+  }
+
+  private distanceMs(): number {
+    return this.speed === 1 ? this.offsetMs : this.offsetMs + (this.time.nowMs - this.sinceMs) * (this.speed - 1);
+  }
+}

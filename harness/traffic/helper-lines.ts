@@ -1,0 +1,17 @@
+import { groupBy } from "../core/collections.ts";
+import type { RecordedEntry } from "./timeline.ts";
+
+/**
+ * Gives each command of a helper, such as `query(sql)`, the line that called the helper, because that line chose the command.
+ * A helper is a line that sends commands with different names, for different callers.
+ */
+export function lookPastHelpers(entries: readonly RecordedEntry[]): RecordedEntry[] {
+  const commands = entries.filter(({ kind, caller }) => kind === "command" && caller !== undefined);
+  const varies = (values: readonly (string | undefined)[]) => new Set(values).size > 1;
+  const helpers = new Set<string | undefined>();
+  for (const [place, own] of groupBy(commands, (entry) => entry.place)) {
+    const names = own.map(({ text }) => text.split(" ", 1)[0]);
+    if (varies(names) && varies(own.map(({ caller }) => caller))) helpers.add(place);
+  }
+  return entries.map((entry) => (entry.caller && helpers.has(entry.place) ? { ...entry, place: entry.caller } : entry));
+}

@@ -1,0 +1,89 @@
+import { effectOf } from "../contracts/command-fault.ts";
+import type { RecordedEntry } from "./timeline.ts";
+
+/** A reply that comes within this time stands with its command. */
+const PROMPT_MS = 20;
+
+export const HTTP_REQUEST = /^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE) [\w.:-]+\/\S*$/;
+export const BLOCKING = /^(B[LRZ]\w*(POP|MOVE)\w*|XREAD\w*|WAIT\w*) /;
+/** The text of a command lacks some of its arguments: see `shownCommand`. */
+const ABRIDGED = /…|\(\d+ bytes\)|^EVAL ("[^"]*"|\w+)$|^(?!EVAL )(\S+ ){7}/;
+
+const hasLostReply = ({ fault }: RecordedEntry): boolean => fault === effectOf({ name: "lose-reply" });
+
+/** One entry for each command, with its fault and its prompt reply. */
+export const joinEntries = (entries: readonly RecordedEntry[]): RecordedEntry[] =>
+  withResends(withReplies(withFaults(entries)));
+
+/**
+ * Leaves out each fault that its command shows. A process can react to a signal before its command has arrived,
+ * so the command moves ahead of that reaction. It never passes another command or process, whose order is evidence.
+ */
+function withFaults(entries: readonly RecordedEntry[]): RecordedEntry[] {
+  const joined: RecordedEntry[] = [];
+  let injected: { fault: RecordedEntry; index: number } | undefined;
+  for (const entry of entries) {
+    if (entry.isWithCommand) {
+      injected = { fault: entry, index: joined.length };
+      continue;
+    }
+    if (entry.process !== injected?.fault.process || entry.atMs !== injected.fault.atMs) injected = undefined;
+    if (injected && entry.fault !== undefined) joined.splice(injected.index, 0, entry);
+    else joined.push(entry);
+    if (entry.kind !== "life" && entry.kind !== "output") injected = undefined;
+  }
+  return joined;
+}
+
+/** Puts each prompt reply into the entry of its command. */
+function withReplies(entries: readonly RecordedEntry[]): RecordedEntry[] {
+  const joined: RecordedEntry[] = [];
+  for (const entry of entries) {
+    const command = entry.kind === "reply" ? commandOf(entry, joined) : undefined;
+    if (command) command.reply = entry.reply;
+    else joined.push({ ...entry });
+  }
+  return joined;
+}
+
+function commandOf(
+  { atMs, process, text }: RecordedEntry,
+  before: readonly RecordedEntry[],
+): RecordedEntry | undefined {
+  let found: RecordedEntry | undefined;
+  for (let index = before.length - 1; index >= 0 && atMs - before[index]!.atMs <= PROMPT_MS; index--) {
+    const one = before[index]!;
+    if (found && one.process === process && hasLostReply(one)) break;
+    if (one.kind === "command" && one.process === process && one.text === text && one.reply === undefined) found = one;
+  }
+  // What has happened since such a request may have caused its reply.
+  const waits = HTTP_REQUEST.test(text) || BLOCKING.test(text);
+  return waits && found !== before.at(-1) ? undefined : found;
+}
+
+/** Marks each command that repeats one whose reply was lost. @param entries with their replies */
+function withResends(entries: readonly RecordedEntry[]): RecordedEntry[] {
+  const resends = new Set(entries.map((entry, index) => hasLostReply(entry) && resendOf(entries, index)));
+  return entries.map((entry) => (resends.has(entry) ? { ...entry, isSentAgain: true } : entry));
+}
+
+/** The same command, if the process sends it before any new work. An `EXEC` is the same if its whole transaction is. */
+function resendOf(entries: readonly RecordedEntry[], lostAt: number): RecordedEntry | undefined {
+  const { process, text } = entries[lostAt]!;
+  const isOwn = (one: RecordedEntry) => one.kind === "command" && one.process === process;
+  const before = entries.slice(0, lostAt + 1).filter(isOwn);
+  const lost = before.slice(text === "EXEC" ? before.findLastIndex((one) => one.text === "MULTI") : -1);
+  if (lost.some((one) => ABRIDGED.test(one.text) || HTTP_REQUEST.test(one.text))) return undefined;
+  // A client sends again all that was unanswered, which may begin before the lost command.
+  const unanswered = before.slice(before.findLastIndex(({ reply }) => reply !== undefined) + 1);
+  const repeatable = new Set([...unanswered, ...lost].map((one) => one.text));
+  const since: RecordedEntry[] = [];
+  for (const one of entries.slice(lostAt + 1)) {
+    if (one.kind === "life" && one.process === process) break;
+    if (one.kind === "command" && (isOwn(one) ? !repeatable.has(one.text) : HTTP_REQUEST.test(one.text))) break;
+    if (!isOwn(one)) continue;
+    since.push(one);
+    if (lost.every((original, at) => since.at(at - lost.length)?.text === original.text)) return one;
+  }
+  return undefined;
+}

@@ -1,0 +1,307 @@
+import { type CommandFault, fateOfCommand } from "../contracts/command-fault.ts";
+import { isTelemetry } from "../core/host-names.ts";
+import { blankSecretShapes, cut } from "../core/secrets.ts";
+import type { Accept, Wire } from "../core/wire.ts";
+import { withoutIds } from "../core/words.ts";
+import { ReplyFramer } from "../faults/proxy/resp/framers.ts";
+import { type Batch, Batcher } from "../postgres/batches.ts";
+import { classifyStatement, StatementLog } from "../postgres/statement-log.ts";
+import { RequestParser } from "../redis/resp.ts";
+import type { TimelineEntry } from "../results/simulation-schema.ts";
+import { noteRequest } from "./places/calls.ts";
+import type { SentRequest } from "./places/match-requests.ts";
+import { kindOfCommand, shownCommand, shownReply } from "./timeline.ts";
+
+/** One direction of a link. While it is held, everything waits, and keeps its order. */
+class Gate {
+  private holds = 0;
+  private readonly waiting: (() => void)[] = [];
+
+  pass(act: () => void): void {
+    if (this.holds > 0 || this.waiting.length > 0) this.waiting.push(act);
+    else act();
+  }
+
+  /** Returns the function that ends this hold. */
+  hold(): () => void {
+    this.holds += 1;
+    return () => {
+      this.holds -= 1;
+      while (this.holds === 0 && this.waiting.length > 0) this.waiting.shift()!();
+    };
+  }
+}
+
+/** A command to Redis, a batch for PostgreSQL, or an HTTP request. */
+export interface Request {
+  bytes: Buffer;
+  /** Only in a run that finds places. */
+  sent?: SentRequest | undefined;
+  /** Undefined: no fault is aimed at it. */
+  kind: string | undefined;
+  /** Only a command has them. */
+  words?: readonly string[];
+  /** Only what goes to PostgreSQL has it. */
+  batch?: Batch;
+}
+
+/** The process at the near end of a link. Its links fall silent when it has started again. */
+export interface Sender {
+  readonly starts: number;
+}
+
+/** Who connects, and to what: the host of an HTTP server, or the index of a Redis server. */
+export interface LinkEnds<From extends Sender = Sender> {
+  actor: From | undefined;
+  host?: string;
+  server?: number;
+  isToPostgres?: boolean;
+  isToItself?: boolean;
+  isToReceiver?: boolean;
+}
+
+/** What a link asks and tells. */
+export interface LinkWatcher<From extends Sender = Sender> {
+  /** True: `record` needs no statements of PostgreSQL now. */
+  skipsStatements?(): boolean;
+  /** Calls `go` when the request may be looked at. */
+  admit(link: Link<From>, kind: string, go: () => void): void;
+  /** The client sends the request now. Returns the fault that has struck at it. */
+  sending(link: Link<From>, kind: string, name?: string): CommandFault | undefined;
+  /** The server gets the request now. */
+  arriving(link: Link<From>, kind: string): void;
+  /** Undefined: the run keeps no timeline. */
+  record: ((link: Link<From>, kind: TimelineEntry["kind"], text: string, whole?: string) => TimelineEntry) | undefined;
+  /** The client gets bytes from the server now. */
+  replying(link: Link<From>): void;
+  closed(link: Link<From>): void;
+}
+
+const HTTP_REQUEST = /^([A-Z]{3,7}) (\/[^ ?]*)\S* HTTP\/1\.[01]\r\n/;
+export const isHttp = (bytes: Buffer): boolean => HTTP_REQUEST.test(bytes.toString("latin1", 0, 2_000));
+export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
+
+/** A connection between a client and a server. It cuts what the client sends into requests, so that a fault can strike at each one. */
+export class Link<From extends Sender = Sender> implements Wire {
+  /** Undefined: the client is the simulation itself. */
+  readonly actor: From | undefined;
+  /** The index of its Redis server. That of the first one for HTTP. */
+  readonly redisServer: number;
+  /** True: the process talks to its own port, with no network between. */
+  readonly isToItself: boolean;
+  /** True: its requests are the effects of `harness app`. */
+  readonly isToReceiver: boolean;
+  /** Called once, in place of passing on what the client sends next. */
+  onFirstBytes: (() => void) | undefined;
+  readonly whenRead: Wire["whenRead"];
+  readonly up = new Gate();
+  readonly down = new Gate();
+  /** Called once, when the next reply has passed. */
+  afterReply: (() => void) | undefined;
+  /** True: the server closes it after it has refused a write, as a demoted primary of ElastiCache does. */
+  closesAtReadOnly = false;
+  /** The request that a fault may strike now, or that the server gets now. */
+  request: Request | undefined;
+  private readonly incoming = new Gate();
+  private readonly client: Wire;
+  private readonly server: Wire;
+  private readonly watcher: LinkWatcher<From>;
+  /** The host of an HTTP server. Undefined: the server is Redis. */
+  private readonly host: string | undefined;
+  private readonly parser = new RequestParser();
+  private readonly batcher: Batcher | undefined;
+  private readonly statements: StatementLog | undefined;
+  private readonly start: number | undefined;
+  private rest: Buffer | undefined;
+  private isCut = false;
+  /** For each request without a reply, its entry in the timeline, or the words of a command of the handshake. */
+  private readonly unanswered: (TimelineEntry | readonly string[] | undefined)[] = [];
+  private framer: ReplyFramer | undefined;
+  private isSubscribed = false;
+
+  constructor(client: Wire, accept: Accept, to: LinkEnds<From>, watcher: LinkWatcher<From>) {
+    this.actor = to.actor;
+    this.start = to.actor?.starts;
+    this.host = to.host;
+    this.redisServer = to.server ?? 0;
+    this.isToItself = to.isToItself === true;
+    this.isToReceiver = to.isToReceiver === true;
+    this.batcher = to.isToPostgres ? new Batcher() : undefined;
+    this.statements = this.batcher && watcher.record && new StatementLog((...entry) => watcher.record!(this, ...entry));
+    this.client = client;
+    this.watcher = watcher;
+    this.server = accept({
+      receive: (bytes) => this.down.pass(() => this.reply(bytes)),
+      whenRead: client.whenRead && ((callback) => this.down.pass(() => client.whenRead!(callback))),
+      finished: () => this.down.pass(() => this.isCut || client.finished()),
+      lost: () => this.down.pass(() => this.cut()),
+    });
+    const { server, incoming, up } = this;
+    this.whenRead = server.whenRead && ((callback) => incoming.pass(() => up.pass(() => server.whenRead!(callback))));
+  }
+
+  get isToRedis(): boolean {
+    return this.host === undefined;
+  }
+
+  get isToPostgres(): boolean {
+    return this.batcher !== undefined;
+  }
+
+  receive(bytes: Buffer): void {
+    const { onFirstBytes } = this;
+    this.onFirstBytes = undefined;
+    if (onFirstBytes) return void onFirstBytes();
+    for (const request of this.requestsIn(bytes)) {
+      const { kind } = request;
+      if (this.watcher.record)
+        request.sent = noteRequest(bytes, request.bytes, request.words?.[0] ?? kind?.split(" ")[0]);
+      this.incoming.pass(() => {
+        if (this.isCut) return;
+        if (kind === undefined) return this.forward(request);
+        const release = this.incoming.hold();
+        this.watcher.admit(this, kind, () => {
+          this.send(request, kind);
+          release();
+        });
+      });
+    }
+  }
+
+  private send(request: Request, kind: string): void {
+    if (this.isCut || this.actor?.starts !== this.start) return;
+    this.request = request;
+    const fault = this.watcher.sending(this, kind, request.words?.[0]);
+    const fate = fault && fateOfCommand(fault, this.isToRedis);
+    if (fate !== "lost") this.forward(request);
+    if (fate) this.cut();
+  }
+
+  private forward(request: Request): void {
+    const { bytes, kind, words, batch } = request;
+    this.up.pass(() => {
+      this.request = request;
+      const { record } = this.watcher;
+      if (kind !== undefined) this.watcher.arriving(this, kind);
+      if (batch && this.watcher.skipsStatements?.()) this.statements?.skip(batch);
+      else if (batch) this.statements?.sent(batch);
+      else if (record && (words || kind)) {
+        const text = kind && (words ? shownCommand(words, kind) : this.shownRequest(bytes));
+        // A report of telemetry has the machine's free memory and uptime, so its bytes differ between two equal runs.
+        const whole = kind && isTelemetry(kind) ? kind : bytes.toString("latin1");
+        this.unanswered.push(text ? record(this, "command", text, whole) : words);
+        this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
+      }
+      this.server.receive(bytes);
+    });
+  }
+
+  private requestsIn(bytes: Buffer): Request[] {
+    if (!this.batcher) return this.isToRedis ? this.commandsIn(bytes) : [this.httpRequestIn(bytes)];
+    return this.batcher.push(bytes).map((batch) => ({
+      bytes: Buffer.concat(batch.messages),
+      kind: batch.sql ? classifyStatement(batch.sql) : undefined,
+      batch,
+    }));
+  }
+
+  private commandsIn(chunk: Buffer): Request[] {
+    let bytes = this.rest ? Buffer.concat([this.rest, chunk]) : chunk;
+    const commands: string[][] = [];
+    this.parser.push(chunk, commands);
+    const requests = commands.map((words): Request => {
+      const length = words.reduce((sum, word) => sum + `${word.length}`.length + word.length + 5, 0);
+      const end = length + `${words.length}`.length + 3;
+      const own = end === bytes.length ? bytes : bytes.subarray(0, end);
+      bytes = end === bytes.length ? NO_BYTES : bytes.subarray(end);
+      return { bytes: own, kind: kindOfCommand(words), words };
+    });
+    this.rest = bytes.length > 0 ? bytes : undefined;
+    return requests;
+  }
+
+  private httpRequestIn(bytes: Buffer): Request {
+    const [, method, path = ""] = HTTP_REQUEST.exec(bytes.toString("latin1", 0, 2_000)) ?? [];
+    return { bytes, kind: method && `${method} ${this.host}${blankSecretShapes(withoutIds(path))}` };
+  }
+
+  private shownRequest(bytes: Buffer): string {
+    const [method, path = ""] = bytes.toString("latin1", 0, 2_000).split(" ", 2);
+    return `${method} ${this.host}${cut(path, 40)}`;
+  }
+
+  private reply(bytes: Buffer): void {
+    if (this.isCut) return;
+    if (this.statements) this.statements.received(bytes);
+    else if (this.watcher.record) this.recordReply(bytes);
+    this.watcher.replying(this);
+    this.client.receive(bytes);
+    const { afterReply } = this;
+    this.afterReply = undefined;
+    afterReply?.();
+    if (this.closesAtReadOnly && /^-READONLY /m.test(bytes.toString("latin1"))) this.hangUp();
+  }
+
+  private recordReply(bytes: Buffer): void {
+    if (this.isToRedis) {
+      this.framer ??= new ReplyFramer(({ bytes: frame }) => {
+        const isMessage =
+          this.isSubscribed && /^[*>]\d\r\n\$\d\r\n[ps]?message\r/.test(frame.toString("latin1", 0, 20));
+        if (isMessage) this.watcher.record?.(this, "reply", shownReply(frame).slice(1, -1));
+        else this.answered(shownReply(frame), frame[0] === ERROR_REPLY);
+      });
+      this.framer.scan(bytes);
+      return;
+    }
+    const status = /^HTTP\/1\.[01] (\d+)/.exec(bytes.toString("latin1", 0, 12))?.[1];
+    if (status) this.answered(status);
+  }
+
+  /** A reply stands with its request, unless something has happened in between. */
+  private answered(reply: string, isError = false): void {
+    const request = this.unanswered.shift();
+    const entry = request && ("text" in request ? request : isError && this.recordFailedSelect(request));
+    if (entry) Object.assign(this.watcher.record!(this, "reply", entry.text, reply), { reply });
+  }
+
+  /** The handshake is left out of the timeline. But a wrong database explains a crash, and its number is no secret. */
+  private recordFailedSelect(words: readonly string[]): TimelineEntry | undefined {
+    const text = cut(words.join(" "), 40);
+    return /^select /i.test(text) ? this.watcher.record!(this, "command", `SELECT${text.slice(6)}`) : undefined;
+  }
+
+  finished(): void {
+    this.closing(() => this.server.finished());
+  }
+
+  lost(): void {
+    this.closing(() => this.server.lost());
+  }
+
+  private closing(tell: () => void): void {
+    this.watcher.closed(this);
+    this.incoming.pass(() => this.isCut || this.up.pass(tell));
+  }
+
+  /** Breaks the connection. What is on its way to the server still arrives. */
+  cut(): void {
+    if (this.isCut) return;
+    this.isCut = true;
+    this.watcher.closed(this);
+    this.up.pass(() => this.server.lost());
+    this.client.lost();
+  }
+
+  /** Ends the connection after what the client has got so far, as a server does that goes down. @param lastWords the server sends these first */
+  hangUp(lastWords?: Buffer): void {
+    if (this.isCut) return;
+    this.isCut = true;
+    this.watcher.closed(this);
+    this.server.lost();
+    if (lastWords) this.client.receive(lastWords);
+    this.client.finished();
+  }
+}
+
+const ERROR_REPLY = "-".charCodeAt(0);
+const NO_BYTES = Buffer.alloc(0);

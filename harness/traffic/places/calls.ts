@@ -1,0 +1,194 @@
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import http from "node:http";
+import { promiseHooks } from "node:v8";
+import { matchRequests, type Receipt, type SentRequest, type Waiter, type Write } from "./match-requests.ts";
+import { type Origin, OriginReader } from "./origins.ts";
+
+/** Is told what the sockets of processes do. */
+export interface SocketWatcher {
+  /** The other end will get this very buffer. */
+  sending(socket: object, packet: Buffer): void;
+  /** Until the next event, code runs because this socket has got bytes. */
+  receiving(socket: object): void;
+}
+
+// Finds the line of code behind each request, without knowing any client. The stack of a write seldom has it, because clients queue,
+// batch and resend. But a client makes a promise for each request when it is called, and settles it when the reply arrives.
+// This file records these facts, and `match-requests.ts` joins them. It only watches: it makes no promise and no event.
+
+/** A stack takes some microseconds, and a busy loop has millions of promises. Beyond these counts, requests have no place. */
+const MOST_IN_AN_EVENT = 20_000;
+const MOST_IN_A_RUN = 500_000;
+
+const writes = new WeakMap<Buffer, { write: Write; requests: SentRequest[] }>();
+
+/**
+ * Notes that a packet holds a request. Call it for each one in order, also for those of a handshake.
+ * Undefined: nobody takes stacks.
+ */
+export function noteRequest(packet: Buffer, bytes: Buffer, name = ""): SentRequest | undefined {
+  const noted = writes.get(packet);
+  if (!noted) return undefined;
+  const request = { write: noted.write, name, text: bytes.toString("latin1", 0, 2_000), shownBy: [] };
+  noted.write.requests += 1;
+  noted.requests.push(request);
+  return request;
+}
+
+/** Counts the turns of the event loop, and tells which process runs. */
+interface Events {
+  readonly eventsRun: number;
+  readonly current: { readonly name: string };
+}
+
+type OnPacket = (socket: object, packet: Buffer) => void;
+
+/** Watches the calls of one run, from its construction until `finish`. */
+export class Calls implements SocketWatcher {
+  private readonly reader = new OriginReader();
+  private readonly time: Events;
+  private readonly onPacket: OnPacket | undefined;
+  private readonly requests: SentRequest[] = [];
+  private readonly waiters = new Map<Promise<unknown>, Waiter>();
+  /** Of promises, of HTTP requests, and of the sockets on which `fetch` is about to send one. */
+  private readonly origins = new WeakMap<object, Origin>();
+  private readonly stops: (() => unknown)[];
+  private running: Origin | undefined;
+  private isInPromiseJob = false;
+  private received: Receipt | undefined;
+  private readonly lastReceipts = new WeakMap<object, Receipt>();
+  private inEvent = { event: 0, looks: 0 };
+  /** Orders all that is recorded. */
+  private tick = 0;
+  private looks = 0;
+
+  constructor(time: Events, network: { watcher?: SocketWatcher | undefined }, onPacket?: OnPacket) {
+    this.time = time;
+    this.onPacket = onPacket;
+    network.watcher = this;
+    const unwatch = () => {
+      network.watcher = undefined;
+    };
+    this.stops = [unwatch, this.watchPromises(), this.watchTicks(), this.watchFetch(), this.watchHttp()];
+  }
+
+  /** Stops watching, and gives each request its place. */
+  finish(): void {
+    if (this.stops.length === 0) return;
+    for (const stop of this.stops.splice(0)) stop();
+    matchRequests(this.requests, [...this.waiters.values()]);
+  }
+
+  sending(socket: object, packet: Buffer): void {
+    const ofHttp = this.origins.get(Reflect.get(socket, "_httpMessage") ?? socket);
+    const origin = ofHttp ?? this.look();
+    if (!origin) return;
+    const after = this.lastReceipts.get(socket);
+    const write = {
+      socket,
+      after,
+      process: this.time.current,
+      tick: ++this.tick,
+      origin,
+      isExact: !!ofHttp,
+      requests: 0,
+    };
+    writes.set(packet, { write, requests: this.requests });
+    this.onPacket?.(socket, packet);
+  }
+
+  receiving(socket: object): void {
+    this.received = { socket, event: this.time.eventsRun, tick: ++this.tick, hasSettled: false };
+    this.lastReceipts.set(socket, this.received);
+  }
+
+  private look(): Origin | undefined {
+    const { eventsRun: event, current } = this.time;
+    if (current.name === "loader") return undefined;
+    if (this.inEvent.event !== event) this.inEvent = { event, looks: 0 };
+    if (++this.inEvent.looks > MOST_IN_AN_EVENT || ++this.looks > MOST_IN_A_RUN) return undefined;
+    return this.reader.read(event, this.running);
+  }
+
+  private noteOrigin(work: object): Origin | undefined {
+    const origin = this.look();
+    if (origin) this.origins.set(work, origin);
+    return origin;
+  }
+
+  private watchPromises(): () => unknown {
+    return promiseHooks.createHook({
+      init: (promise) => {
+        const origin = this.noteOrigin(promise);
+        if (origin?.maker === undefined) return;
+        const settledTick = Number.POSITIVE_INFINITY;
+        this.waiters.set(promise, { process: this.time.current, origin, tick: ++this.tick, settledTick });
+      },
+      settled: (promise) => {
+        const waiter = this.waiters.get(promise);
+        if (!waiter) return;
+        // A promise job settles only what wraps the promise of a request.
+        const settledBy =
+          this.received?.event === this.time.eventsRun && !this.isInPromiseJob ? this.received : undefined;
+        if (settledBy) settledBy.hasSettled = true;
+        Object.assign(waiter, { settledTick: ++this.tick, settledBy });
+      },
+      before: (promise) => {
+        this.running = this.origins.get(promise);
+        this.isInPromiseJob = true;
+      },
+      after: () => {
+        this.running = undefined;
+        this.isInPromiseJob = false;
+      },
+    }) as () => unknown;
+  }
+
+  /** Prisma and DataLoader begin a query in the next tick, to which no promise leads. */
+  private watchTicks(): () => unknown {
+    const { nextTick } = process;
+    process.nextTick = (callback, ...args) => {
+      const origin = this.stops.length > 0 ? this.look() : undefined;
+      if (!origin?.call) return nextTick(callback, ...args);
+      nextTick(() => {
+        this.running = origin;
+        try {
+          callback(...args);
+        } finally {
+          this.running = undefined;
+        }
+      });
+    };
+    return () => Object.assign(process, { nextTick });
+  }
+
+  /** undici tells which request it writes to which socket. */
+  private watchFetch(): () => void {
+    const listeners = Object.entries({
+      "undici:request:create": (message: unknown): void => {
+        this.noteOrigin((message as { request: object }).request);
+      },
+      "undici:client:sendHeaders": (message: unknown) => {
+        const { request, socket } = message as { request: object; socket: object };
+        const origin = this.origins.get(request);
+        if (origin) this.origins.set(socket, origin);
+      },
+    });
+    for (const [name, listener] of listeners) subscribe(name, listener);
+    return () => {
+      for (const [name, listener] of listeners) unsubscribe(name, listener);
+    };
+  }
+
+  /** Each request of `node:http` goes to its agent while it is made. */
+  private watchHttp(): () => unknown {
+    const agent = http.Agent.prototype as unknown as { addRequest(request: object, ...rest: unknown[]): void };
+    const { addRequest } = agent;
+    const note = (request: object) => this.noteOrigin(request);
+    agent.addRequest = function (request, ...rest) {
+      note(request);
+      addRequest.call(this, request, ...rest);
+    };
+    return () => Object.assign(agent, { addRequest });
+  }
+}

@@ -1,0 +1,154 @@
+import { groupBy } from "../../core/collections.ts";
+import type { Origin } from "./origins.ts";
+import { readLine } from "./places.ts";
+
+/** Bytes that a process got. */
+export interface Receipt {
+  socket: object;
+  tick: number;
+  event: number;
+  hasSettled: boolean;
+}
+
+/** A packet that a process sent. */
+export interface Write {
+  socket: object;
+  process: object;
+  tick: number;
+  origin: Origin;
+  /** True: Node has told which call it belongs to. */
+  isExact: boolean;
+  /** The last bytes that its socket had got. */
+  after: Receipt | undefined;
+  /** How many requests it holds. */
+  requests: number;
+}
+
+/** A promise that was made with `new`. It may stand for a request. */
+export interface Waiter {
+  process: object;
+  origin: Origin;
+  tick: number;
+  settledTick: number;
+  /** The bytes that were being read when it was settled. */
+  settledBy?: Receipt | undefined;
+}
+
+/** A command, a statement or an HTTP request. */
+export interface SentRequest {
+  write: Write;
+  /** Its first word. */
+  name: string;
+  /** The start of its bytes. */
+  text: string;
+  /** Each of them gets the place and its caller. */
+  shownBy: { place?: string | undefined; caller?: string | undefined }[];
+  origin?: Origin | undefined;
+}
+
+/** Of the promises that wait at one time, only the oldest are compared with a request. */
+const MOST_CANDIDATES = 200;
+
+const waitsAt = (waiter: Waiter, { tick }: Write): boolean => waiter.tick < tick && tick < waiter.settledTick;
+
+/** Gives each request its origin: that of the promise which stands for it, or else that of its packet. */
+export function matchRequests(requests: readonly SentRequest[], waiters: readonly Waiter[]): void {
+  const inOrder = requests.toSorted((a, b) => a.write.tick - b.write.tick);
+  const open = inOrder.filter(({ write }) => !write.isExact);
+  const matched = matchAnswered(open, waiters);
+  const makers = new Set([...matched.values()].map(({ origin }) => origin.maker));
+  const taken = new Set(matched.values());
+  const free = groupBy(
+    waiters.filter((waiter) => !taken.has(waiter)),
+    ({ process }) => process,
+  );
+  for (const [process, own] of groupBy(open, ({ write }) => write.process)) {
+    matchResent(own, matched);
+    matchByWords(own, matched, { free: free.get(process) ?? [], makers });
+    matchResent(own, matched);
+  }
+  for (const request of inOrder) {
+    const { write } = request;
+    const isPlain = write.origin.isDirect && write.requests === 1;
+    const origin = isPlain ? write.origin : (matched.get(request)?.origin ?? write.origin);
+    request.origin = origin;
+    for (const shown of request.shownBy)
+      Object.assign(shown, { place: origin.call ?? origin.library, caller: origin.caller });
+  }
+}
+
+type Matched = Map<SentRequest, Waiter>;
+
+/** Replies come in the order of their requests. So do the promises that the bytes of one connection settle. */
+function matchAnswered(requests: readonly SentRequest[], waiters: readonly Waiter[]): Matched {
+  const matched: Matched = new Map();
+  const answered = waiters.filter(({ settledBy }) => settledBy).sort((a, b) => a.settledTick - b.settledTick);
+  const bySocket = groupBy(answered, ({ settledBy }) => settledBy!.socket);
+  for (const [socket, own] of groupBy(requests, ({ write }) => write.socket)) {
+    const settled = bySocket.get(socket) ?? [];
+    let next = 0;
+    for (const [index, request] of own.entries()) {
+      // A reply that settles nothing is that of a handshake, or of a call with a callback.
+      const reply = own[index + 1]?.write.after;
+      if (reply && reply.tick > request.write.tick && !reply.hasSettled) continue;
+      while (next < settled.length && settled[next]!.settledBy!.tick < request.write.tick) next += 1;
+      if (next < settled.length && waitsAt(settled[next]!, request.write)) matched.set(request, settled[next++]!);
+    }
+  }
+  return matched;
+}
+
+/** The same bytes on another connection, while one promise waits, are one request that was sent twice. */
+function matchResent(requests: readonly SentRequest[], matched: Matched): void {
+  for (const same of groupBy(requests, ({ text }) => text).values()) {
+    for (const [index, request] of same.entries()) {
+      if (matched.has(request)) continue;
+      const near = same.slice(Math.max(0, index - MOST_CANDIDATES), index + MOST_CANDIDATES);
+      const here = near.filter(({ write }) => write.socket === request.write.socket).map((one) => matched.get(one));
+      const waiter = near
+        .map((one) => matched.get(one))
+        .find((one) => one && waitsAt(one, request.write) && !here.includes(one));
+      if (waiter) matched.set(request, waiter);
+    }
+  }
+}
+
+interface Unmatched {
+  /** The promises of the process that stand for no request so far, the oldest first. */
+  free: Waiter[];
+  /** The places at which clients make the promises of their requests. */
+  makers: ReadonlySet<string | undefined>;
+}
+
+/**
+ * For a request without a reply, or one that a client has batched under a promise of its own: of the promises that wait,
+ * the one whose line of code has most of its words, and then the oldest.
+ */
+function matchByWords(requests: readonly SentRequest[], matched: Matched, { free, makers }: Unmatched): void {
+  let waiting: Waiter[] = [];
+  let next = 0;
+  for (const request of requests) {
+    const known = matched.get(request);
+    if (known?.origin.call) continue;
+    while (next < free.length && free[next]!.tick < request.write.tick) waiting.push(free[next++]!);
+    waiting = waiting.filter((waiter) => waitsAt(waiter, request.write));
+    const words = new Set(splitWords(request.text));
+    let [best, most]: [Waiter | undefined, number] = [undefined, 0];
+    for (const waiter of waiting.slice(0, MOST_CANDIDATES)) {
+      const { call, maker, isDirect } = waiter.origin;
+      const written = new Set(call === undefined ? [] : splitWords(readLine(call)));
+      const isNamed = isDirect && written.has(request.name.toLowerCase());
+      const isOfClient = !known && makers.has(maker);
+      if (!isNamed && !isOfClient) continue;
+      const shared = [...written].filter((word) => words.has(word)).length;
+      // A line that names another command is as good as one that names none: a key alone says little.
+      const score = 100 * Number(isOfClient) + (isNamed ? 10 + shared : 0);
+      if (score > most) [best, most] = [waiter, score];
+    }
+    if (!best) continue;
+    matched.set(request, best);
+    waiting.splice(waiting.indexOf(best), 1);
+  }
+}
+
+const splitWords = (text: string): string[] => text.toLowerCase().match(/[a-z]{2,}/g) ?? [];

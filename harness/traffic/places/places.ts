@@ -1,0 +1,123 @@
+import { readFileSync } from "node:fs";
+import { SourceMap } from "node:module";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import { compileFunction } from "node:vm";
+import { onDisk } from "../../core/disk.ts";
+import { remembered } from "../../core/remembered.ts";
+import type { StackFrame } from "../../results/common-schema.ts";
+
+// A place is `file:line`. The loader keeps the lines of what it translates, so only files that the user has built need a source map.
+
+const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]/;
+const PACKAGE = /.*[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)((?:@[^/\\]+[/\\])?[^/\\]+)/;
+/** Prisma copies its runtime beside the client that it generates, which may be in any folder of the project. */
+const PRISMA_RUNTIME = /[/\\](generated|prisma)[/\\](\w+[/\\])?runtime[/\\](client|library)\.m?js\b/;
+const FRAME = /^ +at (?:(.*?) \(|async )?((?:file:|\/).*?):(\d+):(\d+)\)?$/gm;
+/** A longer line is minified. */
+const LONGEST_WRITTEN_LINE = 1_000;
+
+export const isHoldfastFile = (path: string): boolean => HOLDFAST_FILE.test(path);
+/** The name of the package that a file belongs to. */
+export const findPackage = (path: string): string | undefined =>
+  PACKAGE.exec(path)?.[1] ?? (PRISMA_RUNTIME.test(path) ? "@prisma/client" : undefined);
+export const toPath = (file: string): string => (file.startsWith("file:") ? fileURLToPath(file) : file);
+
+export function splitPlace(place: string): { file: string; line: number } {
+  const [, file = place, line] = /^(.*):(\d+)$/s.exec(place) ?? [];
+  return { file, line: Number(line) };
+}
+
+export function readLines(file: string): string[] {
+  try {
+    return onDisk(() => readFileSync(file, "utf8"))
+      .replace(/^\uFEFF/, "")
+      .split(/\r\n|[\n\r\u2028\u2029]/);
+  } catch {
+    return [];
+  }
+}
+
+interface SourceFile {
+  lines: string[];
+  /** `base` is what the names of its sources are relative to. */
+  map?: { entries: SourceMap; base: URL } | undefined;
+}
+
+const files = new Map<string, SourceFile>();
+
+const readSource = (file: string): SourceFile =>
+  remembered(files, file, () => {
+    const lines = readLines(file);
+    // The line of a package is looked up where it is installed. Most do not ship their sources.
+    return { lines, map: findPackage(file) ? undefined : readMap(file, lines) };
+  });
+
+/** The place that the user wrote. @param column counts from 1 */
+export function findPlace(file: string, line: number, column: number): string {
+  const { lines, map } = readSource(file);
+  const text = lines[line - 1];
+  // The translation of an ES module moves its columns, and in a minified one only they tell the line.
+  if (!map || text === undefined || (text.length > LONGEST_WRITTEN_LINE && isEsm(file))) return `${file}:${line}`;
+  for (const at of [Math.max(column - 1, text.search(/\S/)), text.length]) {
+    const entry = map.entries.findEntry(line - 1, at);
+    if (!("originalSource" in entry) || entry.generatedLine !== line - 1 || !entry.originalSource) continue;
+    const source = URL.parse(entry.originalSource.replace(/^webpack:\/\/[^/]*\//, "../"), map.base.href);
+    if (source?.protocol === "file:" && !source.host) return `${fileURLToPath(source)}:${entry.originalLine + 1}`;
+  }
+  return `${file}:${line}`;
+}
+
+export function readLine(place: string): string {
+  const { file, line } = splitPlace(place);
+  return readSource(file).lines[line - 1]?.slice(0, LONGEST_WRITTEN_LINE) ?? "";
+}
+
+/** The frames of the code under test in a stack, as that code runs. The innermost is the first. */
+export const parseFrames = (stack = ""): { name: string | undefined; file: string; line: number; column: number }[] =>
+  [...stack.matchAll(FRAME)]
+    .filter(([, , file = ""]) => !isHoldfastFile(file))
+    .map(([, name, file = "", line, column]) => ({
+      name,
+      file: toPath(file),
+      line: Number(line),
+      column: Number(column),
+    }));
+
+/** The same frames, at the places that the user wrote. */
+export const listFrames = (stack?: string): StackFrame[] =>
+  parseFrames(stack).map(({ name, file, line, column }) => ({ name, place: findPlace(file, line, column) }));
+
+/** The innermost place of a stack that the user wrote. */
+export const findOwnPlace = (stack?: string): string | undefined =>
+  listFrames(stack).find(({ place }) => !findPackage(place))?.place;
+
+const esModules = new Map<string, boolean>();
+
+/** As for the loader, a file is an ES module if it does not compile as CommonJS. */
+const isEsm = (file: string): boolean =>
+  remembered(esModules, file, () => {
+    try {
+      compileFunction(readSource(file).lines.join("\n").replace(/^#!.*/, ""));
+      return file.endsWith(".mjs");
+    } catch {
+      return true;
+    }
+  });
+
+function readMap(file: string, lines: readonly string[]): SourceFile["map"] {
+  const name = lines.findLast((line) => line.startsWith("//# sourceMappingURL="))?.replace(/^.*?=/, "");
+  if (name === undefined) return undefined;
+  try {
+    const own = pathToFileURL(file);
+    const inline = /^data:.*?;base64,(.*)/.exec(name)?.[1];
+    const url = inline === undefined ? new URL(name.trim(), own) : own;
+    const payload = JSON.parse(
+      inline === undefined ? readLines(fileURLToPath(url)).join("\n") : Buffer.from(inline, "base64").toString(),
+    );
+    const base = payload.sourceRoot ? new URL(`${payload.sourceRoot}`.replace(/\/?$/, "/"), url) : url;
+    return { entries: new SourceMap(payload), base };
+  } catch {
+    // Without its map, the built file is the best place.
+    return undefined;
+  }
+}

@@ -1,0 +1,63 @@
+import { type CommandFault, effectOf } from "../contracts/command-fault.ts";
+import { groupBy } from "../core/collections.ts";
+import { findKeys } from "../redis/commands.ts";
+import type { StruckFault } from "../search/observed.ts";
+import type { Link, Request } from "./link.ts";
+import { type RecordedEntry, withTitles } from "./timeline.ts";
+
+/** Joins the entries of a timeline with the requests that they show. */
+export class RequestLog {
+  private readonly struck = new Map<Pick<Request, "sent">, { fault: CommandFault; entry: RecordedEntry }>();
+
+  /** Takes the entry of the link's present request. */
+  addCommand({ request }: Pick<Link, "request">, entry: RecordedEntry): void {
+    if (!request) return;
+    describeRequest(request, entry);
+    const struck = this.struck.get(request);
+    if (!struck) return;
+    const effect = effectOf(struck.fault);
+    // The reader must see when a partition begins, and its command comes only after it.
+    if (struck.fault.name === "partition") struck.entry.text = effect;
+    else struck.entry.isWithCommand = true;
+    entry.fault = struck.entry.isWithCommand ? effect : "was paused until now";
+  }
+
+  /** Takes the entry of a fault that has struck at the link's present request. */
+  addFault(link: Pick<Link, "request">, fault: CommandFault, entry: RecordedEntry): void {
+    describeRequest(link.request!, entry);
+    this.struck.set(link.request!, { fault, entry });
+  }
+
+  addFaultAtMoment(fault: CommandFault, entry: RecordedEntry): void {
+    this.struck.set({}, { fault, entry });
+  }
+
+  listFaults(): StruckFault[] {
+    // A repeated fault is listed where it struck first, with the count of its last time.
+    const byPlace = groupBy([...this.struck], ([, { fault }]) => JSON.stringify(fault.at));
+    const firsts = [...byPlace.values()].map((same) => ({
+      ...same[0]![0],
+      ...same[0]![1],
+      fault: same.at(-1)![1].fault,
+    }));
+    return firsts.map(({ sent, fault, entry }) => ({
+      fault: { ...fault, at: { ...fault.at, command: withTitles(fault.at.command) } },
+      atMs: entry.atMs,
+      touches: entry.touches ?? [],
+      place: entry.place,
+      caller: sent?.origin?.caller,
+      stop: sent?.origin?.stop,
+    }));
+  }
+}
+
+function describeRequest({ sent, words, kind = "" }: Request, entry: RecordedEntry): void {
+  sent?.shownBy.push(entry);
+  // The kind of a statement has its table in the second place, and that of an HTTP request its host.
+  entry.touches = words ? findSubjects(words) : (/^\S+ ([^/ #]+)/.exec(kind)?.slice(1) ?? []);
+}
+
+function findSubjects([word = "", ...args]: readonly string[]): string[] {
+  const name = word.toUpperCase();
+  return /^S?(PUBLISH|SUBSCRIBE)$/.test(name) ? args.slice(0, 1) : findKeys(name, args);
+}

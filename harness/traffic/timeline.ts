@@ -1,0 +1,120 @@
+import { createHash } from "node:crypto";
+import { remembered } from "../core/remembered.ts";
+import { blankSecrets, cut } from "../core/secrets.ts";
+import { withoutIds } from "../core/words.ts";
+import type { TimelineEntry } from "../results/simulation-schema.ts";
+
+/** Commands by which a client opens and closes its connection. No fault is aimed at them. */
+const HANDSHAKE = new Set(["HELLO", "CLIENT", "INFO", "SELECT", "AUTH", "QUIT"]);
+/** The first argument of these is a value, or there is none. */
+const WITHOUT_KEY = new Set(["PING", "ECHO", "SCAN", "WAIT"]);
+
+const hashes = new Map<string, string>();
+const titles = new Map<string, string>();
+
+/** The start of the SHA-1 of a script. */
+function hashOf(script: string): string {
+  return remembered(hashes, script, () => {
+    const hash = createHash("sha1").update(script, "latin1").digest("hex").slice(0, 6);
+    titles.set(hash, titleOf(script));
+    return hash;
+  });
+}
+
+/** The comment with which a script begins, or else the commands that it can send. */
+function titleOf(script: string): string {
+  const comment = /^\s*--(?:\[\[)?\s*([^\n\]]+)/.exec(script)?.[1];
+  const calls = [...script.matchAll(/redis\.p?call\(\s*["'](\w+)/g)].map(([, name = ""]) => name.toUpperCase());
+  return cut(comment?.trim() ?? [...new Set(calls)].join(", "), 32);
+}
+
+/** What a command does, without ids and values: `GET user:*`. Undefined: it belongs to the handshake. */
+export function kindOfCommand([word = "", first = "", second = ""]: readonly string[]): string | undefined {
+  const name = word.toUpperCase();
+  if (HANDSHAKE.has(name)) return undefined;
+  if (name.startsWith("EVALSHA")) return `EVAL ${first.slice(0, 6)}`;
+  if (name.startsWith("EVAL")) return `EVAL ${hashOf(first)}`;
+  if (name === "SCRIPT") hashOf(second);
+  return first === "" || WITHOUT_KEY.has(name) ? name : `${name} ${withoutIds(first)}`;
+}
+
+/** Gives each script in a text its title in place of its hash. A client may send the hash long before the script. */
+export const withTitles = (text: string): string =>
+  text.replace(/\bEVAL ([\da-f]{6})\b/, (whole, hash: string) =>
+    titles.get(hash) ? `EVAL "${titles.get(hash)}"` : whole,
+  );
+
+export function shownCommand(words: readonly string[], kind: string): string {
+  if (!kind.startsWith("EVAL ")) return [words[0]!.toUpperCase(), ...words.slice(1, 8).map(shownValue)].join(" ");
+  // A script with many keys is one of a library, whose arguments tell a reader nothing.
+  const args = words.length > 8 ? [] : words.slice(3);
+  return [kind, ...args.map(shownValue)].join(" ");
+}
+
+/** A secret is recognised only as a whole. So this much of a value is read, in bytes, though little of it is shown. */
+const LONGEST_SECRET = 4_096;
+
+/** A reply in RESP, in a few words. */
+export function shownReply(bytes: Buffer): string {
+  const text = blankSecrets(bytes.toString("latin1", 0, LONGEST_SECRET)).slice(0, 400);
+  if (/^([$*]-1|_)\r/.test(text)) return "nil";
+  if (text[0] === "-") return cut(text.slice(1).trim(), 40);
+  const values = text.split("\r\n").filter((line) => !/^([$*%~>=]-?\d+)?$/.test(line));
+  const shown = values.map((line) => shownValue(line.replace(/^[+:,#]/, "")));
+  return /^[*%~>]/.test(text) ? `[${cut(shown.join(" "), 40)}]` : shown.join(" ");
+}
+
+function shownValue(bytes: string): string {
+  const text = blankSecrets(Buffer.from(bytes.slice(0, LONGEST_SECRET), "latin1").toString()).slice(0, 200);
+  if (/[\p{Cc}\uFFFD]/u.test(text)) return `(${bytes.length} bytes)`;
+  return /^[\da-f-]{24,}$/.test(text) ? `${text.slice(0, 6)}…` : cut(text, 32);
+}
+
+/** An entry with what only the choice of the excerpt needs. */
+export interface RecordedEntry extends TimelineEntry {
+  /** The keys, channels, tables or hosts of its command. */
+  touches?: readonly string[] | undefined;
+  /** The line that called the function of `place`. */
+  caller?: string | undefined;
+  /** True: this fault stands in the entry of its command. */
+  isWithCommand?: boolean | undefined;
+  /** True: it is a line of output that no property reads. So it may differ between two runs. */
+  isUnread?: boolean | undefined;
+}
+
+/** A longer timeline loses entries from its middle. */
+export const MOST_ENTRIES = 200_000;
+
+/** What happened in a run, for a reader and for the comparison of two runs. */
+export class Timeline {
+  readonly entries: RecordedEntry[] = [];
+  /** For each entry, a hash of all its bytes. */
+  readonly hashes: string[] = [];
+  /** True: it takes no entry but the violation. */
+  isClosed = false;
+  private leftOut = 0;
+
+  /** @param whole all that the text stands for */
+  add(entry: RecordedEntry, whole = entry.text): RecordedEntry {
+    if (this.isClosed && entry.kind !== "violation") return entry;
+    if (this.entries.length >= MOST_ENTRIES) this.shorten();
+    this.entries.push(entry);
+    this.hashes.push(createHash("sha1").update(`${entry.atMs} ${entry.process} ${whole}`).digest("base64"));
+    return entry;
+  }
+
+  clear(): void {
+    this.entries.length = 0;
+    this.hashes.length = 0;
+  }
+
+  /** Puts one entry in the place of the third quarter. */
+  private shorten(): void {
+    const [from, count] = [MOST_ENTRIES / 2, MOST_ENTRIES / 4];
+    const { atMs, process } = this.entries[from]!;
+    this.leftOut += this.leftOut === 0 ? count : count - 1;
+    const text = `${this.leftOut.toLocaleString("en")} entries of all processes are left out`;
+    this.entries.splice(from, count, { atMs, process, kind: "life", text });
+    this.hashes.splice(from, count, text);
+  }
+}

@@ -1,0 +1,66 @@
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { keepSecret } from "../../../../harness/core/secrets.ts";
+import type { Supervisor } from "../../../../harness/core/supervisor/parent.ts";
+import { Recorder } from "../../../../harness/program/record/recorder.ts";
+import { keepLine, quotedLines } from "../../../../harness/program/shell.ts";
+import { startWorkers } from "../../../../harness/program/workers.ts";
+
+test("of an error with a long stack trace, its message is quoted", () => {
+  const lines: string[] = [];
+  const trace = Array.from({ length: 30 }, (_, index) => `    at load (/app/node_modules/queue/${index}.js:1:1)`);
+  for (const line of ["Error: the package ioredis is not installed", ...trace, "Node.js v20"]) keepLine(lines, line);
+  expect(quotedLines(lines)).toBe(" Its last lines:\n  Error: the package ioredis is not installed\n  Node.js v20");
+});
+
+/** Starts `sh -c SCRIPT` as each worker. `told` has what is recorded. */
+function startScript(script: string, count: number) {
+  const folder = mkdtempSync(join(tmpdir(), "holdfast-workers-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const recorder = new Recorder({ plan: {}, round: 1, now: () => 0 });
+  const told = recorder.events;
+  const workers = startWorkers({
+    supervisor: { runId: "workers-test", childEnv: {}, own() {}, disown() {} } as Partial<Supervisor> as Supervisor,
+    recorder,
+    cwd: folder,
+    workers: count,
+    logOf: (worker) => join(folder, `${worker}`),
+    onLine() {},
+    hasWorked: () => true,
+    programOf: (worker) => ({ command: ["sh", "-c", script], env: { ...process.env, WORKER: `${worker}` } }),
+  });
+  onTestFinished(() => workers.close());
+  return { workers, told, outputOf: (worker: number) => readFileSync(join(folder, `${worker}`), "utf8") };
+}
+
+test("a program may write the password of its Redis: neither its output nor its last error keeps it", async () => {
+  keepSecret("hunter-2");
+  const { workers, told, outputOf } = startScript('echo "Error: redis://:hunter-2@host"; exit 3', 1);
+  await vi.waitFor(() => expect(told.some(({ outcome }) => outcome === "crashed")).toBe(true), 10_000);
+  expect(told.find(({ outcome }) => outcome === "crashed")?.detail?.lastError).toBe("Error: redis://:***@host");
+  await vi.waitFor(() => expect(outputOf(1)).toContain("redis://:***@host"), 10_000);
+  expect(outputOf(1)).not.toContain("hunter-2");
+  await workers.end(1_000);
+});
+
+test("a worker that two faults kill at the same time is started again once", async () => {
+  const { workers, told } = startScript("exec sleep 60", 1);
+  const [worker] = workers.all;
+  await Promise.all([worker?.kill(), worker?.kill()]);
+  expect(told.filter(({ outcome }) => outcome === "started")).toHaveLength(2);
+  await workers.end(1_000);
+});
+
+test("a worker that ends by itself is told with its last error, and not with that of another worker", async () => {
+  const script = 'echo "Error: no queue for $WORKER"; [ $WORKER = 2 ] || exec sleep 60; echo bye; exit 3';
+  const { workers, told } = startScript(script, 2);
+  await vi.waitFor(() => expect(told.some(({ outcome }) => outcome === "crashed")).toBe(true), 10_000);
+  expect(told.find(({ outcome }) => outcome === "crashed")).toMatchObject({
+    worker: 2,
+    detail: { code: 3, lastError: "Error: no queue for 2" },
+  });
+  expect(workers.lastLines().filter((line) => line.startsWith("Error"))).toHaveLength(1);
+  await workers.end(1_000);
+});

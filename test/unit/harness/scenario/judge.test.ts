@@ -1,0 +1,353 @@
+import { expect, test } from "vitest";
+import { findDifferences } from "../../../../harness/scenario/judge/compare.ts";
+import { findDrift } from "../../../../harness/scenario/judge/drift.ts";
+import { explainRuling } from "../../../../harness/scenario/judge/harm.ts";
+import { dropIdleCalls, learnHabits } from "../../../../harness/scenario/judge/idle.ts";
+import { compareBodies, isViolation, judge } from "../../../../harness/scenario/judge/judge.ts";
+import { findRepeatedNoise, learnNoise, readTimeMs } from "../../../../harness/scenario/judge/noise.ts";
+import {
+  countSuccesses,
+  hasGivenWay,
+  listOrdersOfPair,
+  listOrdersOfRefusal,
+  listOrdersOfTries,
+} from "../../../../harness/scenario/judge/orders.ts";
+
+const [NOW, HOUR, DAY] = [Date.parse("2026-01-01T00:00:00Z"), 3_600_000, 86_400_000];
+const RULES = { ignored: [], noise: [], allowsRepeats: false, isGraded: false };
+const CALLS = { pay: { source: "calls", host: "pay.example" } };
+const outcome = (tables, more = {}) => ({
+  answers: [],
+  clock: { fromMs: NOW - 10_000, untilMs: NOW },
+  tables: Object.fromEntries(
+    Object.entries(tables).map(([name, rows]) => [name, { source: "rows", rows, ...more[name] }]),
+  ),
+});
+const diff = (seen, references, ignored = []) =>
+  findDifferences(seen, references[0], { noise: learnNoise([references]), ignored }).map(
+    ({ isExtra, text }) => `${isExtra ? "+" : "-"} ${text}`,
+  );
+const answer = (action, status, isBusy = false) => ({ action, status, isBusy, body: null });
+
+test("a field that differs between references is noise, but its neighbours and its null are not", () => {
+  const run = (at, sum = 4) => outcome({ orders: [{ data: { at, sum } }] });
+  expect(diff(run(3), [run(1), run(2)])).toEqual([]);
+  expect(diff(run(3, 5), [run(1), run(2)])).toEqual(["- data={at: *, sum: 4}", "+ data={at: *, sum: 5}"]);
+  expect(diff(run(null), [run(1), run(2)])).toHaveLength(2);
+});
+
+test("noise is masked by column, not by name, and rows are a multiset", () => {
+  const run = (id, ...codes) => outcome({ a: [{ id }], b: codes.map((code) => ({ id: code })) });
+  expect(diff(run(9, "y", "x"), [run(1, "x", "y"), run(2, "x", "y")])).toEqual([]);
+  expect(diff(run(9, "x", "x"), [run(1, "x"), run(2, "x")])).toEqual(['+ id="x"']);
+  expect(diff(run(9, "x", "x"), [run(1, "x"), run(2, "x")], ["b"])).toEqual([]);
+});
+
+test.each([
+  ["a foreign key", { orders: { links: { user: { table: "users", column: "id" } } } }],
+  ["a copy of a random key", { users: { key: "id" } }],
+])("%s stands for its row", (_, schema) => {
+  const run = (seed, owner) =>
+    outcome(
+      {
+        users: ["ann", "bob"].map((name) => ({ id: `${name}-random-id-${seed}`, name })),
+        orders: [{ user: `${owner}-random-id-${seed}` }],
+      },
+      schema,
+    );
+  const references = [run(1, "ann"), run(2, "ann")];
+  expect(diff(run(3, "ann"), references)).toEqual([]);
+  expect(diff(run(3, "bob"), references)).toEqual(['- user=users(id=* name="ann")', '+ user=users(id=* name="bob")']);
+});
+
+const rule = (seen, outcomes, rules = {}, order = {}) =>
+  judge(seen, [{ order: { mode: "serial", actions: ["a"], ...order }, outcomes }], { ...RULES, ...rules });
+const explain = (seen, reference, mode = "retried", actions = ["a"]) =>
+  explainRuling({ scenario: "default", mode, actions }, seen, rule(seen, [reference]));
+const changed = (before, ...rows) => outcome({ t: rows }, { t: { before } });
+
+test("changed rows compare as whole tables would", () => {
+  const was = { id: 1, n: 0 };
+  expect(diff(outcome({}), [changed([was], { id: 1, n: 1 })])).toEqual(["- id=1 n=1", "+ id=1 n=0"]);
+  expect(diff(changed([was], { id: 1, n: 2 }), [changed([was], { id: 1, n: 1 })])).toEqual([
+    "- id=1 n=1",
+    "+ id=1 n=2",
+  ]);
+  expect(diff(changed([was]), [outcome({})])).toEqual(["- id=1 n=0"]);
+});
+
+test("a row whose only change is a reading of the clock has not changed, also for the rows that point to it", () => {
+  const child = { c: { source: "rows", rows: [{ t: 1 }], before: [], links: { t: { table: "t", column: "id" } } } };
+  const touch = (ms) => ({
+    ...outcome({}),
+    tables: { ...changed([{ id: 1, at: 1e9 }], { id: 1, at: ms / 1000 }).tables, ...child },
+  });
+  const grade = (ms) => rule(touch(ms), [{ ...outcome({}), tables: child }]).grade;
+  expect([NOW - 12_000, NOW + 2_000].map(grade)).toEqual(["held", "held"]);
+  expect([NOW - 13_000, NOW + 3_000].map(grade)).toEqual(["wrong data", "wrong data"]);
+});
+
+test("generated columns, objects whose keys are ids, and ignored fields are not compared", () => {
+  const run = (row) => outcome({ t: [row] }, { t: { generated: ["id"] } });
+  expect(diff(run({ id: 2 }), [run({ id: 1 })])).toEqual([]);
+  expect(diff(run({ by: { c: 1 } }), [run({ by: { a: 1 } }), run({ by: { b: 1 } })])).toEqual([]);
+  expect(diff(run({ x: 1, j: { k: 1, l: [1] } }), [run({ x: 2, j: { k: 2, l: [1] } })], ["t.x", "t.j.k"])).toEqual([]);
+  expect(diff(run({ j: { k: 1, l: [1, 2] } }), [run({ j: { l: [1], k: 2 } })], ["t.j.k"])).toEqual([
+    "- j={l: [1]}",
+    "+ j={l: [1, 2]}",
+  ]);
+});
+
+test.each([
+  ["2026-01-01", NOW],
+  ["2026-01-01T01:00:00.000+01:00", NOW],
+  ["2026-01-01 00:00:00", NOW],
+  [NOW, NOW],
+  [NOW / 1000, NOW],
+  [999_999_999, undefined],
+  [5e12, undefined],
+  ["on 2026-01-01", undefined],
+  ["2026-01-01 or so", undefined],
+])("%j is the time %j", (value, ms) => expect(readTimeMs(value)).toBe(ms));
+
+const expiring = (inMs, shiftMs = 0) => ({
+  ...outcome({
+    plans: [{ until: new Date(NOW + shiftMs + inMs).toISOString() }, { until: "2031-01-01" }, { until: null }],
+  }),
+  clock: { fromMs: NOW + shiftMs - 10_000, untilMs: NOW + shiftMs },
+});
+
+test.each([
+  ["the same distance", HOUR, [HOUR, HOUR], "held"],
+  ["as much more as a run lasts", HOUR + 12_000, [HOUR, HOUR], "held"],
+  ["more than that", HOUR + 13_000, [HOUR, HOUR], "wrong data"],
+  ["two past times", -HOUR, [-DAY, -DAY], "held"],
+  ["a past time for a future one", -HOUR, [HOUR, HOUR], "wrong data"],
+  ["one month for two of unequal length", 31 * DAY, [59 * DAY, 61 * DAY], "wrong data"],
+  ["jitter on which the references nearly agree", 50 * DAY, [59 * DAY, 60 * DAY], "held"],
+  ["wide jitter", 5 * HOUR, [HOUR, 2 * HOUR], "held"],
+])("a time is compared by its distance from the clock: %s", (_, seenMs, references, grade) => {
+  const outcomes = references.map((ms, index) => expiring(ms, 40 * DAY * (index + 1)));
+  expect(rule(expiring(seenMs), outcomes).grade).toBe(grade);
+  for (const entry of ["plans", "plans.until"])
+    expect(rule(expiring(seenMs), outcomes, { ignored: [entry] }).grade).toBe("held");
+});
+
+test("a wrong time is shown as its distance", () => {
+  const { data } = rule(expiring(-1), [expiring(3 * DAY), expiring(3 * DAY, DAY)]).nearest;
+  expect(data.map(({ text, isExtra }) => [text, isExtra])).toEqual([
+    ["until=(now + 3 days)", false],
+    ["until=(past)", true],
+  ]);
+});
+
+test("only a request that was told to come again may count as never sent", () => {
+  const list = (...pair) => listOrdersOfPair(pair, ({ isBusy }) => isBusy).map(({ actions }) => actions.join(""));
+  expect(list(answer("a", 200), answer("b", 500))).toEqual(["ab", "ba"]);
+  expect(list(answer("a", 200), answer("b", 409, true))).toEqual(["ab", "ba", "a"]);
+  expect(list(answer("a", 409, true), answer("b", 409, true))).toEqual(["ab", "ba", "b", "a", ""]);
+});
+
+test("only a refusal, and no error, may be explained by work that is under way", () => {
+  const list = (status) =>
+    listOrdersOfRefusal([answer("a", status), answer("b", 200)]).map(({ actions }) => actions.join(""));
+  expect([410, 200, 500, 0].map(list)).toEqual([["ba"], [], [], []]);
+});
+
+test("each success has happened, and each other try may have", () => {
+  const tries = [answer("a", 0), answer("a", 200)];
+  expect(
+    [0, 1, 2].map((successes) => listOrdersOfTries(tries, successes).map(({ actions }) => actions.length)),
+  ).toEqual([[0, 1, 2], [1, 2], [2]]);
+});
+
+test("success is what the references answered", () => {
+  const got = (body, more) => ({ ...answer("a", 200), body, location: "/done", ...more });
+  const twice = ["x", "y"].map((id) => ({
+    ...outcome({}),
+    answers: [got({ id, sum: 1 }), got({ isDuplicate: true })],
+  }));
+  const count = (...tries) => countSuccesses(tries, twice);
+  expect(count(got({ id: "z", sum: -17.5 }))).toBe(1);
+  expect(count(got({ errors: ["try again"] }))).toBe(0);
+  expect(count(got({ id: "z", sum: 1 }, { location: "/form?error=*" }))).toBe(0);
+  expect(count(got({ isDuplicate: true }))).toBe(0);
+  expect(count(answer("a", 0), got({ isDuplicate: true }))).toBe(1);
+  expect(countSuccesses([answer("a", 410)], [{ ...outcome({}), answers: [answer("a", 410)] }])).toBe(0);
+});
+
+test("a repeated call is one with the same body, and ignore takes its host", () => {
+  const charges = (...amounts) => outcome({ pay: amounts.map((body) => ({ body })) }, CALLS);
+  const grade = (seen, rules = { allowsRepeats: true }) => rule(seen, [charges(100)], rules).grade;
+  expect([charges(100), charges(100, 100)].map((seen) => grade(seen))).toEqual(["held", "repeated call"]);
+  for (const seen of [charges(100, 200), charges(100, 100, 200), charges()]) expect(grade(seen)).toBe("wrong data");
+  expect(grade(charges(100, 100), {})).toBe("wrong data");
+  expect(rule(outcome({ t: [{}, {}] }), [outcome({ t: [{}] })], { allowsRepeats: true }).grade).toBe("wrong data");
+  for (const host of ["pay.example", "pay.example:443"])
+    expect(grade(charges(1, 2), { ignored: ["t", host] })).toBe("held");
+  expect(explain(charges(100, 100), charges(100)).join("\n")).toMatch(
+    /sent pay once too often.*at-least-once.*ignore: \["pay.example"\]/s,
+  );
+});
+
+test("an action is blocked only if it is refused where each serial run takes it", () => {
+  const probed = (status) => ({ ...outcome({}), probe: { answer: answer("a", status), waitedMs: 0 } });
+  const grade = (status, ...references) => rule(probed(status), references.map(probed)).grade;
+  expect([grade(409, 200), grade(200, 200), grade(409, 410), grade(409, 200, 410)]).toEqual([
+    "blocked",
+    "held",
+    "held",
+    "held",
+  ]);
+  expect(isViolation(rule(probed(0), [probed(200)]))).toBe(true);
+});
+
+test.each([
+  ["POST /a", [200, 500], [200, 409], "wrong answers", "only an error"],
+  ["POST /a", [200, 200], [200, 401], "wrong answers", "wrong answers"],
+  ["DELETE /a", [204, 204], [204, 404], "wrong answers", "held"],
+  ["POST /a", [201, 201], [201, 200], "wrong answers", "held"],
+  ["POST /a", [200, 422], [200, 409], "wrong answers", "held"],
+  ["POST /a", [500, 200], [200, 500], "held", "held"],
+])("with right rows, %s that gets %j for %j is graded", (action, statuses, serial, chosen, recorded) => {
+  const [seen, reference] = [statuses, serial].map((own) => ({
+    ...outcome({}),
+    answers: own.map((status) => answer(action, status)),
+  }));
+  const rulings = [false, true].map((isGraded) =>
+    rule(seen, [reference], { isGraded }, { actions: [action, action], answers: seen.answers }),
+  );
+  expect(rulings.map(({ grade }) => grade)).toEqual([chosen, recorded]);
+  expect(rulings.map(isViolation)).toEqual([chosen, recorded].map((grade) => grade === "wrong answers"));
+});
+
+test("the nearest order has the same data, and then the same statuses. Bodies only warn", () => {
+  const run = (n, status, body = 1) => ({ ...outcome({ t: [{ n }] }), answers: [{ ...answer("a", status), body }] });
+  const against = (...runs) =>
+    judge(
+      run(1, 200),
+      runs.map((own) => ({ order: { actions: ["a"], answers: run(1, 200).answers }, outcomes: [own] })),
+      RULES,
+    );
+  expect(against(run(2, 200), run(1, 201)).grade).toBe("wrong answers");
+  const held = against(run(2, 200), run(1, 201), run(1, 200, 2));
+  expect([held.grade, ...compareBodies(held).map(({ text }) => text)]).toEqual(["held", "a → 2", "a → 1"]);
+  expect(compareBodies(against(run(1, 200, 2), run(1, 200)))).toEqual([]);
+});
+
+test("only what an idle service does in both halves is a habit", () => {
+  const [poll, send] = [{ body: { wait: 1 } }, { body: { text: "hi" } }];
+  const at = (beats, once) =>
+    outcome(
+      {
+        pay: [...(once ? [send] : []), ...Array(beats).fill(poll)],
+        log: Array(beats).fill({ beats }),
+        node: [{ beats, once }],
+        orders: Array(once).fill({}),
+      },
+      CALLS,
+    );
+  const habits = learnHabits({ ...at(2, 1), idle: { atStart: at(0, 0).tables, atHalf: at(1, 1).tables } });
+  expect(habits).toEqual({ calls: ["pay {wait}"], tables: ["log"], fields: ["node.beats"] });
+  expect(dropIdleCalls(at(2, 1), habits).tables).toEqual({ ...at(2, 1).tables, pay: { ...CALLS.pay, rows: [send] } });
+  expect(dropIdleCalls(at(2, 0), habits).tables).not.toHaveProperty("pay");
+});
+
+test("drift is another status, a change that only some runs make, or an amount that grows from run to run", () => {
+  const update = (row) => changed([{ n: 100, token: "a", until: 2e9 }], { n: 110, token: "a", until: 2e9, ...row });
+  const drift = (...runs) => findDrift(runs, RULES);
+  expect(drift(update({ token: "b", until: 3e9 }), update({ token: "c", until: 3e9 + 1 }))).toBeUndefined();
+  expect(drift(changed([], { n: 1 }), changed([], { n: 2 }))).toBeUndefined();
+  expect(drift(update(), update(), outcome({}))).toBe("left different rows (t.n) in two runs");
+  expect(drift(update(), update({ n: 120 }))).toBe("left different rows (t.n) in two runs");
+  expect(findDrift([update(), update({ n: 120 })], { ...RULES, noise: ["t.n"] })).toBeUndefined();
+  expect(drift(...[201, 0].map((status) => ({ ...update(), answers: [answer("a", status)] })))).toBe(
+    "got 201 in one run, and no answer in another",
+  );
+  const pointing = (id) => ({
+    ...update(),
+    tables: { ...update({ n: id }).tables, o: { source: "rows", rows: [{ id }], generated: ["id"] } },
+  });
+  expect(drift(pointing(7), pointing(8))).toBeUndefined();
+});
+
+test("a finding begins with the harm, and shows only the columns that matter", () => {
+  const wide = (left) => outcome({ coupons: [{ code: "ONCE", a: 1, b: 2, c: 3, d: 4, left }] });
+  expect(explain(wide(-1), wide(0), "together", ["a", "a"])).toEqual([
+    "Two calls of a at once left coupons.left at -1 instead of 0.",
+    "+ is this run, and - the nearest serial run (a alone):",
+    '- coupons: code="ONCE" a=1 left=0',
+    '+ coupons: code="ONCE" a=1 left=-1',
+  ]);
+  const rows = (count) => outcome({ t: Array(count).fill({ n: 1 }) });
+  expect(explain(rows(2), rows(1), "together", ["a", "b"])[0]).toBe("a and b at once stored the same row twice in t.");
+  expect(explain(rows(0), rows(500))[0]).toBe("After a fault, a left 500 rows too few in t.");
+});
+
+test("after a fault, a table that has only grown may be a log, and a column that has counted the tries may be a counter", () => {
+  const run = (attempts, state = "done") => outcome({ refunds: [{ state, attempts }] });
+  const advise = (seen, reference = run(1)) =>
+    explain(seen, reference).flatMap((line) => /ignore: .*/.exec(line) ?? []);
+  expect(advise(run(2))).toEqual(['ignore: ["refunds.attempts"]']);
+  expect(advise(run(1), outcome({}))).toEqual(['ignore: ["refunds"]']);
+  expect(advise(outcome({}), changed([{ n: 1 }]))).toEqual([]);
+  expect([run(0), run(31), run(2, "pending"), outcome({})].flatMap((seen) => advise(seen))).toEqual([]);
+});
+
+test.each([true, false])(
+  "a repeated call is blamed on its idempotency keys only if it had them: %s",
+  (hasIdempotencyKeys) => {
+    const run = (...calls) => outcome({ pay: calls }, { pay: { ...CALLS.pay, hasIdempotencyKeys } });
+    const [once, twice] = [run({ cents: 5 }), run({ cents: 5 }, { cents: 5 })];
+    const ruling = judge(twice, [{ order: { mode: "serial", actions: ["pay"] }, outcomes: [once, once] }], RULES);
+    const text = explainRuling({ scenario: "default", mode: "retried", actions: ["pay"] }, twice, ruling).join();
+    expect(text.includes("another Idempotency-Key")).toBe(hasIdempotencyKeys);
+  },
+);
+
+test("a request that has barely begun is also compared with a whole one, and its table is not called a log", () => {
+  const seen = outcome({ flags: [{ n: 1 }] });
+  const references = [outcome({}), outcome({ flags: [{ n: 1 }], events: [{ n: 1 }, { n: 2 }] })].map((one, calls) => ({
+    order: { mode: "serial", actions: Array(calls).fill("a") },
+    outcomes: [one],
+  }));
+  const lines = explainRuling({ mode: "retried", actions: ["a"] }, seen, judge(seen, references, RULES));
+  expect(lines.at(-1)).toBe("Compared with a whole call, it left 2 rows too few in events.");
+});
+
+test("the first line names each table that has a row twice", () => {
+  const run = (...rows) => outcome({ activity: rows, revisions: rows, words: rows });
+  expect(explain(run({ n: 1 }, { n: 1 }), run({ n: 1 }))[0]).toContain("twice in activity, revisions and words.");
+});
+
+test.each([
+  [{ ok: false }, "wrong answers"],
+  [{ success: false }, "wrong answers"],
+  [{ error: "used" }, "wrong answers"],
+  [{ errors: [{}] }, "wrong answers"],
+  [{ ok: true, error: null, errors: [] }, "held"],
+])("two successes, where a serial run answers the second with 200 and %j: %s", (body, grade) => {
+  const answers = [answer("a", 200), answer("a", 200)];
+  const serial = { ...outcome({}), answers: [answers[0], { ...answers[1], body }] };
+  for (const isGraded of [false, true])
+    expect(rule({ ...outcome({}), answers }, [serial], { isGraded }, { actions: ["a", "a"], answers }).grade).toBe(
+      grade,
+    );
+});
+
+test("a noisy text that only a race stores twice is found, unless it is short or a time", () => {
+  const run = (...numbers) => outcome({ invoices: numbers.map((number) => ({ number })) });
+  const find = (text, reference = run("INV-0102-1", "INV-0102-2")) =>
+    findRepeatedNoise(run(text, text), [reference], new Set(["invoices.number"]));
+  expect(find("INV-0101-1")).toEqual(["invoices.number"]);
+  expect([find("red"), find("2026-01-01"), find("INV-0101-1", run("INV-0102-1", "INV-0102-1"))]).toEqual([[], [], []]);
+});
+
+test("412 and 422 give way only to a success", () => {
+  const gives = (status, other) => hasGivenWay(answer("a", status), [answer("a", status), answer("a", other)]);
+  expect([gives(412, 200), gives(422, 200), gives(422, 422), gives(400, 200)]).toEqual([true, true, false, false]);
+});
+
+test("wrong rows are a violation", () => {
+  expect(isViolation(rule(outcome({ t: [{ n: 1 }] }), [outcome({ t: [{ n: 2 }] })]))).toBe(true);
+});

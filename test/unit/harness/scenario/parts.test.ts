@@ -1,0 +1,153 @@
+import { beforeAll, expect, test } from "vitest";
+import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
+import { createClient } from "../../../../harness/scenario/play/client.ts";
+import { findBookkeeping, readFootprint } from "../../../../harness/scenario/recorded/changes.ts";
+import { DistinctRequests, LIMITS, nameOperation } from "../../../../harness/scenario/recorded/distinct.ts";
+import {
+  LastSuccesses,
+  MOST_ADDRESSES,
+  MOST_OF_A_ROUTE,
+} from "../../../../harness/scenario/recorded/last-successes.ts";
+import { conflict, findLastEffect, readAccess } from "../../../../harness/scenario/search/access.ts";
+import { WarmTraffic } from "../../../../harness/scenario/warm/traffic.ts";
+
+beforeAll(loadSqlParser);
+
+test("a client keeps its cookies by their path until they expire, beside those that it was given", async () => {
+  const given = [
+    ["a=1; Path=/; Secure; Domain=shop.example", "a=2; Path=/admin", "b=2"],
+    ["b=; Max-Age=0", "a=; Path=/old; Max-Age=0"],
+    [],
+    [],
+  ];
+  const sent = [];
+  const send = async (_, { headers }) => {
+    sent.push(headers.get("cookie"));
+    return new Response(null, { headers: given.shift().map((cookie) => ["set-cookie", cookie]) });
+  };
+  const client = createClient(send, { headers: { cookie: "l=en" } });
+  for (const path of ["/1", "/2", "/3", "/admin"]) await client(path);
+  expect(sent).toEqual(["l=en", "l=en; a=1; b=2", "l=en; a=1", "l=en; a=2; a=1"]);
+});
+
+test.each([
+  ["update a set n = 1", 'select from b join public."a" on true', true],
+  ["with gone as (delete from a returning *) select 1", "select from a", true],
+  ["update a set n = 1", "update b set n = 1", false],
+  ["select from a", "select from a", false],
+  ["insert into child values (1)", "delete from a", true],
+  ["insert into triggered values (1)", "select from a", true],
+  ["select from a_view", "update a set n = 1", true],
+  ["select own_function()", "select from a", true],
+  ["select now()", "update a set n = 1", false],
+  ["select pg_try_advisory_lock(1)", "select pg_advisory_xact_lock(1)", true],
+  ["select pg_try_advisory_lock(1)", "select from a", false],
+  ["call anything()", "select from a", true],
+  [["SET", "cart:1", "x"], ["GET", "cart:2"], true],
+  [["SET", "cart:1", "x"], ["GET", "user:1"], false],
+  [["EVALSHA", "f00", "0"], ["GET", "user:1"], true],
+  [["EVALSHA", "f00", "0"], "select from a", false],
+])("%j and %j may race: %s", (first, second, mayRace) => {
+  const catalog = {
+    tables: { child: { links: { a_id: { table: "a" } } } },
+    opaque: ["triggered", "a_view", "own_function"],
+  };
+  const [one, other] = [first, second].map((sent) =>
+    readAccess(Array.isArray(sent) ? { words: sent } : { sql: sent }, catalog),
+  );
+  expect([conflict(one, other), conflict(other, one)]).toEqual([mayRace, mayRace]);
+});
+
+test("a route has no ids and no values, and GraphQL has one for each operation", () => {
+  const requests = new DistinctRequests();
+  expect(requests.nameRoute("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
+    "PUT /api/v1/posts/{}/likes/{}",
+  );
+  requests.nameRoute("POST", "/auth/email/register", (part) => part === "email");
+  expect(requests.nameRoute("POST", "/auth/email/login")).toBe("POST /auth/email/login");
+  requests.nameRoute("GET", "/api/v1/posts/my-title", (part) => part === "my-title");
+  expect(requests.nameRoute("DELETE", "/api/v1/posts/my-title/comments/7")).toBe("DELETE /api/v1/posts/{}/comments/{}");
+  expect(requests.nameRoute("POST", "/api/v1/posts/import")).toBe("POST /api/v1/posts/import");
+  expect(nameOperation(Buffer.from(JSON.stringify({ query: "mutation M($id: ID) { x: like(id: $id) { id } }" })))).toBe(
+    "like",
+  );
+});
+
+const makeExchange = (route, more) => ({ route, method: "POST", status: 200, writes: [], body: Buffer.of(), ...more });
+
+test.each([
+  [LIMITS.requests, 0],
+  [LIMITS.allBodiesBytes / LIMITS.bodyBytes, LIMITS.bodyBytes],
+])("of ten times too many requests, %i are kept, and the others are left out by name", (most, length) => {
+  const requests = new DistinctRequests();
+  for (let index = 0; index < 10 * most; index++)
+    requests.add(makeExchange(`POST /${index}`, { body: { length } }), { fields: ["orders"], rows: [] });
+  expect([requests.kept.length, requests.leftOut.size]).toEqual([most, 9 * most]);
+});
+
+test.each([
+  [[201, 201, 201, 409, 409], [2]],
+  [[201, 409], []],
+  [[201, 201], []],
+  [
+    Array(10 * MOST_OF_A_ROUTE)
+      .fill([201, 201, 400])
+      .flat(),
+    [1, 4, 7, 10, 13],
+  ],
+])("the last success before a refusal is tested, too, unless it is the first of its route (%#)", (statuses, chosen) => {
+  const last = new LastSuccesses();
+  const book = (more) => makeExchange("POST /{}/book", { url: "/7/book", writes: ["INSERT"], ...more });
+  for (let id = 0; id < 10 * MOST_ADDRESSES; id++) last.note(book({ url: `/other${id}/book` }));
+  const bookings = statuses.map((status, checkpoint) => book({ status, checkpoint }));
+  for (const booking of bookings) last.note(booking);
+  expect(last.listBeside([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
+});
+
+test("a route that got only errors is named", () => {
+  const requests = new DistinctRequests();
+  for (const route of ["PUT /user", "POST /tags"])
+    requests.add(makeExchange(route, { status: 500 }), { fields: [], rows: [] });
+  requests.add(makeExchange("POST /tags"), { fields: ["tags"], rows: [] });
+  expect(requests.listRefused()).toEqual(["PUT /user"]);
+});
+
+test("of many overlapped requests of a route, the first ones and one with a new write are sent again", () => {
+  const requests = new DistinctRequests();
+  for (let index = 0; index < 10 * LIMITS.overlapped; index++)
+    requests.addOverlapped(makeExchange("POST /rpc", { index, writes: [index === 99 ? "DELETE a" : "UPDATE a"] }));
+  expect(requests.overlapped.map(({ index }) => index)).toEqual([0, 1, 2, 99]);
+});
+
+test("a time of last use is no change, and what one reading route alone writes is no bookkeeping", () => {
+  const changes = { tokens: { key: "id", before: [{ id: 1, at: "2026-01-01" }], rows: [{ id: 1, at: "2026-01-02" }] } };
+  expect(readFootprint(changes, Date.parse("2026-01-03"))).toEqual({ fields: [], rows: [] });
+  expect(readFootprint(changes, Date.parse("2026-01-01"))).toEqual({ fields: ["tokens.at"], rows: ["tokens 1"] });
+  expect(findBookkeeping([["log", "links.used"], ["log"]])).toEqual(["log"]);
+});
+
+test("background work ends with the commit of its last write that is compared", () => {
+  const write = (table, isInTransaction = true) => ({
+    reads: [],
+    writes: table ? [`table:${table}`] : [],
+    isWrite: true,
+    isInTransaction,
+  });
+  const findEnd = (...commands) => commands.indexOf(findLastEffect(commands, ["log"]));
+  const commit = () => write(undefined, false);
+  expect(findEnd(write("orders"), write("log"), commit(), write("log"), commit(), commit())).toBe(2);
+  expect(findEnd(write("orders", false), commit())).toBe(0);
+  expect(findEnd(write("log"), commit())).toBe(-1);
+});
+
+test("a stand-in works on a streamed request only after its last chunk", () => {
+  const traffic = new WarmTraffic();
+  const wire = { receive() {}, finished() {}, lost() {} };
+  const link = traffic.watch({ name: "server-1", group: "server" }, () => wire, { host: "apm.example" })(wire);
+  const packets = ["POST /events HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "2\r\n{}\r\n", "0\r\n\r\n"];
+  const waits = packets.map((text) => {
+    link.receive(Buffer.from(text));
+    return traffic.isWaiting();
+  });
+  expect(waits).toEqual([false, false, true]);
+});

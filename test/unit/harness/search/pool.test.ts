@@ -1,0 +1,100 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { AHEAD, runInOrder, withCpuMs } from "../../../../harness/search/pool.ts";
+import { onceEach, shrink, smallerFaults } from "../../../../harness/search/shrink.ts";
+
+const after = async (turns) => {
+  for (let turn = 0; turn < turns; turn++) await null;
+};
+
+/** Each schedule depends on all outcomes that were consumed before it was drawn. */
+async function campaignOn(turnsOfRunners) {
+  const used = new Set();
+  const consumed = [];
+  let sum = 1;
+  let drawn = 0;
+  const runners = turnsOfRunners.map((turns) => async (schedule) => {
+    used.add(turns);
+    await after(turns);
+    return schedule % 97;
+  });
+  await runInOrder(runners, {
+    next: () => sum + ++drawn,
+    consume(schedule, outcome) {
+      sum += outcome;
+      return consumed.push(schedule) === 300;
+    },
+  });
+  return { consumed, used: used.size };
+}
+
+test("a campaign that learns gets the same schedules on one runner and on three of different speeds", async () => {
+  const [one, three] = [await campaignOn([1]), await campaignOn([40, 1, 7])];
+  expect(three).toEqual({ consumed: one.consumed, used: 3 });
+});
+
+test("two long tasks go to two runners", async () => {
+  const [tasks, used] = [[1, 2], []];
+  const runners = ["a", "b"].map((name) => async () => used.push(name));
+  await runInOrder(runners, { next: () => tasks.pop(), consume: () => false }, 1);
+  expect(used).toEqual(["a", "b"]);
+});
+
+test("a runner that does not start ends the campaign with its error", async () => {
+  const campaign = { next: () => 1, consume: () => false };
+  await expect(runInOrder([Promise.reject(new Error("no start"))], campaign)).rejects.toThrow("no start");
+});
+
+test("shrinking drops the faults that are not needed, and shortens the others to a round length", async () => {
+  const schedule = [{ id: "a" }, { id: "b", ms: 90_000 }, { id: "c", ms: 5 }];
+  const fails = (faults) => faults.some(({ id, ms }) => id === "b" && ms > 1_300);
+  const small = await shrink({ schedule }, smallerFaults, async (one) => (fails(one) ? { schedule: one } : undefined));
+  expect(small.schedule).toEqual([{ id: "b", ms: 2_000 }]);
+});
+
+test("a schedule that throws ends the campaign with its error, unless the campaign has ended before it", async () => {
+  const runUntil = (last) => {
+    let drawn = 0;
+    const runner = async (schedule) => (schedule === 3 ? Promise.reject(new Error("third")) : schedule);
+    return runInOrder([runner], { next: () => ++drawn, consume: (schedule) => schedule === last });
+  };
+  await expect(runUntil(2)).resolves.toBeUndefined();
+  await expect(runUntil(3)).rejects.toThrow("third");
+});
+
+test("a second runner that does not start is an error too, although the first could do all the work", async () => {
+  let consumed = 0;
+  const campaign = { next: () => 1, consume: () => ++consumed === 200 };
+  const failing = after(20).then(() => Promise.reject(new Error("no start")));
+  await expect(runInOrder([async () => 1, failing], campaign)).rejects.toThrow("no start");
+});
+
+test("what was drawn ahead does not run after the end", async () => {
+  let [drawn, ran] = [0, 0];
+  await runInOrder([() => after(10).then(() => ++ran)], { next: () => ++drawn, consume: () => true });
+  await after(1_000);
+  expect(drawn).toBe(AHEAD);
+  expect(ran).toBeLessThan(6);
+});
+
+test("an outcome gets the processor time of its run, in ms", async () => {
+  const usage = vi.spyOn(process, "cpuUsage").mockReturnValue({ user: 3_000, system: 1_000 });
+  onTestFinished(() => usage.mockRestore());
+  expect(await withCpuMs(async () => ({ shape: 1 }))).toEqual({ shape: 1, cpuMs: 4 });
+});
+
+test("shrinking goes round again, because one change can make another possible", async () => {
+  const fails = (faults) => ["abc", "ac", "c"].includes(faults.join(""));
+  const small = await shrink({ schedule: [..."abc"] }, smallerFaults, async (one) => fails(one) && { schedule: one });
+  expect(small.schedule).toEqual(["c"]);
+});
+
+test("a step of a clock keeps its direction when it shrinks", () => {
+  expect([...smallerFaults([{ ms: -1_000 }])]).toEqual([[], [{ ms: -100 }], [{ ms: -500 }]]);
+  expect([...smallerFaults([{ ms: 10 }])]).toEqual([[]]);
+});
+
+test("equal schedules run once", async () => {
+  let runs = 0;
+  const run = onceEach(async () => ++runs);
+  expect([await run({ seed: 1 }), await run({ seed: 2 }), await run({ seed: 1 })]).toEqual([1, 2, 1]);
+});

@@ -1,0 +1,44 @@
+import { expect, test } from "vitest";
+import { countShare } from "../../../../harness/search/split.ts";
+import { Strategy } from "../../../../harness/search/strategy.ts";
+import { commandsNamed } from "./fake-runs.ts";
+
+const commands = commandsNamed("get", "set", "del", "incr", "get", "set");
+const variants = [{ name: "reset" }, { name: "worker-kill" }, { name: "worker-stop", ms: 1_000 }];
+const shardsOf = (count) => Array.from({ length: count }, (_, index) => ({ index, count }));
+
+function runUntil(strategy, isOver) {
+  const ran = [];
+  while (!isOver()) {
+    const schedule = strategy.next();
+    strategy.learn(schedule, []);
+    ran.push(JSON.stringify(schedule));
+  }
+  return ran;
+}
+
+function runFirstPass(shard) {
+  const strategy = new Strategy(1, commands, variants, false, shard);
+  return runUntil(strategy, () => strategy.isFirstPassOver);
+}
+
+test.each([2, 4, 5, 20])("each schedule of the first pass runs in exactly one of %i shards", (count) => {
+  const parts = shardsOf(count).map(runFirstPass);
+  expect(runFirstPass()).toHaveLength(12);
+  expect(parts.flat().sort()).toEqual(runFirstPass().sort());
+  expect(Math.max(...parts.map((part) => part.length))).toBeLessThanOrEqual(Math.ceil(12 / count));
+});
+
+test("when no shard has a command left, each command has had each fault", () => {
+  const ran = shardsOf(4).flatMap((shard) => {
+    const strategy = new Strategy(1, commands, variants, false, shard);
+    return runUntil(strategy, () => strategy.left.commandsLeft.length === 0);
+  });
+  for (const { at } of commands)
+    for (const variant of variants) expect(ran).toContain(JSON.stringify({ seed: 1, faults: [{ at, ...variant }] }));
+});
+
+test("the shares add up, and each has the run without faults", () => {
+  expect(shardsOf(4).map((shard) => countShare(10, shard))).toEqual([3, 3, 2, 2]);
+  expect(shardsOf(3).map((shard) => countShare(1, shard))).toEqual([1, 1, 1]);
+});

@@ -1,0 +1,70 @@
+import { expect, test } from "vitest";
+import { ENDS, NO_CRASH } from "../../../../harness/search/properties.ts";
+import { Tally } from "../../../../harness/search/tally.ts";
+import { observed } from "./fake-runs.ts";
+
+function tallied(...runs) {
+  const tally = new Tally();
+  for (const run of runs) tally.add(observed(run));
+  return tally;
+}
+
+const held = (name, schedules) => ({ name, state: "held", tested: { schedules } });
+const violation = { property: "paid once", message: "Twice.\n \n+ 2\n- 1", atMs: 1 };
+const violated = { name: "paid once", state: "violated", message: "Twice.", evidence: ["+ 2", "- 1"] };
+
+test("a property held in each run that checked it, and those of every simulation come last", () => {
+  const tally = tallied({ checked: [NO_CRASH, ENDS, "paid once"] }, {}, { checked: [ENDS] });
+  expect(tally.properties()).toEqual([held("paid once", 2), held(NO_CRASH, 1), held(ENDS, 3)]);
+});
+
+test("a run that stopped at a violation counts neither for this property nor for its end", () => {
+  const tally = tallied(
+    { checked: ["other", "paid once", ENDS] },
+    { checked: ["other", "paid once", ENDS], violation },
+  );
+  expect(tally.properties()).toEqual([held("other", 2), held("paid once", 1), held(ENDS, 1)]);
+});
+
+test("beside a violation no property is held, and those of the user are named as left out", () => {
+  const tally = tallied({ checked: ["other", "paid once", ENDS], situations: { retry: true } }, { violation });
+  expect(tally.properties(violation)).toEqual([violated]);
+  expect(tally.nameUnfinished(violation)).toEqual([expect.stringContaining('the other properties ("other", "retry")')]);
+});
+
+test("a schedule counts by the faults that struck", () => {
+  const withFaults = (count) => ({ struck: Array(count).fill({ name: "reset" }) });
+  expect(tallied(...[0, 1, 3, 1].map(withFaults)).schedulesByFaults).toEqual([1, 2, 0, 1]);
+});
+
+test("a run that met something unsimulated counts for nothing, and the first reason stays", () => {
+  expect(tallied({}, { gap: "No UDP." }, { gap: "No TLS." }, {}).properties()).toEqual([
+    held("paid once", 2),
+    { name: ENDS, state: "not tested", message: "No UDP." },
+  ]);
+});
+
+test("a situation must be reached once, unless a violation has ended the search", () => {
+  const [missed, reached] = [false, true].map((retry) => ({ checked: [], situations: { retry } }));
+  expect(tallied(missed, reached, reached, missed).properties()).toEqual([held("retry", 2)]);
+  expect(tallied(missed).properties()).toMatchObject([{ name: "retry", state: "not tested" }]);
+  expect(tallied(missed).properties(violation)).toEqual([violated]);
+});
+
+test("a violation stands in spite of a doubt", () => {
+  const tally = tallied({ checked: [] });
+  tally.doubt("paid once", "Unsure.");
+  expect(tally.properties(violation)).toEqual([violated]);
+});
+
+test("a simulation that ran to its end and asserted nothing gets a warning", () => {
+  expect(tallied({ checked: [ENDS, NO_CRASH] }).warnings()).toEqual([expect.stringContaining("neither sim.always")]);
+  expect(tallied({}).warnings()).toEqual([]);
+  expect(tallied({ gap: "No UDP." }).warnings()).toEqual([]);
+});
+
+test("three different crashes after faults are told", () => {
+  expect(tallied({ crashes: ["a", "a", "b"] }, { crashes: ["c", "d"] }).warnings()).toEqual(
+    ["a", "b", "c"].map((crash) => `After a fault, ${crash}`),
+  );
+});
