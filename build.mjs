@@ -52,6 +52,7 @@ const bundledPackages = new Set([
   "ioredis",
   "postal-mime",
   "tough-cookie",
+  "execa",
 ]);
 
 /** What the package exports; vitest's own helper is for ES modules only, as vitest is. */

@@ -1,9 +1,9 @@
-import { execFile } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { chownSync, existsSync, mkdirSync, renameSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { UnavailableError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
+import { type CommandOptions, runCommand } from "../core/run-command.ts";
 import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import type { PostgresInstallation } from "./find.ts";
@@ -29,17 +29,11 @@ export interface ServerVariant {
   emptyFile: string;
 }
 
-type Call = Partial<Pick<Runnable, "env" | "user" | "supervisor">> & { input?: string };
-
-function run(file: string, args: readonly string[], { env, user, supervisor, input }: Call = {}): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const options = { ...user, env: { ...(env ?? process.env), ...supervisor?.childEnv }, cwd: "/" };
-    const child = execFile(file, args, options, (error, stdout, stderr) => {
-      if (error) reject(new UnavailableError(`${file} failed: ${stderr.trim().slice(0, 500) || error.message}`));
-      else resolve(stdout);
-    });
-    child.stdin?.on("error", () => {}).end(input);
-  });
+/** Resolves with the output of a program that must succeed. */
+async function run(file: string, args: readonly string[], options: CommandOptions = {}): Promise<string> {
+  const { exitCode, stdout, stderr } = await runCommand(file, args, { ...options, cwd: "/" });
+  if (exitCode === 0) return stdout;
+  throw new UnavailableError(`${file} failed: ${stderr.trim().slice(0, 500) || `exit code ${exitCode}`}`);
 }
 
 /** PostgreSQL refuses to run as root. So root runs it as `nobody`, from a copy if that user cannot read the programs. */

@@ -1,22 +1,9 @@
-import { spawn } from "node:child_process";
 import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { basename, delimiter, dirname, join } from "node:path";
-import { messageOf } from "../core/errors.ts";
+import { type CommandOptions, type Ran, runCommand } from "../core/run-command.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 
-/** How a program ended. A program that cannot be started has exit code 127, as in a shell. */
-export interface Ran {
-  exitCode: number;
-  stdout: string;
-  stderr: string;
-}
-
-export interface RunOptions {
-  env?: NodeJS.ProcessEnv;
-  cwd?: string;
-  /** After this time it is killed, and its exit code is 124. */
-  timeoutMs?: number;
-}
+const DEFAULT_TIMEOUT_MS = 30_000;
 
 /** What finding Redis needs of the machine. Tests replace it. */
 export interface FindSystem {
@@ -27,7 +14,7 @@ export interface FindSystem {
   /** User id; undefined where there is none. */
   uid: number | undefined;
   gid: number | undefined;
-  run(file: string, args: readonly string[], options?: RunOptions): Promise<Ran>;
+  run(file: string, args: readonly string[], options?: Pick<CommandOptions, "env" | "cwd" | "timeoutMs">): Promise<Ran>;
   isExecutable(path: string): boolean;
   isFolder(path: string): boolean;
   /** The text of /etc/os-release, empty where there is none. */
@@ -42,45 +29,12 @@ export function thisMachine(supervisor?: Supervisor): FindSystem {
     env: process.env,
     uid: process.getuid?.(),
     gid: process.getgid?.(),
-    run: (file, args, options = {}) => run(file, args, options, supervisor),
+    run: (file, args, { timeoutMs = DEFAULT_TIMEOUT_MS, ...options } = {}) =>
+      runCommand(file, args, { ...options, timeoutMs, supervisor }),
     isExecutable,
     isFolder: (path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false,
     osRelease: () => readIfThere("/etc/os-release"),
   };
-}
-
-function run(file: string, args: readonly string[], options: RunOptions, supervisor?: Supervisor): Promise<Ran> {
-  const { env = process.env, cwd, timeoutMs = 30_000 } = options;
-  return new Promise((resolve) => {
-    const child = spawn(file, args, {
-      env: { ...env, ...supervisor?.childEnv },
-      cwd,
-      stdio: ["ignore", "pipe", "pipe"],
-    });
-    const { pid } = child;
-    if (pid !== undefined) supervisor?.own(pid);
-    const output = { stdout: "", stderr: "" };
-    for (const name of ["stdout", "stderr"] as const) {
-      child[name].setEncoding("utf8").on("data", (text: string) => {
-        output[name] += text;
-      });
-    }
-    let timedOut = false;
-    const timer = setTimeout(() => {
-      timedOut = true;
-      child.kill("SIGKILL");
-    }, timeoutMs);
-    const end = (exitCode: number) => {
-      clearTimeout(timer);
-      if (pid !== undefined) supervisor?.disown(pid);
-      resolve({ exitCode: timedOut ? 124 : exitCode, ...output });
-    };
-    child.on("error", (error) => {
-      output.stderr += messageOf(error);
-      end(127);
-    });
-    child.on("close", (code) => end(code ?? 128));
-  });
 }
 
 function isExecutable(path: string): boolean {

@@ -2,8 +2,9 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { messageOf } from "../core/errors.ts";
+import type { Ran } from "../core/run-command.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
-import { type FindSystem, type FoundHow, onPath, type Ran } from "./find-system.ts";
+import { type FindSystem, type FoundHow, onPath } from "./find-system.ts";
 
 const MANIFEST = "holdfast.json";
 

@@ -1,5 +1,6 @@
 import { basename, dirname } from "node:path";
-import type { FindSystem, Ran } from "../../../../harness/redis/find-system.ts";
+import type { Ran } from "../../../../harness/core/run-command.ts";
+import type { FindSystem } from "../../../../harness/redis/find-system.ts";
 
 type Program = (args: readonly string[], options: { cwd?: string; env?: NodeJS.ProcessEnv }) => Partial<Ran> | string;
 

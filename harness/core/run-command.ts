@@ -1,0 +1,50 @@
+import type { Supervisor } from "./supervisor/parent.ts";
+
+/** How a program ended. As in a shell, the exit code is 127 if it cannot be started, and 128 if a signal ends it. */
+export interface Ran {
+  exitCode: number;
+  stdout: string;
+  stderr: string;
+}
+
+export interface CommandOptions {
+  /** The whole environment of the program. Default: that of this process. */
+  env?: NodeJS.ProcessEnv;
+  cwd?: string;
+  /** The text on its standard input. */
+  input?: string;
+  /** Default: the user of this process. */
+  user?: { uid: number; gid: number } | undefined;
+  /** After this time the program is killed, and its exit code is 124. Default: no limit. */
+  timeoutMs?: number;
+  /** Ends the program if this process is killed. */
+  supervisor?: Supervisor | undefined;
+}
+
+/**
+ * Runs a tool of the system to its end, and captures its output. A program that fails is no error.
+ * The first call loads execa, so this function is for preparing a run, and not for measured paths or for virtual time.
+ */
+export async function runCommand(file: string, args: readonly string[], options: CommandOptions = {}): Promise<Ran> {
+  const { env = process.env, cwd = ".", input = "", user, timeoutMs = 0, supervisor } = options;
+  const { execa } = await import("execa");
+  const child = execa(file, args, {
+    ...user,
+    env: { ...env, ...supervisor?.childEnv },
+    extendEnv: false,
+    cwd,
+    input,
+    timeout: timeoutMs,
+    killSignal: "SIGKILL",
+    stripFinalNewline: false,
+    reject: false,
+    // The supervisor cleans up, also after SIGKILL. The clean-up of execa would add signal handlers beside those of the run.
+    cleanup: false,
+  });
+  const { pid } = child;
+  if (pid !== undefined) supervisor?.own(pid);
+  const { exitCode = 128, timedOut, stdout, stderr, originalMessage = "" } = await child;
+  if (pid === undefined) return { exitCode: 127, stdout: "", stderr: originalMessage };
+  supervisor?.disown(pid);
+  return { exitCode: timedOut ? 124 : exitCode, stdout, stderr };
+}
