@@ -19,6 +19,12 @@ export const SURFACE = join(RELEASES, "surface.txt");
 /** In the files of a release: has a run folder for each counterexample of a simulation. */
 export const SIMULATED = "simulated";
 
+/** In the files of a release: has a run folder for each counterexample that was found on warm processes. */
+export const WARM = "warm";
+
+/** In the files of a release: has a run folder for each failing application of `defineReplicas`. */
+export const REPLICAS = "replicas";
+
 /** In the files of a release: what `harness accept` wrote, and the arguments of the run that it accepts. */
 export const KNOWN_FINDINGS = "known/harness.known.yaml";
 export const KNOWN_RUN = "known/arguments.json";
@@ -95,4 +101,19 @@ export async function failuresOfTests(cwd: string, files: readonly string[]) {
       assertionResults.map(({ failureMessages }) => failureMessages[0]),
     ]),
   );
+}
+
+/** The finding of a scenario is the rows that differ. The sentences around them may change between releases. */
+export const differingRows = (message: string): string | undefined =>
+  message.match(/^[+-] (?!answer)\w+: \w+=.*/gm)?.join(" ");
+
+/** Unpacks each release that has stored `folder`. The caller removes the projects. */
+export async function unpackThoseWith(folder: string): Promise<{ release: string; cwd: string }[]> {
+  const projects = [];
+  for (const release of releases) {
+    const { stdout } = await execa("tar", ["-tzf", join(RELEASES, `${release}.tar.gz`)], { lines: true });
+    if (stdout.includes(`./${folder}/`)) projects.push({ release, cwd: await unpack(release) });
+  }
+  if (projects.length === 0) throw new Error(`No release has stored ${folder}.`);
+  return projects;
 }

@@ -3,8 +3,9 @@ import { cpus, homedir, hostname, release, tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { execa } from "execa";
 import { commandOf, linkPackage, manifestOf, PAGES, thisPackage } from "./package.ts";
-import { recordScenarios } from "./record-scenarios.ts";
-import { recordServices } from "./record-services.ts";
+import { recordReplicas } from "./record-replicas.ts";
+import { recordScenarios, recordWarmSearches } from "./record-scenarios.ts";
+import { recordScheduledJobs, recordServices } from "./record-services.ts";
 import { recordSimulations } from "./record-simulations.ts";
 
 const shortLoad = ["--workers", "2", "--rate", "4/s", "--duration", "1s", "--rounds", "1", "--seed", "7"];
@@ -59,6 +60,8 @@ export interface Recorder {
   harness(args: readonly string[]): Promise<{ stdout: string }>;
   /** Runs a command, and keeps the folder of its run under this name. Resolves to the exit code. */
   store(name: string, args: readonly string[]): Promise<number>;
+  /** Stores a run that must fail. */
+  find(name: string, args: readonly string[]): Promise<void>;
 }
 
 /** Lets a built release store small runs of each kind, and packs the files, without the names of the machine. */
@@ -72,14 +75,20 @@ export async function recordFiles(root: string, surface: readonly string[], arch
     cpSync(realpathSync(join(work, "harness-results/latest")), join(work, name), { recursive: true });
     return exitCode;
   };
+  const find: Recorder["find"] = async (name, args) => {
+    if ((await store(name, args)) !== 1) throw new Error(`${name}: the run found nothing.`);
+  };
+  const recorder: Recorder = { work, harness, store, find };
   try {
     linkPackage(root, work);
     for (const name of programs) cpSync(join(thisPackage, "test/fixtures/app", name), join(work, "apps", name));
     await harness(["init", "--dir", "init"]);
-    if (surface.includes("import holdfast defineSimulation function"))
-      await recordSimulations({ work, harness, store });
-    if (surface.includes("flag app --virtual")) await recordServices({ work, harness, store });
-    if (surface.includes("flag app --scenario")) await recordScenarios({ work, harness, store });
+    if (surface.includes("import holdfast defineReplicas function")) await recordReplicas(recorder);
+    if (surface.includes("flag app --scenario")) await recordScenarios(recorder);
+    if (surface.includes("flag app --tests")) await recordWarmSearches(recorder);
+    if (surface.includes("flag app --virtual")) await recordServices(recorder);
+    if (surface.includes("flag app --due")) await recordScheduledJobs(recorder);
+    if (surface.includes("import holdfast defineSimulation function")) await recordSimulations(recorder);
     if (surface.includes("flag lock --sweep")) await store("sweep", sweep);
     for (const [name, args] of Object.entries(runs))
       if (surface.includes(`command ${args[0]}`)) await store(name, args);

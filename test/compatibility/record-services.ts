@@ -21,22 +21,32 @@ const findings: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Stores counterexamples of `app --virtual`, the files that `harness init` makes of the last one, and a known finding. */
-export async function recordServices({ work, harness, store }: Recorder): Promise<void> {
-  const find = async (name: string, args: readonly string[]) => {
-    if ((await store(join(SIMULATED, name), args)) !== 1) throw new Error(`${name}: the search found nothing.`);
-  };
+export async function recordServices({ work, harness, store, find }: Recorder): Promise<void> {
   cpSync(join(thisPackage, "test/fixtures/app/virtual"), join(work, "service"), { recursive: true });
-  for (const [name, args] of Object.entries(findings)) await find(name, [...search, ...args]);
+  for (const [name, args] of Object.entries(findings)) await find(join(SIMULATED, name), [...search, ...args]);
   await harness(["init", "--from-app", "--dir", "from-app"]);
   await harness(["init", "--ci"]);
 
   const lost = ["app", "--virtual", "--seed", "7", "--schedules", "40", "--cores", "1", ...queue];
   const args = [...lost, "--only-faults", "worker-kill", ...worker];
-  await find("app-lost", args);
+  await find(join(SIMULATED, "app-lost"), args);
   await harness(["accept", "--reason", "The customer asks again"]);
   await store("known", args);
   // In the top folder, the file would count for every other test of this release.
   mkdirSync(join(work, "known"), { recursive: true });
   renameSync(join(work, "harness.known.yaml"), join(work, KNOWN_FINDINGS));
   writeFileSync(join(work, KNOWN_RUN), JSON.stringify(args));
+}
+
+/** Stores a missed and a repeated tick in virtual time, and a repeated tick on real processes. */
+export async function recordScheduledJobs({ find }: Recorder): Promise<void> {
+  const cron = (fault: string, way: string) => [
+    ...["--effect", "report sent", "--only-faults", fault],
+    ...["--", "node", "service/cron.mjs", way],
+  ];
+  const nightly = [...search, "--due", "0 0 * * *"];
+  await find(join(SIMULATED, "due-missed"), [...nightly, ...cron("worker-kill", "claims")]);
+  await find(join(SIMULATED, "due-twice"), [...nightly, ...cron("worker-clock", "releases")]);
+  const real = ["app", "--seed", "7", "--due", "3s", "--env", "PERIOD_MS=3000"];
+  await find("app-due", [...real, ...cron("worker-clock", "unlocked")]);
 }

@@ -26,11 +26,9 @@ const symptoms: Readonly<Record<string, readonly [member: string, fault: string]
 };
 
 /** Stores a search without a finding, a counterexample for each kind of fault, and two for each newly shipped simulation: by name, and copied. */
-export async function recordSimulations({ work, harness, store }: Recorder): Promise<void> {
-  const explore = async (name: string, ...args: string[]) => {
-    const exitCode = await store(join(SIMULATED, name), ["explore", ...args, "--seed", "7", "--schedules", "3000"]);
-    if (exitCode !== 1) throw new Error(`${name}: the search found no counterexample.`);
-  };
+export async function recordSimulations({ work, harness, store, find }: Recorder): Promise<void> {
+  const explore = (name: string, ...args: string[]) =>
+    find(join(SIMULATED, name), ["explore", ...args, "--seed", "7", "--schedules", "3000"]);
   cpSync(fileURLToPath(new URL("programs", import.meta.url)), join(work, "simulations"), { recursive: true });
   for (const [name, [member, fault]] of Object.entries(symptoms))
     await explore(name, `simulations/symptoms.sim.mjs#${member}`, "--faults", fault, "--cores", "1");

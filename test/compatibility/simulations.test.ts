@@ -2,7 +2,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { RECONNECT_MS } from "../../harness/app/trial/recovery-bound.ts";
-import { failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
+import { differingRows, failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
 
 /**
  * Below the message of an assertion, Node may add a comparison, whose form depends on its version. A program that never recovers has no time of
@@ -10,8 +10,7 @@ import { failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack 
  */
 const firstLine = (message: string) => message.split("\n")[0].replace(/^[\d.]+ s (?=after the faults were healed)/, "");
 
-/** The finding of a scenario is the rows that differ. */
-const ownPart = (message: string) => message.match(/^[+-] (?!answer)\w+: \w+=.*/gm)?.join(" ") ?? firstLine(message);
+const ownPart = (message: string) => differingRows(message) ?? firstLine(message);
 
 /** Of these releases, only the scenarios are replayed before each change. test/heavy replays the rest, whose kinds earlier releases have, too. */
 const SPLIT_RELEASES = ["c265100a"];
@@ -58,7 +57,7 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
 
     test("the emitted tests run, and fail with the stored message", async () => {
       // Each counterexample was replayed above. One emitted test stands for each way of naming the simulation.
-      const origin = (name: string) => /^(app|scenario|copied|shipped)-/.exec(name)?.[1] ?? "own";
+      const origin = (name: string) => /^(app|due|scenario|copied|shipped)-/.exec(name)?.[1] ?? "own";
       const kinds = [...new Map(runs.map((run) => [origin(run.name), run])).values()];
       const files = kinds.map(({ name, folder, test: emitted }) => {
         const file = `${name}.simulation.test.mjs`;

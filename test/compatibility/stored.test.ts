@@ -3,7 +3,18 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readEmbeddedResults } from "../../harness/results/in-page.ts";
-import { commandOf, failuresOfTests, openCommand, PAGES, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
+import {
+  commandOf,
+  failuresOfTests,
+  openCommand,
+  PAGES,
+  REPLICAS,
+  releases,
+  SIMULATED,
+  thisPackage,
+  unpack,
+  WARM,
+} from "./package.ts";
 
 /** The interval is left out, because the releases computed one that covered less than its 95 %. */
 const counts = ({ arms }) => arms.map(({ name, jobs: { duplicateRate95: _, ...jobs } }) => ({ name, jobs }));
@@ -39,6 +50,7 @@ describe.each(releases)("the files of %s", (release) => {
       ...stored(`${SIMULATED}/lose-reply-twice`, `${SIMULATED}/copied-bullmq`, "simulation"),
       ...stored("lock-virtual", "lock-max", "merged", "suite", "known", `${SIMULATED}/app-rows`),
       ...stored("sweep", "scenario/known", `${SIMULATED}/scenario-half-done`),
+      ...stored(`${WARM}/tests-race`, `${WARM}/scenario-race`, `${SIMULATED}/due-missed`, `${REPLICAS}/server`),
       ...apps(),
     ];
     const copy = `export default { onResult: (result) => ({ files: { "read.json": JSON.stringify(result) } }) };`;
@@ -97,7 +109,7 @@ describe.each(releases)("the files of %s", (release) => {
       expect((await resultOf("replay", file, "--virtual")).status).toBe("failed");
   });
 
-  test.runIf(["23ceb799", "c265100a"].includes(release))(
+  test.runIf(["23ceb799", "c265100a", "763a7a41"].includes(release))(
     "a plan in virtual time gives the same duplicates",
     async () => {
       const replayed = await resultOf("replay", "lock-virtual", "--virtual");
@@ -109,7 +121,7 @@ describe.each(releases)("the files of %s", (release) => {
     expect((await resultOf("compare", "lock", "lock")).kind).toBe("compare");
   });
 
-  test.runIf(release === "c265100a").each(PAGES)(
+  test.runIf(["c265100a", "763a7a41"].includes(release)).each(PAGES)(
     "a lone report.html of %s compares as its result does",
     async (name) => {
       const page = `pages/${name}/report.html`;

@@ -3,16 +3,16 @@ import { join } from "node:path";
 import { execa } from "execa";
 import ts from "typescript";
 import { expect, onTestFinished, test } from "vitest";
-import { manifestOf, releases, thisPackage, unpack } from "./package.ts";
+import { manifestOf, REPLICAS, releases, thisPackage, unpack } from "./package.ts";
 
 /** What users write and hand in. A value of the released type must still fit. */
 const GIVEN =
-  /Options$|Module$|Field$|Outcome$|^(Config|CrdtAdapter|Replica|Encoding|Own\w+|Lock|CreateLock|LockCapabilities|Queue(Consumer|Producer)|Reporter\w*|Check|ComparedSide|SimulationDefinition)$/;
+  /Options$|Module$|Field$|Outcome$|^(Config|CrdtAdapter|Replica|Encoding|Own\w+|Lock|CreateLock|LockCapabilities|Queue(Consumer|Producer)|Reporter\w*|Check|ComparedSide|SimulationDefinition|ReplicasDefinition|AppScenario)$/;
 /** What users get and read. It must still have each field, with its type. A field may have more words than before. */
 const READ =
   /.Result$|Context$|^(Replayed|LockNode|LockPlan|Operation|OracleFacts|Job|JobExecution|HistoryEvent|Finding|OutputLine|Process(Message|Exit)|SentCommand|TestRedisAddress)$/;
 /** What users get and call. It is read, and each of its methods must still take what it took. */
-const CALLED = /^(Sim|SimProcess|ProcessGroup|TestRedis|TestRedisClient|TestFault)$/;
+const CALLED = /^(Sim|SimProcess|ProcessGroup|TestRedis|TestRedisClient|TestFault|Picker)$/;
 
 const options: ts.CompilerOptions = {
   strict: true,
@@ -101,6 +101,7 @@ test("programs that were written against the declarations of a release still com
       "init/my-crdt.ts",
       "init/harness.config.ts",
     ];
+    if (existsSync(join(project, REPLICAS))) own.push("init/my-replicas.ts", "replicas-server.test.ts");
     const simulations = join(project, "simulations");
     if (existsSync(simulations))
       for (const name of readdirSync(simulations, { recursive: true }))

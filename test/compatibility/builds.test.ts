@@ -1,0 +1,28 @@
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { openCommand, thisPackage, unpack } from "./package.ts";
+
+// Both builds call themselves 0.4.0, but they have other verdicts and other generators.
+const [first, second] = await Promise.all([unpack("c265100a"), unpack("763a7a41")]);
+const command = openCommand(thisPackage, second);
+afterAll(async () => {
+  await command.close();
+  for (const cwd of [first, second]) rmSync(cwd, { recursive: true, force: true });
+});
+
+test("merge refuses the shards of two builds of one version", async () => {
+  const { exitCode, stderr } = await command.run("merge", join(first, "converge-1"), "converge-2");
+  expect([exitCode, stderr]).toEqual([64, expect.stringMatching(/c265100a.*763a7a41/s)]);
+});
+
+test("compare names two builds of one version", async () => {
+  const { stdout } = await command.run(
+    "compare",
+    join(first, "lock-virtual"),
+    "lock-virtual",
+    "--reporter",
+    "terminal",
+  );
+  expect(stdout).toMatch(/c265100.*763a7a4/s);
+});

@@ -1,0 +1,47 @@
+import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { failuresOfTests, openCommand, REPLICAS, thisPackage, unpackThoseWith } from "./package.ts";
+
+const projects = await unpackThoseWith(REPLICAS);
+afterAll(() => {
+  for (const { cwd } of projects) rmSync(cwd, { recursive: true, force: true });
+});
+
+describe.each(projects)("the applications of defineReplicas of $release", ({ cwd }) => {
+  const command = openCommand(thisPackage, cwd);
+  afterAll(() => command.close());
+  const names = readdirSync(join(cwd, REPLICAS));
+  const storedOf = (name: string) =>
+    JSON.parse(readFileSync(join(cwd, REPLICAS, name, "result.json"), "utf8")).crdts[0];
+
+  async function replay(path: string) {
+    const { exitCode, stdout, stderr } = await command.run("replay", path, "--json", "--reporter", "terminal");
+    expect(exitCode, `${path}: ${stderr}`).toBe(1);
+    return JSON.parse(stdout).crdts[0];
+  }
+
+  test.each(names)("each counterexample of %s fails again by the same oracle", async (name) => {
+    const { failures } = storedOf(name);
+    expect(failures).not.toEqual([]);
+    for (const { file, oracle } of failures)
+      expect((await replay(join(REPLICAS, name, file))).failed, file).toEqual({ [oracle]: 1 });
+  });
+
+  test.each(names)("the seed of %s gives the same schedules", async (name) => {
+    const { events, failed } = storedOf(name);
+    expect(await replay(join(REPLICAS, name))).toMatchObject({ events, failed });
+  });
+
+  test("the emitted tests run, and fail by their finding", async () => {
+    const fileOf = (name: string) => `replicas-${name}.test.ts`;
+    const failures = await failuresOfTests(cwd, names.map(fileOf));
+    for (const file of names.map(fileOf)) {
+      // Above each emitted test, a comment has what its finding expected.
+      const expected = [...readFileSync(join(cwd, file), "utf8").matchAll(/^\/\/ expected: (.*)/gm)];
+      expect(expected).not.toEqual([]);
+      const unwrapped = failures[file].map((failure) => failure?.replaceAll(/\s+/g, " "));
+      expect(unwrapped, file).toEqual(expected.map(([, sentence]) => expect.stringContaining(sentence)));
+    }
+  });
+});
