@@ -90,8 +90,10 @@ function formatFields(object: object, formatValue: (value: unknown) => string = 
   );
 }
 
-/** A list has one object a line. */
+/** A list has one item a line. */
 function formatInLines(value: unknown): string {
   if (!Array.isArray(value) || value.length === 0) return JSON.stringify(value);
-  return `[\n${value.map((item) => `    { ${formatFields(item).join(", ")} },\n`).join("")}  ]`;
+  const formatItem = (item: unknown): string =>
+    typeof item === "object" && item !== null ? `{ ${formatFields(item).join(", ")} }` : JSON.stringify(item);
+  return `[\n${value.map((item) => `    ${formatItem(item)},\n`).join("")}  ]`;
 }

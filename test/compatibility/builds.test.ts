@@ -12,7 +12,7 @@ afterAll(async () => {
 });
 
 test("merge refuses the shards of two builds of one version", async () => {
-  const { exitCode, stderr } = await command.run("merge", join(first, "converge-1"), "converge-2");
+  const { exitCode, stderr } = await command.run("merge", join(first, "matrix-1"), "matrix-2");
   expect([exitCode, stderr]).toEqual([64, expect.stringMatching(/c265100a.*763a7a41/s)]);
 });
 

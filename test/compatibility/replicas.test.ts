@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { failuresOfTests, openCommand, REPLICAS, thisPackage, unpackThoseWith } from "./package.ts";
@@ -30,6 +30,9 @@ describe.each(projects)("the applications of defineReplicas of $release", ({ cwd
 
   test.each(names)("the seed of %s gives the same schedules", async (name) => {
     const { events, failed } = storedOf(name);
+    // A plan has the absolute path of the application, in which the recorder has replaced the folder of the project.
+    const plan = join(cwd, REPLICAS, name, "plan.json");
+    writeFileSync(plan, readFileSync(plan, "utf8").replaceAll("/project/", `${cwd}/`));
     expect(await replay(join(REPLICAS, name))).toMatchObject({ events, failed });
   });
 

@@ -23,9 +23,19 @@ export type KnownCounterexample = z.infer<typeof knownSchema>;
 export const counterexampleText = (simulation: NamedSimulation, known: KnownCounterexample): string =>
   `${JSON.stringify(markSecretsIn({ schema: SCHEMA, simulation: storeSimulation(simulation), ...known }), null, 2)}\n`;
 
+/** The tests that 0.4.0 emitted have each text of a list as an object of its characters: `{ 0: "a", 1: "b" }`. */
+const emittedText = z.union([
+  z.string(),
+  z.record(z.string().regex(/^\d+$/), z.string()).transform((characters) => Object.values(characters).join("")),
+]);
+const givenSchema = knownSchema.extend({
+  trial: z.array(emittedText).optional(),
+  bookkeeping: z.array(emittedText).optional(),
+});
+
 /** @throws UsageError */
 export function parseKnown(given: unknown): KnownCounterexample {
-  const parsed = knownSchema.safeParse(given);
+  const parsed = givenSchema.safeParse(given);
   if (parsed.success) return fillSecretsIn(parsed.data);
   throw new UsageError(`This is no counterexample of a simulation: ${messageOf(parsed.error)}.`, {
     code: "BAD_SCHEDULE",
