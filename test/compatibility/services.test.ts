@@ -8,6 +8,7 @@ import {
   KNOWN_FINDINGS,
   KNOWN_RUN,
   openCommand,
+  REPLICAS,
   releases,
   SIMULATED,
   thisPackage,
@@ -55,7 +56,8 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, KNOWN_FINDINGS))
       const bash = (script: string, env = {}) => execa("bash", ["-ec", script], { cwd, env, reject: false });
       await bash(`mkdir counterexamples; cp ${SIMULATED}/app-late/counterexample.json counterexamples`);
       expect(await bash(replay)).toMatchObject({ exitCode: 1, stdout: expect.stringContaining(LATE) });
-      expect(searches).toHaveLength(3);
+      // The service has three searches. A release that has stored replicas adds two for them.
+      expect(searches).toHaveLength(existsSync(join(cwd, REPLICAS)) ? 5 : 3);
       for (const search of searches)
         expect(await bash(search, { HARNESS_DRY_RUN: "true" })).toMatchObject({ exitCode: 0 });
     });

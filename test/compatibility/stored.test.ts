@@ -218,7 +218,10 @@ describe.each(releases)("the files of %s", (release) => {
     const config = ["--config", "init/harness.config.ts", "--reporter", "terminal"];
     const env = { HARNESS_SCHEDULES: "20", HARNESS_THREADS: "0" };
     const converged = await execa("node", [commandOf(thisPackage), "converge", ...config, "--json"], { cwd, env });
-    expect(JSON.parse(converged.stdout).crdts).toMatchObject([{ name: "my-crdt", schedules: 20, failures: [] }]);
+    const names = [...(existsSync(join(cwd, "init/my-replicas.ts")) ? ["my-replicas"] : []), "my-crdt"];
+    expect(JSON.parse(converged.stdout).crdts).toMatchObject(
+      names.map((name) => ({ name, schedules: 20, failures: [] })),
+    );
     // A dry run loads each lock, and makes one of it.
     const { arms } = await resultOf("lock", ...config, "--dry-run");
     expect(arms.map(({ name }) => name)).toEqual(expect.arrayContaining(["set-nx", "my-lock"]));
