@@ -67,6 +67,8 @@ export default defineConfig({
     // In a project, this would win over --maxWorkers.
     maxWorkers,
     sequence: { sequencer: LongestFirst },
+    // A later run translates only the files that have changed. `npx vitest --clearCache` empties the cache.
+    experimental: { fsModuleCache: true },
     projects: [
       {
         test: {
