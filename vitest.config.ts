@@ -34,6 +34,8 @@ const longest = [
   "heavy/app-due",
   "heavy/app-virtual",
   "heavy/simulations/explore",
+  "deterministic/hopeless",
+  "deterministic/promises",
   "deterministic/package",
   "heavy/regression-tests",
   "e2e/app",
