@@ -2,6 +2,7 @@
 // npm run soak -- accused [--seeds N] [--seed N] [--minutes N] [--only lock|matrix] [--load N] [--at-once N]
 // npm run soak -- agree [own|npm|broken|LOCK ...] [--seed N] [--rounds N] [--real]
 // npm run soak -- generated [--locks N] [--seed N] [--minutes N]
+// npm run soak -- generated-services [--services N] [--seed N] [--bin PATH]
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--lock NAME] [--schedules N] [--seed N] [--twice [--node PATH]]
 // npm run soak -- matrix [--lock NAME] [--scenario NAME]
@@ -17,6 +18,7 @@ import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
 import { soakDefects } from "./defects.ts";
 import { soakGenerated } from "./generated.ts";
+import { soakGeneratedServices } from "./generated-services.ts";
 import { soakKnownBugs } from "./known-bugs.ts";
 import { soakMatrix } from "./matrix.ts";
 import { soakModel } from "./model.ts";
@@ -33,6 +35,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   accused: soakAccused,
   agree: soakAgree,
   generated: soakGenerated,
+  "generated-services": soakGeneratedServices,
   model: soakModel,
   virtual: soakVirtual,
   defects: soakDefects,
