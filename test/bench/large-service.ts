@@ -9,7 +9,7 @@ const [FEW, MANY] = [2, 12];
 /** A project in which Parse Server is installed. Default: the benchmark installs it. */
 const PROJECT = process.env.HOLDFAST_BENCH_PARSE;
 /** Another clone of Holdfast, which is built. */
-const BASE = process.env.HOLDFAST_BENCH_BASE;
+export const BASE = process.env.HOLDFAST_BENCH_BASE;
 
 /** Parse Server starts as in docs/guides/recipes.md. */
 const RECIPE = [

@@ -22,7 +22,7 @@ import { simulation } from "./simulation.ts";
 import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
-import { recordingGitea, warmProcesses } from "./warm.ts";
+import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
 
 /** Every benchmark, in the order of the table. */
 export const benchmarks: readonly Benchmark[] = [
@@ -42,6 +42,7 @@ export const benchmarks: readonly Benchmark[] = [
   largeService,
   scenarioRows,
   warmProcesses,
+  verdictOnGitea,
   recording,
   recordingGitea,
   modelScripts,

@@ -9,7 +9,7 @@ import { startPostgres } from "../../harness/postgres/server.ts";
 import { freePort } from "../../harness/redis/server.ts";
 import { createClient } from "../../harness/scenario/play/client.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
-import { findParseProject } from "./large-service.ts";
+import { BASE, findParseProject } from "./large-service.ts";
 import giteaScenario from "./programs/gitea.scenario.mjs";
 import { compare, measureSchedule } from "./scenarios.ts";
 import { harness } from "./simulation.ts";
@@ -33,6 +33,7 @@ export default {
 
 const PROGRAMS = resolve("test/bench/programs");
 const PEER_ROUNDS = 50;
+const VERDICT_ROUNDS = 2;
 
 export const warmProcesses: Benchmark = {
   name: "warm processes",
@@ -42,9 +43,9 @@ export const warmProcesses: Benchmark = {
   run: async () => [...(await measureParse()), ...(await measureGitea())],
 };
 
-async function search(project: string, scenario: string, command: string, ...more: string[]) {
+async function search(project: string, scenario: string, command: string, more: string[] = [], clone = ".") {
   const flags = ["--workers", "1", "--faults", "none", "--postgres", "empty", "--scenario", scenario];
-  const run = await harness(project, ["app", ...flags, ...more, "--", command]);
+  const run = await harness(project, ["app", ...flags, ...more, "--", command], 0, clone);
   if (run.result.status !== "failed") throw new Error(`The race was not found: ${run.result.statusReason}`);
   return run;
 }
@@ -53,7 +54,7 @@ async function measureParse(): Promise<Figure[]> {
   const project = await findParseProject();
   writeFileSync(join(project, "bench.scenario.mjs"), PARSE_SCENARIO);
   const warm = await search(project, "bench.scenario.mjs", PARSE);
-  const virtual = await search(project, "bench.scenario.mjs", PARSE, "--virtual", "--cores", "1");
+  const virtual = await search(project, "bench.scenario.mjs", PARSE, ["--virtual", "--cores", "1"]);
   const peer = "in virtual time";
   return [
     compare("a schedule of Parse Server", measureSchedule(warm), peer, measureSchedule(virtual), "ms", 0.05),
@@ -76,6 +77,26 @@ async function measureGitea(): Promise<Figure[]> {
     ),
   ];
 }
+
+export const verdictOnGitea: Benchmark = {
+  name: "verdict on Gitea",
+  method: `The whole search of one comment, by the clock: the median of ${VERDICT_ROUNDS} runs. HOLDFAST_BENCH_BASE names another built clone, which then runs in turns with this one`,
+  installsPackages: true,
+  async run() {
+    const command = `sh gitea.sh ${await findGitea()}`;
+    const timeVerdict = async (clone: string) =>
+      (await search(PROGRAMS, "gitea.scenario.mjs", command, [], clone)).seconds;
+    const ownS: number[] = [];
+    const baseS: number[] = [];
+    for (let round = 0; round < VERDICT_ROUNDS; round++) {
+      ownS.push(await timeVerdict("."));
+      if (BASE !== undefined) baseS.push(await timeVerdict(BASE));
+    }
+    const name = "a race, found and confirmed";
+    if (BASE === undefined) return [{ name, measured: `${median(ownS).toFixed(1)} s` }];
+    return [compare(name, median(ownS), "the other clone", median(baseS), "s", 1.3)];
+  },
+};
 
 export const recordingGitea: Benchmark = {
   name: "recording Gitea",
