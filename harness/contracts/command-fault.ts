@@ -28,7 +28,7 @@ export interface SearchFault {
   /** True: only `harness app` tries it by default. A simulation must name it, so that its seeds draw what they always drew. */
   isOptional?: true;
   /** What happens to the sender of the command, as the rest of a sentence. */
-  effect(variant: { length: string; isBack: boolean; isBefore: boolean }): string;
+  effect(variant: { length: string; isBack: boolean; isBefore: boolean; isInside?: boolean }): string;
   /** The same fault in the fault language. `ms` names the parameter that takes the length or the step. */
   written: { name?: string; parameters?: readonly string[]; ms?: string };
   /** What the fault language cannot say. */
@@ -50,7 +50,8 @@ const table = {
   "worker-stop": { varies: "length", effect: ({ length }) => `was paused for ${length}`, written: { ms: "for" } },
   "delay-request": {
     varies: "length",
-    effect: ({ length }) => `the command arrived ${length} late`,
+    effect: ({ length, isInside }) =>
+      isInside ? `the statement did its writes, and committed ${length} later` : `the command arrived ${length} late`,
     written: { ms: "delay" },
   },
   "delay-reply": { varies: "length", effect: ({ length }) => `the reply came ${length} late`, written: { ms: "base" } },
@@ -228,6 +229,8 @@ export const commandFaultSchema = z.strictObject({
   ms: z.number().optional(),
   /** For `worker-kill`. True: the command never leaves the process. */
   isBefore: z.boolean().optional(),
+  /** For `delay-request` at a statement that commits by itself. True: it does its writes at once, and only its commit is late. */
+  isInside: z.boolean().optional(),
   /** How often it strikes: at this command, and at the next ones of its kind in the same process. Default: once. */
   times: z.int().min(2).optional(),
   /** For `postgres-restart`. True: the port is closed for the first half of the time. Without it, each login is answered with 57P03. */
@@ -243,8 +246,8 @@ export type FaultVariant = Omit<CommandFault, "at">;
 const lengthOf = (ms: number): string => (ms < 1_000 ? `${Math.round(ms)} ms` : `${Number((ms / 1_000).toFixed(2))} s`);
 
 /** What happens to the sender of the command, as the rest of a sentence: `was paused for 2 s`. */
-export function effectOf({ name, ms = 0, isBefore = false }: FaultVariant): string {
-  return SEARCH_FAULTS[name].effect({ length: lengthOf(Math.abs(ms)), isBack: ms < 0, isBefore });
+export function effectOf({ name, ms = 0, isBefore = false, isInside = false }: FaultVariant): string {
+  return SEARCH_FAULTS[name].effect({ length: lengthOf(Math.abs(ms)), isBack: ms < 0, isBefore, isInside });
 }
 
 /** The fault in the fault language, without its place: `redis-kill(emptied=no, for=30ms)`. Without `ms`, it has no length. */

@@ -1,7 +1,10 @@
 // Reads the user's tables for both testbeds.
 import type pg from "pg";
-import { IN_USER_SCHEMA, READ_CHANGES } from "../postgres/journal.ts";
+import { IN_USER_SCHEMA, readChanges } from "../postgres/journal.ts";
+import { parseExactly } from "./exact-json.ts";
 import type { Catalog, Row, Table, Tables } from "./outcome.ts";
+
+type Client = pg.Client | pg.Pool;
 
 // Each statement about the catalog returns one row. The simulation takes several rows from the catalog for a service that lists its
 // tables, and then switches to slow resets.
@@ -47,10 +50,10 @@ const describeTable = ({ generated, key, links }: ListedTable) => ({
   links: links ?? {},
 });
 
-export const listTables = async (client: pg.Client): Promise<ListedTable[]> =>
+export const listTables = async (client: Client): Promise<ListedTable[]> =>
   (await client.query<{ tables: ListedTable[] }>(LIST_TABLES, [GENERATES])).rows[0]!.tables;
 
-export async function readCatalog(client: pg.Client): Promise<Catalog> {
+export async function readCatalog(client: Client): Promise<Catalog> {
   const tables = (await listTables(client)).map((table) => [
     unquote(table.name),
     { ...describeTable(table), columns: table.columns },
@@ -59,25 +62,26 @@ export async function readCatalog(client: pg.Client): Promise<Catalog> {
   return { tables: Object.fromEntries(tables), opaque: rows[0]!.names };
 }
 
-export async function readWholeTables(client: pg.Client, listed: readonly ListedTable[]): Promise<Tables> {
+export async function readWholeTables(client: Client, listed: readonly ListedTable[]): Promise<Tables> {
   if (listed.length === 0) return {};
   const lists = listed.map(
-    ({ name }, index) => `SELECT ${index} AS index, json_agg("row".*) AS rows FROM ${name} "row"`,
+    ({ name }, index) => `SELECT ${index} AS index, json_agg("row".*)::text AS rows FROM ${name} "row"`,
   );
-  const { rows: lines } = await client.query<{ index: number; rows: Row[] | null }>(lists.join(" UNION ALL "));
+  const { rows: lines } = await client.query<{ index: number; rows: string | null }>(lists.join(" UNION ALL "));
   return Object.fromEntries(
     lines.map(({ index, rows }): [string, Table] => [
       unquote(listed[index]!.name),
-      { source: "rows", rows: rows ?? [], ...describeTable(listed[index]!) },
+      { source: "rows", rows: parseExactly(rows ?? "[]") as Row[], ...describeTable(listed[index]!) },
     ]),
   );
 }
 
 /** The rows that have changed since the checkpoint, in the tables that have a journal. */
-export async function readChangedRows(client: pg.Client, listed: readonly ListedTable[]): Promise<Tables> {
-  const changes = await client.query<{ name: string; row: Row; n: number }>(READ_CHANGES);
+export async function readChangedRows(client: Client, listed: readonly ListedTable[], own?: string): Promise<Tables> {
+  const changes = await client.query<{ name: string; row: string; n: number }>(readChanges(own));
   const tables: Tables = {};
-  for (const { name, row, n } of changes.rows) {
+  for (const { name, row: text, n } of changes.rows) {
+    const row = parseExactly(text) as Row;
     if (!Object.hasOwn(tables, unquote(name))) {
       const known = listed.find((table) => table.name === name);
       tables[unquote(name)] = { source: "rows", rows: [], before: [], ...(known && describeTable(known)) };
@@ -89,6 +93,6 @@ export async function readChangedRows(client: pg.Client, listed: readonly Listed
 }
 
 /** Lets every sequence skip some numbers, as a rollback does. So the columns that copy such a number show as noise. */
-export async function skipIds(client: pg.Client, count: number): Promise<void> {
+export async function skipIds(client: Client, count: number): Promise<void> {
   await client.query(SKIP_IDS, [count]);
 }

@@ -1,3 +1,5 @@
+import { parseExactly } from "./exact-json.ts";
+
 export type Row = Record<string, unknown>;
 
 /** The rows of a table, the calls to one outside address, or the answers of `observe`. */
@@ -82,7 +84,7 @@ export const showStatus = (answer: Answer): string =>
 export function parseBody(text: string, contentType?: string | null): unknown {
   if (contentType?.includes("x-www-form-urlencoded")) return Object.fromEntries(new URLSearchParams(text));
   try {
-    return JSON.parse(text);
+    return parseExactly(text);
   } catch {
     return text;
   }

@@ -3,7 +3,7 @@ import { refuseScenario } from "./file.ts";
 
 /** The ways to play actions, each with its name in stored counterexamples. */
 const MODES = {
-  /** Two actions start at once. */
+  /** Two actions start at once. Warm processes play it many times. */
   together: "together",
   /** The second action starts while a command of the first is paused. */
   interleaved: "during",
@@ -42,7 +42,7 @@ export interface Trial {
 export interface Schedule {
   trial: Trial;
   faults: readonly CommandFault[];
-  /** Only a reference has it. References with different numbers get other ids, random values and times. */
+  /** Only a reference or a plain pair has it. Runs with different numbers begin at different processes, and get other ids, random values and times. */
   variant?: number | undefined;
 }
 
@@ -55,6 +55,8 @@ export interface Outline {
   hosts: string[];
   /** True: only the two different actions meet, because other scenarios test each of them. */
   isPairOnly?: boolean | undefined;
+  /** True: the request changes no rows, so its values in Redis are compared. */
+  comparesKeys?: boolean | undefined;
   /** Only a request of the user's tests has it. Nobody chose such a request, so its findings are graded. */
   recorded?: { status: number; hasWritten: boolean } | undefined;
 }

@@ -9,6 +9,7 @@ import {
 } from "../contracts/command-fault.ts";
 import { type RandomStream, randomStream } from "../core/random-stream.ts";
 import { remembered } from "../core/remembered.ts";
+import type { Autocommit } from "../postgres/held-commit.ts";
 import type { Shard } from "../results/shards.ts";
 import type { FindingKey } from "../verdict/finding-key.ts";
 import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
@@ -55,6 +56,8 @@ export interface SeenCommand extends Moment {
   words?: readonly string[] | undefined;
   /** Only warm processes tell it. True: its transaction is still open after it. */
   isInTransaction?: boolean | undefined;
+  /** Only a statement of a scenario has it, if it was sent outside a transaction. */
+  autocommit?: Autocommit | undefined;
 }
 
 /** The times that the code under test has set, ms. */

@@ -5,6 +5,7 @@ import type { Accept, Wire } from "../core/wire.ts";
 import { withoutIds } from "../core/words.ts";
 import { ReplyFramer } from "../faults/proxy/resp/framers.ts";
 import { type Batch, Batcher } from "../postgres/batches.ts";
+import { type Autocommit, findAutocommit, HeldCommit, TransactionStatus } from "../postgres/held-commit.ts";
 import { classifyStatement, StatementLog } from "../postgres/statement-log.ts";
 import { RequestParser } from "../redis/resp.ts";
 import type { TimelineEntry } from "../results/simulation-schema.ts";
@@ -43,6 +44,8 @@ export interface Request {
   words?: readonly string[];
   /** Only what goes to PostgreSQL has it. */
   batch?: Batch;
+  /** With it, the commit of this request waits. */
+  heldCommit?: { commit: HeldCommit; openGate?(): void };
 }
 
 /** The process at the near end of a link. Its links fall silent when it has started again. */
@@ -118,6 +121,9 @@ export class Link<From extends Sender = Sender> implements Wire {
   private readonly unanswered: (TimelineEntry | readonly string[] | undefined)[] = [];
   private framer: ReplyFramer | undefined;
   private isSubscribed = false;
+  private readonly transaction = new TransactionStatus();
+  /** It gets the bytes of the server until its commit has passed. */
+  private heldCommit: HeldCommit | undefined;
 
   constructor(client: Wire, accept: Accept, to: LinkEnds<From>, watcher: LinkWatcher<From>) {
     this.actor = to.actor;
@@ -131,7 +137,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     this.client = client;
     this.watcher = watcher;
     this.server = accept({
-      receive: (bytes) => this.down.pass(() => this.reply(bytes)),
+      receive: (bytes) => (this.heldCommit ? this.heldCommit.received(bytes) : this.down.pass(() => this.reply(bytes))),
       whenRead: client.whenRead && ((callback) => this.down.pass(() => client.whenRead!(callback))),
       finished: () => this.down.pass(() => this.isCut || client.finished()),
       lost: () => this.down.pass(() => this.cut()),
@@ -146,6 +152,37 @@ export class Link<From extends Sender = Sender> implements Wire {
 
   get isToPostgres(): boolean {
     return this.batcher !== undefined;
+  }
+
+  /** Call it while the present request is being sent. The result tells how that request commits by itself, and costs nothing until then. */
+  askAutocommit(): () => Autocommit | undefined {
+    const { batch } = this.request!;
+    const { mayBeIdle, isInStep } = this.transaction;
+    return () => (batch && mayBeIdle ? findAutocommit(batch, isInStep) : undefined);
+  }
+
+  /**
+   * Lets the present request do its writes, and holds its commit. A request that does not commit by itself is held as a whole.
+   * Returns the function that ends the hold. @param onHeld is called once, when only the hold keeps the request from going on
+   */
+  holdCommit(onHeld = () => {}): () => void {
+    const request = this.request!;
+    if (this.askAutocommit()() !== "pausable") {
+      const open = this.up.hold();
+      onHeld();
+      return open;
+    }
+    const commit = new HeldCommit({
+      toServer: (bytes) => this.server.receive(bytes),
+      onWritten: onHeld,
+      onEnd: (reply) => {
+        this.heldCommit = undefined;
+        if (reply.length > 0) this.down.pass(() => this.reply(reply));
+        request.heldCommit!.openGate!();
+      },
+    });
+    request.heldCommit = { commit };
+    return () => commit.release();
   }
 
   receive(bytes: Buffer): void {
@@ -192,7 +229,11 @@ export class Link<From extends Sender = Sender> implements Wire {
         this.unanswered.push(text ? record(this, "command", text, whole) : words);
         this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
       }
-      this.server.receive(bytes);
+      if (batch) this.transaction.sent(batch);
+      if (!request.heldCommit) return this.server.receive(bytes);
+      request.heldCommit.openGate = this.up.hold();
+      this.heldCommit = request.heldCommit.commit;
+      this.heldCommit.send(batch!);
     });
   }
 
@@ -232,6 +273,7 @@ export class Link<From extends Sender = Sender> implements Wire {
 
   private reply(bytes: Buffer): void {
     if (this.isCut) return;
+    if (this.batcher) this.transaction.received(bytes);
     if (this.statements) this.statements.received(bytes);
     else if (this.watcher.record) this.recordReply(bytes);
     this.watcher.replying(this);

@@ -1,4 +1,5 @@
 // Compares the tables of two outcomes without their noise.
+import { isLongNumber } from "../exact-json.ts";
 import type { Outcome, Row, Table, Tables } from "../outcome.ts";
 import { isObject, listRows, type Noise } from "./noise.ts";
 
@@ -43,6 +44,7 @@ export function describeValue(
   if (value === null || value === undefined) return "null";
   if (Array.isArray(value)) return `[${value.map((item) => describeValue(item, field, masks, resolve)).join(", ")}]`;
   if (masks.noise.has(field)) return resolve?.(value) ?? "*";
+  if (isLongNumber(value)) return value;
   if (!isObject(value)) return JSON.stringify(value);
   const names = Object.keys(value).filter((name) => !masks.ignored.includes(`${field}.${name}`));
   return `{${names

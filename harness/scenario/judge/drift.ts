@@ -1,4 +1,5 @@
 // On warm processes, a reset reaches only the servers. State in memory or on disk shows as drift: equal runs leave different results.
+import { isLongNumber } from "../exact-json.ts";
 import { type Outcome, showStatus } from "../outcome.ts";
 import { findDifferences, type Masks } from "./compare.ts";
 import { nameChanges } from "./harm.ts";
@@ -47,7 +48,8 @@ function listChangedAmounts({ tables }: Outcome): string[] {
       rows.flatMap((row) => generated.map((name) => row[name])),
     ),
   );
-  const isAmount = (value: unknown) => typeof value === "number" && readTimeMs(value) === undefined;
+  const isAmount = (value: unknown) =>
+    isLongNumber(value) || (typeof value === "number" && readTimeMs(value) === undefined);
   return Object.entries(tables).flatMap(([name, { rows, before = [] }]) =>
     Object.keys(rows.length === before.length ? (rows[0] ?? {}) : {})
       .filter((column) => rows.every((row) => isAmount(row[column]) && !ids.has(row[column])))

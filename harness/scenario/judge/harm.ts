@@ -130,6 +130,7 @@ function describeChanges(changes: readonly Change[]): string {
   const { table, source, isExtra, isRepeat } = row;
   if (expected) {
     const [is, should] = [row, expected].map(({ cells }) => cut(cells[columns[0]!] ?? "nothing", 60));
+    if (source === "reads" && table !== "observe") return `left ${table} at ${is} instead of ${should}`;
     if (source === "reads") return `made a later read give ${is} instead of ${should}`;
     if (source === "calls") return `sent ${table} with ${is} instead of ${should}`;
     return `left ${table}.${columns[0]} at ${is} instead of ${should}`;

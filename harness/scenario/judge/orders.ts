@@ -1,5 +1,5 @@
 // Says which serial runs a trial may equal.
-import { type Answer, isServerError, isSuccess, type Outcome } from "../outcome.ts";
+import { type Answer, hasErrorInBody, isGranted, isServerError, isSuccess, type Outcome } from "../outcome.ts";
 import type { Mode } from "../trial.ts";
 import { describeValue } from "./compare.ts";
 import { learnNoise, nameAnswer } from "./noise.ts";
@@ -22,12 +22,12 @@ export function listOrdersOfPair(pair: readonly Answer[], mayBeUnsent: (answer: 
   return sets.map((answers) => makeOrder("serial", answers));
 }
 
-/** Not each service answers with 409 when its optimistic lock refuses a request. */
+/** Not each service answers with 409 when its optimistic lock refuses a request. GraphQL and JSON-RPC refuse in the body of a 200. */
 const REFUSALS = [412, 422];
 
 /** True: the request was told to come again, or was refused in favour of the other. */
 export const hasGivenWay = (answer: Answer, pair: readonly Answer[]): boolean =>
-  answer.isBusy || (REFUSALS.includes(answer.status) && pair.some(isSuccess));
+  answer.isBusy || ((REFUSALS.includes(answer.status) || hasErrorInBody(answer)) && pair.some(isGranted));
 
 /** A service may refuse a request because the work of another is still under way, as with a reservation that expires later. */
 export const listOrdersOfRefusal = (pair: readonly Answer[]): Order[] =>

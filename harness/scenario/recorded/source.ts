@@ -101,7 +101,9 @@ export class TestsSource implements ActionSource {
       const { name, status, checkpoint, fields, wroteElsewhere } = request;
       const recorded = { status, hasWritten: wroteElsewhere || fields.some(counts) };
       const next = requests.slice(index + 1).find((other) => kept.includes(other));
-      const own: Outline[] = [{ ...common, name, actions: [name], recorded }];
+      const own: Outline[] = [
+        { ...common, name, actions: [name], recorded, comparesKeys: wroteElsewhere && !fields.some(counts) },
+      ];
       const isCounted = (row: string) =>
         fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
       if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row)))
@@ -141,7 +143,7 @@ export class TestsSource implements ActionSource {
     signal.addEventListener("abort", proxy.close);
     const variables = { BASE_URL: proxy.url };
     await deployment.startService(variables);
-    await data.beginJournal();
+    await data.followDatabases();
     await player.setUp();
     const env = await deployment.makeTestEnvironment(variables);
     isRecording = true;

@@ -92,6 +92,8 @@ export const joinAccesses = (accesses: readonly Access[]): Access => ({
   isWrite: accesses.some(({ isWrite }) => isWrite),
 });
 
+export const writesRows = ({ writes }: Access): boolean => overlap(writes, [ANY_TABLE]);
+
 /** True: it writes more than the tables that `ignore` names as a whole. */
 export const writesBeyond = ({ writes }: Access, ignoredTables: readonly string[]): boolean =>
   writes.some((subject) => !ignoredTables.some((table) => nameTable(table) === subject));

@@ -11,7 +11,7 @@ import { LONG_PAUSE, qualify } from "../trial.ts";
 import { nameProperty } from "./finding.ts";
 import type { Run } from "./runner.ts";
 import type { Task } from "./schedules.ts";
-import type { Study } from "./study.ts";
+import { Drifted, type Study, Unrestored } from "./study.ts";
 
 /** The pair or the action that a schedule tests. Shards split the search by it. */
 export const nameTarget = ({ trial }: Task): string =>
@@ -66,9 +66,10 @@ export class Coverage {
     if (!reasons.has(action)) this.reasons.set(study, reasons.set(action, reason));
   }
 
-  noteDrift(study: Study, action: string, drift: string): void {
+  noteDrift(study: Study, action: string, drift: Drifted): void {
+    if (drift instanceof Unrestored) return void this.leaveOut(study, action, drift.message);
     const advice = study.outline.recorded ? "" : " Switch that off for the run, or name mere bookkeeping in ignore.";
-    this.leaveOut(study, action, `On the same data, it ${drift}. ${STATE_OUTSIDE}${advice}`);
+    this.leaveOut(study, action, `On the same data, it ${drift.message}. ${STATE_OUTSIDE}${advice}`);
   }
 
   findReason(study: Study, actions: readonly string[] = study.outline.actions): string | undefined {
@@ -95,10 +96,10 @@ export class Coverage {
     for (const [action, { answer }] of profiles) {
       const { status } = (!outline.isPairOnly && outline.recorded) || answer;
       if (answer.status !== status)
-        this.noteDrift(study, action, `got ${status} in the tests, and ${answer.status} later`);
+        this.noteDrift(study, action, new Drifted(`got ${status} in the tests, and ${answer.status} later`));
       if (all.some(({ hasEffect }) => hasEffect)) continue;
       const reason = outline.recorded
-        ? "It changes only what is not compared, such as Redis, times or tokens."
+        ? "It changes only what is not compared, such as keys with a TTL, times or tokens."
         : `No action of the scenario "${outline.name}" changes a row, an outside service or a read, so nothing was tested. ${next}`;
       this.leaveOut(study, action, reason);
     }

@@ -9,7 +9,7 @@ import {
   listOrdersOfTries,
   type Order,
 } from "../judge/orders.ts";
-import { isSuccess, type Outcome } from "../outcome.ts";
+import { isGranted, isSuccess, type Outcome } from "../outcome.ts";
 import type { Hints } from "../play/bed.ts";
 import { isRetried, type Schedule, type Trial } from "../trial.ts";
 import type { PlayOptions, Run } from "./runner.ts";
@@ -41,8 +41,50 @@ export async function examine(
   played?: Run,
 ): Promise<Examined> {
   const first = await judgeRun(study, schedule, played ?? (await playSchedule(study, schedule, options)));
+  if (study.runner.warm && schedule.trial.mode === "together") return await playPlainPairs(study, first, options);
   if (first.ruling?.grade !== "blocked") return first;
   return await judgeRun(study, schedule, await playSchedule(study, schedule, options, { outwaitsLocks: true }));
+}
+
+/** A pair of long requests costs more, and has had more pauses. So it is sent less often: until it has sent about so many commands. */
+const PLAIN_PAIRS = { least: 6, most: 24, commands: 600 };
+/** A race that plain pairs show only now and then needs more of them to be shown again. */
+const MORE_TO_REPEAT = 8;
+/** Each run of an action with later work than this is mostly a wait. */
+const LONG_BACKGROUND_MS = 50;
+
+function countPlainPairs(study: Study, { actions }: Trial): number {
+  const { least, most, commands } = PLAIN_PAIRS;
+  const profiles = actions.map((action) => study.profiles.get(action)!);
+  if (profiles.some(({ pace }) => pace.backgroundMs > LONG_BACKGROUND_MS) || study.awaitsPolls(actions)) return least;
+  const sent = profiles.flatMap((profile) => profile.commands).filter(({ isAfterWork }) => !isAfterWork).length;
+  return Math.max(least, Math.min(most, Math.floor(commands / sent)));
+}
+
+/**
+ * A second opinion, which knows nothing of commands: both requests start at once, again and again, with no pause.
+ * Resolves with the first run that no serial order explains, or else with the one that says most. @throws EndedEarly, Drifted
+ */
+async function playPlainPairs(study: Study, first: Examined, options?: PlayOptions): Promise<Examined> {
+  const { schedule } = first;
+  const { actions } = schedule.trial;
+  const most = countPlainPairs(study, schedule.trial) * (options?.isShown ? MORE_TO_REPEAT : 1);
+  let telling = first;
+  for (let [pairs, examined] = [1, first]; ; pairs++) {
+    const { ruling, run } = examined;
+    if (!ruling) return examined;
+    // A limiter in memory would refuse all further pairs.
+    if (run.outcome!.answers.some(({ status }) => status === 429)) return isViolation(ruling) ? examined : telling;
+    // Among so many runs, some meet a timer.
+    if (isViolation(ruling) && !study.isWorkOfTimer(ruling)) {
+      // A service that acts by chance goes wrong as often in serial runs. Those then drift.
+      for (let runs = 1; runs < pairs; runs++) await study.findReferences({ mode: "serial", actions }, "one more");
+      return examined;
+    }
+    if (!isViolation(ruling) && (ruling.grade !== "held" || isViolation(telling.ruling!))) telling = examined;
+    if (pairs >= most) return telling;
+    examined = await judgeRun(study, schedule, await playSchedule(study, { ...schedule, variant: pairs }, options));
+  }
 }
 
 /** On warm processes, repair takes real time. So only a schedule that looks half done is played again with that time. */
@@ -94,6 +136,6 @@ async function listOrders(study: Study, trial: Trial, { answers }: Outcome): Pro
   }
   if (actions.length === 1) return [{ mode: "serial", actions }];
   return listOrdersOfPair(answers, (answer) =>
-    study.outline.recorded ? !isSuccess(answer) : hasGivenWay(answer, answers),
+    study.outline.recorded ? !isGranted(answer) : hasGivenWay(answer, answers),
   );
 }

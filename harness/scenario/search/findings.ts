@@ -126,12 +126,9 @@ export class Findings {
   }
 
   private noteUnrepeated(study: Study, { ruling }: Examined, violation: Violation): void {
-    const { data = [], statuses = [] } = ruling?.nearest ?? {};
-    const isOfTimer =
-      data.length > 0 && data.every(({ source, table }) => source === "rows" && !study.isWritten(table));
-    if (study.runner.warm && isOfTimer && statuses.length === 0)
+    if (study.runner.warm && ruling && study.isWorkOfTimer(ruling))
       this.warnings.push(
-        `One run changed ${nameChanges(data).join(", ")}, and its repeats did not. No action writes there, so that was taken for the work of a timer.`,
+        `One run changed ${nameChanges(ruling.nearest.data).join(", ")}, and its repeats did not. No action writes there, so that was taken for the work of a timer.`,
       );
     else this.seenOnce.push(violation);
   }

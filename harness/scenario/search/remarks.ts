@@ -1,4 +1,5 @@
 // What a search says beside its verdict.
+
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import type { Remarks } from "../../search/observed.ts";
@@ -8,6 +9,7 @@ import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
 import { describeLength } from "../judge/times.ts";
 import { isSuccess } from "../outcome.ts";
 import { isRetried } from "../trial.ts";
+import { writesRows } from "./access.ts";
 import { describeRefusal, listRefusedReads } from "./coverage.ts";
 import type { Examined } from "./examine.ts";
 import { changesNothing } from "./routes.ts";
@@ -80,7 +82,8 @@ function matchesAnything(entry: string, { idle, outline, seenNames }: Study): bo
   );
 }
 
-const writesUnreadKeys = ({ profiles }: Study): boolean =>
+const writesUnreadKeys = ({ profiles, outline }: Study): boolean =>
+  !outline.comparesKeys &&
   [...profiles.values()].some(
     ({ commands, reads }) => reads.length === 0 && commands.some(({ words, isWrite }) => words && isWrite),
   );
@@ -91,9 +94,19 @@ export function listUncompared(studies: readonly Study[], masked: ReadonlySet<st
   const unasked = new Set(
     studies.flatMap(({ idle: { habits }, timerTables }) => [...habits.calls, ...habits.tables, ...timerTables]),
   );
+  const unpaused = new Set(
+    studies
+      .flatMap(({ profiles }) => [...profiles.values()].flatMap(({ commands }) => commands))
+      .filter((command) => command.autocommit === "unpausable" && writesRows(command))
+      .map(({ at }) => at.command),
+  );
   return [
+    ...(unpaused.size > 0
+      ? [`pauses inside statements that copy, or commit within their own text (${[...unpaused].join(", ")})`]
+      : []),
     ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
     ...(studies.some(writesUnreadKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
+    ...(studies.some(({ outline }) => outline.comparesKeys) ? ["keys in Redis that have a TTL"] : []),
     "the values of generated ids and past times",
     ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
     ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),

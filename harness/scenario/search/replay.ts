@@ -1,14 +1,16 @@
 // Plays one stored schedule. A counterexample stores no reference, so a replay compares with today's code.
+
 import { loadSqlParser } from "../../postgres/parser.ts";
 import type { Observed } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
+import { NO_HINTS } from "../play/bed.ts";
 import { isRetried, readTrial } from "../trial.ts";
 import { Coverage } from "./coverage.ts";
 import { type Examined, examine, examinePatiently, judgeRun } from "./examine.ts";
 import { findViolation, nameProperty } from "./finding.ts";
 import { remarkOnRun } from "./remarks.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
-import { Drifted, EndedEarly, learnIdle, Study, Unanswered } from "./study.ts";
+import { Drifted, EndedEarly, learnIdle, Study, Unanswered, Unrestored } from "./study.ts";
 
 export interface Replayed {
   /** With its violation, if it has one. */
@@ -38,6 +40,8 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
     };
   } catch (error) {
     if (error instanceof EndedEarly) return unjudged(await error.show());
+    if (error instanceof Unrestored)
+      return unjudged({ ...(await runner.play(schedule, NO_HINTS, { isShown: true })), gap: error.message });
     if (!(error instanceof Drifted || error instanceof Unanswered)) throw error;
     const gap = error instanceof Drifted ? `On the same data, a serial run ${error.message}.` : error.message;
     return unjudged({ ...(await study!.play(schedule, {}, { isShown: true })), gap });

@@ -13,6 +13,8 @@ export interface Run extends Observed {
   spentMs?: number | undefined;
   /** The schedule as a counterexample stores it. */
   stored: FaultSchedule;
+  /** Only warm processes have it: the tables and databases that the reset before this run has not brought back. */
+  unrestored?: { tables: string[]; databases: string[] } | undefined;
   /** True: the violation is a busy loop that ends when the faults are healed. */
   hasLoopEnded?: boolean | undefined;
 }

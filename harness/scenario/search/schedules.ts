@@ -3,7 +3,7 @@ import type { CommandFault, CommandFaultName } from "../../contracts/command-fau
 import { groupBy } from "../../core/collections.ts";
 import { canStrike, inTurns, type SeenCommand, SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";
-import { conflict, overlap, readAccess } from "./access.ts";
+import { conflict, overlap, readAccess, writesRows } from "./access.ts";
 import { FAULTS } from "./faults.ts";
 import type { Command, Profile, Study } from "./study.ts";
 
@@ -62,11 +62,11 @@ function listRaces(study: Study, pair: [string, string], allowed: readonly Comma
   const [one, other] = findProfiles(pair);
   const together = makeTask(study, stage, "together", pair);
   if (!conflict(one.access, other.access) && !isItself) return [together];
-  const [writes, rest]: [Task[], Task[]] = [[], []];
+  const [writes, inside, rest]: [Task[], Task[], Task[]] = [[], [], []];
   for (const actions of isItself ? [pair] : [pair, pair.toReversed()]) {
     const [first, rival] = findProfiles(actions);
-    const pause = (at: CommandFault["at"], when: Stage, name: CommandFaultName = PAUSE) =>
-      makeTask(study, when, "interleaved", actions, [{ name, at, ms: choosePauseMs(first, rival) }]);
+    const pause = (at: CommandFault["at"], when: Stage, how: Partial<CommandFault> = {}) =>
+      makeTask(study, when, "interleaved", actions, [{ name: PAUSE, at, ms: choosePauseMs(first, rival), ...how }]);
     const own = first.commands.filter(({ isAfterWork }) => !isAfterWork);
     const leaseAt = study.runner.warm && allowed.includes(LONG_PAUSE) ? own.findIndex(mayTakeLease) : -1;
     for (const command of thinOut(own)) {
@@ -76,10 +76,14 @@ function listRaces(study: Study, pair: [string, string], allowed: readonly Comma
       if (command.isWrite) writes.push(pause(command.at, isAside ? "further" : stage));
       else rest.push(pause(command.at, overlap(command.reads, rival.access.writes) ? stage : "further"));
       if (command.isWrite && leaseAt >= 0 && own.indexOf(command) > leaseAt)
-        rest.push(pause(command.at, "faults", LONG_PAUSE));
+        rest.push(pause(command.at, "faults", { name: LONG_PAUSE }));
+      // Within a transaction, the pause at its COMMIT does the same.
+      if (command.autocommit === "pausable" && writesRows(command))
+        inside.push(pause(command.at, isAside ? "further" : stage, { isInside: true }));
     }
   }
-  return [...writes, together, ...rest];
+  // Warm processes play `together` many times, so there it comes only if the pauses have found nothing.
+  return study.runner.warm ? [...writes, ...inside, ...rest, together] : [...writes, together, ...inside, ...rest];
 }
 
 export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
@@ -124,7 +128,7 @@ function listFailures(study: Study, action: string, allowed: readonly CommandFau
 export function listSecondPauses(task: Task, commands: readonly SeenCommand[]): Task[] {
   const { study, trial, faults, stage } = task;
   const [first] = faults;
-  if (first?.name !== PAUSE || stage === "further") return [];
+  if (first?.name !== PAUSE || first.isInside || stage === "further") return [];
   const { access } = study.profiles.get(trial.actions[0]!)!;
   const matters = (command: SeenCommand) => {
     const own = readAccess(command, study.idle.catalog);

@@ -116,7 +116,7 @@ export class ScenarioSearch {
         this.showProgress("running each action alone");
         await study.learnAction(action).catch((error: unknown) => {
           if (error instanceof Unanswered) this.coverage.leaveOut(study, action, error.message);
-          else if (error instanceof Drifted) this.coverage.noteDrift(study, action, error.message);
+          else if (error instanceof Drifted) this.coverage.noteDrift(study, action, error);
           else throw error;
         });
       }
@@ -181,7 +181,7 @@ export class ScenarioSearch {
       if (!(error instanceof Drifted)) throw error;
       const renewals = this.renewals.get(nameTarget(task)) ?? 0;
       if (!run || renewals >= MOST_RENEWALS) {
-        for (const action of task.trial.actions) this.coverage.noteDrift(task.study, action, error.message);
+        for (const action of task.trial.actions) this.coverage.noteDrift(task.study, action, error);
         return;
       }
       this.renewals.set(nameTarget(task), renewals + 1);

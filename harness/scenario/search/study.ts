@@ -2,11 +2,12 @@
 
 import { isTelemetry } from "../../core/host-names.ts";
 import { remembered } from "../../core/remembered.ts";
+import { cut } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { findDifferences } from "../judge/compare.ts";
 import { findDrift, findDriftingTables } from "../judge/drift.ts";
 import { dropIdleCalls, type Habits, learnHabits } from "../judge/idle.ts";
-import type { Rules } from "../judge/judge.ts";
+import type { Rules, Ruling } from "../judge/judge.ts";
 import { learnNoise } from "../judge/noise.ts";
 import type { Order } from "../judge/orders.ts";
 import { describeLength, findTimeDifferences } from "../judge/times.ts";
@@ -63,6 +64,9 @@ async function requireOutcome(play: (options?: PlayOptions) => Promise<Run>): Pr
 /** Equal runs have left different results. */
 export class Drifted extends Error {}
 
+/** The data that an action uses could not be put back. The message is whole sentences. */
+export class Unrestored extends Drifted {}
+
 /** An action gets no answer even alone. On warm processes, each further run of it would cost the whole wait. */
 export class Unanswered extends Error {}
 
@@ -118,6 +122,19 @@ export class Study {
     return this.writes.includes(nameTable(table));
   }
 
+  /** True: the run differs from its reference only in tables that no action writes. */
+  isWorkOfTimer({ nearest: { data, statuses } }: Ruling): boolean {
+    return (
+      statuses.length === 0 &&
+      data.length > 0 &&
+      data.every(({ source, table }) => source === "rows" && !this.isWritten(table))
+    );
+  }
+
+  awaitsPolls(actions: readonly string[]): boolean {
+    return actions.some((action) => this.paces[action]?.polls?.length);
+  }
+
   private checkForDrift(runs: readonly Outcome[]): string | undefined {
     if (!this.runner.warm || !findDrift(runs, this.rules)) return undefined;
     // A table that no statement names may be written by a trigger or a function of the action.
@@ -130,9 +147,30 @@ export class Study {
 
   async play(schedule: Schedule, hints?: Partial<Hints>, options?: PlayOptions): Promise<Run> {
     const { paces, idle } = this;
-    const run = await this.runner.play(schedule, { paces, idleKinds: idle.kinds, ...hints }, options);
+    const { comparesKeys } = this.outline;
+    const run = await this.runner.play(schedule, { paces, idleKinds: idle.kinds, comparesKeys, ...hints }, options);
+    this.checkRestore(run);
     for (const name of Object.keys(run.outcome?.tables ?? {})) this.seenNames.add(name);
     return { ...run, outcome: run.outcome && dropIdleCalls(run.outcome, idle.habits) };
+  }
+
+  /** A table that no action uses may be wrong. @throws Unrestored */
+  private checkRestore({ unrestored, commands }: Run): void {
+    const { tables = [], databases = [] } = unrestored ?? {};
+    if (databases.length > 0)
+      throw new Unrestored(
+        `The database ${databases[0]} was dropped and made again, so its earlier rows could not be put back. Empty its tables instead.`,
+      );
+    if (tables.length === 0) return;
+    const { reads, writes } = joinAccesses([
+      ...[...this.profiles.values()].map(({ access }) => access),
+      ...commands.map((command) => readAccess(command, this.idle.catalog)),
+    ]);
+    const used = tables.filter((table) => overlap([nameTable(table)], [...reads, ...writes]));
+    if (used.length > 0)
+      throw new Unrestored(
+        `The rows of ${cut(used.join(", "), 200)} could not be put back. A table was dropped for good, renamed or given other columns, or was written with Holdfast's triggers off.`,
+      );
   }
 
   /** @throws EndedEarly */

@@ -3,6 +3,7 @@ import type { Sim } from "../../contracts/simulation.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
+import { SHORT_MS } from "../../search/strategy.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
@@ -98,6 +99,8 @@ export class VirtualBed implements ScenarioBed {
       answers.push(first.start().finally(() => (endMs = sim.nowMs + first.backgroundMs + MARGIN_MS)));
       answers[0]!.catch(() => {});
       while (!this.faultWasInjected && sim.nowMs < endMs) await sim.sleep(5);
+      // A statement whose commit is held must first reach its server.
+      if (this.scene.traffic.struck[0]?.isInside) await sim.sleep(SHORT_MS / 2);
       answers.push(second.start());
       await Promise.all(answers);
     });

@@ -4,7 +4,7 @@ import { type Contender, RECOVERY_MS, type ScenarioBed } from "../play/bed.ts";
 import type { Send } from "../play/client.ts";
 import { mayTakeLease } from "../search/schedules.ts";
 import { LONG_PAUSE } from "../trial.ts";
-import type { Checkpoint, WarmData } from "./data.ts";
+import type { Checkpoint, Unrestored, WarmData } from "./data.ts";
 import type { Processes } from "./processes.ts";
 import type { Pause, WarmCommand, WarmTraffic } from "./traffic.ts";
 
@@ -34,6 +34,8 @@ export class WarmBed implements ScenarioBed {
   frontUrl: string | undefined;
   /** What the rival has sent during the first pause. */
   duringPause: WarmCommand[] | undefined;
+  /** True: the values in Redis are read with the tables. */
+  comparesKeys = false;
   private readonly parts: BedParts;
   private checkpoint: Checkpoint | undefined;
   private isRepaired: (() => Promise<boolean>) | undefined;
@@ -44,14 +46,15 @@ export class WarmBed implements ScenarioBed {
   }
 
   /** @param isRepaired with it, the service gets its whole time to recover, until this is true */
-  async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<void> {
+  async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<Unrestored> {
     const { processes, data, traffic } = this.parts;
     await processes.awaitAllUp();
-    await data.restore(checkpoint);
+    const unrestored = await data.restore(checkpoint);
     this.checkpoint = checkpoint;
     this.isRepaired = isRepaired;
     this.duringPause = undefined;
     this.redisConnections = traffic.redisConnections;
+    return unrestored;
   }
 
   readonly send: Send = (path, init) => {
@@ -225,8 +228,9 @@ export class WarmBed implements ScenarioBed {
     }
   }
 
-  readTables(): Promise<Tables> {
-    return this.parts.data.readChanges();
+  async readTables(): Promise<Tables> {
+    const { data } = this.parts;
+    return { ...(await data.readChanges()), ...(this.comparesKeys && (await data.readChangedKeys(this.checkpoint!))) };
   }
 
   readCatalog(): Promise<Catalog> {

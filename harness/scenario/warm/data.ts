@@ -1,99 +1,98 @@
 // Keeps the rows and keys of a moment, and puts them back under the open connections of the service.
 import type { Redis } from "ioredis";
-import pg from "pg";
-import { beginJournal, MAKE_CHECKPOINT, RESTORE_CHECKPOINT } from "../../postgres/journal.ts";
+import type pg from "pg";
+import { MAIN_DATABASE, OWN_DATABASE } from "../../postgres/address.ts";
 import type { Database } from "../../program/effect-lists.ts";
 import { type KeyCopies, listKeyCopies, restoreChangedKeys } from "../../redis/key-copies.ts";
-import { type ListedTable, listTables, readCatalog, readChangedRows } from "../database.ts";
-import { type Catalog, NO_CATALOG, type Tables } from "../outcome.ts";
+import type { Catalog, Tables } from "../outcome.ts";
+import { readChangedKeys } from "./changed-keys.ts";
+import { JournaledDatabase, openConnection } from "./journaled-database.ts";
 
 export interface Checkpoint {
   number: number;
   keys: KeyCopies;
+  /** The names of the databases, by their OID. */
+  databases: ReadonlyMap<number, string>;
 }
 
-/** A transaction that a request has left open would keep the reset waiting. */
-const END_OPEN_WRITERS = `select pg_terminate_backend(pid) from pg_stat_activity
-  where backend_xid is not null and pid <> pg_backend_pid() and backend_type = 'client backend'`;
-const LOCK_ERRORS = ["55P03", "40P01"];
-const MOST_RESTORE_TRIES = 5;
+/** What a restore has not brought back. */
+export interface Unrestored {
+  tables: string[];
+  /** Those that were dropped and made again. Their journals went with them. */
+  databases: string[];
+}
 
-/** Tests may have set a sequence back, and an earlier checkpoint then has rows with higher ids. */
-const RAISE_SEQUENCES = `do $$ declare r record; begin
-  for r in select objid::regclass s, refobjid::regclass t, attname from pg_depend join pg_sequence on seqrelid = objid
-    join pg_attribute on (attrelid, attnum) = (refobjid, refobjsubid)
-    where classid = 'pg_class'::regclass and seqincrement > 0 and atttypid in (20, 21, 23) and refobjid in (select t from holdfast.checkpoints)
-  loop
-    execute format('select setval($1, max(%I)) from %s having max(%1$I) > coalesce(pg_sequence_last_value($1), 0)', r.attname, r.t) using r.s;
-  end loop;
-end $$`;
+const LIST_DATABASES = `select oid, datname from pg_database where datallowconn and not datistemplate and datname <> '${OWN_DATABASE}'`;
 
 export class WarmData {
   private readonly redis: Redis;
-  private readonly postgres: pg.Client | undefined;
-  private tables: ListedTable[] = [];
+  /** Undefined: the run has no PostgreSQL. */
+  private readonly server: { address: pg.ClientConfig; connection: pg.Pool } | undefined;
+  private readonly databases = new Map<number, JournaledDatabase>();
   private newest = 0;
-  private present = 0;
-  private readonly raised = new Set<number>();
-  /** The client takes one query at a time. */
-  private lastQuery: Promise<unknown> = Promise.resolve();
 
   constructor(redis: Redis, database: Database | undefined) {
     this.redis = redis;
-    this.postgres = database && new pg.Client(database.address).on("error", () => {});
+    this.server = database && {
+      address: database.address,
+      connection: openConnection({ ...database.address, database: OWN_DATABASE }),
+    };
   }
 
-  /** Undefined: the run has no PostgreSQL. */
-  private use<Result>(work: (client: pg.Client) => Promise<Result>): Promise<Result | undefined> {
-    const result = this.lastQuery.then(() => this.postgres && work(this.postgres));
-    this.lastQuery = result.catch(() => {});
-    return result;
+  /** From now on, each changed row is noted, in each database that exists now. Resolves with their names. */
+  async followDatabases(): Promise<Checkpoint["databases"]> {
+    const { server, databases } = this;
+    const listed = await server?.connection.query({ name: "databases", text: LIST_DATABASES });
+    const names = new Map<number, string>(listed?.rows.map(({ oid, datname }) => [oid, datname]));
+    for (const [oid, database] of databases) if (!names.has(oid) && databases.delete(oid)) database.close();
+    for (const [oid, name] of names) {
+      if (databases.has(oid)) continue;
+      const prefix = name === MAIN_DATABASE ? "" : `${name}.`;
+      const database = new JournaledDatabase({ ...server!.address, database: name }, prefix);
+      databases.set(oid, database);
+      await database.beginJournal();
+      await database.makeCheckpoint(this.newest);
+    }
+    return names;
   }
 
-  /** From now on, each changed row is noted. */
-  async beginJournal(): Promise<void> {
-    await this.use(async (client) => {
-      await client.connect();
-      await client.query("set lock_timeout = '2s'; set statement_timeout = 0; set search_path = public");
-      await runDespiteLocks(client, beginJournal(0));
-    });
+  private inEachDatabase<Result>(work: (database: JournaledDatabase) => Promise<Result>): Promise<Result[]> {
+    return Promise.all([...this.databases.values()].map(work));
   }
 
   async makeCheckpoint(): Promise<Checkpoint> {
     const number = ++this.newest;
-    this.present = number;
-    const query = { name: "checkpoint", text: MAKE_CHECKPOINT, values: [number] };
-    const [keys] = await Promise.all([listKeyCopies(this.redis), this.use((client) => client.query(query))]);
-    return { number, keys };
+    const [keys, databases] = await Promise.all([listKeyCopies(this.redis), this.followDatabases()]);
+    await this.inEachDatabase((database) => database.makeCheckpoint(number));
+    return { number, keys, databases };
   }
 
-  async restore({ number, keys }: Checkpoint): Promise<void> {
-    const rows = this.use(async (client) => {
-      await runDespiteLocks(client, RESTORE_CHECKPOINT, [this.present, number]);
-      if (number < this.newest && !this.raised.has(number)) await client.query(RAISE_SEQUENCES);
-      this.raised.add(number);
-      this.present = number;
-    });
-    await Promise.all([rows, restoreChangedKeys(this.redis, keys)]);
+  async restore({ number, keys, databases }: Checkpoint): Promise<Unrestored> {
+    const [present] = await Promise.all([this.followDatabases(), restoreChangedKeys(this.redis, keys)]);
+    const tables = await this.inEachDatabase((database) => database.restore(number));
+    const replaced = [...databases].filter(([oid, name]) => !present.has(oid) && [...present.values()].includes(name));
+    return { tables: tables.flat(), databases: replaced.map(([, name]) => name) };
   }
 
   async readChanges(): Promise<Tables> {
-    const changes = await this.use(async (client) => {
-      const tables = await readChangedRows(client, this.tables);
-      if (Object.values(tables).every(({ links }) => links)) return tables;
-      this.tables = await listTables(client);
-      return await readChangedRows(client, this.tables);
-    });
-    return changes ?? {};
+    return Object.assign({}, ...(await this.inEachDatabase((database) => database.readChanges())));
+  }
+
+  readChangedKeys({ keys }: Checkpoint): Promise<Tables> {
+    return readChangedKeys(this.redis, keys);
   }
 
   async readCatalog(): Promise<Catalog> {
-    return (await this.use(readCatalog)) ?? NO_CATALOG;
+    const catalogs = await this.inEachDatabase((database) => database.readCatalog());
+    return {
+      tables: Object.assign({}, ...catalogs.map(({ tables }) => tables)),
+      opaque: catalogs.flatMap(({ opaque }) => opaque),
+    };
   }
 
   async hasLockWaiter(): Promise<boolean> {
     const query = { name: "waiters", text: "select from pg_locks where not granted" };
-    return Boolean((await this.use((client) => client.query(query)))?.rowCount);
+    return Boolean((await this.server?.connection.query(query))?.rowCount);
   }
 
   /** Lets keys with a TTL expire now, if they are new since the checkpoint. Resolves with the longest time that one had left, or 0. */
@@ -109,17 +108,7 @@ export class WarmData {
   }
 
   close(): void {
-    this.postgres?.end().catch(() => {});
-  }
-}
-
-async function runDespiteLocks(client: pg.Client, sql: string, values?: unknown[]): Promise<void> {
-  for (let tries = 1; ; tries++) {
-    try {
-      return void (await client.query(sql, values));
-    } catch (error) {
-      if (tries >= MOST_RESTORE_TRIES || !LOCK_ERRORS.includes(Object(error).code)) throw error;
-      await client.query(END_OPEN_WRITERS);
-    }
+    this.server?.connection.end().catch(() => {});
+    for (const database of this.databases.values()) database.close();
   }
 }

@@ -159,11 +159,13 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
     const { deployment, checkpoints, restoreCookies } = running;
     const { bed, player, traffic, processes, places } = deployment;
     const { trial, faults, variant } = schedule;
-    await bed.reset(
+    const unrestored = await bed.reset(
       checkpoints.get(trial.scenario)!,
       isRepaired && (async () => isRepaired(await player.readOutcome([]))),
     );
     restoreCookies();
+    // After a fault, a counter in Redis may rightly have counted each try. References for faults have a probe, too.
+    bed.comparesKeys = trial.mode !== "idle" && hints.comparesKeys === true && hints.probe === undefined;
     if (isShown) await places.begin();
     processes.forget(variant);
     traffic.begin(
@@ -179,7 +181,7 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
       await bed.settle(hints.paces[hints.probe ?? ""]?.backgroundMs ?? 0);
     await processes.awaitAllUp();
     if (isShown) await places.finish(traffic.log.commands, this.options.cwd);
-    return this.describeRun(deployment, schedule, outcome, isShown);
+    return { ...this.describeRun(deployment, schedule, outcome, isShown), unrestored };
   }
 
   private describeRun(

@@ -30,7 +30,6 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
           await sleep(options.plan.backgroundWithinMs ?? AFTER_SETUP_MS, undefined, { signal });
         await processes.awaitRest();
       });
-      await data.beginJournal();
       return new Map([[scenario, await data.makeCheckpoint()]]);
     },
   };

@@ -218,6 +218,7 @@ export class WarmTraffic {
       ...{ at, kind, plainKind, branch: kind, traits, words, sql: batch?.sql, atMs: this.nowMs() },
       sender: sender.name,
       isInTransaction: connection.isInTransaction,
+      autocommit: link.askAutocommit()(),
       entries: [],
       listValues: () => words ?? (batch?.bind ? readBoundValues(batch.bind) : []),
     };
@@ -237,15 +238,18 @@ export class WarmTraffic {
     log.requests.addFault(link, fault, entry);
     if (fault.name === "worker-kill") sender.kill();
     if (fault.name !== PAUSE && fault.name !== LONG_PAUSE) return fault;
-    const open = link.up.hold();
-    connection.isPaused = true;
     const release = () => {
       if (fault.name === PAUSE) fault.ms = Math.ceil(this.nowMs() - entry.atMs);
       connection.isPaused = false;
       open();
     };
-    log.pauses.push({ fault, release });
-    this.onPause();
+    const onHeld = () => {
+      log.pauses.push({ fault, release });
+      this.onPause();
+    };
+    connection.isPaused = true;
+    const open = fault.isInside ? link.holdCommit(onHeld) : link.up.hold();
+    if (!fault.isInside) onHeld();
     return fault;
   }
 

@@ -40,7 +40,12 @@ export class AimedFaults {
   }
 
   /** @param healed is called when a fault that lasts is over */
-  strike({ name, ms = 0, closesPort }: CommandFault, link: Link<Actor>, actor: Actor, healed: () => void): void {
+  strike(
+    { name, ms = 0, closesPort, isInside }: CommandFault,
+    link: Link<Actor>,
+    actor: Actor,
+    healed: () => void,
+  ): void {
     const lasting = (heal: () => void) =>
       this.until(ms, () => {
         healed();
@@ -58,7 +63,7 @@ export class AimedFaults {
         actor.changeClock({ stepMs: ms });
         this.heals.add(() => actor.changeClock({ offsetMs: 0 }));
       },
-      "delay-request": () => this.until(ms, link.up.hold()),
+      "delay-request": () => this.until(ms, isInside ? link.holdCommit() : link.up.hold()),
       "delay-reply": () => this.until(ms, link.down.hold()),
       "lose-reply"() {},
       reset() {},

@@ -37,6 +37,7 @@ interface Sent {
   /** Only what goes to PostgreSQL has it. */
   batch: Batch | undefined;
   words: readonly string[] | undefined;
+  findAutocommit: ReturnType<Link["askAutocommit"]> | undefined;
   before: Sent | undefined;
   /** The names of the commands that its script sent. */
   inner: string;
@@ -129,6 +130,7 @@ export class Traffic implements LinkWatcher<Actor> {
       link,
       batch: link.request?.batch,
       words: link.request?.words,
+      findAutocommit: link.request?.batch && link.askAutocommit(),
       before: this.lastOf.get(actor),
       inner: "",
     };
@@ -215,7 +217,7 @@ export class Traffic implements LinkWatcher<Actor> {
   commands(all: boolean, withTexts = false): SeenCommand[] {
     const counts = new Map<string, number>();
     const seen: SeenCommand[] = [];
-    for (const { at, atMs, actor, name, link, batch, words, before, inner } of this.sent) {
+    for (const { at, atMs, actor, name, link, batch, words, findAutocommit, before, inner } of this.sent) {
       const kind = `${actor.group} ${at.command}`;
       const branch = `${kind}${inner} after ${before?.at.command}${before?.inner}`;
       const count = (counts.get(branch) ?? 0) + 1;
@@ -232,7 +234,7 @@ export class Traffic implements LinkWatcher<Actor> {
         traits,
         atMs,
         timeZone: actor.timeZone,
-        ...(all && withTexts && { sql: batch?.sql, words }),
+        ...(all && withTexts && { sql: batch?.sql, words, autocommit: findAutocommit?.() }),
       });
     }
     return seen;

@@ -1,0 +1,133 @@
+// Pauses a statement that commits by itself, after its writes and before its commit. Its client gets the same reply as without the pause.
+//
+// In the extended protocol, the Sync commits, so only the Sync waits. A simple Query runs between a BEGIN and a COMMIT that its client does not see.
+import type { Batch } from "./batches.ts";
+import { CLIENT, encode, Framer, isReady, readField, readType, SERVER } from "./protocol.ts";
+import { COMMENT, QUOTED_NAME, STRING } from "./sql-text.ts";
+
+/** How a statement outside a transaction commits: at a moment that can be held, or within its own text. */
+export type Autocommit = "pausable" | "unpausable";
+
+const NOT_CODE = new RegExp(`${COMMENT}|${QUOTED_NAME}|${STRING}`, "g");
+const COMMITS_OR_COPIES = /(^|;)\s*(commit|end|rollback|abort|prepare\s+transaction|copy)\b/i;
+const BEGINS = /(^|;)\s*(begin|start\s+transaction)\b/i;
+/** Regular expressions overflow on megabytes. */
+const LONGEST_READ_TEXT = 100_000;
+/** The server refuses a procedure that commits, and a statement such as VACUUM, within a transaction. */
+const NEEDS_NO_TRANSACTION = ["2D000", "25001"];
+const READY_BYTES = 6;
+
+/** Follows whether a connection is within a transaction. It looks only at the end of each packet, which costs nearly nothing. */
+export class TransactionStatus {
+  /** That of the last ReadyForQuery. Undefined: a reply is still to come. */
+  private status: string | undefined;
+  private hasPipelined = false;
+
+  sent({ sql, type }: Batch): void {
+    this.hasPipelined ||= this.status === undefined && sql !== undefined && type === CLIENT.Query;
+    this.status = undefined;
+  }
+
+  received(bytes: Buffer): void {
+    const at = bytes.length - READY_BYTES;
+    if (at >= 0 && bytes[at] === 0x5a && bytes.readInt32BE(at + 1) === READY_BYTES - 1)
+      this.status = String.fromCharCode(bytes[at + 5]!);
+  }
+
+  /** True: the batch that is sent next may be outside a transaction. */
+  get mayBeIdle(): boolean {
+    return this.status === undefined || this.status === "I";
+  }
+
+  /** True: the next reply will be that to the batch that is sent next. */
+  get isInStep(): boolean {
+    return this.status !== undefined && !this.hasPipelined;
+  }
+}
+
+/** Of a batch that was sent outside a transaction. Undefined: it commits nothing. */
+export function findAutocommit({ sql, type }: Batch, isInStep: boolean): Autocommit | undefined {
+  if (sql === undefined) return undefined;
+  const code = sql.slice(0, LONGEST_READ_TEXT).replace(NOT_CODE, " ");
+  if (COMMITS_OR_COPIES.test(code)) return "unpausable";
+  if (BEGINS.test(code)) return undefined;
+  return type === CLIENT.Sync || (type === CLIENT.Query && isInStep) ? "pausable" : "unpausable";
+}
+
+export interface HeldCommitEnds {
+  toServer(bytes: Buffer): void;
+  /** Is called once, when the statement has done its writes. */
+  onWritten(): void;
+  /** Is called once. From then on, the connection is the client's again. */
+  onEnd(reply: Buffer): void;
+}
+
+export class HeldCommit {
+  private readonly ends: HeldCommitEnds;
+  private readonly framer = new Framer("server");
+  /** In a simple Query, these are the replies to BEGIN, to the statement and to COMMIT. */
+  private readonly replies: Buffer[][] = [[]];
+  private batch: Batch | undefined;
+  private isReleased = false;
+
+  constructor(ends: HeldCommitEnds) {
+    this.ends = ends;
+  }
+
+  send(batch: Batch): void {
+    const { messages, type } = batch;
+    this.batch = batch;
+    this.ends.toServer(
+      Buffer.concat(
+        type === CLIENT.Query
+          ? [encode(CLIENT.Query, "BEGIN"), ...messages]
+          : [...messages.slice(0, -1), encode(CLIENT.Flush)],
+      ),
+    );
+    if (this.isReleased && type !== CLIENT.Query) this.commit();
+  }
+
+  received(bytes: Buffer): void {
+    const { replies } = this;
+    if (this.batch!.type !== CLIENT.Query) {
+      if (replies[0]!.push(bytes) === 1) this.ends.onWritten();
+      return;
+    }
+    for (const message of this.framer.push(bytes)) {
+      replies.at(-1)!.push(message);
+      if (!isReady(message)) continue;
+      replies.push([]);
+      if (replies.length === 3 && this.isReleased) this.commit();
+      if (replies.length === 3) this.ends.onWritten();
+    }
+    if (replies.length === 4) this.endQuery();
+  }
+
+  release(): void {
+    if (this.isReleased) return;
+    this.isReleased = true;
+    if (this.batch && (this.batch.type !== CLIENT.Query || this.replies.length === 3)) this.commit();
+  }
+
+  private commit(): void {
+    const { batch, ends, replies } = this;
+    if (batch!.type === CLIENT.Query) return void ends.toServer(encode(CLIENT.Query, "COMMIT"));
+    ends.toServer(batch!.messages.at(-1)!);
+    ends.onEnd(Buffer.concat(replies[0]!));
+  }
+
+  private endQuery(): void {
+    const [, statement = [], commit = [], later = []] = this.replies;
+    const isOfType = (type: string) => (message: Buffer) => readType(message) === type;
+    const [isError, isTag] = [isOfType(SERVER.ErrorResponse), isOfType(SERVER.CommandComplete)];
+    const error = statement.find(isError);
+    if (error && NEEDS_NO_TRANSACTION.includes(readField(error, "C"))) {
+      this.ends.toServer(Buffer.concat(this.batch!.messages));
+      return void this.ends.onEnd(Buffer.concat(later));
+    }
+    // A Query commits before it sends its last tag. So a commit that fails takes the place of that tag.
+    const lostTag = commit.some(isError) ? statement.findLast(isTag) : undefined;
+    const own = statement.filter((message) => message !== lostTag && !isReady(message));
+    this.ends.onEnd(Buffer.concat([...own, ...commit.filter((message) => !isTag(message)), ...later]));
+  }
+}

@@ -1,0 +1,42 @@
+// Reads what a request has stored in Redis, as tables that the judge can compare.
+import type { Redis } from "ioredis";
+import { withoutIds } from "../../core/words.ts";
+import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
+import { parseBody, type Tables } from "../outcome.ts";
+
+/** The keys without a TTL that are new, changed or gone, in one table for each pattern. A key with a TTL is taken for a cache, a lock or a limiter. */
+export async function readChangedKeys(redis: Redis, before: KeyCopies): Promise<Tables> {
+  const now = await listKeyCopies(redis);
+  const tables: Tables = {};
+  for (const [id, { db, key, ttlMs }] of new Map([...before, ...now])) {
+    const [was, is] = [before.get(id), now.get(id)];
+    if (ttlMs > 0 || (was && is && was.dump.equals(is.dump))) continue;
+    const name = `Redis ${withoutIds(String(key))}`;
+    tables[name] ??= { source: "reads", rows: [] };
+    tables[name].rows.push({ key: String(key), value: await readValue(redis, db, key) });
+  }
+  return tables;
+}
+
+async function readValue(redis: Redis, db: number, key: Buffer): Promise<unknown> {
+  await redis.select(db);
+  const parseAll = (texts: readonly string[]) => texts.map((text) => parseBody(text));
+  switch (await redis.type(key)) {
+    case "string":
+      return parseBody((await redis.get(key)) ?? "");
+    case "hash":
+      return Object.fromEntries(
+        Object.entries(await redis.hgetall(key)).map(([name, text]) => [name, parseBody(text)]),
+      );
+    case "list":
+      return parseAll(await redis.lrange(key, 0, -1));
+    case "set":
+      return parseAll((await redis.smembers(key)).sort());
+    case "zset":
+      return parseAll(await redis.zrange(key, 0, "-1", "WITHSCORES"));
+    case "stream":
+      return { entries: await redis.xlen(key) };
+    default:
+      return null;
+  }
+}
