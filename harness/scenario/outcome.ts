@@ -31,6 +31,8 @@ export interface Answer {
   body: unknown;
   /** The header `Location`, without its host and its ids. */
   location?: string | undefined;
+  /** The method and the path of its request, without ids. */
+  route?: string | undefined;
 }
 
 /** What a run has left when the service is quiet. It is plain data. */

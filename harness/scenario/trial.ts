@@ -55,10 +55,19 @@ export interface Outline {
   hosts: string[];
   /** True: only the two different actions meet, because other scenarios test each of them. */
   isPairOnly?: boolean | undefined;
+  /** True: its setup sends no request, and it has no stand-ins. On warm processes, all such scenarios of a file run on the same ones. */
+  sharesStart?: boolean | undefined;
   /** True: the request changes no rows, so its values in Redis are compared. */
   comparesKeys?: boolean | undefined;
   /** Only a request of the user's tests has it. Nobody chose such a request, so its findings are graded. */
-  recorded?: { status: number; hasWritten: boolean } | undefined;
+  recorded?: Recorded | undefined;
+}
+
+export interface Recorded {
+  status: number;
+  hasWritten: boolean;
+  /** If its name has a number, this sentence says which request of the tests it is. */
+  origin?: string | undefined;
 }
 
 export const PAUSE = "delay-request";

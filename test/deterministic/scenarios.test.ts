@@ -3,6 +3,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { startHarness } from "../e2e/run-harness.ts";
 import { project } from "../e2e/simulations/project.ts";
+import { makeLibrary } from "../fixtures/library/project.ts";
+import { FIXED, NO_FAULTS, VIRTUAL } from "../fixtures/scenario/project.ts";
 
 async function makeExample() {
   const root = project({}, ["pg"]);
@@ -66,4 +68,24 @@ test("a mistake in the setup is shown with its line and the refused request", as
   const { stderr, exitCode } = await run();
   expect(stderr).toMatch(/coupon\.scenario\.mjs:6.*GET \/login got 500/s);
   expect(exitCode).toBe(64);
+});
+
+test("a statement that commits by itself is paused before its commit, also in a replay", async () => {
+  const { play, harness } = makeLibrary();
+  const { counterexample, said } = await play("boundCard", ...VIRTUAL, ...NO_FAULTS, "--bail");
+  expect(counterexample?.message ?? said).toContain("left cards.number at 1 instead of 2");
+  expect(counterexample.schedule.faults).toMatchObject([{ isInside: true }]);
+  expect((await harness("replay")).exitCode).toBe(1);
+  expect((await play("card", ...VIRTUAL, ...NO_FAULTS, ...FIXED)).exitCode).toBe(0);
+});
+
+test("one race behind two routes is one finding, and a copy of it is another, though one helper sends all statements", async () => {
+  const { counterexample, further = [], said } = await makeLibrary().play("fines", ...VIRTUAL, ...NO_FAULTS);
+  expect(counterexample?.message ?? said).toContain("at 90071992547409931 instead of 90071992547409932");
+  expect(
+    [counterexample, ...further].map(({ kind, alike = [] }) => [kind, alike.includes("fines: lost and lost")]),
+  ).toEqual([
+    ["fines: late and late", true],
+    ["fines: damaged and damaged", false],
+  ]);
 });

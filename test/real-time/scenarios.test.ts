@@ -30,7 +30,10 @@ describe.each([
   test("the 422 of an optimistic lock is a warning, unless the refused request has left something", async () => {
     const { play } = makeService();
     const { exitCode, warnings } = await play("optimistic", ...testbed, ...NO_FAULTS, ...FIXED);
-    expect([exitCode, warnings]).toEqual([0, [expect.stringContaining("got 422 and had no effect")]]);
+    expect([exitCode, warnings]).toEqual([
+      0,
+      [expect.stringMatching(/got 422 and had no effect.*\(scenario optimistic, POST \/optimistic\)/)],
+    ]);
     const { counterexample } = await play("optimistic", ...testbed, ...NO_FAULTS, "--bail");
     expect(counterexample.message).toContain("stored the same row twice in orders");
   });

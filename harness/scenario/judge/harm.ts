@@ -2,7 +2,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
-import { type Answer, type Outcome, showStatus } from "../outcome.ts";
+import { type Answer, isGranted, type Outcome, showStatus } from "../outcome.ts";
 import { isRetried, type Trial } from "../trial.ts";
 import { type Difference, joinCells } from "./compare.ts";
 import { isRepeatedCall, type Ruling } from "./judge.ts";
@@ -17,6 +17,9 @@ const MOST_PAIRED = 50;
 const TIMES = ["not at all", "once", "twice", "three times"];
 const KEYS_DIFFER = "Each call had another Idempotency-Key. Make it from a value that exists before the request.";
 
+/** For each action, the table of each row. */
+export type Additions = Readonly<Record<string, readonly string[]>>;
+
 /** A row that has other values than in the reference, or that only one side has. */
 interface Change {
   /** The row of this run, or else the missing one. */
@@ -27,7 +30,8 @@ interface Change {
   columns: string[];
 }
 
-export function explainRuling(trial: Trial, seen: Outcome, ruling: Ruling): string[] {
+/** @param additions the rows that each action adds when it runs alone */
+export function explainRuling(trial: Trial, seen: Outcome, ruling: Ruling, additions: Additions = {}): string[] {
   const { grade, nearest } = ruling;
   const subject = describeSubject(trial);
   if (grade === "blocked") {
@@ -40,7 +44,7 @@ export function explainRuling(trial: Trial, seen: Outcome, ruling: Ruling): stri
   const changes = pairRows(nearest.data);
   const harm =
     changes.length > 0
-      ? describeHarm(changes)
+      ? (describeEmptySuccess(seen.answers, changes, additions) ?? describeHarm(changes))
       : `got ${listStatuses(seen.answers)}. One after the other, they get ${listStatuses(nearest.reference.answers)}`;
   return [
     `${subject} ${harm}.`,
@@ -53,6 +57,22 @@ export function explainRuling(trial: Trial, seen: Outcome, ruling: Ruling): stri
     ...(isRetried(trial) ? describeMissingHalf(ruling) : []),
     ...advise(trial, changes, ruling),
   ];
+}
+
+/** Undefined: the missing rows are not just those that one successful request adds to their tables. */
+function describeEmptySuccess(
+  answers: readonly Answer[],
+  changes: readonly Change[],
+  additions: Additions,
+): string | undefined {
+  if (!changes.every(({ row, expected }) => row.source === "rows" && !row.isExtra && !expected)) return undefined;
+  const missing = [...groupBy(changes, ({ row }) => row.table)];
+  const successes = answers.filter(isGranted);
+  const addsThem = ({ action }: Answer) =>
+    missing.every(([table, rows]) => additions[action]?.filter((name) => name === table).length === rows.length);
+  if (!successes.some(addsThem)) return undefined;
+  const tables = new Intl.ListFormat("en-GB").format(missing.map(([table]) => table).slice(0, MOST_LINES));
+  return `got ${listStatuses(answers)}, but ${successes.length > 1 ? "one" : "the"} success stored nothing in ${tables}`;
 }
 
 function describeSubject({ mode, actions: [first, second], failingHost }: Trial): string {

@@ -17,6 +17,8 @@ export interface Hints {
   idleKinds: readonly string[];
   /** The action that is called once more, after the tables were read. */
   probe?: string | undefined;
+  /** On warm processes, a watched action is watched only this long. */
+  watchMs?: number | undefined;
   /** True: the values in Redis are part of the outcome. Only warm processes read them. */
   comparesKeys?: boolean | undefined;
   /** True: a refused probe is repeated until the locks have expired. */

@@ -21,6 +21,7 @@ export class Player {
   private readonly cwd: string;
   /** The errors of requests that got no answer. Any other error of an action is a mistake in the scenario. */
   private readonly networkErrors = new WeakSet<object>();
+  private readonly routes = new WeakMap<Response, string>();
   private readonly cookiesOfSetup: Cookies[] = [];
   private state: unknown;
   private isInSetup = true;
@@ -64,6 +65,7 @@ export class Player {
       const response = await this.bed.send(path, { signal: AbortSignal.timeout(ANSWER_WITHIN_MS), ...init });
       const text = await response.clone().text();
       learnFields(parseBody(text));
+      this.routes.set(response, `${init.method ?? "GET"} ${withoutIds(path.split("?", 1)[0]!)}`);
       if (this.isInSetup && response.status >= 400)
         this.refusals.push(
           `In the setup, ${init.method ?? "GET"} ${cut(path, 80)} got ${response.status}: ${cut(text, 300).replace(/\s+/g, " ")}`,
@@ -91,7 +93,8 @@ export class Player {
       );
     const { status, headers } = response;
     const isBusy = BUSY_STATUSES.includes(status) || (status === 503 && headers.has("retry-after"));
-    return { action, status, isBusy, body: await readBody(response), location: readLocation(headers) };
+    const route = this.routes.get(response);
+    return { action, route, status, isBusy, body: await readBody(response), location: readLocation(headers) };
   }
 
   /** The rows and the outside calls. It sends the service no request. */

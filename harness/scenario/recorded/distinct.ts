@@ -1,5 +1,6 @@
 // Names the route of each request, without knowing the framework, and keeps one request of each kind.
-import { blankSecrets } from "../../core/secrets.ts";
+import { remembered } from "../../core/remembered.ts";
+import { blankSecrets, cut } from "../../core/secrets.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import { parseBody } from "../outcome.ts";
 import type { Checkpoint } from "../warm/data.ts";
@@ -18,6 +19,10 @@ export interface Exchange {
   checkpoint: Checkpoint;
   /** The kinds of the writing statements and outside calls that came while it ran. */
   writes: string[];
+  /** The kinds of all its commands, reads included. Of a command to Redis, that is only its name. */
+  statements: string[];
+  /** It is the nth request of its route, and the nth of all that the tests sent. */
+  place: { inRoute: number; inTests: number };
   /** True: it wrote to Redis, or called an outside service. */
   wroteElsewhere: boolean;
 }
@@ -25,12 +30,14 @@ export interface Exchange {
 export interface RecordedRequest extends Exchange, Footprint {
   /** Its route, with a number if it is not the first of that route. */
   name: string;
+  /** True: only its statements tell it from an earlier request of its route, which has changed the same fields. */
+  isVariant?: boolean;
 }
 
-export const LIMITS = { requests: 500, overlapped: 2_000, bodyBytes: 10e6, allBodiesBytes: 200e6 };
-/** So many overlapped requests of one route and status are sent again. A further one needs a new kind of write. */
+export const LIMITS = { requests: 500, overlapped: 2_000, bodyBytes: 10e6, allBodiesBytes: 200e6, variants: 12 };
+/** So many overlapped requests of one route and status are sent again. A further one needs a new kind of statement. */
 const OVERLAPPED_OF_A_KIND = 3;
-/** A version such as `v1` has a digit, too. */
+/** A guess: three digits or 21 characters make an id. A wrong guess merges two routes, and then only their statements tell them apart. */
 const LOOKS_LIKE_ID = /^\d+$|\d.*\d.*\d|^[^-_]{21,}$|^.{41,}$|[@%]/;
 
 export const isRead = (method: string): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
@@ -43,12 +50,22 @@ export class DistinctRequests {
   readonly leftOut = new Map<string, RouteRow>();
   /** For each reading route that used a server, the fields that it has changed. */
   readonly reads = new Map<string, string[]>();
+  /** The kinds of commands that came while no request was under way. They tell no two requests apart. */
+  readonly background = new Set<string>();
+  /** These variants are kept whatever their statements, because a search or a counterexample has them already. */
+  private readonly wanted: readonly string[];
   private readonly refused = new Set<string>();
-  private readonly shapes = new Set<string>();
+  private readonly writeShapes = new Set<string>();
+  /** For each route and result, the statements of the requests that were looked at. */
+  private readonly shapes = new Map<string, string[][]>();
   /** The paths that end in a value. A longer route may have that value, and not use it. */
   private readonly valuePaths = new Set<string>();
   private readonly bodies = new Set<Buffer>();
   private keptBytes = 0;
+
+  constructor(wanted: readonly string[] = []) {
+    this.wanted = wanted;
+  }
 
   /**
    * Example: `POST /repos/ann/issues/7?x=1`, whose statements had the value `ann`. Returns `POST /repos/{}/issues/{}`.
@@ -68,39 +85,78 @@ export class DistinctRequests {
     return `${method} ${route}`;
   }
 
-  /** True: an earlier request of its route has sent the same writes. */
+  /** True: an earlier request of its route has sent the same statements, reads included. */
   isKnown(exchange: Exchange): boolean {
-    return this.shapes.has(nameShape(exchange));
+    return (
+      this.writeShapes.has(nameWriteShape(exchange)) &&
+      !this.wanted.includes(nameVariant(exchange)) &&
+      (this.shapes.get(nameResult(exchange)) ?? []).some((statements) => this.areSame(statements, exchange.statements))
+    );
+  }
+
+  private areSame(statements: readonly string[], others: readonly string[]): boolean {
+    const describe = (kinds: readonly string[]) => String(kinds.filter((kind) => !this.background.has(kind)));
+    return describe(statements) === describe(others);
   }
 
   /** Takes a request that ran alone. */
   add(exchange: Exchange, footprint: Footprint): void {
-    const { route, method, status, writes } = exchange;
+    const { route, method, status, writes, statements } = exchange;
     const hasChanged = footprint.fields.length > 0;
+    const hasNewWrites = !this.writeShapes.has(nameWriteShape(exchange));
     if (isRead(method)) this.reads.set(route, footprint.fields);
     else if (isRefused(exchange)) this.refused.add(route);
     // The same statements may change something for a later request.
-    if (hasChanged || writes.length === 0) this.shapes.add(nameShape(exchange));
-    const twins = this.kept.filter((other) => other.route === route);
-    // Background work adds statements to some requests, so those that change the same fields are one.
-    const isRepeated = twins.some(
-      (twin) => !hasChanged || (twin.status === status && String(twin.fields) === String(footprint.fields)),
+    if (hasChanged || writes.length === 0) {
+      this.writeShapes.add(nameWriteShape(exchange));
+      remembered(this.shapes, nameResult(exchange), (): string[][] => []).push(statements);
+    }
+    if (status === 0 || (!hasChanged && (isRefused(exchange) || isRead(method)))) return;
+    const ofRoute = this.kept.filter((other) => other.route === route);
+    // Stored findings have these numbers, so a variant takes none of them.
+    const numbered = ofRoute.filter(({ isVariant }) => !isVariant);
+    const isLike = (twin: RecordedRequest) =>
+      !hasChanged || (twin.status === status && String(twin.fields) === String(footprint.fields));
+    if (numbered.length === 0 || (hasNewWrites && !numbered.some(isLike))) {
+      const name = numbered.length === 0 ? route : `${route} (${numbered.length + 1})`;
+      return void this.keep({ ...exchange, ...footprint, name });
+    }
+    const name = nameVariant(exchange);
+    const isNew = !ofRoute.some((twin) => isLike(twin) && this.areSame(twin.statements, statements));
+    if (!this.wanted.includes(name) && !(isNew && (hasChanged || exchange.wroteElsewhere))) return;
+    if (ofRoute.length - numbered.length < LIMITS.variants)
+      this.keep({ ...exchange, ...footprint, name, isVariant: true });
+    else
+      this.leaveOut(
+        `${route} (further requests)`,
+        `A run keeps ${LIMITS.variants} requests of a route that differ only in their statements. Split the tests.`,
+      );
+  }
+
+  private keep(request: RecordedRequest): void {
+    if (this.takeRoom(request, this.kept.length, LIMITS.requests)) this.kept.push(request);
+  }
+
+  /** The kept requests, without the variants whose own statements have turned out to be background work. */
+  listDistinct(): RecordedRequest[] {
+    const repeats = (request: RecordedRequest, earlier: RecordedRequest) =>
+      nameResult(earlier) === nameResult(request) &&
+      String(earlier.fields) === String(request.fields) &&
+      this.areSame(earlier.statements, request.statements);
+    return this.kept.filter(
+      (request, index) =>
+        !request.isVariant ||
+        this.wanted.includes(request.name) ||
+        !this.kept.slice(0, index).some((earlier) => repeats(request, earlier)),
     );
-    if (isRepeated || status === 0 || (!hasChanged && (isRefused(exchange) || isRead(method)))) return;
-    if (this.takeRoom(exchange, this.kept.length, LIMITS.requests))
-      this.kept.push({
-        ...exchange,
-        ...footprint,
-        name: twins.length === 0 ? route : `${route} (${twins.length + 1})`,
-      });
   }
 
   addOverlapped(exchange: Exchange): void {
-    const { route, status, writes, body } = exchange;
+    const { route, status, statements, body } = exchange;
     if (status === 0 || (!body && isRefused(exchange))) return;
     const twins = this.overlapped.filter((other) => other.route === route && other.status === status);
-    const hasNewWrite = writes.some((kind) => !twins.some((twin) => twin.writes.includes(kind)));
-    if (twins.length >= OVERLAPPED_OF_A_KIND && !hasNewWrite) return;
+    const hasNewKind = statements.some((kind) => !twins.some((twin) => twin.statements.includes(kind)));
+    if (twins.length >= OVERLAPPED_OF_A_KIND && !hasNewKind) return;
     if (this.takeRoom(exchange, this.overlapped.length, LIMITS.overlapped)) this.overlapped.push(exchange);
   }
 
@@ -135,8 +191,22 @@ export class DistinctRequests {
   }
 }
 
-const nameShape = (exchange: Exchange): string =>
-  JSON.stringify([exchange.route, isRefused(exchange), ...exchange.writes]);
+const nameResult = (exchange: Exchange): string => `${exchange.route} ${isRefused(exchange)}`;
+const nameWriteShape = (exchange: Exchange): string => JSON.stringify([nameResult(exchange), ...exchange.writes]);
+const nameVariant = ({ route, place }: Exchange): string => `${route} (request ${place.inRoute})`;
+
+/** Says which request a name with a number stands for. Undefined: its name is its route. */
+export function describeOrigin({ name, route, method, url, body, place, fields }: RecordedRequest): string | undefined {
+  if (name === route) return undefined;
+  // An id in a path may be a secret.
+  const path = url
+    .split("?", 1)[0]!
+    .replace(/[^/]+/g, (part) => (LOOKS_LIKE_ID.test(part) && !/^\d{1,9}$/.test(part) ? "{}" : part));
+  const { method: procedure } = Object(body?.[0] === "{".charCodeAt(0) && parseBody(body.toString()));
+  const call = typeof procedure === "string" ? ` with the method ${cut(procedure, 40)}` : "";
+  const changes = fields.length > 0 ? `, which changes ${cut(fields.join(", "), 100)}` : "";
+  return blankSecrets(`It is request ${place.inTests} of the tests: ${method} ${path}${call}${changes}.`);
+}
 
 /** The operation of a GraphQL request, since all of them have one route. */
 export function nameOperation(body: Buffer): string | undefined {

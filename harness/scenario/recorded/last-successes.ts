@@ -33,7 +33,7 @@ export class LastSuccesses {
     const listed: RecordedRequest[] = [];
     for (const exchange of this.beforeRefusals) {
       const isOfRoute = ({ route }: Exchange) => route === exchange.route;
-      const twins = distinct.filter(isOfRoute);
+      const twins = distinct.filter((request) => isOfRoute(request) && !request.isVariant);
       if (!twins[0] || twins.some(({ body }) => body === exchange.body)) continue;
       const name = `${exchange.route} (before refusal ${listed.filter(isOfRoute).length + 1})`;
       listed.push({ ...exchange, name, fields: twins[0].fields, rows: [] });

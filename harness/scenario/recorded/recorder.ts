@@ -30,6 +30,9 @@ interface Watched {
   logs: WarmCommand[][];
 }
 
+/** What the commands of a request tell of it. */
+type Seen = Pick<Exchange, "route" | "writes" | "statements" | "wroteElsewhere">;
+
 /** A request that rests this long is a long poll or a stream. A writing one may sleep on its way, as for a slow provider. */
 const LONGEST_REST_MS = { read: 250, write: 3_000 };
 /** The next request waits this long at most for the work that a new route does after its answer. */
@@ -39,13 +42,20 @@ const OF_THE_CONNECTION =
   /^(host|connection|keep-alive|content-length|transfer-encoding|accept-encoding|upgrade|http2-settings|expect)$/;
 
 export class Recorder {
-  readonly requests = new DistinctRequests();
+  readonly requests: DistinctRequests;
   seen = 0;
   private readonly lastSuccesses = new LastSuccesses();
   private readonly deployment: Deployment;
   private readonly onAdded: () => void;
   private readonly knownReads = new Set<string>();
   private readonly isWriteByKind = new Map<string, boolean>();
+  private readonly seenOfRoute = new Map<string, number>();
+  /** One of each kind of writing statement and outside call that the service has sent during the tests. */
+  private readonly writes = new Map<string, WarmCommand>();
+  /** Those that came after the answer to a request that ran alone, by the body of that request. */
+  private readonly lateWrites = new WeakMap<Buffer, string[]>();
+  /** How many commands of the present log had come when the last request under way ended. */
+  private restsFrom: number | undefined;
   private readonly underWay = new Set<Watched>();
   private readonly watches = new Set<Promise<void>>();
   /** A checkpoint empties the journal, so it waits until the changes of the last request are read. */
@@ -53,8 +63,9 @@ export class Recorder {
   private nextCheckpoint: Promise<Checkpoint> | undefined;
   private error: unknown;
 
-  /** @param onAdded is called when one more request may have been chosen */
-  constructor(deployment: Deployment, onAdded: () => void) {
+  /** @param wanted the names of the requests that an earlier run has chosen @param onAdded is called when one more request may have been chosen */
+  constructor(deployment: Deployment, wanted: readonly string[], onAdded: () => void) {
+    this.requests = new DistinctRequests(wanted);
     this.deployment = deployment;
     this.onAdded = onAdded;
   }
@@ -63,7 +74,11 @@ export class Recorder {
   admit(request: IncomingMessage, response: ServerResponse): Promise<void> | undefined {
     this.seen += 1;
     learnHeaders(listHeaders(request));
-    if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!))) return undefined;
+    if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!))) {
+      // Its statements are no background work.
+      this.noteBackground();
+      return undefined;
+    }
     return new Promise((go) => {
       const watch = this.watch(request, response, go)
         .catch((error: unknown) => {
@@ -77,12 +92,19 @@ export class Recorder {
 
   /** The requests that the search gets. */
   listChosen(): RecordedRequest[] {
-    const { kept } = this.requests;
-    return [...kept, ...this.lastSuccesses.listBeside(kept)];
+    const distinct = this.requests.listDistinct();
+    return [...distinct, ...this.lastSuccesses.listBeside(distinct)];
+  }
+
+  /** One of each kind of write that came during the tests, and that none of these requests has sent. */
+  listStrayWrites(tested: readonly RecordedRequest[]): WarmCommand[] {
+    const own = new Set(tested.flatMap(({ writes, body }) => [...writes, ...(this.lateWrites.get(body!) ?? [])]));
+    return [...this.writes.values()].filter(({ plainKind }) => !own.has(plainKind));
   }
 
   async finish(): Promise<void> {
     await Promise.all(this.watches);
+    this.endLog();
     if (this.error !== undefined) throw this.error;
   }
 
@@ -107,6 +129,7 @@ export class Recorder {
   private async watch(request: IncomingMessage, response: ServerResponse, go: () => void): Promise<void> {
     const { requests, underWay } = this;
     const { method = "", url = "" } = request;
+    const inTests = this.seen;
     const ended = new Promise((resolve) => response.once("close", resolve));
     const readBody = copyBody(request);
     const watched: Watched = { method, isOverlapped: [...underWay].some((other) => !isRead(other.method)), logs: [] };
@@ -116,11 +139,15 @@ export class Recorder {
     go();
     const hasEnded = await this.awaitEnd(method, ended);
     underWay.delete(watched);
+    if (underWay.size === 0 && hasEnded) this.restsFrom = this.deployment.traffic.log.commands.length;
     const [body, commands] = [readBody(), watched.logs.flat()];
     learnFields(new URLSearchParams(url.split("?")[1]));
     learnFields(parseBody(String(body), request.headers["content-type"]));
     const status = response.headersSent ? response.statusCode : 0;
-    const exchange = this.describe({ method, url, headers: listHeaders(request), body, status, checkpoint }, commands);
+    const sent = this.describe({ method, url, headers: listHeaders(request), body, status, checkpoint }, commands);
+    const inRoute = (this.seenOfRoute.get(sent.route) ?? 0) + 1;
+    this.seenOfRoute.set(sent.route, inRoute);
+    const exchange = { ...sent, place: { inRoute, inTests } };
     if (isRead(method) && !(hasEnded && isRefused(exchange))) this.knownReads.add(requests.nameRoute(method, url));
     if (!hasEnded && !isRead(method))
       requests.leaveOut(
@@ -155,10 +182,25 @@ export class Recorder {
   /** Returns the list that gets the next commands of the service. */
   private beginLog(): WarmCommand[] {
     const { traffic, processes } = this.deployment;
+    this.endLog();
     processes.forget();
     traffic.begin([], []);
     traffic.isOpen = true;
     return traffic.log.commands;
+  }
+
+  private endLog(): void {
+    this.noteBackground();
+    for (const command of this.deployment.traffic.log.commands)
+      if (!command.words && !this.writes.has(command.plainKind) && this.isWrite(command))
+        this.writes.set(command.plainKind, command);
+  }
+
+  private noteBackground(): void {
+    const { commands } = this.deployment.traffic.log;
+    for (const command of commands.slice(this.restsFrom ?? commands.length))
+      this.requests.background.add(nameKind(command));
+    this.restsFrom = undefined;
   }
 
   /** Resolves with false if the request rests too long. */
@@ -186,7 +228,10 @@ export class Recorder {
     return await status;
   }
 
-  private describe(sent: Omit<Exchange, "route" | "writes" | "wroteElsewhere">, commands: WarmCommand[]): Exchange {
+  private describe<Sent extends Omit<Exchange, keyof Seen | "place">>(
+    sent: Sent,
+    commands: WarmCommand[],
+  ): Sent & Seen {
     const { method, url, body } = sent;
     const route = this.requests.nameRoute(method, url, (part) => hasValue(commands, part));
     const operation = body && nameOperation(body);
@@ -195,6 +240,7 @@ export class Recorder {
       ...sent,
       route: operation ? `${route} ${operation}` : route,
       writes: [...new Set(writes.filter(({ words }) => !words).map(({ plainKind }) => plainKind))].sort(),
+      statements: [...new Set(commands.map(nameKind))].sort(),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
     };
   }
@@ -212,7 +258,8 @@ export class Recorder {
   private async add(exchange: Exchange): Promise<void> {
     const { processes, data, traffic } = this.deployment;
     await processes.awaitRest(AFTER_ANSWER_MS);
-    const { wroteElsewhere } = this.describe(exchange, traffic.log.commands);
+    const { wroteElsewhere, writes } = this.describe(exchange, traffic.log.commands);
+    if (exchange.body) this.lateWrites.set(exchange.body, writes);
     this.requests.add({ ...exchange, wroteElsewhere }, readFootprint(await data.readChanges(), Date.now()));
     this.onAdded();
   }
@@ -222,6 +269,10 @@ export const makeInit = ({ method, headers, body }: Exchange): RequestInit => ({
   ...{ method, headers, redirect: "manual" },
   body: body?.length && !isRead(method) ? body : null,
 });
+
+/** A key may have the name of a user, which would make each request one of its own kind. */
+const nameKind = ({ words, plainKind }: WarmCommand): string =>
+  words && !plainKind.startsWith("EVAL ") ? plainKind.split(" ", 1)[0]! : plainKind;
 
 const listHeaders = ({ headers }: IncomingMessage): [string, string][] =>
   Object.entries(headers).flatMap(([name, value]) => (OF_THE_CONNECTION.test(name) ? [] : [[name, String(value)]]));

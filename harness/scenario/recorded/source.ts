@@ -2,6 +2,7 @@
 
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
 import { UsageError } from "../../core/errors.ts";
+import { isTelemetry } from "../../core/host-names.ts";
 import { importTypeScript } from "../../core/load-module.ts";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
@@ -11,12 +12,14 @@ import { type Environment, quotedLines, runCommand } from "../../program/shell.t
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { type Additions, loadAdditions, type Scenario } from "../load.ts";
+import { NO_CATALOG } from "../outcome.ts";
+import { readAccess, writesBeyond } from "../search/access.ts";
 import type { Outline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
 import { findBookkeeping } from "./changes.ts";
-import { isRead } from "./distinct.ts";
+import { describeOrigin, isRead } from "./distinct.ts";
 import { adviseOnBaseUrl } from "./own-process.ts";
 import { makeInit, Recorder } from "./recorder.ts";
 
@@ -32,6 +35,7 @@ export class TestsSource implements ActionSource {
   unrecorded: RouteRow[] = [];
   bookkeeping: string[] | undefined;
   private refused: string[] = [];
+  private strayWrites: string[] = [];
   private readonly command: string;
   private readonly additions: Additions;
   private readonly tell: (sentence: string) => void;
@@ -39,6 +43,8 @@ export class TestsSource implements ActionSource {
   private actions: Scenario["actions"] = {};
   /** The tests are ended as soon as these requests are recorded. */
   private lastActions: string[] | undefined;
+  /** The requests of a stored schedule. */
+  private replayed: string[] = [];
 
   /** @param scenario the file with `services` and `ignore` @throws UsageError */
   static async open(
@@ -64,15 +70,17 @@ export class TestsSource implements ActionSource {
   /** Runs the tests only up to the requests of a stored schedule. If it lacks the bookkeeping, only all tests can tell that. */
   stopAt({ trial = [], bookkeeping }: FaultSchedule): void {
     this.bookkeeping = bookkeeping;
+    this.replayed = trial[0]?.split(PAIR) ?? [];
     this.lastActions = bookkeeping && trial[0]?.split(PAIR);
   }
 
   /** What the table of routes does not show, for the report. */
   get leftOut(): string[] {
-    const { refused, bookkeeping = [] } = this;
+    const { refused, strayWrites, bookkeeping = [] } = this;
     return [
       "races between different requests, unless they follow each other and change the same row (a scenario has them)",
-      "requests that repeat the writes of an earlier one, except the last success before a refusal",
+      "requests that repeat the statements of an earlier one, except the last success before a refusal",
+      ...(strayWrites.length > 0 ? [`writes that no tested request sent (${strayWrites.join(", ")})`] : []),
       ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
       ...(bookkeeping.length > 0 ? [`bookkeeping, which reading requests write, too (${bookkeeping.join(", ")})`] : []),
     ];
@@ -99,15 +107,23 @@ export class TestsSource implements ActionSource {
     const checkpoints = new Map<string, Checkpoint>();
     for (const [index, request] of requests.entries()) {
       const { name, status, checkpoint, fields, wroteElsewhere } = request;
-      const recorded = { status, hasWritten: wroteElsewhere || fields.some(counts) };
-      const next = requests.slice(index + 1).find((other) => kept.includes(other));
+      const recorded = { status, origin: describeOrigin(request), hasWritten: wroteElsewhere || fields.some(counts) };
+      const later = requests.slice(index + 1).filter((other) => kept.includes(other));
       const own: Outline[] = [
         { ...common, name, actions: [name], recorded, comparesKeys: wroteElsewhere && !fields.some(counts) },
       ];
       const isCounted = (row: string) =>
         fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
-      if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row)))
-        own.push({ ...common, name: name + PAIR + next.name, actions: [name, next.name], recorded, isPairOnly: true });
+      // A variant between two requests does not keep them from meeting.
+      for (const next of new Set([later[0], later.find(({ isVariant }) => !isVariant)]))
+        if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row)))
+          own.push({
+            ...common,
+            name: name + PAIR + next.name,
+            actions: [name, next.name],
+            recorded: { ...recorded, origin: undefined },
+            isPairOnly: true,
+          });
       this.actions[name] = (tools) => (tools as ScenarioTools).client()(request.url, makeInit(request));
       outlines.push(...own);
       for (const outline of own) checkpoints.set(outline.name, checkpoint);
@@ -115,6 +131,13 @@ export class TestsSource implements ActionSource {
     if (!isFirst) return checkpoints;
     this.outlines = outlines;
     this.refused = recorder.requests.listRefused();
+    const ignoredTables = this.bookkeeping.map((field) => field.split(".", 1)[0]!).concat(ignore);
+    this.strayWrites = recorder
+      .listStrayWrites(requests)
+      .filter(
+        (command) => !isTelemetry(command.plainKind) && writesBeyond(readAccess(command, NO_CATALOG), ignoredTables),
+      )
+      .map(({ plainKind }) => plainKind);
     this.unrecorded = [...leftOut.values()];
     if (requests.length + this.unrecorded.length > 0) return checkpoints;
     throw refuseTests(
@@ -125,7 +148,7 @@ export class TestsSource implements ActionSource {
   private async record(deployment: Deployment): Promise<Recorder> {
     const { processes, data, player, bed, signal } = deployment;
     const enough = new AbortController();
-    const recorder = new Recorder(deployment, () => {
+    const recorder = new Recorder(deployment, [...this.replayed, ...this.outlines.map(({ name }) => name)], () => {
       if (this.lastActions?.every((action) => recorder.listChosen().some(({ name }) => name === action)))
         enough.abort();
     });

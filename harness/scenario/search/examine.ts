@@ -13,7 +13,7 @@ import { isGranted, isSuccess, type Outcome } from "../outcome.ts";
 import type { Hints } from "../play/bed.ts";
 import { isRetried, type Schedule, type Trial } from "../trial.ts";
 import type { PlayOptions, Run } from "./runner.ts";
-import type { Study } from "./study.ts";
+import { Drifted, EndedEarly, type Study } from "./study.ts";
 
 export interface Examined {
   schedule: Schedule;
@@ -84,6 +84,20 @@ async function playPlainPairs(study: Study, first: Examined, options?: PlayOptio
     if (!isViolation(ruling) && (ruling.grade !== "held" || isViolation(telling.ruling!))) telling = examined;
     if (pairs >= most) return telling;
     examined = await judgeRun(study, schedule, await playSchedule(study, { ...schedule, variant: pairs }, options));
+  }
+}
+
+/**
+ * An alarm waits until its references are a second old. Scenarios that share their processes make all of them first, and so wait only once.
+ * What goes wrong here shows again at the schedule that needs the reference.
+ */
+export async function prepareReferences(trials: readonly { study: Study; trial: Trial }[]): Promise<void> {
+  for (const { study, trial } of trials) {
+    if (!study.outline.sharesStart || trial.actions.length < 2) continue;
+    for (const actions of [trial.actions, trial.actions.toReversed()])
+      await study.findReferences({ mode: "serial", actions }, 2).catch((error: unknown) => {
+        if (!(error instanceof Drifted || error instanceof EndedEarly)) throw error;
+      });
   }
 }
 

@@ -3,6 +3,7 @@
 import { basename } from "node:path";
 import { ATOMIC, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
+import type { Confirmed } from "../../search/explored.ts";
 import type { Violation } from "../../search/properties.ts";
 import { lookPastHelpers } from "../../traffic/helper-lines.ts";
 import type { RecordedEntry } from "../../traffic/timeline.ts";
@@ -29,7 +30,13 @@ export function findViolation(study: Study, { schedule: { trial }, run, ruling }
     .filter((command) => command.writes.length > 0 && !command.isAfterWork)
     .filter((command) => command.sql === undefined || overlap(command.writes, changed));
   const harmful = writes.filter((command) => overlap(command.writes, harmed));
-  const causes = (harmful.length > 0 ? harmful : writes).map(({ kind }) => kind);
+  const causing = harmful.length > 0 ? harmful : writes;
+  // One helper may send the writes of two races. Then their reads tell them apart.
+  const written = causing.flatMap((command) => command.writes);
+  const reads = profiles
+    .flatMap(({ commands }) => commands)
+    .filter((command) => !command.isWrite && !command.isAfterWork && overlap(command.reads, written));
+  const causes = [...causing, ...reads].map(({ kind }) => kind);
   const kind = nameTrial(trial, study.outline);
   const unprefix = (subjects: string[]) => [...new Set(subjects.map((subject) => subject.replace(/^\w+:/, "")))];
   const subjects = {
@@ -37,10 +44,13 @@ export function findViolation(study: Study, { schedule: { trial }, run, ruling }
     written: unprefix(writes.flatMap((command) => command.writes)),
   };
   const pattern = trial.actions.length === 2 ? namePattern(run.timeline?.entries ?? []) : undefined;
+  const additions = Object.fromEntries([...study.profiles].map(([action, profile]) => [action, profile.additions]));
   return blankSecretsIn({
     property: nameProperty(trial),
     kind,
-    message: [...explainRuling(trial, run.outcome!, ruling), ...(pattern ? [pattern] : [])].join("\n"),
+    message: [...explainRuling(trial, run.outcome!, ruling, additions), pattern, study.outline.recorded?.origin]
+      .filter(Boolean)
+      .join("\n"),
     atMs: run.endMs,
     rank: ruling.grade === "wrong answers" ? 1 : 0,
     causes: causes.length > 0 ? [...new Set(causes)] : [kind],
@@ -53,6 +63,19 @@ export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   earlier.property === later.property &&
   (earlier.rank ?? 0) <= (later.rank ?? 0) &&
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
+
+/** True: two runs have sent their statements to the written tables from different lines of code. Without lines, that is not known. */
+export function haveOtherLines(one: Confirmed, other: Confirmed): boolean {
+  const listLines = ({ violation, timeline }: Confirmed) =>
+    lookPastHelpers(timeline.entries)
+      .filter(
+        ({ kind, touches = [] }) =>
+          kind === "command" && touches.some((name) => violation.subjects?.written.includes(name.split(".").at(-1)!)),
+      )
+      .flatMap(({ place }) => place ?? []);
+  const [own, others] = [listLines(one), listLines(other)];
+  return own.length > 0 && others.length > 0 && !own.some((line) => others.includes(line));
+}
 
 export const harmsMore = ({ subjects }: Violation, other: Violation): boolean =>
   (subjects?.harmed ?? []).some((subject) => !other.subjects?.harmed.includes(subject));

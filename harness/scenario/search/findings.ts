@@ -8,8 +8,8 @@ import type { Violation } from "../../search/properties.ts";
 import { covers, type FindingKey, nameFaults, pickKey } from "../../verdict/finding-key.ts";
 import { nameChanges } from "../judge/harm.ts";
 import { isRetried, nameTrial, PAUSE, type Schedule } from "../trial.ts";
-import { type Examined, examine, examinePatiently } from "./examine.ts";
-import { findViolation, harmsMore, isSameBug, nameProperty } from "./finding.ts";
+import { type Examined, examine, examinePatiently, prepareReferences } from "./examine.ts";
+import { findViolation, harmsMore, haveOtherLines, isSameBug, nameProperty } from "./finding.ts";
 import { Drifted, EndedEarly, type Study } from "./study.ts";
 
 /** Warm processes must show a finding again so often, before fresh ones show it once more. */
@@ -18,13 +18,23 @@ const REPEATS = 2;
 const MOST_MISSES = 2;
 const MOST_NAMED_ALIKE = 5;
 
-interface Finding {
+interface Sighting {
   study: Study;
   schedule: Schedule;
-  confirmed: Confirmed;
-  /** The violations of other trials that have the same cause. */
-  alike: Violation[];
+  violation: Violation;
+  foundAfter: number;
 }
+
+interface Finding extends Sighting {
+  confirmed: Confirmed;
+  /** The other trials that fail by the same statements. */
+  alike: Sighting[];
+}
+
+/** A recorded request has one name in all its scenarios. */
+const shareAction = (one: Sighting, other: Sighting): boolean =>
+  (one.study === other.study || one.study.outline.recorded !== undefined) &&
+  one.schedule.trial.actions.some((action) => other.schedule.trial.actions.includes(action));
 
 export class Findings {
   readonly passedOver = new Map<FindingKey, PassedOver & Pick<Violation, "rank">>();
@@ -45,7 +55,7 @@ export class Findings {
   get confirmed(): Confirmed[] {
     const described = this.found.map(({ confirmed, alike }) => {
       const { violation } = confirmed;
-      const kinds = [...new Set(alike.map(({ kind }) => kind))].filter((kind) => kind !== violation.kind);
+      const kinds = [...new Set(alike.map((other) => other.violation.kind))].filter((kind) => kind !== violation.kind);
       if (kinds.length === 0) return confirmed;
       const more = kinds.length > MOST_NAMED_ALIKE ? `; and ${kinds.length - MOST_NAMED_ALIKE} more` : "";
       const also = `The same statements also fail for: ${kinds.slice(0, MOST_NAMED_ALIKE).join("; ")}${more}.`;
@@ -60,7 +70,10 @@ export class Findings {
 
   /** Those of all trials, also if they have one cause. */
   get violations(): Violation[] {
-    return this.found.flatMap(({ confirmed, alike }) => [confirmed.violation, ...alike]);
+    return this.found.flatMap(({ confirmed, alike }) => [
+      confirmed.violation,
+      ...alike.map(({ violation }) => violation),
+    ]);
   }
 
   /** The violations that did not happen again, and that no finding explains. */
@@ -89,28 +102,25 @@ export class Findings {
       this.passedOver.set(known, { ...pickKey(known), message: violation.message, rank: violation.rank, foundAfter });
       return false;
     }
-    // The table of routes accuses each route by name, so each needs its own proof.
-    const isComparable = (other: Finding) =>
-      !study.outline.recorded || other.study === study || study.outline.isPairOnly;
+    const sighting = { study, schedule, violation, foundAfter };
     // Many actions write one log. A race that shows only there says nothing of the other tables of another action.
-    const explains = (first: Violation, second: Violation, other: Finding) =>
-      isComparable(other) &&
-      isSameBug(first, second) &&
-      (other.schedule.trial.actions.some((action) => schedule.trial.actions.includes(action)) ||
-        !harmsMore(second, first));
-    const same = this.found.find((other) => explains(other.confirmed.violation, violation, other));
+    const explains = (first: Sighting, second: Sighting) =>
+      isSameBug(first.violation, second.violation) &&
+      (shareAction(first, second) || !harmsMore(second.violation, first.violation));
+    const explaining = this.found.filter((other) => explains(other, sighting));
+    const same = explaining.find((other) => shareAction(other, sighting)) ?? explaining[0];
     // On warm processes, a single run may have met a timer.
     if (same && study.runner.warm && !(await repeat(study, schedule, violation, 1)))
       this.noteUnrepeated(study, examined, violation);
-    else same?.alike.push(violation);
+    else same?.alike.push(sighting);
     if (same || this.repaired.has(nameHalfDone(violation, schedule))) return false;
     const shown = await this.confirm(study, examined, violation);
     if (!shown) return false;
     // Wrong data says more than wrong answers that come from the same statements.
-    const lesser = this.found.filter((other) => explains(violation, other.confirmed.violation, other));
-    const alike = lesser.flatMap((other) => [other.confirmed.violation, ...other.alike]);
+    const lesser = this.found.filter((other) => explains(sighting, other));
+    const alike = lesser.flatMap((other) => [other, ...other.alike]);
     this.found = this.found.filter((other) => !lesser.includes(other));
-    this.found.push({ study, schedule, confirmed: { ...shown, foundAfter }, alike });
+    this.found.push({ ...sighting, confirmed: { ...shown, foundAfter }, alike });
     return true;
   }
 
@@ -128,34 +138,76 @@ export class Findings {
   private noteUnrepeated(study: Study, { ruling }: Examined, violation: Violation): void {
     if (study.runner.warm && ruling && study.isWorkOfTimer(ruling))
       this.warnings.push(
-        `One run changed ${nameChanges(ruling.nearest.data).join(", ")}, and its repeats did not. No action writes there, so that was taken for the work of a timer.`,
+        `One run changed ${nameChanges(ruling.nearest.data).join(", ")}, and its repeats did not (${violation.kind}). No action writes there, so that was taken for the work of a timer.`,
       );
     else this.seenOnce.push(violation);
   }
 
-  /** Repeats each finding of warm processes on fresh ones, which no earlier schedule can have changed. */
+  /** Repeats each finding of warm processes on fresh ones, which no earlier schedule can have changed. Those also tell its lines of code. */
   async confirmOnFreshProcesses(): Promise<void> {
-    await this.found[0]?.study.runner.warm?.renew(true);
-    for (const finding of this.found.filter(({ study }) => study.runner.warm)) {
-      const { study, schedule, confirmed } = finding;
-      try {
-        // A process notes lines of code only once it has connected, which a pool does at its first request.
-        for (const action of new Set(schedule.trial.actions))
-          await study.findReferences({ mode: "serial", actions: [action] }, study.runner.warm!.servers);
-        const shown = await repeat(study, schedule, confirmed.violation, 1);
-        if (shown) finding.confirmed = { ...shown, foundAfter: confirmed.foundAfter };
-        else {
-          this.found = this.found.filter((other) => other !== finding);
-          this.seenOnce.push(confirmed.violation);
-        }
-      } catch (error) {
-        const isOfService = [HarnessError, Drifted, EndedEarly].some((kind) => error instanceof kind);
-        if (!isOfService || this.options.signal.aborted) throw error;
-        const reason = (error as Error).message.split("\n", 1)[0];
-        this.warnings.push(`A finding came ${REPEATS + 1} times, but fresh processes could not try it: ${reason}`);
-        if (error instanceof HarnessError) return;
+    const warm = this.found[0]?.study.runner.warm;
+    await warm?.renew(true);
+    const sightings = this.found.flatMap((finding) => [finding, ...finding.alike]);
+    try {
+      await prepareReferences(sightings.map(({ study, schedule }) => ({ study, trial: schedule.trial })));
+      for (const finding of [...this.found]) {
+        const shown = warm ? await this.showAgain(finding) : finding.confirmed;
+        if (shown === "not again") this.found = this.found.filter((other) => other !== finding);
+        else if (shown) finding.confirmed = shown;
+        await this.splitByLines(finding);
       }
+    } catch (error) {
+      if (!(error instanceof HarnessError) || this.options.signal.aborted) throw error;
+      this.warnOfFreshProcesses(error);
     }
+  }
+
+  /** Two routes may each have their own copy of a statement. That makes two races, which only the lines of code tell apart. */
+  private async splitByLines(first: Finding): Promise<void> {
+    const parts = this.found.includes(first) ? [first] : [];
+    const placed = parts.map((part): [Sighting, Finding] => [part, part]);
+    for (const sighting of [...first.alike]) {
+      let home = placed.find(([other]) => shareAction(other, sighting))?.[1];
+      const shown = home ? undefined : await this.showAgain(sighting);
+      first.alike = first.alike.filter((other) => other !== sighting);
+      if (shown === "not again") continue;
+      home ??= parts.find(({ confirmed }) => !shown || !haveOtherLines(confirmed, shown));
+      if (home) home.alike.push(sighting);
+      else if (shown) {
+        home = { ...sighting, confirmed: shown, alike: [] };
+        parts.push(home);
+        this.found.push(home);
+      } else this.seenOnce.push(sighting.violation);
+      if (home) placed.push([sighting, home]);
+    }
+  }
+
+  /** Undefined: it could not be tried. @throws HarnessError */
+  private async showAgain({
+    study,
+    schedule,
+    violation,
+    foundAfter,
+  }: Sighting): Promise<Confirmed | "not again" | undefined> {
+    try {
+      // A process notes lines of code only once it has connected, which a pool does at its first request.
+      for (const action of new Set(schedule.trial.actions))
+        await study.findReferences({ mode: "serial", actions: [action] }, study.runner.warm?.servers ?? 0);
+      const shown = await repeat(study, schedule, violation, 1);
+      if (shown) return { ...shown, foundAfter };
+      this.seenOnce.push(violation);
+      return "not again";
+    } catch (error) {
+      if (!(error instanceof Drifted || error instanceof EndedEarly)) throw error;
+      this.warnOfFreshProcesses(error);
+      return undefined;
+    }
+  }
+
+  private warnOfFreshProcesses({ message }: Error): void {
+    this.warnings.push(
+      `A finding came ${REPEATS + 1} times, but fresh processes could not try it: ${message.split("\n", 1)[0]}`,
+    );
   }
 }
 

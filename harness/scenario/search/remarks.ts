@@ -1,19 +1,26 @@
 // What a search says beside its verdict.
 
 import { ATOMIC } from "../../contracts/app-scenario.ts";
-import { blankSecretsIn } from "../../core/secrets.ts";
+import { blankSecrets, blankSecretsIn } from "../../core/secrets.ts";
 import type { Remarks } from "../../search/observed.ts";
 import { describeDifferences, describeOrder } from "../judge/harm.ts";
 import { compareBodies } from "../judge/judge.ts";
 import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
 import { describeLength } from "../judge/times.ts";
 import { isSuccess } from "../outcome.ts";
-import { isRetried } from "../trial.ts";
+import { isRetried, type Outline } from "../trial.ts";
 import { writesRows } from "./access.ts";
 import { describeRefusal, listRefusedReads } from "./coverage.ts";
 import type { Examined } from "./examine.ts";
-import { changesNothing } from "./routes.ts";
+import { changesNothing, onlyReads } from "./routes.ts";
 import type { Study } from "./study.ts";
+
+/** The name of a recorded request is its route. */
+function nameSource({ name, recorded }: Outline, routes: readonly string[]): string {
+  if (recorded) return recorded.origin ?? "";
+  const parts = [...(name === "default" ? [] : [`scenario ${name}`]), ...routes];
+  return parts.length > 0 ? `(${parts.join(", ")})` : "";
+}
 
 export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run, ruling }: Examined): Remarks {
   const remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
@@ -21,6 +28,10 @@ export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run
   const { grade, nearest, masks } = ruling;
   const { answers, probe } = run.outcome!;
   const played = trial.actions.toSorted().join(" and ");
+  const routes = [...new Set(answers.flatMap(({ route }) => route ?? []))].sort();
+  const warn = (subject: string, text: string) => {
+    remarks.warnings[`${outline.name} ${subject}`] = `${text} ${nameSource(outline, routes)}`.trim();
+  };
   const noteLimit = (text: string) =>
     remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.` });
   // The list has only guesses. A generated column and a reading of the clock are none.
@@ -39,20 +50,28 @@ export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run
   const equal = ruling.comparisons.filter(({ data }) => data.length === 0);
   const seeming = answers.filter(isSuccess);
   if (isRetried(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
-    remarks.warnings[`${outline.name} ${played} failed`] =
-      `After a fault, ${played} got ${seeming[0]!.status} and had no effect. That was taken for an error, because its body or Location differs from that of a success.`;
+    warn(
+      `${played} failed`,
+      `After a fault, ${played} got ${seeming[0]!.status} and had no effect. That was taken for an error, because its body or Location differs from that of a success.`,
+    );
   const refused = answers.find((answer) => !answer.isBusy && nearest.order.answers?.includes(answer) === false);
   if (refused && !outline.recorded)
-    remarks.warnings[`${outline.name} ${played} refused`] =
-      `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. That was taken for the refusal of an optimistic lock.`;
+    warn(
+      `${played} refused`,
+      `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. That was taken for the refusal of an optimistic lock.`,
+    );
   const references = equal.map(({ reference }) => reference);
   for (const field of findRepeatedNoise(run.outcome!, references, masks.noise))
-    remarks.warnings[`${outline.name} repeats ${field}`] =
-      `${played} left the same value twice in ${field}, and no serial run does. If it must be unique, as an invoice number must, that is a race.`;
-  const bodies = outline.recorded ? [] : compareBodies(ruling);
+    warn(
+      `repeats ${field}`,
+      `${played} left the same value twice in ${field}, and no serial run does. If it must be unique, as an invoice number must, that is a race.`,
+    );
+  const bodies = compareBodies(ruling);
   if (bodies.length > 0)
-    remarks.warnings[`${outline.name} ${played}`] =
-      `${played} overlapped, and left the right state. But their answers differ from those of ${describeOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`;
+    warn(
+      played,
+      `${played} overlapped, and left the right state. But their answers differ from those of ${describeOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`,
+    );
   return blankSecretsIn(remarks);
 }
 
@@ -61,8 +80,12 @@ export function warnOfScenario(study: Study): string[] {
   const refused = outline.recorded ? [] : [...profiles.values()].filter(({ answer }) => !isSuccess(answer));
   return [
     ...idle.refusals,
-    ...refused.map(({ answer }) => describeRefusal(answer)),
-    ...(listRefusedReads(study).includes(404) ? ["A read of observe always gets 404. Check its path."] : []),
+    ...refused.map(({ answer }) =>
+      blankSecrets(`${describeRefusal(answer)} ${nameSource(outline, answer.route ? [answer.route] : [])}`.trim()),
+    ),
+    ...(listRefusedReads(study).includes(404)
+      ? [`A read of observe always gets 404. Check its path. ${nameSource(outline, [])}`.trim()]
+      : []),
     ...outline.ignore
       .filter((entry) => !matchesAnything(entry, study))
       .map((entry) => `ignore has "${entry}", which is no table, column or host of this run. Check its spelling.`),
@@ -90,7 +113,9 @@ const writesUnreadKeys = ({ profiles, outline }: Study): boolean =>
 
 /** What the judge has left out of its comparisons. */
 export function listUncompared(studies: readonly Study[], masked: ReadonlySet<string>): string[] {
-  const idleRoutes = studies.filter(changesNothing).map(({ outline }) => outline.name);
+  const idleRoutes = studies
+    .filter((study) => changesNothing(study) && !onlyReads(study))
+    .map(({ outline }) => outline.name);
   const unasked = new Set(
     studies.flatMap(({ idle: { habits }, timerTables }) => [...habits.calls, ...habits.tables, ...timerTables]),
   );

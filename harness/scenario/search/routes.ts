@@ -1,13 +1,19 @@
 // The table of routes of `harness app --tests`.
+
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import type { Outline } from "../trial.ts";
+import { writesBeyond } from "./access.ts";
 import type { Coverage } from "./coverage.ts";
 import type { Findings } from "./findings.ts";
 import type { Study } from "./study.ts";
 
-/** True for a request that only reads, whatever its method. */
+/** True: it asks a server, and sends no write. One that sends nothing at all may write to its own memory. */
+export const onlyReads = ({ profiles, ignoredTables }: Study): boolean =>
+  [...profiles.values()].some(({ commands, access }) => commands.length > 0 && !writesBeyond(access, ignoredTables));
+
+/** True for a request that has changed nothing, whatever its method. */
 export const changesNothing = ({ outline, profiles }: Study): boolean =>
   outline.recorded?.hasWritten === false && ![...profiles.values()].some(({ hasEffect }) => hasEffect);
 
@@ -41,12 +47,15 @@ export function listRoutes(
     // Without an entry, the route belongs to another shard.
     return study.outline.name in tried ? { route, grade: "left out", detail: "No pause was tried." } : undefined;
   };
-  return studies.flatMap((study) => gradeRoute(study) ?? []);
+  return studies.flatMap((study) => {
+    const [row, origin] = [gradeRoute(study), study.outline.recorded?.origin];
+    return row && origin ? { ...row, detail: [row.detail, origin].filter(Boolean).join(" ") } : (row ?? []);
+  });
 }
 
 export const listUnstudied = (outlines: Iterable<Outline>): RouteRow[] =>
   [...outlines]
-    .filter(({ isPairOnly }) => !isPairOnly)
+    .filter(({ isPairOnly, recorded }) => !isPairOnly && recorded?.hasWritten)
     .map(({ name }) => ({ route: blankSecrets(name), grade: "left out", detail: "The search ended before its turn." }));
 
 /** Undefined: at most a quarter of the routes are left out. */

@@ -1,7 +1,9 @@
 // The one search of scenarios, for both testbeds: it studies each action alone, and then plays the schedules stage by stage.
+
 import { createHash } from "node:crypto";
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { COMMAND_FAULTS, type CommandFaultName, describeFault } from "../../contracts/command-fault.ts";
+import { groupBy } from "../../core/collections.ts";
 import { count } from "../../core/words.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { shardText } from "../../results/shards.ts";
@@ -16,14 +18,15 @@ import { medianOf } from "../../statistics/significance.ts";
 import { covers } from "../../verdict/finding-key.ts";
 import { LONG_PAUSE, type Outline } from "../trial.ts";
 import { Coverage, nameTarget, takeShare } from "./coverage.ts";
-import { type Examined, examine, playSchedule } from "./examine.ts";
+import { type Examined, examine, playSchedule, prepareReferences } from "./examine.ts";
 import { findViolation, nameProperty } from "./finding.ts";
 import { Findings } from "./findings.ts";
+import { shortenWatches } from "./quiet-actions.ts";
 import { listUncompared, remarkOnRun, warnOfScenario } from "./remarks.ts";
 import { describeTooFewRoutes, listRoutes, listUnstudied, warnOfErrors } from "./routes.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
 import { listSecondPauses, listTasks, sortTasks, type Task } from "./schedules.ts";
-import { Drifted, EndedEarly, type Idle, learnIdle, Study, Unanswered } from "./study.ts";
+import { Drifted, EndedEarly, learnIdle, Study, Unanswered } from "./study.ts";
 
 const FIRST_PASS = "each pause and each fault";
 /** Without `--time`, the first pass may take this much processor time. On warm processes it has no limit. */
@@ -72,8 +75,9 @@ export class ScenarioSearch {
   async run(): Promise<void> {
     await loadSqlParser();
     const { outlines } = this.runner.subject;
-    // Each scenario has its own setup, and so its own warm processes.
-    const groups = this.runner.warm && !outlines[0]?.recorded ? outlines.map((outline) => [outline]) : [outlines];
+    // On warm processes, each setup that sends requests needs processes of its own.
+    const needsOwn = ({ recorded, sharesStart }: Outline) => this.runner.warm && !recorded && !sharesStart;
+    const groups = groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
     try {
       for (const group of groups) await this.search(group);
     } catch (error) {
@@ -91,6 +95,7 @@ export class ScenarioSearch {
     const tasks = takeShare(sortTasks(studies.flatMap((study) => listTasks(study, this.faults))), options.shard);
     coverage.plan(tasks);
     for (const task of tasks) open[task.stage === "further" ? "further" : "firstPass"].add(task);
+    if (!options.isTimeGiven) await prepareReferences(tasks);
     await this.playAll([...open.firstPass], () => this.isSpent());
     if (open.firstPass.size > 0) return;
     // In a shard, the pair in which an action succeeds may belong to another.
@@ -105,11 +110,16 @@ export class ScenarioSearch {
 
   private async study(outlines: readonly Outline[]): Promise<Study[]> {
     const from = this.studies.length;
-    let idle: Idle | undefined;
-    for (const outline of outlines) {
-      if (this.isEnded || this.isSpent()) break;
-      if (!idle || !outline.recorded) idle = await learnIdle(this.runner, outline.name);
-      const study = new Study(this.runner, outline, idle);
+    const isOver = () => this.isEnded || this.isSpent();
+    const { runner } = this;
+    if (isOver()) return [];
+    // The scenarios of a group on warm processes have one idle service.
+    const idle = runner.warm && (await learnIdle(runner, outlines[0]!.name));
+    const shared = idle ? outlines.map((outline) => new Study(runner, outline, idle)) : [];
+    await shortenWatches(shared, isOver);
+    for (const [index, outline] of outlines.entries()) {
+      if (isOver()) break;
+      const study = shared[index] ?? new Study(runner, outline, await learnIdle(runner, outline.name));
       this.studies.push(study);
       for (const action of outline.actions) {
         if (this.isSpent()) return this.studies.slice(from);

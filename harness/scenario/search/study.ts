@@ -31,6 +31,8 @@ export interface Profile {
   shortestTtlMs: number;
   /** As subjects of an access. A table in which only noise changes is not among them. */
   changedTables: string[];
+  /** The table of each row that it adds. */
+  additions: string[];
   /** What `observe` has read without the action, and after it. */
   reads: Row[];
   hasEffect: boolean;
@@ -91,6 +93,8 @@ export class Study {
   readonly profiles = new Map<string, Profile>();
   /** The names of the tables, calls and reads that any run had. */
   readonly seenNames = new Set<string>();
+  /** For an action that is known to have no work later than this, the time for which it is watched. */
+  readonly shortWatches = new Map<string, number | undefined>();
   private readonly paces: Record<string, Pace> = {};
   private readonly references = new Map<string, Outcome[]>();
   private readonly commandsOf = new WeakMap<Outcome, readonly SeenCommand[]>();
@@ -114,7 +118,7 @@ export class Study {
     return [...this.driftingTables].filter((table) => !this.isWritten(table));
   }
 
-  private get ignoredTables(): string[] {
+  get ignoredTables(): string[] {
     return this.rules.ignored.filter((name) => Object.hasOwn(this.idle.catalog.tables, name));
   }
 
@@ -174,9 +178,9 @@ export class Study {
   }
 
   /** @throws EndedEarly */
-  private async playCalmly(mode: Mode, actions: readonly string[], variant?: number, probe?: string) {
+  private async playCalmly(mode: Mode, actions: readonly string[], variant?: number, hints?: Partial<Hints>) {
     const trial = { scenario: this.outline.name, mode, actions };
-    const run = await requireOutcome((options) => this.play({ trial, faults: [], variant }, { probe }, options));
+    const run = await requireOutcome((options) => this.play({ trial, faults: [], variant }, hints, options));
     if (this.runner.warm) this.commandsOf.set(run.outcome, run.commands);
     return run;
   }
@@ -185,6 +189,12 @@ export class Study {
   async learnAction(action: string): Promise<Profile> {
     const { warm } = this.runner;
     let watched = await this.watch(action);
+    // One step of late work may lead to another.
+    const isLate = ({ atMs = 0 }: Command) => atMs > watched.outcome.watched!.answeredMs;
+    if (this.shortWatches.get(action) !== undefined && watched.commands.some(isLate)) {
+      this.shortWatches.delete(action);
+      watched = await this.watch(action);
+    }
     if (warm && watched.outcome.answers[0]!.status === 0) {
       // The request may still hold a lock, or write during a later schedule.
       await warm.renew();
@@ -216,6 +226,9 @@ export class Study {
       answer: alone[0]!.answers[0]!,
       access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
       changedTables: writes,
+      additions: changes
+        .filter(({ table }) => !changes.some((other) => other.table === table && !other.isExtra))
+        .map(({ table }) => table),
       reads: [none[0]!, alone[0]!].flatMap(({ tables }) => tables.observe?.rows ?? []),
       hasEffect:
         changes.length > 0 ||
@@ -244,7 +257,11 @@ export class Study {
 
   /** @param earlier the commands of an earlier watch. A late write that it lacks is that of a timer */
   private async watch(action: string, earlier?: readonly Command[]) {
-    const { outcome, commands: seen, times } = await this.playCalmly("watched", [action]);
+    const {
+      outcome,
+      commands: seen,
+      times,
+    } = await this.playCalmly("watched", [action], undefined, { watchMs: this.shortWatches.get(action) });
     const { sentMs, answeredMs, hasCallback } = outcome.watched!;
     const sent = seen
       .filter(({ kind }) => !isTelemetry(kind))
@@ -276,7 +293,7 @@ export class Study {
     const known = remembered(this.references, key, (): Outcome[] => []);
     const wanted = count === "one more" ? Math.max(2, known.length + 1) : count;
     if (known.length >= wanted) return known;
-    while (known.length < wanted) known.push((await this.playCalmly(mode, actions, known.length, probe)).outcome);
+    while (known.length < wanted) known.push((await this.playCalmly(mode, actions, known.length, { probe })).outcome);
     if (known.length > MOST_REFERENCES) known.splice(1, 1);
     const drift = this.checkForDrift(known);
     if (!drift) return known;

@@ -36,6 +36,8 @@ export class WarmBed implements ScenarioBed {
   duringPause: WarmCommand[] | undefined;
   /** True: the values in Redis are read with the tables. */
   comparesKeys = false;
+  /** With it, an action is watched for less than the usual time. */
+  shortWatchMs: number | undefined;
   private readonly parts: BedParts;
   private checkpoint: Checkpoint | undefined;
   private isRepaired: (() => Promise<boolean>) | undefined;
@@ -211,7 +213,9 @@ export class WarmBed implements ScenarioBed {
 
   async watch(subject: "idle" | "background"): Promise<void> {
     await this.parts.processes.awaitRest();
-    await this.sleep(subject === "idle" ? IDLE_HALF_MS : this.parts.watchMs);
+    await this.sleep(
+      subject === "idle" ? IDLE_HALF_MS : Math.min(this.parts.watchMs, this.shortWatchMs ?? this.parts.watchMs),
+    );
     await this.parts.processes.awaitRest();
   }
 

@@ -59,6 +59,8 @@ export class Deployment {
   readonly data: WarmData;
   readonly bed: WarmBed;
   readonly player: Player;
+  /** The players of the other scenarios that share these processes, by their names. */
+  readonly guests = new Map<string, Player>();
   /** Aborts when the deployment ends or cannot go on. */
   readonly signal: AbortSignal;
   readonly options: DeploymentOptions;

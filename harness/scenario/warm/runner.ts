@@ -103,7 +103,11 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
     );
     try {
       const checkpoints = await deployment.guard(() => source.setUp(deployment, scenario));
-      this.running = { deployment, checkpoints, restoreCookies: deployment.player.keepCookies() };
+      const jars = [deployment.player, ...deployment.guests.values()].map((player) => player.keepCookies());
+      const restoreCookies = () => {
+        for (const restore of jars) restore();
+      };
+      this.running = { deployment, checkpoints, restoreCookies };
     } catch (error) {
       await deployment.close();
       throw error;
@@ -157,8 +161,10 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
     { isShown, isRepaired }: PlayOptions,
   ): Promise<Run> {
     const { deployment, checkpoints, restoreCookies } = running;
-    const { bed, player, traffic, processes, places } = deployment;
+    const { bed, traffic, processes, places } = deployment;
     const { trial, faults, variant } = schedule;
+    const player = deployment.guests.get(trial.scenario) ?? deployment.player;
+    bed.shortWatchMs = hints.watchMs;
     const unrestored = await bed.reset(
       checkpoints.get(trial.scenario)!,
       isRepaired && (async () => isRepaired(await player.readOutcome([]))),

@@ -348,6 +348,21 @@ test("412 and 422 give way only to a success", () => {
   expect([gives(412, 200), gives(422, 200), gives(422, 422), gives(400, 200)]).toEqual([true, true, false, false]);
 });
 
+test("an error in the body of a 200 gives way to a success, and not to another error", () => {
+  const [refused, granted] = [{ ...answer("a", 200), body: { errors: ["Taken"] } }, answer("a", 200)];
+  expect([granted, refused].map((other) => hasGivenWay(refused, [refused, other]))).toEqual([true, false]);
+});
+
+test("a success that has stored none of its rows says so", () => {
+  const actions = ["a", "a"];
+  const answers = actions.map((action) => answer(action, 201));
+  const rows = (count) => ({ ...outcome({ t: Array(count).fill({ n: 1 }) }), answers });
+  const ruling = judge(rows(1), [{ order: { mode: "serial", actions, answers }, outcomes: [rows(2)] }], RULES);
+  const explainWith = (added) => explainRuling({ mode: "together", actions }, rows(1), ruling, { a: added })[0];
+  expect(explainWith(["t"])).toBe("Two calls of a at once got 201 and 201, but one success stored nothing in t.");
+  expect(explainWith(["t", "t"])).toBe("Two calls of a at once left 1 row too few in t.");
+});
+
 test("wrong rows are a violation", () => {
   expect(isViolation(rule(outcome({ t: [{ n: 1 }] }), [outcome({ t: [{ n: 2 }] })]))).toBe(true);
 });

@@ -1,8 +1,14 @@
 import { beforeAll, expect, test } from "vitest";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
+import { parseExactly } from "../../../../harness/scenario/exact-json.ts";
 import { createClient } from "../../../../harness/scenario/play/client.ts";
 import { findBookkeeping, readFootprint } from "../../../../harness/scenario/recorded/changes.ts";
-import { DistinctRequests, LIMITS, nameOperation } from "../../../../harness/scenario/recorded/distinct.ts";
+import {
+  DistinctRequests,
+  describeOrigin,
+  LIMITS,
+  nameOperation,
+} from "../../../../harness/scenario/recorded/distinct.ts";
 import {
   LastSuccesses,
   MOST_ADDRESSES,
@@ -73,7 +79,16 @@ test("a route has no ids and no values, and GraphQL has one for each operation",
   );
 });
 
-const makeExchange = (route, more) => ({ route, method: "POST", status: 200, writes: [], body: Buffer.of(), ...more });
+const makeExchange = (route, more) => ({
+  route,
+  method: "POST",
+  status: 200,
+  writes: [],
+  statements: more?.writes ?? [],
+  place: {},
+  body: Buffer.of(),
+  ...more,
+});
 
 test.each([
   [LIMITS.requests, 0],
@@ -102,6 +117,41 @@ test.each([
   const bookings = statuses.map((status, checkpoint) => book({ status, checkpoint }));
   for (const booking of bookings) last.note(booking);
   expect(last.listBeside([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
+});
+
+test("requests of a route are one only if their statements are, and a variant says which request it is", () => {
+  const requests = new DistinctRequests();
+  const send = (url, statements, fields = ["jars.count"]) => {
+    const place = { inRoute: ++sent, inTests: 10 + sent };
+    const exchange = makeExchange("POST /jars/{}", { url, statements, writes: ["UPDATE"], place });
+    if (!requests.isKnown(exchange)) requests.add(exchange, { fields, rows: [] });
+  };
+  let sent = 0;
+  send("/jars/fill", ["UPDATE"]);
+  send("/jars/fill", ["UPDATE"]);
+  send("/jars/empty", ["SELECT", "UPDATE"]);
+  send("/jars/fill", ["POLL", "UPDATE"]);
+  requests.background.add("POLL");
+  expect(requests.listDistinct().map((request) => [request.name, describeOrigin(request)])).toEqual([
+    ["POST /jars/{}", undefined],
+    ["POST /jars/{} (request 3)", "It is request 13 of the tests: POST /jars/empty, which changes jars.count."],
+  ]);
+  for (let index = 0; index < 10 * LIMITS.variants; index++) send("/jars/fill", [`SELECT ${index}`, "UPDATE"]);
+  expect([requests.kept.length, ...requests.leftOut.keys()]).toEqual([
+    1 + LIMITS.variants,
+    "POST /jars/{} (further requests)",
+  ]);
+});
+
+test.each([
+  [
+    "[9007199254740991, 9007199254740993, -5000000000000000000]",
+    [9007199254740991, "9007199254740993", "-5000000000000000000"],
+  ],
+  ["[0.10000000000000000001, 1.50000000000000000000, 0.30000000000000004]", ["0.10000000000000000001", 1.5, 0.1 + 0.2]],
+  [String.raw`["\"9007199254740993", 1${"0".repeat(160)}1]`, ['"9007199254740993', `1${"0".repeat(160)}1`]],
+])("no number of JSON is rounded (%#)", (json, values) => {
+  expect(parseExactly(json)).toEqual(values);
 });
 
 test("a route that got only errors is named", () => {

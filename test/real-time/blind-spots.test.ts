@@ -1,0 +1,65 @@
+// Races that pauses between statements do not show, and writes that a recorder could lose.
+import { expect, test } from "vitest";
+import { makeLibrary } from "../fixtures/library/project.ts";
+import { FIXED, NO_FAULTS } from "../fixtures/scenario/project.ts";
+
+const FLAGS = [...NO_FAULTS, "--workers", "1"];
+
+test("scenarios that share their processes fail inside a statement, and late work is still seen", async () => {
+  const scenarios = `import * as all from "./scenarios.mjs";
+export const { card, cardInOneText } = all;
+export const remind = { actions: { remind: ({ client }) => client()("/remind", { method: "POST" }) } };`;
+  const { run } = makeLibrary({ "some.mjs": scenarios });
+  const { counterexample, further = [], leftOut, said } = await run("--scenario", "some.mjs", ...FLAGS);
+  expect(
+    [counterexample, ...further].map((finding) => finding?.kind),
+    said,
+  ).toEqual(["card: card and card", "remind: remind and remind"]);
+  expect(counterexample.schedule.faults).toMatchObject([{ isInside: true }]);
+  expect(leftOut.join()).toMatch(/commit within their own text \(BEGIN cards/);
+  expect((await makeLibrary().play("card", ...FLAGS, ...FIXED)).exitCode).toBe(0);
+});
+
+test("plain pairs find a race that lies between no two commands", async () => {
+  const { counterexample, said } = await makeLibrary().play("lend", ...FLAGS);
+  expect(counterexample?.message ?? said).toContain("stored the same row twice in loans");
+  expect(counterexample.schedule.faults).toEqual([]);
+});
+
+const makeTests = (steps) => `import pg from "pg";
+const db = new pg.Client(process.env.DATABASE_URL);
+await db.connect();
+for (const step of ${JSON.stringify(steps)}) {
+  const [, method, path] = /^(GET|POST) (.*)/.exec(step) ?? [];
+  await (method ? fetch(process.env.BASE_URL + path, { method }).then((answer) => answer.text()) : db.query(step));
+}
+await db.end();`;
+
+const record = (...steps) => makeLibrary({ "tests.mjs": makeTests(steps) }).run("--tests", "node tests.mjs", ...FLAGS);
+
+test("each write belongs to a tested request or is named, and a read is not left out", async () => {
+  const steps = [
+    "POST /fines/waive",
+    "POST /fines/charge",
+    "POST /vote",
+    "POST /search",
+    "GET /catalog",
+    "GET /catalog",
+  ];
+  const { routes, leftOut, said } = await record(...steps);
+  expect(routes?.filter(({ route }) => !route.includes(" + ")) ?? said).toMatchObject([
+    { route: "POST /fines/{} (request 2)", grade: "wrong data", detail: expect.stringContaining("POST /fines/charge") },
+    { route: "POST /vote", grade: "wrong data", detail: expect.stringContaining("left Redis votes at 1 instead of 2") },
+    { route: "POST /fines/{}", grade: "held" },
+  ]);
+  expect(leftOut.join()).toMatch(/writes that no tested request sent \(INSERT visits #\w+\)/);
+  expect(leftOut.join()).not.toContain("/search");
+});
+
+test("a table that the tests drop for good is named, and not the service's memory", async () => {
+  const { exitCode, routes } = await record("POST /late", "drop table members");
+  expect([exitCode, routes]).toMatchObject([
+    2,
+    [{ grade: "left out", detail: expect.stringContaining("members could not be put back") }],
+  ]);
+});
