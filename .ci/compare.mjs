@@ -7,7 +7,8 @@
 //   --lock DIR      the folder of a lock safety run that was made already
 //   --short         a few seconds of each: shows that it works, too little to find a regression
 //
-// Performance gates by pairs of rounds on one machine; correctness against the base branch's result, without statistics.
+// Small changes of speed are found by pairs of rounds on one machine. The stored result of the base branch shows new failures, and a lock
+// that is slower than its references explain.
 import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
@@ -75,7 +76,12 @@ for (const [kind, folder] of [
   if (!existsSync(base))
     console.log(`\n== There is no ${kind} result of the base branch yet: this run's becomes the first.`);
   else
-    step(`Correctness of ${kind} against the base branch`, `correctness-${kind}`, ["compare", base, folder, "--force"]);
+    step(`The ${kind} run against that of the base branch`, `correctness-${kind}`, [
+      "compare",
+      base,
+      folder,
+      "--force",
+    ]);
   cpSync(join(folder, "result.json"), kept);
 }
 

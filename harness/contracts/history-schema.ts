@@ -17,6 +17,7 @@ export const OPERATIONS = [
   "worker",
   "round",
   "sample",
+  "reference",
   "witness",
   "trace",
 ] as const satisfies readonly Operation[];

@@ -43,6 +43,8 @@ export type Operation =
   | "round"
   /** A measurement in a worker: memory, delay of the event loop, handles, or an unhandled error. detail is a SampleDetail. */
   | "sample"
+  /** A plain round trip of a worker to the lock's server, with the time of its reply. detail is a ReferenceDetail. */
+  | "reference"
   /** An entry of the effect log, in the order of the log, with the time at which the log was read. detail is a WitnessDetail. */
   | "witness"
   /** What a Redis server did, with the time at which the run learned of it. detail is a TraceDetail. A benchmark has no trace. */
@@ -85,6 +87,13 @@ export interface WitnessDetail {
   version?: number;
   /** The version that this execution read before it wrote. Absent: it did not read the document, so it cannot lose an update. */
   readVersion?: number;
+}
+
+/** The detail of a `reference` event. */
+export interface ReferenceDetail {
+  /** The call of the lock after which the round trip was sent. */
+  beside: "acquire" | "release";
+  tookNs: number;
 }
 
 /** The detail of a `sample` event. */

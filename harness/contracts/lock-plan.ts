@@ -140,6 +140,8 @@ const planWithoutTrials = z.object({
   trace: z.boolean().optional(),
   /** `proxy`: the trace is what the fault proxy saw, and the servers get no command for it. Absent: MONITOR. */
   traceBy: z.literal("proxy").optional(),
+  /** True: workers on real processes time plain round trips beside the calls of the lock. */
+  timesReference: z.boolean().optional(),
   /** True: Holdfast chose this schedule, as in a search. What no lock can prevent in it is a limit, and no violation. */
   excusesLimits: z.boolean().optional(),
   /** The modules with the user's own checks. */

@@ -63,6 +63,7 @@ export interface RoundIndex {
   /** The effect log, in its order. */
   witness: readonly HistoryEvent[];
   samples: readonly HistoryEvent[];
+  references: readonly HistoryEvent[];
   trace: readonly HistoryEvent[];
   /** By outcome: `load-start`, `load-end`, `healed`, `drained`, `gave-up`. */
   milestones: ReadonlyMap<string, HistoryEvent>;
@@ -84,6 +85,7 @@ function buildIndex(armRound: ArmRound): RoundIndex {
   const faults: HistoryEvent[] = [];
   const witness: HistoryEvent[] = [];
   const samples: HistoryEvent[] = [];
+  const references: HistoryEvent[] = [];
   const trace: HistoryEvent[] = [];
   const holders = new Map<string, string>();
 
@@ -107,6 +109,9 @@ function buildIndex(armRound: ArmRound): RoundIndex {
       case "worker":
         noteWorker(incarnationOf(incarnations, event), event);
         continue;
+      case "reference":
+        references.push(event);
+        continue;
       case "sample":
         samples.push(event);
         break;
@@ -118,7 +123,7 @@ function buildIndex(armRound: ArmRound): RoundIndex {
     }
     if (event.worker > 0) incarnationOf(incarnations, event).lastOwn = event;
   }
-  return { armRound, executions, arrivals, incarnations, faults, witness, samples, trace, milestones };
+  return { armRound, executions, arrivals, incarnations, faults, witness, samples, references, trace, milestones };
 }
 
 function noteArrival(arrivals: Map<string, RecordedCall>, job: string, event: HistoryEvent): void {

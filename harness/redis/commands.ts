@@ -7,6 +7,9 @@ const SCRIPTS = new Set(["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "F
 
 export const isScript = (command: string): boolean => SCRIPTS.has(command);
 
+/** A PING with this word is a reference round trip of Holdfast, and no command of the user. */
+export const REFERENCE_WORD = "holdfast-reference";
+
 /** Locks send these all the time. Their first argument is their only key. */
 const ON_FIRST = new Set(["SET", "GET", "PEXPIRE", "DELEX", "DELIFEQ"]);
 

@@ -26,6 +26,7 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
   ];
   const bursts = ofAll(valuesOf("acquireInBursts"));
   const releases = ofAll(valuesOf("release"));
+  const references = ofAll(valuesOf("reference"));
   const [hotKeys, machines] = [ofAll(valuesOf("hotKeys")), ofAll(valuesOf("machine"))];
   return {
     jobs: addJobs(valuesOf("jobs")),
@@ -37,6 +38,10 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
     acquireOutsideFaults: mergeLatencies(valuesOf("acquireOutsideFaults")),
     acquireInBursts: bursts && mergeLatencies(bursts),
     release: releases && mergeLatencies(releases),
+    reference: references && {
+      besideAcquire: mergeLatencies(references.map(({ besideAcquire }) => besideAcquire)),
+      besideRelease: mergeLatencies(references.map(({ besideRelease }) => besideRelease)),
+    },
     response: mergeLatencies(valuesOf("response")),
     service: mergeLatencies(valuesOf("service")),
     starts: { ...sumsOf(valuesOf("starts"), "late", "dropped", "droppedInFaults"), lateP50Ms: null, lateP99Ms: null },

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { envelopeShape, environmentSchema, findingSchema, statusSchema, toolSchema } from "./common-schema.ts";
-import { latencySchema, sweepSchema } from "./lock-schema.ts";
+import { fullLoadSchema, latencySchema, referenceSchema, sweepSchema } from "./lock-schema.ts";
 
 /** One of the two compared results. */
 const comparedSideSchema = z.object({
@@ -64,7 +64,36 @@ const comparedMetricSchema = z.object({
   requests: z.object({ perRound: z.number(), needed: z.int() }).optional(),
   /** True: the metric looks worse, but it was not judged, or the difference is not significant. */
   looksWorse: z.boolean().optional(),
+  /**
+   * Only between stored runs of locks. `reference`: `effect` is the change that the references of both runs do not explain. `factor`: there is
+   * no reference, so only a slowdown fails that no machine explains.
+   */
+  judgedBy: z.enum(["reference", "factor"]).optional(),
+  /** The plain round trip, or the throughput without the lock, in the unit of the metric. */
+  reference: z.object({ base: z.number(), head: z.number() }).optional(),
+  /** The smallest slowdown that would have failed: from the best value that unchanged code may have in the head, to the value that fails. */
+  smallestSeen: z.object({ from: z.number(), to: z.number() }).optional(),
 });
+
+const duplicatesSchema = z.object({ executed: z.int(), duplicated: z.int() });
+
+/** The first figures of one lock on one side. The fields mean what they do in the result of a lock run. */
+const lockCardSchema = z.object({
+  name: z.string(),
+  withLock: duplicatesSchema,
+  withoutLock: duplicatesSchema.optional(),
+  acquireOutsideFaults: latencySchema,
+  /** True: some calls of acquire met a pause, and are left out. */
+  hasPausedCalls: z.boolean(),
+  release: latencySchema.optional(),
+  reference: referenceSchema.optional(),
+  throughputPerMin: z.number(),
+  cyclesPerSecond: z.number().nullable(),
+  fullLoad: fullLoadSchema.optional(),
+  jobsPerSecondWithoutLock: z.number().optional(),
+});
+
+const comparedLockSchema = z.object({ base: lockCardSchema, head: lockCardSchema });
 
 /** Something that broke in one of the results, such as a finding, a lost job or a divergence, or a margin that changed. It needs no statistics. */
 const correctnessSchema = z.object({
@@ -101,6 +130,8 @@ export const compareResultSchema = z.object({
   metrics: z.array(comparedMetricSchema),
   correctness: z.array(correctnessSchema),
   spectra: z.array(z.object({ name: z.string(), base: latencySchema, head: latencySchema })),
+  /** Absent before 0.5, and for other kinds than locks. */
+  locks: z.array(comparedLockSchema).optional(),
   /** Both sweeps, for the plots. */
   sweeps: z.object({ base: sweepSchema, head: sweepSchema }).optional(),
   /** The result of `--calibrate`: how much each metric varies although nothing changed, and which threshold fits this machine. */
@@ -115,6 +146,8 @@ export type ComparedSide = z.infer<typeof comparedSideSchema>;
 export type Difference = z.infer<typeof differenceSchema>;
 export type MetricVerdict = z.infer<typeof metricVerdictSchema>;
 export type ComparedMetric = z.infer<typeof comparedMetricSchema>;
+export type LockCard = z.infer<typeof lockCardSchema>;
+export type ComparedLock = z.infer<typeof comparedLockSchema>;
 export type Correctness = z.infer<typeof correctnessSchema>;
 export type Calibration = NonNullable<z.infer<typeof compareResultSchema>["calibration"]>[number];
 export type CompareResult = z.infer<typeof compareResultSchema>;

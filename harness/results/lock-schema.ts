@@ -115,6 +115,13 @@ const machineUsageSchema = z.object({
   workerCpuMs: z.number(),
 });
 
+/** Plain round trips of the workers to the lock's server, each sent just after a call of the lock. */
+export const referenceSchema = z.object({
+  /** Those that met neither a pause nor the burst after it, as the calls of `acquireOutsideFaults`. */
+  besideAcquire: latencySchema,
+  besideRelease: latencySchema,
+});
+
 const armFiguresSchema = z.object({
   jobs: jobCountsSchema,
   /** The jobs that were completed during the load, divided by its length. Before 0.4, jobs that were completed after it counted, too. */
@@ -132,6 +139,8 @@ const armFiguresSchema = z.object({
   acquireInBursts: latencySchema.optional(),
   /** The calls of release that have returned. Absent before 0.4. */
   release: latencySchema.optional(),
+  /** Absent in virtual time, with `--rate max --keys N`, and before 0.5. */
+  reference: referenceSchema.optional(),
   /** The time from the planned arrival of a job to its acknowledgement. */
   response: latencySchema,
   /** The time from the delivery of a job to its acknowledgement. */
@@ -326,6 +335,16 @@ const exploredLockSchema = z.object({
   command: z.string(),
 });
 
+/** Jobs a second in short slices that the same workers ran in turns. Slices with the same index ran one right after the other. */
+const fullLoadSlicesSchema = z.object({ withLock: z.array(z.number()), withoutLock: z.array(z.number()) });
+
+export const fullLoadSchema = z.object({
+  arm: z.string(),
+  jobsPerSecond: z.number(),
+  /** Absent for the baseline, and before 0.5. */
+  slices: fullLoadSlicesSchema.optional(),
+});
+
 export const lockResultSchema = z.object({
   ...envelopeShape,
   kind: z.literal("lock"),
@@ -363,7 +382,7 @@ export const lockResultSchema = z.object({
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
   /** How many jobs a second each arm did with a queue that never ran dry, jobs that take no time, and no faults. */
-  fullLoad: z.array(z.object({ arm: z.string(), jobsPerSecond: z.number() })).optional(),
+  fullLoad: z.array(fullLoadSchema).optional(),
   /** What looks wrong, and did no harm. */
   suspicions: z.array(findingSchema).optional(),
   warnings: z.array(z.string()),
@@ -372,6 +391,8 @@ export const lockResultSchema = z.object({
 });
 
 export type Latency = z.infer<typeof latencySchema>;
+export type FullLoad = z.infer<typeof fullLoadSchema>;
+export type FullLoadSlices = z.infer<typeof fullLoadSlicesSchema>;
 export type Backlog = z.infer<typeof backlogSchema>;
 export type RedisUsage = z.infer<typeof redisUsageSchema>;
 export type JobCounts = z.infer<typeof jobCountsSchema>;

@@ -4,6 +4,7 @@ import type { RunResult } from "../../harness/results/result-schema.ts";
 import { keyAppFinding } from "../../harness/results/tested.ts";
 import { covers } from "../../harness/verdict/finding-key.ts";
 import { enumerate, plural, visible } from "../format.ts";
+import { listLockCards } from "./cards.ts";
 import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
 import { type CompareOptions, judgeMetrics, type SameOption } from "./judge.ts";
 import {
@@ -17,7 +18,9 @@ import {
   matchMetrics,
 } from "./losses.ts";
 import { searchWarnings } from "./searches.ts";
+import { describeLeftOut, differsOnlyByDraw, leaveOutDrawn } from "./seeds.ts";
 import { comparedArms } from "./series.ts";
+import { judgeStoredSpeed } from "./stored-speed.ts";
 import { conclude } from "./verdict.ts";
 
 /** The fields of the result that the command provides. */
@@ -49,7 +52,9 @@ export function compareResults(
     base.config.queueOn === head.config.queueOn &&
     !isPlannedAnew(base, head);
   const matches = matchMetrics(base, head);
-  const { metrics, rounds } = judgeMetrics(matches.filter(isPair), { ...options, simulated });
+  const { metrics: byValue, rounds } = judgeMetrics(matches.filter(isPair), { ...options, simulated });
+  const metrics = options.paired || simulated ? byValue : judgeUnpaired(byValue, base, head, options);
+  const leftOut = options.paired ? [] : describeLeftOut(base, head);
   const found = compareCorrectness(base, head);
   const correctness = [
     ...found,
@@ -78,6 +83,8 @@ export function compareResults(
     confirmed: null,
     metrics: metrics.toSorted(byWeight),
     correctness,
+    leftOut: leftOut.length > 0 ? leftOut : undefined,
+    locks: base.kind === "lock" && head.kind === "lock" ? listLockCards(base, head) : undefined,
     spectra: base.kind === "lock" && head.kind === "lock" ? spectraOf(base, head) : [],
     sweeps: base.kind === "lock" && head.kind === "lock" ? sweepsOf(base, head) : undefined,
     warnings: [
@@ -87,9 +94,20 @@ export function compareResults(
       ...notRunWarning(brokenAndNotRun(base, head)),
       ...(base.kind === "explore" && head.kind === "explore"
         ? searchWarnings(base, head)
-        : machineWarnings(simulated ? [] : differences)),
+        : machineWarnings(simulated || metrics.some(({ judgedBy }) => judgedBy === "reference") ? [] : differences)),
     ],
   };
+}
+
+function judgeUnpaired(
+  metrics: ComparedMetric[],
+  base: RunResult,
+  head: RunResult,
+  options: CompareOptions,
+): ComparedMetric[] {
+  if (base.kind !== "lock" || head.kind !== "lock") return metrics;
+  const judged = judgeStoredSpeed(metrics, base, head, options);
+  return base.seed === head.seed ? judged : leaveOutDrawn(judged);
 }
 
 /** Another version may make other jobs and faults from the same seed and profile. Such rounds can be compared, but form no pairs. */
@@ -173,7 +191,7 @@ function machineWarnings(differences: readonly Difference[]): string[] {
     .filter(({ what }) => what === "CPU" || what === "cores")
     .map(
       ({ what, base, head }) =>
-        `Another machine: ${what} ${base} against ${head}. Only correctness can be compared between machines.`,
+        `Another machine: ${what} ${base} against ${head}. Without references in both runs, their speeds say little.`,
     );
 }
 
@@ -206,14 +224,13 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
     if (left !== right) list.push({ what, base: left, head: right, blocking });
   };
   note("kind", base.kind, head.kind, true);
-  // For a program, the seed decides almost nothing, because the faults wait for the jobs.
-  note("seed", base.seed, head.seed, base.kind !== "app");
+  note("seed", base.seed, head.seed, false);
   for (const key of new Set([...Object.keys(base.config), ...Object.keys(head.config)])) {
     const [ours, theirs] = [base.config[key], head.config[key]];
     if (notCompared.has(key) || sameOption(base.kind, key, ours, theirs)) continue;
     // A sweep does not use the value of its option, and the sweeps themselves are compared.
     if ([base, head].some((result) => result.kind === "lock" && result.sweep?.of === key)) continue;
-    // Another part of a campaign has other schedules, just as another seed has.
+    // Another part of a campaign is another piece of work.
     const isOfSchedules = key === "shard" && base.kind === "converge";
     const isOldDefault =
       (key === "regions" && [base, head].every(hasDefaultRegions)) ||
@@ -225,7 +242,8 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   if (base.kind === "lock" && head.kind === "lock") {
     // A sweep chooses the length of each round.
     if (!base.sweep) note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
-    note("faults as planned", base.plan.faultsText, head.plan.faultsText, !isPlannedAnew(base, head));
+    if (!differsOnlyByDraw(base, head))
+      note("faults as planned", base.plan.faultsText, head.plan.faultsText, !isPlannedAnew(base, head));
     note("topology of the run", base.topology, head.topology, true);
   }
   if (base.kind === "converge" && head.kind === "converge") {

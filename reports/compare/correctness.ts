@@ -34,7 +34,10 @@ export function compareCorrectness(base: RunResult, head: RunResult): Correctnes
   if (base.kind === "converge" && head.kind === "converge") return compareFailures(base, head, convergeFailures);
   if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
   if (base.kind === "explore" && head.kind === "explore")
-    return [...compareFailures(base, head, exploreFailures), ...compareMargins(base, head)];
+    return [
+      ...compareFailures(base, head, exploreFailures),
+      ...(base.seed === head.seed ? compareMargins(base, head) : []),
+    ];
   if (base.kind === "simulation" && head.kind === "simulation") return compareFindings(base, head);
   return [];
 }
@@ -145,7 +148,8 @@ export function exploreFailures(result: ExploreResult): Map<string, Failure<Expl
         what: textOfFinding(causeOfDefect(result, defect).root)?.title ?? defect.tag,
         shown: "found",
         // A search does not list a defect by itself if it has seen it as a part of another one.
-        isReachedBy: ({ tried, findings, config }) =>
+        isReachedBy: ({ tried, findings, config, seed }) =>
+          seed === result.seed &&
           listSkipped(config).every((name) => listSkipped(result.config).includes(name)) &&
           tried.schedules >= defect.foundAfter &&
           !findings.some((one) => !one.inherent && tagOf(one) === defect.tag),
@@ -154,11 +158,13 @@ export function exploreFailures(result: ExploreResult): Map<string, Failure<Expl
   );
 }
 
-function convergeFailures({ crdts }: ConvergeResult): Map<string, Failure<ConvergeResult>> {
+function convergeFailures({ crdts, seed }: ConvergeResult): Map<string, Failure<ConvergeResult>> {
   const found = new Map<string, Failure<ConvergeResult>>();
   for (const crdt of crdts) {
     const { name, failed, failures, mutant } = crdt;
     const played = (schedules: number) => (other: ConvergeResult) =>
+      // Another seed has other schedules.
+      (other.seed === seed || schedules === 0) &&
       other.crdts.some((one) => one.name === name && one.schedules >= schedules);
     if (mutant !== undefined) {
       if (crdtVerdict(crdt) === "survived")

@@ -320,6 +320,7 @@ export const thresholdNames: readonly string[] = [
   ...Object.keys(defaultThresholds),
   "grant.p99",
   "starvation",
+  "fullLoad",
   ...["acquire", "release", "response"].flatMap((kind) =>
     ["p50", "p90", "p99"].map((percentile) => `${kind}.${percentile}`),
   ),
@@ -330,6 +331,9 @@ const level = 0.05;
 
 /** The threshold of a metric. The user's thresholds come first, and `acquire.p99` comes before `p99`. */
 export function thresholdOf(metric: string, own: Thresholds = {}): number {
-  const last = metric.split(".").at(-1) ?? metric;
-  return own[metric] ?? own[last] ?? defaultThresholds[metric] ?? defaultThresholds[last] ?? 0.05;
+  return ownThresholdOf(metric, own) ?? ownThresholdOf(metric, defaultThresholds) ?? 0.05;
 }
+
+/** The threshold that this table has for a metric. */
+export const ownThresholdOf = (metric: string, own: Thresholds = {}): number | undefined =>
+  own[metric] ?? own[metric.split(".").at(-1) ?? metric];

@@ -21,7 +21,7 @@ function listGroups(result: RunResult): string[] {
 }
 
 /** The head's name for a group of the base. If each side has only one, their names may differ. Undefined: the head did not run it. */
-function findGroup(group: string, base: RunResult, head: RunResult): string | undefined {
+export function findGroup(group: string, base: RunResult, head: RunResult): string | undefined {
   const [before, after] = [listGroups(base), listGroups(head)];
   return before.length === 1 && after.length === 1 && before[0] === group
     ? after[0]

@@ -46,7 +46,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "regressed",
       "failed",
-      `${plural(regressed.length, "metric")} of ${gated.length} became worse by more than the threshold, and not by chance.`,
+      `${plural(regressed.length, "metric")} of ${gated.length} became worse by more than the threshold, and ${whyNotNoise(regressed)}.`,
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head was interrupted.");
   const blocking = correctness.filter(({ blocks }) => blocks);
@@ -91,6 +91,13 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
   return outcome("unchanged", "passed", sentences([`Judged: ${enumerate(labelsOf(gated))}.`, left]));
 }
 
+function whyNotNoise(regressed: readonly ComparedMetric[]): string {
+  if (regressed.every(({ judgedBy }) => judgedBy === undefined)) return "not by chance";
+  return regressed.some(({ judgedBy }) => judgedBy === "factor")
+    ? "no machine explains so much"
+    : "the speed of the machines does not explain it";
+}
+
 const NO_VERDICT = "The head has no verdict on some properties, so it may have failures that it did not see.";
 
 const sentences = (all: readonly string[]): string => all.filter((one) => one !== "").join(" ");
@@ -133,7 +140,7 @@ function whyInconclusive(
   { paired }: CompareOptions,
 ): string {
   const rounds = Math.min(base, head);
-  if (rounds < needed) {
+  if (rounds < needed && !gated.some(({ judgedBy }) => judgedBy === "reference")) {
     const had = paired ? `${plural(rounds, "pair")} besides the warm-up` : plural(rounds, "round");
     const next = paired ? ` Give --pairs ${needed + 1}.` : "";
     return `Not enough rounds: ${had}, and it takes ${needed} to find a change in ${plural(gated.length, "metric")}.${next}`;

@@ -5,10 +5,11 @@ import { causesOf } from "../evidence/describe.ts";
 import { formatChange, formatInstant, formatNumber, formatShare, plural, visible } from "../format.ts";
 import { areaSwatch, drawing, figure, type Size } from "../html/charts/figure.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
-import { clip, html, type Markup, name } from "../html/markup.ts";
+import { clip, html, type Markup } from "../html/markup.ts";
 import {
   changeRows,
   compareSetting,
+  describeSensitivity,
   effectText,
   metricsToShow,
   metricTones,
@@ -21,16 +22,19 @@ import {
 } from "../summary/compare.ts";
 import { nameColumn } from "../summary/lock-figures.ts";
 import { listArms } from "../summary/sweep.ts";
+import { lockCards, SIDES } from "./compare-cards.ts";
 import { plotSection } from "./sweep.ts";
 
-/** The report of `harness compare`: what changed, worst first; then both runs side by side. */
+/** The report of `harness compare`: the first figures of both sides, what changed, worst first, and then the details. */
 export function compareDocument(result: CompareResult): ReportDocument {
   const { findings, base, head, calibration = [] } = result;
   return {
     kind: "comparison",
-    about: sideNames(result).join(" → "),
+    about: sideNames(result)
+      .map((side, index) => `${SIDES[index]!.label}: ${side}`)
+      .join(" · "),
     setting: compareSetting(result),
-    evidence: changes(result),
+    evidence: [...lockCards(result), ...changes(result), ...describeSensitivity(result), ...(result.leftOut ?? [])],
     sections: [
       {
         id: "noise",
@@ -68,16 +72,17 @@ export function compareDocument(result: CompareResult): ReportDocument {
 /** The locks of both sweeps in one plot. */
 function bothSweeps(result: CompareResult): Section[] {
   if (!result.sweeps) return [];
-  const names = sideNames(result);
   const locks = [result.sweeps.base, result.sweeps.head].flatMap((sweep, side) =>
     listArms(sweep)
       .filter(([first]) => first?.role === "lock")
-      .map((points) => ({ points, label: `${names[side]}: ${nameColumn(points[0]!)}` })),
+      .map((points) => ({ points, label: `${SIDES[side]!.label}: ${nameColumn(points[0]!)}` })),
   );
   return [plotSection(result.sweeps.base.of, locks)];
 }
 
 const hasPairs = ({ paired, simulated }: CompareResult): boolean => paired || simulated === true;
+
+const hasReferences = ({ metrics }: CompareResult): boolean => metrics.some(({ reference }) => reference !== undefined);
 
 /** Failures and metrics that changed; all of them if nothing did. */
 function changes(result: CompareResult): Block[] {
@@ -87,7 +92,13 @@ function changes(result: CompareResult): Block[] {
   return [
     {
       table: {
-        head: ["Change", "What", sideNames(result).join(" → "), `By (${spreadName(result)})`, "Threshold"],
+        head: [
+          "Change",
+          "What",
+          "Base → head",
+          hasReferences(result) ? "Beyond the machine (range)" : `By (${spreadName(result)})`,
+          "Threshold",
+        ],
         align: "lttrr",
         rows: (changed.length > 0 ? changed : all).map(({ word, tone, what, values, change, limit }) => [
           { text: word, tone },
@@ -133,17 +144,19 @@ function metrics(result: CompareResult): Block[] {
   const paired = hasPairs(result);
   const shown = metricsToShow(all);
   const others = all.filter((metric) => !shown.includes(metric));
-  const judged = all.filter(({ pAdjusted }) => pAdjusted !== null).length;
+  const judged = all.filter(({ gated, pAdjusted }) => gated && pAdjusted !== null).length;
   const method = [
     paired
       ? "Pairs: ratios of rounds with the same jobs, exact signed-rank test, Hodges-Lehmann interval."
-      : "Not paired: exact rank-sum test; what is a regression here may be the machine, so it is at most inconclusive unless --gate-unpaired is given.",
+      : all.some(({ judgedBy }) => judgedBy === "reference")
+        ? "Not paired: each round of the head is held against what the base would have taken on its machine. The middle round decides."
+        : "Not paired: exact rank-sum test. The machine may be the cause, so a slowdown fails only if it is overwhelming, or with --gate-unpaired.",
     ...(simulated
       ? [
           "Virtual time: too few pairs for this test are judged by their interval alone, below six pairs by their range.",
         ]
       : []),
-    ...(judged > 0 && !simulated
+    ...(judged > 0 && !simulated && !all.some(({ judgedBy }) => judgedBy === "reference")
       ? [
           `p is adjusted by Holm over the ${plural(judged, "metric")} that were judged; it takes ${rounds.needed} ${paired ? "pairs" : "rounds a side"} to be able to find a change in any of them.`,
         ]
@@ -164,7 +177,7 @@ function metrics(result: CompareResult): Block[] {
 const metricTable = (metrics: readonly ComparedMetric[], result: CompareResult): Table => ({
   head: [
     "Metric",
-    ...sideNames(result).map((side) => clip(side, 30)),
+    ...SIDES.map(({ label }) => label),
     `Effect (${spreadName(result)})`,
     "Threshold",
     "p",
@@ -185,27 +198,27 @@ const metricTable = (metrics: readonly ComparedMetric[], result: CompareResult):
 });
 
 function spectra(result: CompareResult) {
-  const [base, head] = sideNames(result);
   const charts = result.spectra.slice(0, 8).map((spectrum, index) =>
-    percentileSpectrum({ id: `spectrum-${index}`, title: visible(spectrum.name, 80), width: 500 }, [
-      { label: visible(base, 60), series: "s-control", latency: spectrum.base },
-      { label: visible(head, 60), series: "s1", latency: spectrum.head },
-    ]),
+    percentileSpectrum(
+      { id: `spectrum-${index}`, title: visible(spectrum.name, 80), width: 500 },
+      SIDES.map(({ side, label, series }) => ({ label, series, latency: spectrum[side] })),
+    ),
   );
   return charts.length === 0 ? html`` : html`<div class="pair">${charts}</div>`;
 }
 
 function rounds(result: CompareResult) {
-  const [base, head] = sideNames(result);
   const shown = metricsToShow(result.metrics);
-  return roundPairs(shown.length > 0 ? shown : result.metrics, hasPairs(result), { base, head });
+  return roundPairs(shown.length > 0 ? shown : result.metrics, hasPairs(result));
 }
 
 /** What each run was, and what differs between them. */
 function sides(result: CompareResult): Block[] {
   const both = [result.base, result.head];
   const row = (what: string, of: (side: ComparedSide) => Cell): Cell[] => [what, ...both.map(of)];
+  const names = sideNames(result);
   const rows = [
+    ["Name", ...names],
     row("Verdict", ({ status }) => ({
       text: status,
       tone: status === "passed" ? "good" : status === "failed" ? "bad" : "plain",
@@ -226,7 +239,7 @@ function sides(result: CompareResult): Block[] {
     ]),
   ];
   return [
-    { table: { head: ["", ...sideNames(result)], align: "ltt", rows } },
+    { table: { head: ["", ...SIDES.map(({ label }) => label)], align: "ltt", rows } },
     { details: "Run one of them again", blocks: both.map(({ replay }) => ({ code: replay })) },
   ];
 }
@@ -318,26 +331,20 @@ const maxMetrics = 12;
 const maxRounds = 60;
 
 /** Every round of both sides: pairs joined by a line, unpaired rounds as two columns of dots. */
-function roundPairs(
-  metrics: readonly ComparedMetric[],
-  paired: boolean,
-  labels: { base: string; head: string },
-): Markup {
+function roundPairs(metrics: readonly ComparedMetric[], paired: boolean): Markup {
   const shown = metrics
     .filter(({ baseRounds, headRounds }) => baseRounds.length > 1 && headRounds.length > 1)
     .slice(0, maxMetrics);
+  const names = shortNames(shown);
   const charts = shown.map((metric, index) =>
     figure({
       id: `rounds-${index}`,
-      title: clip(metric.name, 80),
+      title: clip(names[index] ?? metric.name, 80),
       width: 320,
-      legend: [
-        { label: name(labels.base, 30), swatch: areaSwatch("bar s-control") },
-        { label: name(labels.head, 30), swatch: areaSwatch("bar s1") },
-      ],
+      legend: SIDES.map(({ label, series }) => ({ label, swatch: areaSwatch(`bar ${series}`) })),
       draw: (size) => drawRounds(size, metric, paired),
       table: {
-        head: [paired ? "Pair" : "Round", name(labels.base, 30), name(labels.head, 30)],
+        head: [paired ? "Pair" : "Round", ...SIDES.map(({ label }) => label)],
         rows: Array.from(
           { length: Math.min(maxRounds, Math.max(metric.baseRounds.length, metric.headRounds.length)) },
           (_, round) => [
@@ -358,12 +365,15 @@ function drawRounds(size: Size, metric: ComparedMetric, paired: boolean): Markup
   const [base, head] = [metric.baseRounds.slice(0, maxRounds), metric.headRounds.slice(0, maxRounds)];
   const all = [...base, ...head];
   const [low, high] = [Math.min(...all), Math.max(...all)];
+  // On a narrower axis, neighbouring ticks would be rounded to the same label.
+  const margin = Math.max(0, 0.2 * high - (high - low)) / 2;
   const y = scaleLinear()
-    .domain(low === high ? [low * 0.9, high * 1.1 || 1] : [low, high])
+    .domain([Math.max(0, low - margin), high + margin || 1])
     .nice(3)
     .range([bottom, top]);
   const ticks = y
     .ticks(3)
+    .filter((tick, index, ticks) => index === 0 || metricValue(metric, tick) !== metricValue(metric, ticks[index - 1]!))
     .map(
       (tick) =>
         html`<line class="grid" x1="${left}" x2="${right}" y1="${y(tick)}" y2="${y(tick)}"/><text class="tick" x="${left - 6}" y="${y(tick) + 4}" text-anchor="end">${metricValue(metric, tick)}</text>`,
@@ -383,6 +393,6 @@ function drawRounds(size: Size, metric: ComparedMetric, paired: boolean): Markup
     size,
     height,
     `${clip(metric.name, 80)}, by round`,
-    html`${ticks}${links}${dots}<text class="label" x="${(left + right) / 2}" y="${height - 4}" text-anchor="middle">${paired ? "pair of rounds" : "round"}</text>`,
+    html`${ticks}${links}${dots}<text class="label" x="${(left + right) / 2}" y="${height - 4}" text-anchor="middle">${paired ? "pair of rounds" : metric.metric === "fullLoad" ? "slice" : "round"}</text>`,
   );
 }

@@ -4,6 +4,8 @@ import type { Cell, Table } from "../document.ts";
 import { formatChange, formatMs, formatNumber, formatPercentile, formatShare, nothing } from "../format.ts";
 import { armTitle, article, lockArms, mainControl, repeatsTheArticle, throughputChange } from "../summary/lock.ts";
 import { firstArms, listCauses, nameCause, nameColumn } from "../summary/lock-figures.ts";
+import { formatMultiple, inRoundTrips, type LockCall } from "../summary/reference.ts";
+import { formatJobsPerSecond } from "../summary/throughput.ts";
 
 interface Measure {
   label: string;
@@ -36,11 +38,8 @@ export function firstFigures(result: LockResult): Table | undefined {
   const pace = arms.every(({ backlog }) => backlog !== undefined)
     ? row(`Kept up with ${rate}`, keptUp)
     : row("Jobs/min done in the end", (arm) => plain(formatNumber(arm.throughputPerMin)));
-  const atFullLoad = ({ name }: ArmResult) => {
-    const measured = fullLoad.find(({ arm }) => arm === name)?.jobsPerSecond;
-    // So short a measurement has no more digits than these.
-    return plain(formatNumber(measured && Number(measured.toPrecision(2))));
-  };
+  const atFullLoad = ({ name }: ArmResult) =>
+    plain(formatJobsPerSecond(fullLoad.find(({ arm }) => arm === name)?.jobsPerSecond));
   const acquires = arms.some(
     (arm) => ofLock(arm, arm.acquireOutsideFaults) && arm.acquireOutsideFaults.count < arm.acquire.count,
   )
@@ -55,6 +54,7 @@ export function firstFigures(result: LockResult): Table | undefined {
     offered > 0 && row("Lost", ({ jobs }) => count(jobs.lost, true)),
     acquires,
     latencyRow("Acquire in pause and burst", arms, (arm) => ofLock(arm, arm.acquireInBursts)),
+    arms.some(hasMultiples) && row("Acquire / release in round trips", multiples),
     arms.some(hasRepeatedCalls) && jobLatencyRow("First call to grant", arms, (arm) => ofLock(arm, arm.grant)),
     jobLatencyRow("Response", arms, ({ response }) => response),
     offered > 0 && pace,
@@ -63,6 +63,18 @@ export function firstFigures(result: LockResult): Table | undefined {
   if (rows.length === 0) return undefined;
   const table = { head: ["", ...arms.map(nameColumn)], align: `l${"r".repeat(arms.length)}`, rows };
   return { ...table, narrow: { ...table, align: table.align.replace("l", "t") } };
+}
+
+const hasMultiples = (arm: ArmResult): boolean => arm.role === "lock" && inRoundTrips(arm, "acquire") !== undefined;
+
+/** The P50 of acquire and of release, as multiples of a plain round trip. */
+function multiples(arm: ArmResult): Cell {
+  if (!hasMultiples(arm)) return quiet();
+  const describe = (call: LockCall) => {
+    const multiple = inRoundTrips(arm, call);
+    return multiple === undefined ? nothing : formatMultiple(multiple);
+  };
+  return plain(`${describe("acquire")} / ${describe("release")}`);
 }
 
 /** Jobs that still run when the load ends are no backlog. So the rate of done jobs is given only for workers that fell behind. */
@@ -202,6 +214,13 @@ function measures(result: LockResult): Measure[] {
       shown: (arm) => arm.acquire.count > 0,
     },
     ...(faulty ? outsideFaults : []),
+    {
+      label: "Plain round trip P50",
+      hint: "a PING of the same workers on the same path, just after an acquire",
+      cell: ({ role, reference }) => (role === "lock" ? plain(formatMs(reference?.besideAcquire.p50Ms)) : quiet()),
+      shown: hasMultiples,
+    },
+    { label: "Acquire / release P50, as multiples", part: true, cell: multiples, shown: hasMultiples },
     {
       label: "First call to grant P99",
       hint: "of a job, with all its refusals; without jobs that never got the lock",

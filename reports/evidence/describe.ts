@@ -217,6 +217,8 @@ export function describeEvent(event: Evidence): string {
       return outcome === "" ? "round" : `round: ${outcome}`;
     case "sample":
       return "reports on its process";
+    case "reference":
+      return "times a plain round trip";
     case "witness":
       return "records an effect";
     case "trace":

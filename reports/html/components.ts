@@ -39,10 +39,10 @@ export function verdictBanner(verdict: Verdict): Markup {
 const withCode = (text: string): Fragment =>
   text.split("`").map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : part));
 
-/** Names such as `set-nx` do not break at their hyphens. */
+/** Names such as `set-nx` do not break at their hyphens, nor before the punctuation that follows them. */
 const wholeWords = (text: string): Fragment =>
   text
-    .split(/([\w./]+(?:-[\w./]+)+)/)
+    .split(/(\(?[\w./]+(?:-[\w./]+)+[,:;)]*)/)
     .map((part, index) => (index % 2 === 1 ? html`<span class="whole">${part}</span>` : part));
 
 const sign = (shape: Markup) =>

@@ -309,6 +309,12 @@ ${seriesNames.map((series) => `.${series}{--c:var(--${series})}`).join("\n")}
 .m-inconclusive,.m-ungated{--m:var(--ink-3)}
 .pair-link{stroke:var(--ink-3);stroke-width:1;opacity:.6}
 .triple{display:grid;grid-template-columns:repeat(auto-fill,minmax(18rem,1fr));gap:0 2rem}
+.cards{display:grid;grid-template-columns:repeat(auto-fit,minmax(min(17rem,100%),1fr));gap:.75rem 2.25rem;margin-bottom:.25rem}
+.cards figure{min-width:0;max-width:28rem;margin:0}
+.cards .bars>svg{margin-top:.4rem}
+.card-title{font-size:1.02rem;margin:.5rem 0}
+.histogram{fill:var(--c);fill-opacity:.35;stroke:var(--c);stroke-width:1.5;stroke-linejoin:round}
+.bar.faint{opacity:.35}
 .triple figure{min-width:0}
 pre{white-space:pre-wrap;overflow-wrap:anywhere;margin:.5rem 0}
 .source{margin:1rem 0 0}.source figcaption{overflow-wrap:anywhere;font-weight:400}.source figcaption code{font-weight:650}

@@ -2,6 +2,7 @@ import { groupBy } from "../../harness/core/collections.ts";
 import { capital } from "../../harness/results/causes.ts";
 import type { ComparedMetric, ComparedSide, CompareResult } from "../../harness/results/compare-schema.ts";
 import { thresholdOf } from "../compare/judge.ts";
+import { BEYOND_ANY_MACHINE } from "../compare/stored-speed.ts";
 import type { Tone } from "../document.ts";
 import {
   enumerate,
@@ -218,10 +219,36 @@ export function changeRows(result: CompareResult): ChangeRow[] {
       what: `${nameOf(metric)}${echoes.length === 0 ? "" : `, and with it ${enumerate(shortNames(echoes).map((name) => visible(name, 80)))}`}`,
       values: isContrary(metric) ? "" : `${metricValue(metric, metric.base)} → ${metricValue(metric, metric.head)}`,
       change: effectText(metric),
-      limit: metric.gated ? formatShare(metric.threshold) : "not judged",
+      limit: describeLimit(metric),
     }),
   );
   return [...failures, ...metrics].sort((a, b) => order.indexOf(a.word) - order.indexOf(b.word));
+}
+
+function describeLimit({ gated, judgedBy, threshold }: ComparedMetric): string {
+  if (judgedBy === "factor" && threshold < BEYOND_ANY_MACHINE.factor) return `${BEYOND_ANY_MACHINE.factor} times`;
+  if (!gated) return "not judged";
+  return threshold >= 1 ? `${formatNumber(1 + threshold, 1)} times` : formatShare(threshold);
+}
+
+/** The smallest slowdowns that a comparison of stored runs could have seen. */
+export function describeSensitivity({ metrics }: CompareResult): string[] {
+  const referenced = metrics.filter(({ judgedBy, metric }) => judgedBy === "reference" && !/\.p[59]0$/.test(metric));
+  const names = shortNames(referenced);
+  const sizes = referenced.flatMap(({ smallestSeen, better }, index) => {
+    if (!smallestSeen) return [];
+    const { from, to } = smallestSeen;
+    return `${visible(names[index] ?? "", 100)} ${better === "lower" ? `+${formatMs(to - from)}` : `−${formatNumber(100 * (1 - to / from))} %`}`;
+  });
+  const { factor, ms } = BEYOND_ANY_MACHINE;
+  return [
+    ...(sizes.length > 0 ? [`The smallest slowdowns that this comparison could have seen: ${enumerate(sizes)}.`] : []),
+    ...(metrics.some(({ judgedBy }) => judgedBy === "factor")
+      ? [
+          `No reference tells the lock from the machine here. So a slowdown fails only if each round is ${factor} times as slow, and a latency ${ms} ms longer. Runs of 0.5 or later have references, if they have one fixed --rate and at least 20 jobs.`,
+        ]
+      : []),
+  ];
 }
 
 const sizeOf = ({ effect }: ComparedMetric): number => Math.abs(Math.log1p(effect ?? 0));
@@ -247,8 +274,8 @@ export const spreadName = ({ paired, simulated, metrics }: CompareResult): strin
     : "range of the rounds";
 
 /** Whether the medians of all rounds change in the opposite direction to the paired effect. They would then confuse. */
-const isContrary = ({ base, head, effect }: ComparedMetric): boolean =>
-  base !== null && head !== null && effect !== null && (head - base) * effect < 0;
+const isContrary = ({ base, head, effect, reference }: ComparedMetric): boolean =>
+  reference === undefined && base !== null && head !== null && effect !== null && (head - base) * effect < 0;
 
 /** A longer comparison is not suggested. */
 const LONGEST_MS = 6 * 3_600_000;

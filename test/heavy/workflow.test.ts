@@ -33,11 +33,20 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
   commit(1);
   await execa("sh", ["-c", install], { cwd: root });
   const load = "--faults none --no-control --workers 1 --job-time 5ms --duration 2s --rounds 2 --seed 1".split(" ");
-  await startHarness(["lock", "--lock", join(cwd, "lock.mjs"), "--call", "withLock(name, ttlMs, work)", ...load], cwd);
-  expect(await startHarness(["init", "--ci"], cwd)).toMatchObject({ exitCode: 0, stderr: "" });
-  const { on, defaults, jobs } = parse(
-    readFileSync(join(root, ".github/workflows/holdfast-services-my-shop.yml"), "utf8"),
-  );
+  async function writeWorkflow(...more) {
+    const lock = ["--lock", join(cwd, "lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
+    await startHarness(["lock", ...lock, ...load, ...more], cwd);
+    const file = join(root, ".github/workflows/holdfast-services-my-shop.yml");
+    rmSync(file, { force: true });
+    expect(await startHarness(["init", "--ci"], cwd)).toMatchObject({ exitCode: 0, stderr: "" });
+    return parse(readFileSync(file, "utf8"));
+  }
+  const real = (await writeWorkflow()).jobs;
+  expect(JSON.stringify(real.gate)).toContain("--virtual");
+  expect(JSON.stringify(real.compare)).toContain("harness lock --");
+  expect(JSON.stringify(real.compare)).not.toContain("--virtual");
+  // The job that is carried out is that of a run in virtual time, so that no timing decides the test.
+  const { on, defaults, jobs } = await writeWorkflow("--virtual");
   expect(on.push.branches).toEqual(["trunk"]);
   expect(jobs.compare.steps[1].with["node-version-file"]).toBe(".nvmrc");
 

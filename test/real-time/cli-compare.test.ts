@@ -9,6 +9,7 @@ import { noisyLockResult } from "../fixtures/results/compare-result.ts";
 import { convergeResult, failedConvergeResult } from "../fixtures/results/converge-result.ts";
 import { lockResult, overlapFinding } from "../fixtures/results/lock-result.ts";
 import { matrixResult } from "../fixtures/results/matrix-result.ts";
+import { referencedLockResult } from "../fixtures/results/referenced-result.ts";
 import { standInBuild } from "../fixtures/results/stand-in-build.ts";
 
 /** Stores results as runs would have, and gives the folder to run in. */
@@ -55,6 +56,43 @@ describe("two stored results", () => {
     expect(await compare(cwd, "base", "head", "--gate-unpaired", ...wide)).toMatchObject({ exitCode: 0 });
   });
 
+  test("with references and different seeds fail for a slower lock, and not for a slower machine", async () => {
+    const cwd = stored({
+      base: referencedLockResult({ seed: 1 }),
+      busy: referencedLockResult({ seed: 2, roundTripMs: 2.7 }),
+      slower: referencedLockResult({ seed: 3, sleepMs: 2 }),
+    });
+    for (const name of ["base", "busy", "slower"]) await startHarness(["report", name, "--reporter", "html"], cwd);
+    const page = (name: string) => `harness-results/${name}/report.html`;
+    expect(await compare(cwd, page("base"), page("busy"))).toMatchObject({
+      exitCode: 0,
+      result: { verdict: "unchanged" },
+    });
+    expect(await compare(cwd, page("busy"), page("slower"))).toMatchObject({
+      exitCode: 1,
+      result: { verdict: "regressed" },
+    });
+  });
+
+  test("of real runs have references, which add to no count of commands", async () => {
+    const cwd = folderForTest();
+    const load = ["--faults", "none", "--duration", "2s", "--rounds", "1", "--job-time", "5ms", "--no-control"];
+    const { stdout } = await startHarness(["lock", ...load, "--json"], cwd);
+    const [{ reference, redisUsage, jobs }] = JSON.parse(stdout).arms;
+    expect(reference.besideAcquire.count).toBeGreaterThan(0);
+    expect(reference.besideRelease.count).toBeGreaterThan(0);
+    expect(redisUsage.commands).toBe(4 * jobs.executed);
+  });
+
+  test("of virtual time compare without a seed", async () => {
+    const cwd = folderForTest();
+    for (const out of ["base", "head"])
+      await startHarness(["lock", "--virtual", "--faults", "article", "--out", out], cwd);
+    const { exitCode, result } = await compare(cwd, "base/latest/report.html", "head/latest/report.html");
+    expect(exitCode).toBe(0);
+    expect(result?.leftOut).toEqual([expect.stringContaining("The seeds differ")]);
+  });
+
   test("thresholds may stand in the configuration file", async () => {
     const cwd = stored({ base: twelve({ seed: 1 }), head: twelve({ seed: 2, addedMs: 3 }) });
     const thresholds = { p50: 900, p90: 900, "acquire.p99": 900, "response.p99": "900" };
@@ -80,10 +118,11 @@ describe("two stored results", () => {
   });
 
   test("that are not comparable are refused with the difference, unless forced", async () => {
-    const cwd = stored({ base: lockResult({ seed: 7 }), head: lockResult({ seed: 8 }), other: convergeResult() });
+    const head = { ...lockResult(), config: { ...lockResult().config, workers: 8 } };
+    const cwd = stored({ base: lockResult(), head, other: convergeResult() });
     const refused = await compare(cwd, "base", "head");
     expect(refused).toMatchObject({ exitCode: 64, result: undefined });
-    expect(refused.stderr).toContain("seed: 7 against 8");
+    expect(refused.stderr).toContain("workers: 4 against 8");
     expect(await compare(cwd, "base", "head", "--force")).toMatchObject({ exitCode: 0, result: { comparable: false } });
     const kinds = await compare(cwd, "base", "other", "--force");
     expect(kinds.exitCode).toBe(64);

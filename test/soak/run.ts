@@ -13,9 +13,11 @@
 // npm run soak -- depth [PAIR ...] [--seeds N] [--bin PATH] [--fixed] [--schedules N] [--shards N]
 // npm run soak -- node-tests [WORD ...] [--from CHECKOUT]
 // npm run soak -- schedulers [NAME ...]
+// npm run soak -- compare [--unchanged N] [--slower N] [--sleep MS] [--seed N] [--out FOLDER] [--bin PATH]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
+import { soakCompare } from "./compare.ts";
 import { soakDefects } from "./defects.ts";
 import { soakGenerated } from "./generated.ts";
 import { soakGeneratedServices } from "./generated-services.ts";
@@ -34,6 +36,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   faults: soakFaults,
   accused: soakAccused,
   agree: soakAgree,
+  compare: soakCompare,
   generated: soakGenerated,
   "generated-services": soakGeneratedServices,
   model: soakModel,

@@ -47,10 +47,10 @@ export const compareOptions = {
     summary: "From how many per cent a slowdown counts",
   }),
   strict: flag({ group: verdict, summary: "End with exit code 2 if the result is inconclusive" }),
-  force: flag({ group: verdict, summary: "Compare although the seed, the load, the faults or the versions differ" }),
+  force: flag({ group: verdict, summary: "Compare although the load, the faults or the versions differ" }),
   gateUnpaired: flag({
     group: verdict,
-    summary: "Let a slowdown between two stored results fail. Only useful on a machine that nobody else uses",
+    summary: "Judge two stored results also by their plain times. Only useful on a machine that nobody else uses",
   }),
 
   run: flag({

@@ -15,6 +15,7 @@ import { loadChecks } from "../../lock/own-checks.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
+import { summariseFullLoad } from "../../lock/result/full-load.ts";
 import { startServersAndRun, turnsOf } from "../../lock/run/run.ts";
 import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
@@ -23,7 +24,7 @@ import type { PlannedParts } from "../../lock/virtual/long-run.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
 import { applyAccepted } from "../../results/known.ts";
-import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
+import type { ExploredLock, FullLoadSlices, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
@@ -100,7 +101,16 @@ async function recordInPieces(
     if (!redis)
       return await judge(plan, folder, { ...meta, unknown: await storeSimulatedHistory(piece, run, pieceIo, folder) });
     const environment = await prepareServerEnvironment(plan, redis, { supervisor: await run.supervisor() });
-    const options = { run, folder, redis, environment, io: pieceIo, search: undefined, fullLoad: [], triesLocksFirst };
+    const options = {
+      run,
+      folder,
+      redis,
+      environment,
+      io: pieceIo,
+      search: undefined,
+      fullLoad: new Map(),
+      triesLocksFirst,
+    };
     const { error } = await runAndStoreHistory(piece, options);
     if (error !== undefined) throw error;
     triesLocksFirst = false;
@@ -132,7 +142,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   run.begin((reason) => unfinished(request, metaNow(reason)));
 
   const search = await startSearch(request, run, io);
-  const fullLoad: FullLoad = [];
+  const fullLoad: FullLoad = new Map();
   const { error, hadServers } = await runAndStoreHistory(request, {
     run,
     folder,
@@ -155,7 +165,11 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   run.save(meta.interrupted ?? NOT_JUDGED);
   const allWarnings = [...(meta.warnings ?? []), ...warnings];
   const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
-  return { ...result, ...(explored.length > 0 && { explored }), ...(fullLoad.length > 0 && { fullLoad }) };
+  return {
+    ...result,
+    ...(explored.length > 0 && { explored }),
+    ...(fullLoad.size > 0 && { fullLoad: summariseFullLoad(fullLoad, played) }),
+  };
 }
 
 const withTrials = (plan: LockPlan, more: readonly PlannedTrial[]): LockPlan =>
@@ -299,7 +313,8 @@ function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: strin
 const unfinished = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
   assembleLockResult({ plan, armRounds: [] }, {}, meta);
 
-type FullLoad = NonNullable<LockResult["fullLoad"]>;
+/** By the name of the lock. */
+type FullLoad = Map<string, FullLoadSlices>;
 
 interface ExperimentOptions {
   run: Run<"lock">;
@@ -345,7 +360,7 @@ async function runAndStoreHistory(
       moreTrials: search?.trials,
       onProgress: shown.at,
       fullLoad: request.measuresFullLoad
-        ? { onBegin: shown.atFullLoad, onMeasured: (arm, jobsPerSecond) => fullLoad.push({ arm, jobsPerSecond }) }
+        ? { onBegin: shown.atFullLoad, onMeasured: (arm, slices) => fullLoad.set(arm, slices) }
         : undefined,
     });
   } catch (error) {

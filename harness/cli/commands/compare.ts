@@ -18,7 +18,7 @@ export const command = defineCommand({
   examples: [
     {
       command: "compare base/result.json latest",
-      does: "compares two stored results; a new finding fails, a slowdown only in virtual time",
+      does: "compares two stored results; a new finding fails, and so does a slower lock",
     },
     {
       command:

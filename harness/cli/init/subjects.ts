@@ -1,6 +1,7 @@
 // Turns the latest runs of a project into the commands of a workflow.
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { hasSteadyLoad } from "../../../reports/compare/stored-speed.ts";
 import { chooseMode, findTwin, type Mode } from "../../api/app/modes.ts";
 import { listObstacles } from "../../api/app/obstacles.ts";
 import { findLatestAppPlan, readAppPlan } from "../../api/app/stored-options.ts";
@@ -24,6 +25,8 @@ export interface Subject {
   name: string;
   /** The command for each pull request, with a fixed seed. */
   gate: string;
+  /** The command whose reports are compared between base and head. Absent: that of the gate. */
+  compared?: string;
   nightly: { name: string; command: string }[];
   /** What follows all options: `-- node server.js`. */
   program: string;
@@ -72,11 +75,13 @@ function describeRun(
   const nightly = [{ name: `A new seed for ${name}`, command: withoutOptions(words, ["seed"]).join(" ") }];
   const subject = { id, name, gate: words.join(" "), nightly, program: "" };
   if (result.kind !== "lock" || result.simulated) return subject;
-  // Only in virtual time can two stored runs prove a slowdown.
+  // Real runs also see processor time. Their references make them comparable, but only at a steady load.
+  const compared = hasSteadyLoad(result) ? { compared: subject.gate } : undefined;
   const plan = readStoredPlan(join(folder, PLAN_FILE), "lock", parseLockPlan);
   const obstacle = notSimulated(plan.topology === "external" ? { ...plan, topology: "single" } : plan);
-  if (obstacle === undefined) return { ...subject, gate: `${subject.gate} --virtual` };
-  const note = `${obstacle} cannot be simulated. So a slower lock does not fail the workflow: for that, add harness compare --run.`;
+  if (obstacle === undefined) return { ...subject, ...compared, gate: `${subject.gate} --virtual` };
+  if (compared) return subject;
+  const note = `${obstacle} cannot be simulated. So only a far slower lock fails the workflow. To see less, add harness compare --run.`;
   return { ...subject, note };
 }
 

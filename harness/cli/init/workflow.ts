@@ -119,7 +119,7 @@ function listCompareSteps(subjects: readonly Subject[], { folder, install, build
   );
   const compare = (subject: Subject) => {
     const runSide = (side: string) =>
-      runHarness(subject.gate, `--reporter terminal,html --out "$out/${side}"`, subject);
+      runHarness(subject.compared ?? subject.gate, `--reporter terminal,html --out "$out/${side}"`, subject);
     return script(
       `out="$PWD/harness-results/${subject.id}"`,
       "# A side may fail. The comparison decides.",

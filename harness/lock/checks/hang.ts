@@ -63,7 +63,7 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
       end
         ? [end, "only now does it return"]
         : [
-            round.index.armRound.events.findLast(({ op }) => op !== "trace"),
+            round.index.armRound.events.findLast(({ op }) => op !== "trace" && op !== "reference"),
             "the last event of the round; the call has not returned",
           ],
     ],

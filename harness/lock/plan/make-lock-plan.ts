@@ -86,6 +86,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     proxied: faults.length > 0,
     trace: isTraced(experiment, faults) || undefined,
     traceBy: topology === "external" && values.trace === "auto" && faults.length > 0 ? "proxy" : undefined,
+    timesReference: !values.virtual || undefined,
     profile: experiment.faults.profile,
   });
 }

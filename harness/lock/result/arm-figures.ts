@@ -36,7 +36,7 @@ const hasWrappedLock = ({ index }: RoundFacts): boolean =>
 /** The figures of one round of an arm. */
 function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
   const loadMs = facts.loadNs / 1e6;
-  const { contention } = facts;
+  const { contention, referencesNs } = facts;
   return {
     jobs: facts.jobs,
     throughputPerMin: loadMs > 0 ? facts.achieved / (loadMs / 60_000) : 0,
@@ -47,6 +47,10 @@ function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
     acquireOutsideFaults: summariseLatencies(facts.acquiresOutsideFaults),
     acquireInBursts: summariseLatencies(facts.acquiresInBursts),
     release: summariseLatencies(facts.releasesNs),
+    reference: referencesNs && {
+      besideAcquire: summariseLatencies(referencesNs.acquire),
+      besideRelease: summariseLatencies(referencesNs.release),
+    },
     response: summariseLatencies(facts.responsesNs),
     service: summariseLatencies(facts.servicesNs),
     starts: startFigures(facts.starts),

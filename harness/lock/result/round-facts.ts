@@ -1,4 +1,5 @@
 import type { ArmRound } from "../../contracts/check.ts";
+import type { ReferenceDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
 import {
@@ -49,6 +50,8 @@ export interface RoundFacts {
   grantsNs: readonly number[];
   /** How long each call of release took that has returned. */
   releasesNs: readonly number[];
+  /** How long the plain round trips took, by the call that they stood beside. Undefined: the round has none. */
+  referencesNs: Record<ReferenceDetail["beside"], readonly number[]> | undefined;
   /** The times from the planned arrival of a job to its first acknowledgement. */
   responsesNs: readonly number[];
   /** The times from a delivery to its acknowledgement. */
@@ -83,6 +86,7 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
   const begunNs = [...index.arrivals.keys()].flatMap((job) => grants.get(job)?.atNs ?? drops.get(job) ?? []);
   const releases = executions.flatMap((execution) => execution.releases);
   const hotKeys = measureHotKeys(round, during);
+  const metPause = pauseDetector(index, acquires);
   return {
     arm: armRound.arm,
     round: armRound.round,
@@ -96,9 +100,11 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
     backlog: measureBacklog(plannedArrivalsNs(index), begunNs, during),
     cycles: releases.filter(({ invoke }) => invoke && isDuringLoad(invoke.atNs)).length,
     acquires,
-    ...splitByPauses(index, acquires),
+    acquiresOutsideFaults: acquires.filter((call) => !metPause(call)).map(({ tookNs }) => tookNs),
+    acquiresInBursts: acquires.filter(metPause).map(({ tookNs }) => tookNs),
     grantsNs: hotKeys ? timeGrants(round) : [...grants.values()].map(({ waitedNs }) => waitedNs),
     releasesNs: releases.flatMap(({ invoke, end }) => (invoke && end ? end.atNs - invoke.atNs : [])),
+    referencesNs: readReferences(index, metPause),
     responsesNs: responses(index, acks),
     servicesNs: executions.flatMap(serviceOf),
     starts: startsOf(index, executions, load.startNs),
@@ -161,11 +167,14 @@ function isRefused({ end }: RecordedCall): boolean {
   return end?.phase === "fail" && end.outcome === "refused";
 }
 
-interface TimedAcquire {
+interface TimedCall {
   /** When the call returned. */
   atNs: number;
   tookNs: number;
   worker: number;
+}
+
+interface TimedAcquire extends TimedCall {
   job: string | undefined;
   outcome: "granted" | "refused" | "failed";
 }
@@ -202,23 +211,32 @@ function dropTimes(executions: readonly Execution[]): Map<string | undefined, nu
   return new Map(drops.map(({ job, atNs }) => [job, atNs]));
 }
 
-/** Parts the durations of the calls that met a pause of the servers or of their worker, or the burst after it, from the others. */
-function splitByPauses(
-  index: RoundIndex,
-  acquires: readonly TimedAcquire[],
-): Pick<RoundFacts, "acquiresOutsideFaults" | "acquiresInBursts"> {
+/** Gives a function that says whether a call met a pause of the servers or of its worker, or the burst after it. */
+function pauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (call: TimedCall) => boolean {
   const during = interruptionsDuring(index);
   const burstsNs = measureBursts(index, acquires);
   const longestNs = Math.max(0, ...burstsNs.values());
-  const [acquiresOutsideFaults, acquiresInBursts]: [number[], number[]] = [[], []];
-  for (const { atNs, tookNs, worker } of acquires) {
+  return ({ atNs, tookNs, worker }) => {
     const startNs = atNs - tookNs;
-    const isHit = during({ startNs: startNs - longestNs, endNs: atNs }).some(
+    return during({ startNs: startNs - longestNs, endNs: atNs }).some(
       (window) => reachesWorker(window, worker) && intersects(window, startNs - (burstsNs.get(window) ?? 0), atNs),
     );
-    (isHit ? acquiresInBursts : acquiresOutsideFaults).push(tookNs);
+  };
+}
+
+/** The round trips beside acquire are chosen as the calls outside faults are. Those beside release all count, as its calls do. */
+function readReferences(
+  { references }: RoundIndex,
+  metPause: (call: TimedCall) => boolean,
+): RoundFacts["referencesNs"] {
+  if (references.length === 0) return undefined;
+  const tookNs: Record<ReferenceDetail["beside"], number[]> = { acquire: [], release: [] };
+  for (const { atNs, worker, detail } of references) {
+    const call = { atNs, worker, tookNs: Number(detail?.tookNs) };
+    if (detail?.beside === "release") tookNs.release.push(call.tookNs);
+    else if (!metPause(call)) tookNs.acquire.push(call.tookNs);
   }
-  return { acquiresOutsideFaults, acquiresInBursts };
+  return tookNs;
 }
 
 /** For each pause: how long after its end the jobs that had arrived in it still made their first calls. */

@@ -13,11 +13,12 @@ import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER, journalPath, openJournal } from "../../history/journal.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
+import type { FullLoadSlices } from "../../results/lock-schema.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
-import { jobsPerSecond } from "./full-load.ts";
+import { measureSlices } from "./full-load.ts";
 import { watchProcessors } from "./processors.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
@@ -72,7 +73,7 @@ interface LockRunOptions {
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
   /** If set, the run ends with a short measurement at full load. It is not recorded in the history. */
-  fullLoad?: { onBegin(): void; onMeasured(arm: string, jobsPerSecond: number): void } | undefined;
+  fullLoad?: { onBegin(): void; onMeasured(arm: string, slices: FullLoadSlices): void } | undefined;
 }
 
 /** One round of one arm. */
@@ -109,7 +110,7 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
   }
 }
 
-/** Measures the baseline and each lock, one after the other. The workers reach Redis directly, because the proxy would be measured, too. */
+/** Measures each lock, one after the other. The workers reach Redis directly, because the proxy would be measured, too. */
 async function measureFullLoad(
   options: PlayTurnsOptions,
   { onBegin, onMeasured }: NonNullable<LockRunOptions["fullLoad"]>,
@@ -119,14 +120,20 @@ async function measureFullLoad(
   onBegin();
   const lockNodes = servers.topology.clientNodes.map(({ direct: { host, port, db } }) => ({ host, port, db }));
   const direct = { ...options, servers: { ...servers, lockNodes, markOf: () => ({}) } };
-  const baseline = plan.arms.findLast(({ role }) => role === "control");
-  const turns = turnsOfPart({ ...plan, queueOn: "own", trace: false, rounds: plan.rounds.slice(0, 1) });
-  for (const turn of turns.filter(({ arm }) => arm.role === "lock" || arm === baseline)) {
+  const turns = turnsOfPart({
+    ...plan,
+    queueOn: "own",
+    trace: false,
+    timesReference: false,
+    rounds: plan.rounds.slice(0, 1),
+  });
+  for (const turn of turns.filter(({ arm }) => arm.role === "lock")) {
     const workers = workersFor(turn, direct, "full-load");
     const queue = (await loadProducer(plan))(servers.queueNodes(turn.plan).direct, keyPrefixOf(options.runId));
     try {
       await unlessAborted(signal, Promise.all([workers.load(), servers.empty()]));
-      onMeasured(turn.arm.name, await Promise.race([jobsPerSecond(queue, workers, signal), workers.broken]));
+      const measuring = measureSlices(queue, workers, plan.workers * plan.concurrency, signal);
+      onMeasured(turn.arm.name, await Promise.race([measuring, workers.broken]));
     } catch {
       // The rounds have decided the verdict. Without this figure, the report shows a dash.
       if (signal.aborted) return;

@@ -36,6 +36,8 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   tryLock(): Promise<void>;
   /** Resolves when the worker waits for jobs. With `--rate max`, it resolves when the work is over. */
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
+  /** Jobs that begin from now on run without the lock, or with it again. Absent in virtual time. */
+  bypassLock?(isBypassed: boolean): Promise<void>;
   /** Resolves when the worker has ended its jobs and is gone; rejects when it ended in another way. */
   finish(): Promise<void>;
   /** SIGKILL, also when the process is stopped. */
@@ -138,6 +140,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     tryLock: () => answered(channel.call("tryLock"), BUSY_LIMIT_MS),
     // If the call fails, the history shows a worker that takes no jobs.
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
+    bypassLock: (isBypassed) => answered(channel.call("bypassLock", isBypassed)),
     stop: () => connected.stop(),
     async resume() {
       connected.signal("SIGCONT");
@@ -328,6 +331,8 @@ export interface RoundWorkers {
   /** Has each worker acquire and release once. Rejects with a WorkerRefusal when the lock cannot reach its server or log in. */
   tryLock(): Promise<void>;
   takeJobs(triggersFor: (worker: number) => ArmedTrigger[]): Promise<void>;
+  /** Jobs that begin from now on run without the lock, or with it again. */
+  bypassLock(isBypassed: boolean): Promise<void>;
   onTrigger(listener: (line: TriggerLine) => boolean): void;
   /** Lets running jobs end, and then the workers. Kills those that have not ended after `limitMs`, and gives their names. */
   finish(limitMs: number): Promise<string[]>;
@@ -476,6 +481,9 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
         // With `--rate max` there is no queue.
         if (process.assignment.plan.load.kind !== "max") await withinTime(IN_TURN_MS, begun, () => {});
       }
+    },
+    async bypassLock(isBypassed) {
+      await Promise.all(processes.map((process) => process.bypassLock?.(isBypassed)));
     },
     onTrigger(listener) {
       triggerListener = listener;

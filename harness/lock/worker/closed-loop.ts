@@ -47,7 +47,7 @@ export function runSaturation(
     await Promise.all(loops);
   });
 
-  async function runLane({ lock, journal, assignment }: ConnectedWorker, lane: number): Promise<void> {
+  async function runLane({ lock, journal, assignment, reference }: ConnectedWorker, lane: number): Promise<void> {
     const { signal } = new AbortController();
     const { worker, incarnation, arm, plan } = assignment;
     const { path } = arm.lock;
@@ -68,10 +68,12 @@ export function runSaturation(
       const hold = `"key":"${key}","token":${JSON.stringify(grant.token)}`;
       const fence = Number.isFinite(grant.fencingToken) ? `,"fencingToken":${grant.fencingToken}` : "";
       journal.recordJson(`"op":"acquire","phase":"ok","outcome":"granted",${hold}${fence}${took}`);
+      reference?.sample("acquire");
       if (holds) await sleep((holdMs ?? 0) * spread(begun));
       journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
       const { outcome } = releaseAnswer(await lock.release(key, grant.token), path);
       journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${hold}`);
+      reference?.sample("release");
     }
   }
 }

@@ -12,7 +12,8 @@ import type { Journal } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
 import { ContractBreach, lostNotice, promised } from "./contract-answers.ts";
-import { execute } from "./execution.ts";
+import { type ExecutionTools, execute } from "./execution.ts";
+import type { ReferenceProbe } from "./reference.ts";
 import { verifyLock } from "./verify-lock.ts";
 
 export interface Workloads {
@@ -26,11 +27,14 @@ export interface ConnectedWorker {
   lock: Lock;
   journal: Journal;
   assignment: WorkerAssignment;
+  reference: ReferenceProbe | undefined;
   /** Aborted when the worker ends. */
   ending: AbortSignal;
   /** The lock broke its contract: the run ends with this reason. */
   breach(breach: ContractBreach): void;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
+  /** Jobs that begin from now on take this lock. */
+  useLock(lock: Lock): void;
   /** Adds a function that is called, and awaited, before the connections close. */
   beforeClose(end: () => Promise<void>): void;
   /** Takes no more jobs, ends those that run, closes every connection. */
@@ -54,6 +58,8 @@ interface WorkerEnvironment {
   journal: Journal;
   triggers: Triggers;
   connectWitness(): WitnessClient;
+  /** Absent in virtual time, where no machine is faster than another. */
+  connectReference?(): ReferenceProbe;
   /** Records memory, event loop delay and open handles from now on; gives the function that ends it. */
   startSampling(journal: Journal): () => void;
   /** The lock broke its contract: the run ends with this reason. */
@@ -63,7 +69,7 @@ interface WorkerEnvironment {
 export async function connectWorker(
   assignment: WorkerAssignment,
   { createLock, createConsumer, job }: Workloads,
-  { clock, journal, triggers, connectWitness, startSampling, breach }: WorkerEnvironment,
+  { clock, journal, triggers, connectWitness, connectReference, startSampling, breach }: WorkerEnvironment,
 ): Promise<ConnectedWorker> {
   const leftovers = watchLeftovers();
   const { plan, keyPrefix } = assignment;
@@ -107,7 +113,6 @@ export async function connectWorker(
   const running = new Set<Promise<void>>();
   const endings: (() => Promise<void>)[] = [];
   const witness = connectWitness();
-  const tools = { assignment, lock, job, witness, journal, clock, triggers, holds, breach, ending: ending.signal };
   const consumer =
     load.kind === "max"
       ? undefined
@@ -123,11 +128,26 @@ export async function connectWorker(
             journal.record({ op: "queue", phase: "info", outcome: event, ...job, error: message || undefined });
           },
         });
+  const reference = plan.timesReference ? connectReference?.() : undefined;
+  let tools: ExecutionTools = {
+    assignment,
+    lock,
+    job,
+    witness,
+    reference,
+    journal,
+    clock,
+    triggers,
+    holds,
+    breach,
+    ending: ending.signal,
+  };
 
   return {
     lock,
     journal,
     assignment,
+    reference,
     ending: ending.signal,
     breach,
     async takeJobs(armed) {
@@ -138,6 +158,9 @@ export async function connectWorker(
         await execution.finally(() => running.delete(execution));
       });
     },
+    useLock(other) {
+      tools = { ...tools, lock: other };
+    },
     beforeClose(end) {
       endings.push(end);
     },
@@ -147,6 +170,7 @@ export async function connectWorker(
       await Promise.all(endings.map((end) => end()));
       await Promise.allSettled(running);
       stopSampling();
+      reference?.close();
       await consumer?.close();
       const closed = promised(() => lock.close()).catch((error: unknown) => {
         journal.record({ op: "sample", phase: "info", detail: { closeError: messageOf(error) } });

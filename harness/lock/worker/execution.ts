@@ -16,6 +16,7 @@ import type { Journal, JournalEntry, OfDelivery } from "../../history/journal.ts
 import type { WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
 import { acquireAnswer, ContractBreach, extendAnswer, promised, readError, releaseAnswer } from "./contract-answers.ts";
+import type { ReferenceProbe } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
 export interface ExecutionTools {
@@ -23,6 +24,7 @@ export interface ExecutionTools {
   lock: Lock;
   job: Job;
   witness: WitnessClient;
+  reference?: ReferenceProbe | undefined;
   journal: Journal;
   clock: WallClock;
   triggers: Triggers;
@@ -58,7 +60,10 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
     await release(hold, delivery, tools, record, { error });
     return;
   }
-  const failure = await perform(hold, delivery, execution, tools, record);
+  const performing = perform(hold, delivery, execution, tools, record);
+  // The job has begun, so the round trip holds up neither the re-check nor the job.
+  tools.reference?.sample("acquire");
+  const failure = await performing;
   if (failure) {
     await release(hold, delivery, tools, record, failure);
     return;
@@ -330,6 +335,7 @@ async function release(
   const phase = outcome.outcome === "released" ? "ok" : outcome.outcome === "unknown" ? "info" : "fail";
   const error = readError(outcome);
   record({ op: "release", phase, outcome: outcome.outcome, token: hold.token, error });
+  tools.reference?.sample("release");
 }
 
 function endHold({ token, renewal }: HeldLock, { holds }: ExecutionTools): void {

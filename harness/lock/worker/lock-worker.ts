@@ -27,6 +27,7 @@ import { runSaturation } from "./closed-loop.ts";
 import { refuseSingleNodeClient } from "./cluster-client.ts";
 import { type ConnectedWorker, connectWorker, type Workloads, watchOpenResources } from "./connected-worker.ts";
 import { promised } from "./contract-answers.ts";
+import { connectReference } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
 /** Lets the orchestrator call the functions of a `LockWorker` in this process. */
@@ -47,6 +48,7 @@ export class LockWorker {
   /** True: the lock has a client for an address of its own. It would outlive this plan. */
   private hasOwnClient = false;
   private connected: ConnectedWorker | undefined;
+  private baselineLock: Lock | undefined;
   private stopReporting = (): void => {};
   private begun: Promise<void> | undefined;
 
@@ -109,6 +111,7 @@ export class LockWorker {
       }),
       connectWitness: () =>
         connectWitness(assignment.witnessNode, { enforceFencing: assignment.plan.fencing === "on" }),
+      connectReference: () => connectReference(assignment.lockNodes[0]!, journal),
       breach: ({ message }) => this.reportBreach(message),
     });
     const connected = await withinWait(limitMs, connecting);
@@ -137,6 +140,14 @@ export class LockWorker {
     if (load.kind === "max") return runSaturation(worker, load);
     this.begun = worker.takeJobs(triggers);
     await this.begun;
+  }
+
+  /** Jobs that begin from now on run without the lock, or with it again. */
+  async bypassLock(isBypassed: boolean): Promise<void> {
+    const worker = this.connectedWorker();
+    if (!isBypassed) return worker.useLock(worker.lock);
+    this.baselineLock ??= await createBaselineLock(worker.assignment, this.clock);
+    worker.useLock(this.baselineLock);
   }
 
   setClock(change: ClockChange): void {
@@ -267,6 +278,13 @@ export function createLockOf(module: Record<string, unknown>, path: string, call
   const create = exportedFunction<CreateLock>(module, "createLock", path);
   const { nodes = 1 } = (module as Partial<LockModule>).capabilities ?? {};
   return nodes === 1 ? create : (context) => create({ ...context, nodes: context.nodes.slice(0, nodes) });
+}
+
+/** The lock of the plan's baseline, which grants every acquire at once. */
+async function createBaselineLock({ plan, lockNodes, keyPrefix }: WorkerAssignment, clock: WallClock): Promise<Lock> {
+  const path = plan.arms.find(({ role }) => role === "control")?.lock.path;
+  if (path === undefined) throw new Error("The worker was told to run without the lock, but the plan has no baseline");
+  return await createLockOf(await loadModule(path), path)({ nodes: lockNodes, options: {}, keyPrefix, clock });
 }
 
 const isBuiltIn = ({ path }: { path: string }): boolean => path.startsWith(builtFile("workloads"));

@@ -2,7 +2,9 @@ import { scaleLinear } from "d3-scale";
 import type { Benchmark } from "../../../harness/results/bench-schema.ts";
 import type { ArmResult } from "../../../harness/results/lock-schema.ts";
 import { formatFigure, formatNumber, formatShare } from "../../format.ts";
+import { describeThroughputChange, formatJobsPerSecond, type Throughput } from "../../summary/throughput.ts";
 import { clip, html, type Markup, name } from "../markup.ts";
+import type { SeriesName } from "../style.ts";
 import { drawing, figure, type Size } from "./figure.ts";
 import type { TimedArm } from "./over-time.ts";
 
@@ -27,6 +29,66 @@ export function duplicateBars(timed: readonly TimedArm<ArmResult>[]): Markup {
 function rangeOfRounds(arm: ArmResult): [low: number, high: number] {
   const rates = [arm, ...arm.rounds].map(({ jobs }) => jobs.duplicateRate);
   return [Math.min(...rates), Math.max(...rates)];
+}
+
+export interface Bar {
+  label: string;
+  /** The value in words, beside the label. */
+  text: string;
+  value: number;
+  range?: readonly [low: number, high: number] | undefined;
+  series: SeriesName;
+  /** True: the bar above it is measured against this one, so it is drawn faint. */
+  isBaseline?: boolean;
+}
+
+interface Bars {
+  title: string;
+  note?: string | undefined;
+  bars: readonly Bar[];
+  /** The axis reaches at least this far. */
+  leastEnd: number;
+  formatTick(value: number): string;
+}
+
+/** A few labelled bars on one axis. They take the width that they get. */
+export function valueBars({ title, note, bars, leastEnd, formatTick }: Bars): Markup {
+  const bottom = bars.length * rowHeight;
+  const { at, ticks } = axisUpTo(Math.max(leastEnd, ...bars.map(({ value }) => value)), bottom, formatTick);
+  const rows = bars.map(({ label, text, value, range, series, isBaseline }, index) => {
+    const y = index * rowHeight;
+    const line =
+      range &&
+      html`<line class="interval-line" x1="${at(range[0])}" x2="${at(range[1])}" y1="${y + 25}" y2="${y + 25}"/>`;
+    return html`<text class="label${!isBaseline && " strong"} halo" x="0" y="${y + 13}">${label}<tspan class="label" dx="8">${text}</tspan></text><rect class="bar ${series}${isBaseline && " faint"}" y="${y + 19}" width="${at(value)}" height="12"/>${line}`;
+  });
+  const spoken = bars.map(({ label, text }) => `${label} ${text}`).join("; ");
+  return html`<figure class="bars"><figcaption>${title}${note !== undefined && html`<small>${note}</small>`}</figcaption><svg height="${bottom + 20}" role="img" aria-label="${title}: ${spoken}">${ticks}${rows}</svg></figure>`;
+}
+
+interface LockThroughput {
+  label: string;
+  series: SeriesName;
+  /** A result from before 0.5 has only the two rates. */
+  throughput: Throughput | { withLock: number; withoutLock: number | undefined };
+}
+
+/** Jobs a second at full load, with each lock and without it. The line on a bar is the interval of what the lock changes. */
+export function throughputBars(locks: readonly LockThroughput[]): Markup {
+  const bars = locks.flatMap(({ label, series, throughput }): Bar[] => {
+    const { withLock, withoutLock } = throughput;
+    const bar = (value: number) => ({ value, text: formatJobsPerSecond(value), series });
+    const baseline =
+      withoutLock === undefined ? [] : [{ ...bar(withoutLock), label: "without the lock", isBaseline: true }];
+    if (!("change" in throughput)) return [{ ...bar(withLock), label }, ...baseline];
+    const { interval } = throughput;
+    const range =
+      interval && ([(1 + interval[0]) * throughput.withoutLock, (1 + interval[1]) * throughput.withoutLock] as const);
+    const text = `${formatJobsPerSecond(withLock)}, ${describeThroughputChange(throughput)}`;
+    return [{ ...bar(withLock), label, text, range }, ...baseline];
+  });
+  const note = bars.some(({ range }) => range) ? "With the lock’s cost, and its 95 % interval." : undefined;
+  return valueBars({ title: "Jobs/s at full load", note, bars, leastEnd: 4, formatTick: formatNumber });
 }
 
 /** A horizontal axis from zero, with grid lines. `at` gives the place of a value as a percentage of the width. */

@@ -1,5 +1,5 @@
 import type { FaultDescription, FaultEffects, FaultParameter, FaultParameters } from "../../../contracts/fault.ts";
-import { readExpiry } from "../../../redis/commands.ts";
+import { REFERENCE_WORD, readExpiry } from "../../../redis/commands.ts";
 import type { CommandWatch } from "../../fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
 import {
@@ -223,10 +223,14 @@ function commandMatcher(parameters: FaultParameters): (command: Command) => bool
   const pattern = textParameter(parameters, "key", "");
   const matchesKey = keyMatcher(pattern);
   return (command) =>
+    !isReference(command) &&
     (forms.length === 0 || forms.some((matches) => matches(command))) &&
     (script === "" || (command.scriptText?.toLowerCase().includes(script) ?? false)) &&
     (pattern === "" || command.keys.some(matchesKey));
 }
+
+/** A reference round trip must not use up the `nth` command of a fault, nor set off a fault that waits for a command. */
+const isReference = (command: Command): boolean => command.name === "PING" && command.hasWord(REFERENCE_WORD);
 
 /** Matches a form such as `SET NX`: a name, and words that must be among the arguments. */
 function formMatcher(form: string): (command: Command) => boolean {

@@ -234,7 +234,7 @@ describe("stored results", () => {
     const result = compared(lockResult(), head, { paired: false });
     expect(result.comparable).toBe(false);
     const message = refusal(result.differences);
-    expect(message).toContain("seed: 7 against 8");
+    expect(message).not.toContain("seed");
     expect(message).toContain("workers: 4 against 8");
     expect(message).not.toContain("lock:");
     expect(refusal(compared(lockResult(), lockResult(), { paired: false }).differences)).toBeUndefined();

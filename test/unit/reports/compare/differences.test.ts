@@ -40,7 +40,7 @@ test.each([
 });
 
 test.each([
-  ["seed!", lock, { ...lock, seed: 1 }],
+  ["seed", lock, { ...lock, seed: 1 }],
   ["seed", app, { ...app, seed: 1 }],
   ["kind!", { ...lock, kind: "bench" }, lock],
   ["kind!", lock, { ...lock, kind: "bench" }],
@@ -82,14 +82,14 @@ test.each([
   expect(names({ ...withOption(converge, "regions", 3), ...more }, head)).toContain(expected);
 });
 
-test("another machine is a warning, and not in virtual time with one seed", () => {
+test("another machine is a warning, and not in virtual time", () => {
   const head = on({ cpu: "other", cores: 99 });
   const warnings = (base, other) => compared(base, other, stored).warnings.map((text) => text.split(" ")[2]);
   expect(warnings(lock, head)).toEqual(["CPU", "cores"]);
   const simulate = (result) => ({ ...result, simulated: true });
   expect(warnings(simulate(lock), simulate(head))).toEqual([]);
   expect(warnings(simulate(lock), head)).toHaveLength(2);
-  expect(warnings(simulate(lock), { ...simulate(head), seed: 1 })).toHaveLength(2);
+  expect(warnings(simulate(lock), { ...simulate(head), seed: 1 })).toEqual([]);
 });
 
 test("locks are paired by name, or by their place if each side has one", () => {

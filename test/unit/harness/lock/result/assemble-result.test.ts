@@ -453,3 +453,27 @@ test("a trace that was read late is told, and commands of which nobody knows the
   expect(delaysOf(at(5, 5), fault(10, "inject", pause), fault(2000, "heal", pause), at(3200, 10))).toHaveLength(1);
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
 });
+
+test("round trips beside acquire count only outside pauses, and a history without any has no reference", () => {
+  const trip = (atMs: number, beside: string, tookMs: number) => ({
+    ...milestone(atMs, ""),
+    op: "reference",
+    worker: 1,
+    detail: { beside, tookNs: tookMs * 1e6 },
+  });
+  const trips = [trip(500, "acquire", 1), trip(2_900, "acquire", 800), trip(2_950, "release", 2)];
+  const lockOf = (more) => {
+    const rounds = [1, 2].map((number) => {
+      const { arm, round, events } = roundOf(planned().arms.at(-1).name, number);
+      return { arm, round, events: [...events, ...more].sort((a, b) => a.atNs - b.atNs) };
+    });
+    return resultOf(planned(), rounds).arms.at(-1);
+  };
+  const { reference, ...figures } = lockOf(trips);
+  expect(reference).toMatchObject({
+    besideAcquire: { count: 2, maxMs: expect.closeTo(1) },
+    besideRelease: { count: 2 },
+  });
+  expect(lockOf([]).reference).toBeUndefined();
+  expect(figures).toMatchObject({ acquire: lockOf([]).acquire, jobs: lockOf([]).jobs });
+});

@@ -22,6 +22,7 @@ interface Situation {
   jobFails?: Error;
   loseDuringJob?: boolean;
   capabilities?: object;
+  hasReference?: boolean;
 }
 
 /**
@@ -80,6 +81,9 @@ async function steps(
     lock,
     journal,
     holds,
+    reference: situation.hasReference
+      ? { sample: (beside) => log.push(`> round trip beside ${beside}`), close() {} }
+      : undefined,
     ending: new AbortController().signal,
     triggers: createTriggers(() => {}),
     breach: ({ message }) => log.push(`! ${message}`),
@@ -341,4 +345,18 @@ test.each([
   const errors = [];
   await steps({ release }, { errors });
   expect(errors).toEqual(recorded);
+});
+
+test("a reference round trip is sent only after the lock has answered", async () => {
+  const all = await steps({ hasReference: true });
+  const calls = all.filter((step) => /^(> (acquire|release|round)|(acquire|release|look) ok)/.test(step));
+  expect(calls).toEqual([
+    "> acquire",
+    "acquire ok granted",
+    "look ok current",
+    "> round trip beside acquire",
+    "> release done",
+    "release ok released",
+    "> round trip beside release",
+  ]);
 });

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
-import { extensionRecognizer } from "../../../../../../harness/faults/proxy/network/command-faults.ts";
+import { errorReply, extensionRecognizer } from "../../../../../../harness/faults/proxy/network/command-faults.ts";
 import { Command, KnownScripts } from "../../../../../../harness/faults/proxy/resp/command.ts";
+import { REFERENCE_WORD } from "../../../../../../harness/redis/commands.ts";
 import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
 
 const TOKEN = "5f9a1c0e-77";
@@ -50,4 +51,11 @@ test("an extension on five nodes counts once", () => {
   const everywhere = (command: { words: string[] }) => nodes.map((node) => ({ ...command, node }));
   const seen = extensions(...everywhere(acquire), ...everywhere(evaluate(EXTEND)));
   expect(seen.filter(Boolean)).toHaveLength(1);
+});
+
+test("a fault on the first of any commands passes over a reference round trip, but not over a PING of the user", () => {
+  const { command } = errorReply.prepare({ nth: 1, probability: 1, error: "OOM" })({ random: () => 0 });
+  const isHit = (words: string[]) =>
+    command(new Command(Buffer.from(encodeRequest(words)), new KnownScripts())) !== undefined;
+  expect([["ping", REFERENCE_WORD], ["ping"], ["ping"]].map(isHit)).toEqual([false, true, false]);
 });

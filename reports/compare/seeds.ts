@@ -1,0 +1,48 @@
+// What can be compared between two runs with different seeds.
+import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
+import type { LockResult } from "../../harness/results/lock-schema.ts";
+import type { RunResult } from "../../harness/results/result-schema.ts";
+
+/** The seed picks the worker or the node that a fault hits. */
+const withoutTargets = ({ plan }: LockResult): string => plan.faultsText.replaceAll(/target=[^,)]*/g, "");
+
+/**
+ * Whether the faults of two runs differ only in what their seeds drew. A file of faults may have changed under its name, so there
+ * only the targets may differ.
+ */
+export function differsOnlyByDraw(base: LockResult, head: LockResult): boolean {
+  const [asked, askedNow] = [base, head].map(({ config }) => [config.faults ?? []].flat().join("\n"));
+  if (base.seed === head.seed || asked !== askedNow) return false;
+  const namesFile = /\.(ya?ml|json)$/im.test(asked ?? "");
+  return withoutTargets(base) === withoutTargets(head) || (asked !== "" && !namesFile);
+}
+
+/** Whether the calls of both runs met the same kinds and sizes of faults, on the same servers. */
+export const hasSameNetwork = (base: LockResult, head: LockResult): boolean =>
+  withoutTargets(base) === withoutTargets(head) && base.config.queueOn === head.config.queueOn;
+
+/** The seed draws how long each job takes, and which key it wants. */
+const DRAWN = /^(response|grant)\./;
+
+/** Keeps the metrics that follow from the drawn jobs out of the verdict. */
+export const leaveOutDrawn = (metrics: readonly ComparedMetric[]): ComparedMetric[] =>
+  metrics.map((metric) => {
+    if (!DRAWN.test(metric.metric)) return metric;
+    const { requests: _, ...rest } = metric;
+    return { ...rest, gated: false, verdict: "inconclusive", looksWorse: false, note: "not judged: the seeds differ" };
+  });
+
+const LEFT_OUT: Partial<Record<RunResult["kind"], string>> = {
+  lock: "the response times and the waits for a key, which follow from the drawn jobs, and the pairing of rounds",
+  explore: "the margins, and whether a defect of the base is gone",
+  converge: "whether a failure of the base is gone",
+  matrix: "whether a cell that changed did so by the luck of its draw",
+  simulation: "the match of single schedules. Findings are matched by property and fault",
+};
+
+/** Says what different seeds keep from being compared. For a program they decide almost nothing, because its faults wait for the jobs. */
+export function describeLeftOut(base: RunResult, head: RunResult): string[] {
+  const leftOut = LEFT_OUT[base.kind];
+  if (base.seed === head.seed || leftOut === undefined) return [];
+  return [`The seeds differ (${base.seed} and ${head.seed}). Left out: ${leftOut}.`];
+}

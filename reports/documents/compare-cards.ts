@@ -1,0 +1,129 @@
+// The first figures of a comparison of locks: duplicates, acquire and throughput, base beside head.
+import type { ComparedLock, CompareResult, LockCard } from "../../harness/results/compare-schema.ts";
+import type { Block, Table } from "../document.ts";
+import { formatMs, formatNumber, formatShare, nothing, visible } from "../format.ts";
+import { type Bar, throughputBars, valueBars } from "../html/charts/bars.ts";
+import { latencyHistogram } from "../html/charts/histogram.ts";
+import { html, type Markup } from "../html/markup.ts";
+import { formatMultiple, inRoundTrips, type LockCall } from "../summary/reference.ts";
+import { formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
+
+/** The names and colours of the two sides in every chart. Their paths and commits stand beside the verdict. */
+export const SIDES = [
+  { side: "base", label: "Base", series: "s-control" },
+  { side: "head", label: "Head", series: "s1" },
+] as const;
+
+const CARD_WIDTH = 320;
+
+export function lockCards({ locks = [] }: CompareResult): Block[] {
+  return locks.map((lock, index) => {
+    const title = locks.length > 1 ? visible(lock.head.name, 60) : "";
+    return {
+      picture: () =>
+        html`${title !== "" && html`<h2 class="card-title">${title}</h2>`}<div class="cards">${duplicates(lock)}${histogram(lock, index)}${throughput(lock)}</div>`,
+      instead: { table: cardTable(lock, title) },
+    };
+  });
+}
+
+type Duplicates = LockCard["withLock"];
+
+const rateOf = ({ executed, duplicated }: Duplicates): number => (executed === 0 ? 0 : duplicated / executed);
+
+const describeDuplicates = (jobs: Duplicates): string =>
+  `${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.executed)}${jobs.duplicated > 0 ? ` (${formatShare(rateOf(jobs))})` : ""}`;
+
+function duplicates(lock: ComparedLock): Markup {
+  if (lock.base.withLock.executed + lock.head.withLock.executed === 0) return html``;
+  const bars = SIDES.flatMap(({ side, label, series }): Bar[] => {
+    const { withLock, withoutLock } = lock[side];
+    const bar = (jobs: Duplicates) => ({ value: rateOf(jobs), text: describeDuplicates(jobs), series });
+    return [
+      { ...bar(withLock), label },
+      ...(withoutLock ? [{ ...bar(withoutLock), label: "without the lock", isBaseline: true }] : []),
+    ];
+  });
+  return valueBars({
+    title: "Jobs that ran twice",
+    bars,
+    leastEnd: 0.04,
+    formatTick: (share) => `${formatNumber(100 * share, 1)} %`,
+  });
+}
+
+const acquireTitle = ({ base, head }: ComparedLock): string =>
+  base.hasPausedCalls || head.hasPausedCalls ? "Acquire outside pauses" : "Acquire";
+
+function histogram(lock: ComparedLock, index: number): Markup {
+  const [before, after] = SIDES.map(({ side }) => inRoundTrips(lock[side], "acquire"));
+  const note =
+    before && after ? `P50 in plain round trips: ${formatMultiple(before)} → ${formatMultiple(after)}` : undefined;
+  return latencyHistogram(
+    { id: `histogram-${index}`, title: acquireTitle(lock), note, width: CARD_WIDTH },
+    SIDES.map(({ side, label, series }) => ({ label, series, latency: lock[side].acquireOutsideFaults })),
+  );
+}
+
+const hasFullLoad = ({ base, head }: ComparedLock): boolean =>
+  base.fullLoad !== undefined && head.fullLoad !== undefined;
+
+/** A run without a measurement at full load has the rate at its own load. */
+function ownRate({ base }: ComparedLock): { title: string; read(card: LockCard): number } {
+  return base.cyclesPerSecond === null
+    ? { title: "Jobs/min at the given load", read: ({ throughputPerMin }) => throughputPerMin }
+    : { title: "Cycles/s of acquire and release", read: ({ cyclesPerSecond }) => cyclesPerSecond ?? 0 };
+}
+
+function readFullLoad({ fullLoad, jobsPerSecondWithoutLock }: LockCard) {
+  const measured = fullLoad?.slices && summariseThroughput(fullLoad.slices);
+  return measured ?? { withLock: fullLoad?.jobsPerSecond ?? 0, withoutLock: jobsPerSecondWithoutLock };
+}
+
+function throughput(lock: ComparedLock): Markup {
+  if (hasFullLoad(lock))
+    return throughputBars(
+      SIDES.map(({ side, label, series }) => ({ label, series, throughput: readFullLoad(lock[side]) })),
+    );
+  const { title, read } = ownRate(lock);
+  const bars = SIDES.map(({ side, label, series }) => {
+    const value = read(lock[side]);
+    return { label, series, value, text: formatNumber(value) };
+  });
+  return valueBars({ title, bars, leastEnd: 4, formatTick: formatNumber });
+}
+
+function describeCall(card: LockCard, call: LockCall): string {
+  const latency = call === "acquire" ? card.acquireOutsideFaults : card.release;
+  const multiple = inRoundTrips(card, call);
+  return `${formatMs(latency?.p50Ms)}${multiple === undefined ? "" : ` (${formatMultiple(multiple)})`}`;
+}
+
+/** The same figures for the terminal and for Markdown. */
+function cardTable(lock: ComparedLock, title: string): Table {
+  const cards = [lock.base, lock.head];
+  const row = (label: string, cell: (card: LockCard) => string | undefined): string[][] => {
+    const cells = cards.map(cell);
+    return cells.every((one) => one === undefined) ? [] : [[label, ...cells.map((one) => one ?? nothing)]];
+  };
+  const ifJobs = (jobs: Duplicates | undefined) => (jobs?.executed ? describeDuplicates(jobs) : undefined);
+  const WITHOUT = "\u00a0\u00a0without the lock";
+  const rates = hasFullLoad(lock)
+    ? [
+        ...row("Jobs/s at full load", (card) => formatJobsPerSecond(readFullLoad(card).withLock)),
+        ...row(WITHOUT, (card) => formatJobsPerSecond(readFullLoad(card).withoutLock)),
+      ]
+    : row(ownRate(lock).title, (card) => formatNumber(ownRate(lock).read(card)));
+  return {
+    head: [title, ...SIDES.map(({ label }) => label)],
+    align: "lrr",
+    rows: [
+      ...row("Ran twice", ({ withLock }) => ifJobs(withLock)),
+      ...row(WITHOUT, ({ withoutLock }) => ifJobs(withoutLock)),
+      ...row("Plain round trip P50", ({ reference }) => reference && formatMs(reference.besideAcquire.p50Ms)),
+      ...row(`${acquireTitle(lock)} P50`, (card) => describeCall(card, "acquire")),
+      ...row("Release P50", (card) => card.release && describeCall(card, "release")),
+      ...rates,
+    ],
+  };
+}

@@ -1,0 +1,77 @@
+import type { Latency } from "../../../harness/results/lock-schema.ts";
+import { formatMs, formatShare } from "../../format.ts";
+import { binLatencies, type LatencyBins } from "../../summary/histogram.ts";
+import { html, type Markup, numeric } from "../markup.ts";
+import type { SeriesName } from "../style.ts";
+import {
+  areaSwatch,
+  countScale,
+  drawing,
+  type Figure,
+  figure,
+  latencyScale,
+  type Plot,
+  type Size,
+  valueAxis,
+} from "./figure.ts";
+
+interface HistogramSeries {
+  label: string;
+  series: SeriesName;
+  latency: Latency;
+}
+
+const BINS = 28;
+const HEIGHT = 150;
+const TICKS_APART_PX = 52;
+
+/** Histograms of latencies over each other, on one logarithmic axis. Each shows shares, so their counts may differ. */
+export function latencyHistogram(
+  { id, title, note, width = 1040 }: Pick<Figure, "id" | "title" | "note" | "width">,
+  all: readonly HistogramSeries[],
+): Markup {
+  const series = all.filter(({ latency }) => latency.count > 0);
+  const bins = binLatencies(
+    series.map(({ latency }) => latency),
+    BINS,
+  );
+  if (!bins) return html``;
+  const described = series.map(({ label, latency }) => `${label}: P50 ${formatMs(latency.p50Ms)}`);
+  return figure({
+    id,
+    title,
+    note,
+    width,
+    legend: series.map(({ series: name }, index) => ({
+      label: described[index]!,
+      swatch: areaSwatch(`histogram ${name}`),
+    })),
+    draw: (size) => draw(size, `${title}. ${described.join("; ")}`, series, bins),
+    table: {
+      head: ["Up to", ...series.map(({ label }) => label)],
+      rows: bins.edgesMs.slice(1).map((ms, bin) => [formatMs(ms), ...bins.shares.map((own) => formatShare(own[bin]))]),
+    },
+  });
+}
+
+function draw(size: Size, label: string, series: readonly HistogramSeries[], { edgesMs, shares }: LatencyBins): Markup {
+  const plot: Plot = { left: 40, right: size.width - 16, top: 8, bottom: HEIGHT - 24 };
+  // The scale runs from `bottom` to `top`. Here it lies on its side.
+  const x = latencyScale(edgesMs, { ...plot, bottom: plot.left, top: plot.right });
+  const percent = countScale(100 * Math.max(...shares.flat()), plot, 3);
+  const y = { ...percent, ticks: percent.ticks.map(({ value }) => ({ value, label: `${value} %` })) };
+  const xs = edgesMs.map(x.at);
+  const outlines = shares.map((own, index) => {
+    const steps = own.map((share, bin) => `V${y.at(100 * share).toFixed(1)}H${xs[bin + 1]!.toFixed(1)}`).join("");
+    return html`<path class="histogram ${series[index]!.series}" d="${numeric(`M${xs[0]!.toFixed(1)} ${plot.bottom}${steps}V${plot.bottom}`)}"/>`;
+  });
+  let lastX = Number.NEGATIVE_INFINITY;
+  const ticks = x.ticks.flatMap(({ value, label: text }) => {
+    if (x.at(value) - lastX < TICKS_APART_PX) return [];
+    lastX = x.at(value);
+    return html`<line class="axis" x1="${lastX}" x2="${lastX}" y1="${plot.bottom}" y2="${plot.bottom + 4}"/><text class="tick" x="${lastX}" y="${plot.bottom + 18}" text-anchor="middle">${text}</text>`;
+  });
+  const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>`;
+  const middles = xs.slice(1).map((right, bin) => (xs[bin]! + right) / 2);
+  return drawing(size, HEIGHT, label, html`${valueAxis(y, plot)}${outlines}${axis}${ticks}`, middles);
+}

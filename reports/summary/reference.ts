@@ -1,0 +1,26 @@
+import type { ArmFigures, Latency } from "../../harness/results/lock-schema.ts";
+import { formatNumber } from "../format.ts";
+
+export type LockCall = "acquire" | "release";
+
+type Timed = Pick<ArmFigures, "acquireOutsideFaults" | "release" | "reference">;
+
+/** The calls of the lock, and the plain round trips that were sent beside them. */
+export function callsWithReference(
+  { acquireOutsideFaults, release, reference }: Timed,
+  call: LockCall,
+): { calls: Latency | undefined; reference: Latency | undefined } {
+  return call === "acquire"
+    ? { calls: acquireOutsideFaults, reference: reference?.besideAcquire }
+    : { calls: release, reference: reference?.besideRelease };
+}
+
+/** The P50 of a call as a multiple of the P50 of a plain round trip. Undefined: one of them was not measured. */
+export function inRoundTrips(figures: Timed, call: LockCall): number | undefined {
+  const { calls, reference } = callsWithReference(figures, call);
+  return calls?.p50Ms && reference?.p50Ms ? calls.p50Ms / reference.p50Ms : undefined;
+}
+
+/** "1.2 ×", "260 ×". */
+export const formatMultiple = (multiple: number): string =>
+  `${multiple < 10 ? multiple.toFixed(1) : formatNumber(multiple)} ×`;

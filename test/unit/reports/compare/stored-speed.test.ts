@@ -1,0 +1,115 @@
+import { describe, expect, test } from "vitest";
+import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
+import { describeSensitivity } from "../../../../reports/summary/compare.ts";
+import { compared } from "../../../fixtures/results/compare-result.ts";
+import { latency } from "../../../fixtures/results/lock-result.ts";
+import { referencedLockResult as run } from "../../../fixtures/results/referenced-result.ts";
+
+const judge = (base, head, options = {}) => compared(run(base), run(head), { paired: false, ...options });
+const regressed = ({ metrics }) => metrics.filter(({ verdict }) => verdict === "regressed").map(({ metric }) => metric);
+const MACHINES = [0.1, 0.4, 2.7, 27];
+const crossed = MACHINES.flatMap((one) => MACHINES.map((other) => [one, other]));
+
+describe("two stored runs with references", () => {
+  test.each([
+    ["one round trip", {}],
+    ["three round trips", { roundTrips: 3 }],
+    ["a fixed sleep", { sleepMs: 5 }],
+    ["no round trip", { roundTrips: 0.02 }],
+  ])("of an unchanged lock with %s pass on any two machines", (_, lock) => {
+    for (const [before, after] of crossed) {
+      const result = judge({ ...lock, roundTripMs: before }, { ...lock, roundTripMs: after });
+      expect([result.status, result.verdict], `${before} to ${after} ms`).toEqual(["passed", "unchanged"]);
+    }
+  });
+
+  test.each([
+    [0.4, 0.4],
+    [0.4, 2.7],
+    [2.7, 0.4],
+  ])("fail for a sleep of 2 ms, from a round trip of %s ms to one of %s ms", (before, after) => {
+    const result = judge({ roundTripMs: before }, { roundTripMs: after, sleepMs: 2 });
+    expect(result.status).toBe("failed");
+    expect(regressed(result)).toContain("acquire.p10");
+    expect(compareResultSchema.parse(result).metrics).toEqual(result.metrics);
+  });
+
+  test.each([
+    ["a second round trip", { roundTrips: 2.2 }, ["acquire.p10"]],
+    ["a slower release", { releaseSleepMs: 2 }, ["release.p10", "release.p50"]],
+    ["a slow fifth of the calls", { tailSleepMs: 50 }, ["acquire.p90"]],
+    ["a third of the throughput", { keptShare: 0.25 }, ["fullLoad"]],
+  ])("fail for %s", (_, head, expected) => {
+    expect(regressed(judge({}, head))).toEqual(expected);
+  });
+
+  test("fail just beyond the slowdown that they print, and not just below it", () => {
+    const same = judge({}, {});
+    expect(describeSensitivity(same)).toEqual([
+      "The smallest slowdowns that this comparison could have seen: acquire P10 +0.16 ms, release P10 +0.23 ms and throughput at full load −60 %.",
+    ]);
+    expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["passed", "failed"]);
+  });
+
+  test("fail for a lock so slow that each of its calls meets a pause", () => {
+    const head = run({ sleepMs: 4_000 });
+    const lock = head.arms.at(-1);
+    for (const figures of [lock, ...lock.rounds]) figures.acquireOutsideFaults = latency([]);
+    expect(regressed(compared(run(), head, { paired: false }))).toEqual(["acquire.p50"]);
+  });
+
+  test("call a faster lock better", () => {
+    expect(judge({ sleepMs: 2 }, {}).verdict).toBe("improved");
+  });
+
+  test("need more with fewer calls in the base, but not with fewer in the head", () => {
+    const head = { roundTrips: 1.8, calls: 10 };
+    expect([judge({ calls: 10 }, head).status, judge({}, head).status]).toEqual(["passed", "failed"]);
+  });
+
+  test("take a wider threshold of the user, and no narrower one", () => {
+    expect(judge({}, { roundTrips: 2.2 }, { thresholds: { p50: 2 } }).status).toBe("passed");
+    expect(judge({}, { roundTrips: 1.3 }, { thresholds: { p50: 0.01 } }).status).toBe("passed");
+  });
+
+  test("have the same verdicts with --gate-unpaired", () => {
+    const verdicts = [{}, { sleepMs: 200 }].map((head) => judge({}, head, { gateUnpaired: true }).verdict);
+    expect(verdicts).toEqual(["unchanged", "regressed"]);
+  });
+
+  test("do not clear saturated workers, whose lock slows the round trips, too", () => {
+    const saturated = (options) => {
+      const result = run(options);
+      return { ...result, arms: result.arms.map((arm) => ({ ...arm, cyclesPerSecond: 1_000 })) };
+    };
+    expect(compared(saturated({}), saturated({ roundTripMs: 2 }), { paired: false }).verdict).toBe("inconclusive");
+  });
+});
+
+describe("a stored run without references", () => {
+  const older = { hasReference: false };
+
+  test.each([
+    ["the base", older, {}],
+    ["the head", {}, older],
+    ["both", older, older],
+  ])("as %s fails for a slowdown that no machine explains", (_, base, head) => {
+    const result = judge(base, { ...head, sleepMs: 200 });
+    expect(result).toMatchObject({ status: "failed", statusReason: expect.stringContaining("no machine explains") });
+    expect(describeSensitivity(result)).toEqual([expect.stringContaining("20 times as slow")]);
+  });
+
+  test.each([
+    [1, 19, "passed"],
+    [1, 21, "failed"],
+    [0.1, 5, "passed"],
+  ])("from %s ms to %s ms has %s", (before, after, status) => {
+    expect(judge({ ...older, roundTripMs: before }, { ...older, roundTripMs: after }).status).toBe(status);
+  });
+
+  test("does not fail for one slow round, and is never called unchanged", () => {
+    const head = run(older);
+    head.arms.at(-1).rounds[0] = run({ ...older, sleepMs: 200 }).arms.at(-1).rounds[0];
+    expect(compared(run(older), head, { paired: false })).toMatchObject({ status: "passed", verdict: "inconclusive" });
+  });
+});

@@ -1,0 +1,72 @@
+import { expect, test } from "vitest";
+import { compareDocument } from "../../../../reports/documents/compare.ts";
+import { firstFigures } from "../../../../reports/documents/lock-tables.ts";
+import { htmlReporter } from "../../../../reports/html/page.ts";
+import { binLatencies } from "../../../../reports/summary/histogram.ts";
+import { describeThroughputChange, summariseThroughput } from "../../../../reports/summary/throughput.ts";
+import { compared } from "../../../fixtures/results/compare-result.ts";
+import { latency } from "../../../fixtures/results/lock-result.ts";
+import { referencedLockResult } from "../../../fixtures/results/referenced-result.ts";
+
+const slower = compared(referencedLockResult(), referencedLockResult({ sleepMs: 2 }), { paired: false });
+const withPaths = {
+  ...slower,
+  base: { ...slower.base, label: "a/report.html" },
+  head: { ...slower.head, label: "b/report.html" },
+};
+const page = htmlReporter.onResult(withPaths, {}).files["report.html"];
+
+test("the page has duplicates, two histograms and throughput before what changed", () => {
+  const places = [
+    "Jobs that ran twice",
+    'class="histogram s-control" d=',
+    'class="histogram s1" d=',
+    "Jobs/s at full load",
+    ">Worse<",
+  ].map((text) => page.indexOf(text));
+  expect(places[0]).toBeGreaterThan(0);
+  expect(places).toEqual(places.toSorted((a, b) => a - b));
+});
+
+test("no legend is a path, no axis repeats a label, and a name keeps its comma", () => {
+  const legends = page.match(/<ul class="legend">.*?<\/ul>/g);
+  expect(legends.filter((legend) => !legend.includes("Base") || legend.includes("report.html"))).toEqual([]);
+  for (const drawing of page.match(/<svg viewBox="0 0 \d{3,}.*?<\/svg>/gs)) {
+    const ticks = [...drawing.matchAll(/class="tick"[^>]*>([^<]*)/g)].map(([, label]) => label);
+    expect(ticks).toEqual([...new Set(ticks)]);
+  }
+  expect(page).toContain('<span class="whole">set-nx,</span>');
+});
+
+test("the terminal has the same figures as a table", () => {
+  const { rows } = compareDocument(slower).evidence[0].instead.table;
+  expect(rows).toContainEqual(["Acquire P50", "0.44 ms (1.1 ×)", "2.44 ms (6.2 ×)"]);
+  expect(rows).toContainEqual(["Jobs/s at full load", "3,800", "3,800"]);
+});
+
+test("the report of a run has acquire and release as multiples of a round trip, if it has references", () => {
+  const cellOf = (hasReference) =>
+    firstFigures(referencedLockResult({ hasReference }))
+      .rows.find(([label]) => label.includes("round trips"))
+      ?.at(-1);
+  expect([cellOf(true)?.text, cellOf(false)]).toEqual(["1.1 × / 1.3 ×", undefined]);
+});
+
+test("histograms share their bins, and each adds up to one", () => {
+  const { edgesMs, shares } = binLatencies([latency([1, 1, 1, 20]), latency(Array(20_000).fill(100))], 2);
+  expect(edgesMs.map(Math.round)).toEqual([1, 10, 100]);
+  expect(shares).toEqual([
+    [0.75, 0.25],
+    [0, 1],
+  ]);
+  expect(binLatencies([{ ...latency([1]), hdr: "damaged" }], 2)).toBeUndefined();
+});
+
+test("the cost in throughput has an interval, which a change of the machine during the slices does not widen", () => {
+  const drifting = summariseThroughput({ withLock: [50, 500, 200], withoutLock: [100, 1_000, 400] });
+  expect(drifting).toEqual({ withLock: 250, withoutLock: 500, change: -0.5, interval: [-0.5, -0.5] });
+  // The residuals are ±10, so the standard error is 5.77 %, and t is 3.18.
+  const noisy = summariseThroughput({ withLock: [70, 90, 70, 90], withoutLock: [100, 100, 100, 100] });
+  expect(describeThroughputChange(noisy)).toBe("−20 % (−38 to −2 %)");
+  expect(summariseThroughput({ withLock: [1], withoutLock: [0] })).toBeUndefined();
+});
