@@ -23,6 +23,8 @@ export interface Exchange {
   statements: string[];
   /** It is the nth request of its route, and the nth of all that the tests sent. */
   place: { inRoute: number; inTests: number };
+  /** True: it used a function or a view, which may write though no statement says so. */
+  mayHideWrites: boolean;
   /** True: it wrote to Redis, or called an outside service. */
   wroteElsewhere: boolean;
 }
@@ -107,10 +109,9 @@ export class DistinctRequests {
     if (isRead(method)) this.reads.set(route, footprint.fields);
     else if (isRefused(exchange)) this.refused.add(route);
     // The same statements may change something for a later request.
-    if (hasChanged || writes.length === 0) {
-      this.writeShapes.add(nameWriteShape(exchange));
+    if (hasChanged || writes.length === 0) this.writeShapes.add(nameWriteShape(exchange));
+    if (hasChanged || (writes.length === 0 && !exchange.mayHideWrites))
       remembered(this.shapes, nameResult(exchange), (): string[][] => []).push(statements);
-    }
     if (status === 0 || (!hasChanged && (isRefused(exchange) || isRead(method)))) return;
     const ofRoute = this.kept.filter((other) => other.route === route);
     // Stored findings have these numbers, so a variant takes none of them.

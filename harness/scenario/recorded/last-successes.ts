@@ -14,7 +14,7 @@ export class LastSuccesses {
 
   /** Takes each request that has ended. */
   note(exchange: Exchange): void {
-    const { method, url, body, writes, wroteElsewhere } = exchange;
+    const { method, url, body, writes, wroteElsewhere, mayHideWrites } = exchange;
     if (isRead(method)) return;
     const address = `${method} ${url}`;
     const last = this.byAddress.get(address);
@@ -22,7 +22,7 @@ export class LastSuccesses {
     if (isRefused(exchange)) {
       if (last && this.beforeRefusals.filter(({ route }) => route === last.route).length < MOST_OF_A_ROUTE)
         this.beforeRefusals.push(last);
-    } else if (body && body.length <= MOST_BODY_BYTES && (writes.length > 0 || wroteElsewhere)) {
+    } else if (body && body.length <= MOST_BODY_BYTES && (writes.length > 0 || wroteElsewhere || mayHideWrites)) {
       this.byAddress.set(address, exchange);
       if (this.byAddress.size > MOST_ADDRESSES) this.byAddress.delete(this.byAddress.keys().next().value!);
     }

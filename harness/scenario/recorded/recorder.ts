@@ -5,7 +5,7 @@ import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
 import { ANSWER_WITHIN_MS } from "../play/bed.ts";
-import { readAccess } from "../search/access.ts";
+import { readAccess, writesRows } from "../search/access.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { WarmCommand } from "../warm/traffic.ts";
@@ -31,7 +31,7 @@ interface Watched {
 }
 
 /** What the commands of a request tell of it. */
-type Seen = Pick<Exchange, "route" | "writes" | "statements" | "wroteElsewhere">;
+type Seen = Pick<Exchange, "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere">;
 
 /** A request that rests this long is a long poll or a stream. A writing one may sleep on its way, as for a slow provider. */
 const LONGEST_REST_MS = { read: 250, write: 3_000 };
@@ -49,6 +49,11 @@ export class Recorder {
   private readonly onAdded: () => void;
   private readonly knownReads = new Set<string>();
   private readonly isWriteByKind = new Map<string, boolean>();
+  private readonly mayWriteByKind = new Map<string, boolean>();
+  /** It is read before the first request that is watched, because tests may make their own tables and functions. */
+  private catalog = NO_CATALOG;
+  /** How many requests pass unwatched just now. */
+  private passing = 0;
   private readonly seenOfRoute = new Map<string, number>();
   /** One of each kind of writing statement and outside call that the service has sent during the tests. */
   private readonly writes = new Map<string, WarmCommand>();
@@ -77,6 +82,8 @@ export class Recorder {
     if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!))) {
       // Its statements are no background work.
       this.noteBackground();
+      this.passing += 1;
+      response.once("close", () => this.passing--);
       return undefined;
     }
     return new Promise((go) => {
@@ -139,7 +146,7 @@ export class Recorder {
     go();
     const hasEnded = await this.awaitEnd(method, ended);
     underWay.delete(watched);
-    if (underWay.size === 0 && hasEnded) this.restsFrom = this.deployment.traffic.log.commands.length;
+    if (underWay.size + this.passing === 0 && hasEnded) this.restsFrom = this.deployment.traffic.log.commands.length;
     const [body, commands] = [readBody(), watched.logs.flat()];
     learnFields(new URLSearchParams(url.split("?")[1]));
     learnFields(parseBody(String(body), request.headers["content-type"]));
@@ -171,6 +178,7 @@ export class Recorder {
   private makeCheckpoint(): Promise<Checkpoint> {
     this.nextCheckpoint ??= this.enqueue(async () => {
       this.nextCheckpoint = undefined;
+      if (this.catalog === NO_CATALOG) this.catalog = await this.deployment.data.readCatalog();
       const checkpoint = await this.deployment.data.makeCheckpoint();
       const commands = this.beginLog();
       for (const { logs } of this.underWay) logs.push(commands);
@@ -241,6 +249,7 @@ export class Recorder {
       route: operation ? `${route} ${operation}` : route,
       writes: [...new Set(writes.filter(({ words }) => !words).map(({ plainKind }) => plainKind))].sort(),
       statements: [...new Set(commands.map(nameKind))].sort(),
+      mayHideWrites: commands.some((command) => this.mayWrite(command)),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
     };
   }
@@ -248,6 +257,11 @@ export class Recorder {
   private isWrite(command: WarmCommand): boolean {
     const read = () => readAccess(command, NO_CATALOG).writes.length > 0;
     return command.sql === undefined ? read() : remembered(this.isWriteByKind, command.plainKind, read);
+  }
+
+  private mayWrite(command: WarmCommand): boolean {
+    const read = () => writesRows(readAccess(command, this.catalog));
+    return command.sql !== undefined && remembered(this.mayWriteByKind, command.plainKind, read);
   }
 
   private isNew(exchange: Exchange, commands: readonly WarmCommand[]): boolean {

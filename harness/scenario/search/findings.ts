@@ -103,10 +103,14 @@ export class Findings {
       return false;
     }
     const sighting = { study, schedule, violation, foundAfter };
+    // One statement alone, such as that of a helper which saves a row, does not explain the race of another action that also reads.
+    const sharesEnough = ({ causes = [] }: Violation, other: Violation) =>
+      causes.length > 1 || causes.length === other.causes?.length;
     // Many actions write one log. A race that shows only there says nothing of the other tables of another action.
     const explains = (first: Sighting, second: Sighting) =>
       isSameBug(first.violation, second.violation) &&
-      (shareAction(first, second) || !harmsMore(second.violation, first.violation));
+      (shareAction(first, second) ||
+        (sharesEnough(first.violation, second.violation) && !harmsMore(second.violation, first.violation)));
     const explaining = this.found.filter((other) => explains(other, sighting));
     const same = explaining.find((other) => shareAction(other, sighting)) ?? explaining[0];
     // On warm processes, a single run may have met a timer.

@@ -31,7 +31,7 @@ import { Drifted, EndedEarly, learnIdle, Study, Unanswered } from "./study.ts";
 const FIRST_PASS = "each pause and each fault";
 /** Without `--time`, the first pass may take this much processor time. On warm processes it has no limit. */
 const LONGEST_FIRST_PASS_MS = 300_000;
-/** After it, warm processes get a number of schedules, and no time. So a busy machine tries the same ones. */
+/** After it, warm processes get a number of schedules for each scenario of a file, and no time. So a busy machine tries the same ones. */
 const FURTHER_WARM_SCHEDULES = 50;
 /** Warm processes that drift are replaced this often for one pair or action. */
 const MOST_RENEWALS = 3;
@@ -101,8 +101,9 @@ export class ScenarioSearch {
     // In a shard, the pair in which an action succeeds may belong to another.
     for (const study of studies) if (!options.shard || study.profiles.size === 1) coverage.checkAnswers(study);
     const [before, isBounded] = [tally.schedules, options.isTimeGiven || options.schedules !== undefined];
+    const mostFurther = FURTHER_WARM_SCHEDULES * (outlines[0]!.sharesStart ? outlines.length : 1);
     const isDefaultSpent = () =>
-      runner.warm ? tally.schedules >= before + FURTHER_WARM_SCHEDULES : runner.spentMs >= options.timeMs;
+      runner.warm ? tally.schedules >= before + mostFurther : runner.spentMs >= options.timeMs;
     const further = [...open.further].filter(({ study }) => studies.includes(study));
     further.sort((a, b) => b.faults.length - a.faults.length);
     await this.playAll(sortTasks(further), () => (isBounded ? this.isSpent() : isDefaultSpent()));
@@ -304,8 +305,11 @@ export class ScenarioSearch {
     const ofOthers = options.shard
       ? [`all but shard ${shardText(options.shard)} of the search, until harness merge joins them`]
       : [];
+    // Tests that run in parallel send their requests in another order on each machine.
     const fingerprint = createHash("sha256")
-      .update(JSON.stringify([this.runner.subject, this.faults]))
+      .update(
+        JSON.stringify([this.runner.subject, this.faults], (name, value) => (name === "origin" ? undefined : value)),
+      )
       .digest("hex");
     return {
       properties: tally

@@ -154,6 +154,13 @@ test.each([
   expect(parseExactly(json)).toEqual(values);
 });
 
+test("a function that has changed nothing once is looked at again", () => {
+  const requests = new DistinctRequests();
+  const call = (mayHideWrites) => makeExchange(`POST /${mayHideWrites}`, { statements: ["SELECT"], mayHideWrites });
+  for (const exchange of [call(true), call(false)]) requests.add(exchange, { fields: [], rows: [] });
+  expect([requests.isKnown(call(true)), requests.isKnown(call(false))]).toEqual([false, true]);
+});
+
 test("a route that got only errors is named", () => {
   const requests = new DistinctRequests();
   for (const route of ["PUT /user", "POST /tags"])
