@@ -25,6 +25,22 @@ export interface AppContext {
   send(message: unknown, to?: string | null): void;
 }
 
+/** An action of a schedule, as `checkAtRest` gets it. */
+export interface PastAction {
+  /** The id of the replica. */
+  readonly replica: string;
+  /** Its name in `actions`. */
+  readonly action: string;
+  /** What each call of `pick` returned. */
+  readonly picks: readonly Data[];
+  /** True: the action returned. False: it was rejected, as after a lost request, and may or may not have its effect. */
+  readonly acknowledged: boolean;
+  /** What an acknowledged action returned. */
+  readonly result: Data;
+  /** Why it was rejected. */
+  readonly error?: unknown;
+}
+
 /** An application whose replicas sync. It needs one way to sync: a library, `state` and `merge`, `receive`, or `server`. */
 export interface ReplicasDefinition<App = Data, View = Data> {
   create(context: AppContext): Awaitable<App>;
@@ -34,6 +50,10 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   view(app: App): Awaitable<View>;
   /** Throws, or returns false, if a user must never see this view. `app` is the replica that shows it. */
   check?(view: View, app: App): unknown;
+  /** Throws, or returns false, if the view on which all agree at the end is wrong for these actions. They are in the order in which they began. */
+  checkAtRest?(view: View, history: readonly PastAction[]): unknown;
+  /** True, or names of actions: it is a violation if such an action leaves no trace beside a concurrent one. Otherwise that is a limit. */
+  losesNoUpdate?: boolean | readonly string[];
 
   /** Returns the `Y.Doc`. */
   yjs?(app: App): unknown;
@@ -58,14 +78,22 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   /** What survives a restart. Without `save` and `load`, no replica restarts. */
   save?(app: App): unknown;
   load?(saved: Data, context: AppContext): Awaitable<App>;
+  /** What survives a restart of the server. Without `saveServer` and `loadServer`, it does not restart. */
+  saveServer?(server: Data): unknown;
+  loadServer?(saved: Data, context: AppContext): unknown;
+  /** Makes the server from an older save. Without it, the server is never restored from a backup. */
+  restoreServer?(backup: Data, context: AppContext): unknown;
   /** Cleans up before a restart, and at the end of a schedule. A server may have a method `close` for this. */
   close?(app: App): unknown;
 
   /** What the transport guarantees. By default, a message of `send` is lost only if there is a `sync`. */
-  network?: NetworkNeeds;
+  network?: NetworkNeeds & {
+    /** True: a request may reach the server twice, as when a proxy retries it. */
+    readonly repeatsRequests?: boolean;
+  };
   /** How far the wall clocks may differ or step back. 0: they are right. Default: no limit. */
   maxClockSkewMs?: number;
-  /** True: a sync may change what the only writer sees, as when the server adds or refuses data. */
+  /** True: a sync may take back what the only writer saw, as when the server refuses a change. */
   syncChangesView?: boolean;
 }
 

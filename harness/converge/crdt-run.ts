@@ -56,6 +56,8 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
       }),
     },
     reached: coverage.reached,
+    limits: coverage.limits.length > 0 ? coverage.limits : undefined,
+    agreement: coverage.agreement,
     leftOut: facts.leftOut && [...facts.leftOut, ...(skipsJoiners ? ["a replica that joins late (add sync)"] : [])],
     writesLate: facts.writesLate || undefined,
   } satisfies Partial<ConvergeCrdt>;

@@ -4,7 +4,10 @@ import { UsageError } from "../core/errors.ts";
  * The version of the generator, which makes a schedule of a seed and an index. It grows when the same two numbers give
  * an existing adapter another schedule.
  */
-export const GENERATOR = 4;
+export const GENERATOR = 5;
+/** From this one on, calm runs judge an application, and some of its schedules are made for them. */
+const FIRST_CALM_GENERATOR = 5;
+export const hasCalmRuns = (generator = GENERATOR): boolean => generator >= FIRST_CALM_GENERATOR;
 /** The oldest one that this version still has. */
 export const OLDEST_GENERATOR = 2;
 

@@ -5,6 +5,7 @@ import { sum } from "../statistics/sums.ts";
 import { type Support, weighEvidence } from "../verdict/evidence.ts";
 import { type Claim, NEEDS } from "../verdict/needs.ts";
 import type { Property } from "../verdict/property.ts";
+import { hasCalmRuns } from "./generator.ts";
 import type { Oracle } from "./oracles/oracle.ts";
 import { ORACLES } from "./oracles/registry.ts";
 import type { World } from "./world/world.ts";
@@ -12,6 +13,8 @@ import type { World } from "./world/world.ts";
 export const RIGHT_VALUES = "right values";
 export const LATE_JOINER = "late joiner";
 const CONFIRMED_WRITES = "confirmed writes";
+export const OWN_WRITES = "own writes";
+export const NO_LOST_UPDATE = "no lost update";
 export const GARBAGE_COLLECTION = "garbage collection";
 
 interface ConvergeProperty {
@@ -93,10 +96,28 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     isOffered: (world) => !isAdapter(world),
   },
   {
-    name: "own writes",
+    name: OWN_WRITES,
     claim: "replicas: own writes",
     oracles: ["SYNC-CHANGED"],
     isOffered: ({ adapter: { application } }) => application !== undefined && !application.definition.syncChangesView,
+  },
+  {
+    name: "calm run",
+    claim: "replicas: calm run",
+    oracles: ["CALM-RUN"],
+    isOffered: (world) => !isAdapter(world) && hasCalmRuns(world.options.generator),
+  },
+  {
+    name: NO_LOST_UPDATE,
+    claim: "replicas: no lost update",
+    oracles: ["CONCURRENT-LOSS"],
+    isOffered: (world) => Boolean(world.adapter.application?.definition.losesNoUpdate),
+  },
+  {
+    name: "check at rest",
+    claim: "replicas: check at rest",
+    oracles: ["REST-CHECK"],
+    isOffered: ({ adapter }) => adapter.application?.definition.checkAtRest !== undefined,
   },
   {
     name: "check",
@@ -135,6 +156,10 @@ const COMMON = PROPERTIES.filter(({ isOffered }) => isOffered === undefined || i
 export const classOfOracle = (oracle: string): string =>
   ORACLES.find(({ name }) => name === oracle)?.title ?? "an oracle of its own objects";
 
+/** No action has shown at its writer before a sync. Only calm runs can then judge its writes. */
+export const showsWritesLate = ({ evidence = {}, offers = [] }: ConvergeCrdt): boolean =>
+  offers.includes(OWN_WRITES) && "calm runs" in evidence && !("synced changes of an only writer" in evidence);
+
 const isAcknowledged = ({ steps }: ConvergeFailure) => steps.some(({ acknowledges }) => acknowledges !== undefined);
 
 /**
@@ -142,7 +167,8 @@ const isAcknowledged = ({ steps }: ConvergeFailure) => steps.some(({ acknowledge
  * @param whyNotTested the reason why this run cannot say that a property held
  */
 export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string) => string | undefined): Property[] {
-  const { name: arm, offers = COMMON, failed, failures, schedules } = crdt;
+  const { name: arm, failed, failures, schedules } = crdt;
+  const offers = (crdt.offers ?? COMMON).filter((name) => name !== OWN_WRITES || !showsWritesLate(crdt));
   const violations = Object.keys(failed).flatMap((oracle) => {
     const own = failures.filter((failure) => failure.oracle === oracle);
     const names = own.map((each) => (isAcknowledged(each) ? CONFIRMED_WRITES : propertyOfOracle(oracle)));

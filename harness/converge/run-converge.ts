@@ -6,7 +6,7 @@ import { eventsIn } from "./format-1.ts";
 import { share } from "./merge-shards.ts";
 import { convergeDefaults } from "./options.ts";
 import { type CrdtRef, type DecidedPlan, decidePlan, type OpenPlan } from "./plan.ts";
-import type { AnyContent } from "./replay-file.ts";
+import { type AnyContent, generatorOf } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
@@ -289,7 +289,8 @@ export async function runReplay(
   const events = "steps" in counterexample ? counterexample.steps.length : eventsIn(counterexample);
   try {
     const oracles = all ? "all" : "tiers";
-    await thread.call("open", ref, decidePlan({ crdts: [ref], seed, regions, oracles }));
+    const generator = generatorOf(counterexample);
+    await thread.call("open", ref, { ...decidePlan({ crdts: [ref], seed, regions, oracles }), generator });
     const recording = "steps" in counterexample ? counterexample : await thread.call("recordIntegers", counterexample);
     return await thread.call("replayRecording", recording);
   } catch (error) {

@@ -1,11 +1,12 @@
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import type { Assumption } from "../verdict/property.ts";
+import type { Assumption, Limit } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
+import { LOST_UPDATE_FIX } from "./oracles/diagnosis.ts";
 import type { DecidedPlan } from "./plan.ts";
-import { classOfOracle, propertiesOf, RIGHT_VALUES } from "./properties.ts";
+import { classOfOracle, propertiesOf, RIGHT_VALUES, showsWritesLate } from "./properties.ts";
 
 type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "leftOut" | "limits" | "assumptions">;
 
@@ -73,23 +74,37 @@ const SWITCHED_OFF = {
   overlap: "calls that overlap (--overlap)",
 } as const;
 
-const leftOutOf = ({ crdt: { name, untested = [], switchedOff = [], leftOut = [] } }: CrdtRun): string[] => [
+const leftOutOf = ({ crdt, crdt: { name, untested = [], switchedOff = [], leftOut = [] } }: CrdtRun): string[] => [
   ...leftOut,
+  ...(showsWritesLate(crdt) ? ["own writes between syncs (no action shows before a sync)"] : []),
   ...(untested.length === 0 ? [] : [`what ${name} rules out with ${untested.join(", ")}`]),
   ...switchedOff.map((option) => SWITCHED_OFF[option]),
 ];
 
-function listAssumptions({ crdt: { name, evidence } }: CrdtRun): Assumption[] {
-  const times = evidence?.["exceptions taken for a drift guard"];
-  if (typeof times !== "number") return [];
-  const message = `${name} threw an error about time while the clocks differed (${count(times)} times). That was taken for a drift guard. Otherwise it would be a crash.`;
-  return [{ name: "drift guard", message, override: "maxClockSkewMs" }];
+function listAssumptions({ crdt: { name, evidence = {} } }: CrdtRun): Assumption[] {
+  const assumptions: Assumption[] = [];
+  const refusals = evidence["exceptions taken for a drift guard"];
+  if (typeof refusals === "number") {
+    const message = `${name} threw an error about time while the clocks differed (${count(refusals)} times). That was taken for a drift guard. Otherwise it would be a crash.`;
+    assumptions.push({ name: "drift guard", message, override: "maxClockSkewMs" });
+  }
+  const changes = evidence["changes taken for the work of a sync"];
+  if (typeof changes === "number") {
+    const message = `A sync of ${name} put other values into the view of the only writer (in ${count(changes)} schedules). They were taken for ids, times or corrections of a server. Otherwise they would violate "own writes".`;
+    assumptions.push({ name: "values from a sync", message, override: "syncChangesView" });
+  }
+  return assumptions;
 }
 
-const limitsOf = ({ crdt: { name, writesLate } }: CrdtRun) =>
-  writesLate
-    ? [{ arm: name, message: "The server writes late, so it may forget a write that it has not acknowledged." }]
-    : [];
+function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[] {
+  const messages = limits.map(({ kind, action, example }) =>
+    kind === "restore"
+      ? `A restore of the server loses data: ${example}.`
+      : `${action}() can be lost: ${example}. ${LOST_UPDATE_FIX} losesNoUpdate makes it a violation.`,
+  );
+  if (writesLate) messages.push("The server writes late, so it may forget a write that it has not acknowledged.");
+  return messages.map((message) => ({ arm: name, message }));
+}
 
 /** For unfinished searches: how much of the space was searched. */
 function endedEarly(runs: readonly Pick<CrdtRun, "crdt">[]): string {

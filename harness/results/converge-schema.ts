@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { addCountsByName } from "../statistics/sums.ts";
 import { addEvidence } from "../verdict/evidence.ts";
 import { envelopeShape } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
@@ -76,6 +77,24 @@ const convergeFailureSchema = z.object({
   file: z.string().optional(),
 });
 
+/** Something that an application loses, and does not promise to keep. */
+const convergeLimitSchema = z.object({
+  /** `lost update` or `restore`. */
+  kind: z.string(),
+  /** The name of the action that is lost. */
+  action: z.string().optional(),
+  /** The shortest example in words, and how many actions it has. */
+  example: z.string(),
+  actions: z.int(),
+});
+
+/** How long replicas that differed took to agree after the network had healed. In a round, each replica syncs once with each peer. */
+const agreementSchema = z.object({
+  schedulesByRounds: z.record(z.string(), z.int()),
+  /** In virtual time, in which only timers take time, and messages none. */
+  longestMs: z.number(),
+});
+
 export const convergeCrdtSchema = z.object({
   name: z.string(),
   /** The greatest number of regions in a schedule. */
@@ -115,6 +134,8 @@ export const convergeCrdtSchema = z.object({
   reached: z.object({ operations: z.int(), rows: z.int() }).optional(),
   /** What an application gives no way to test. */
   leftOut: z.array(z.string()).optional(),
+  limits: z.array(convergeLimitSchema).optional(),
+  agreement: agreementSchema.optional(),
   /** Only for types that are broken on purpose. */
   mutant: z
     .object({
@@ -175,6 +196,8 @@ export const convergeResultSchema = z.object({
 
 export type ConvergeStep = z.infer<typeof convergeStepSchema>;
 export type ConvergeFailure = z.infer<typeof convergeFailureSchema>;
+export type ConvergeLimit = z.infer<typeof convergeLimitSchema>;
+export type Agreement = z.infer<typeof agreementSchema>;
 export type ConvergeCrdt = z.infer<typeof convergeCrdtSchema>;
 export type ConvergeResult = z.infer<typeof convergeResultSchema>;
 
@@ -196,11 +219,36 @@ export const causeOf = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" |
   `${oracle}/${about}`;
 
 /** The evidence and the sizes of several parts of a campaign together. */
-export function uniteEvidence(parts: readonly ConvergeCrdt[]): Pick<ConvergeCrdt, "evidence" | "reached"> {
+export function uniteEvidence(
+  parts: readonly ConvergeCrdt[],
+): Pick<ConvergeCrdt, "evidence" | "reached" | "limits" | "agreement"> {
   if (parts.some(({ evidence }) => evidence === undefined)) return { evidence: undefined, reached: undefined };
+  const limits = keepShortestLimits(parts.flatMap((part) => part.limits ?? []));
   const most = (what: "operations" | "rows") => Math.max(...parts.map(({ reached }) => reached?.[what] ?? 0));
   return {
     evidence: parts.map(({ evidence }) => evidence!).reduce(addEvidence),
     reached: { operations: most("operations"), rows: most("rows") },
+    limits: limits.length > 0 ? limits : undefined,
+    agreement: addAgreements(parts.map(({ agreement }) => agreement)),
+  };
+}
+
+/** The shortest example for each kind and action, the shortest first. The result does not depend on the order of the list. */
+export function keepShortestLimits(limits: readonly ConvergeLimit[]): ConvergeLimit[] {
+  const write = ({ example, action }: ConvergeLimit) => `${example} ${action}`;
+  const sorted = limits.toSorted(
+    (a, b) => a.actions - b.actions || a.example.length - b.example.length || (write(a) < write(b) ? -1 : 1),
+  );
+  return sorted.filter(
+    (limit, at) => at === sorted.findIndex(({ kind, action }) => kind === limit.kind && action === limit.action),
+  );
+}
+
+export function addAgreements(parts: readonly (Agreement | undefined)[]): Agreement | undefined {
+  const measured = parts.filter((part) => part !== undefined);
+  if (measured.length === 0) return undefined;
+  return {
+    schedulesByRounds: addCountsByName(measured.map(({ schedulesByRounds }) => schedulesByRounds)),
+    longestMs: Math.max(...measured.map(({ longestMs }) => longestMs)),
   };
 }

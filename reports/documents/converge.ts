@@ -15,6 +15,7 @@ import { countBars } from "../html/charts/bars.ts";
 import { clip, html, type Markup, name } from "../html/markup.ts";
 import {
   type Arrow,
+  agreementSentences,
   arrowsOf,
   changesOfStep,
   clockLabel,
@@ -65,6 +66,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
           { list: priceSentences(result) },
         ],
       },
+      ...agreementSections(result),
       {
         id: "examples",
         title: worst ? "Other counterexamples" : "Counterexamples",
@@ -80,6 +82,20 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
   };
 }
 
+function agreementSections(result: ConvergeResult): Section[] {
+  const sentences = agreementSentences(result);
+  if (sentences.length === 0) return [];
+  const note = "In a round, each replica syncs once with each peer, and its timers fire. Messages take no time.";
+  const charts = result.crdts.slice(0, maxCharts).flatMap(({ name, agreement }, index): Block[] => {
+    const counts = Object.entries(agreement?.schedulesByRounds ?? {}).map(
+      ([rounds, schedules]) => [plural(Number(rounds), "round"), schedules] as const,
+    );
+    const title = `${visible(name, 60)}: schedules by the rounds until all agreed`;
+    return agreement ? [{ picture: () => countBars(`agreement-${index}`, title, note, counts) }] : [];
+  });
+  return [{ id: "agreement", title: "Time to agree", blocks: [{ list: sentences }, ...charts] }];
+}
+
 function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[] {
   if (baseline === undefined || crdt === undefined) return [];
   const { name: rows, schedules, writes, faults, example } = baseline;
@@ -92,7 +108,7 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[
   const steps = example?.steps.map(({ text }, at) => `${at + 1}. ${visible(text, 200)}`) ?? [];
   const story: Block[] = example
     ? [
-        "One row replaces the other, with all its fields:",
+        `This counterexample belongs to the baseline, ${visible(rows, 60)}, and not to ${visible(crdt.name, 60)}. One row replaces the other, with all its fields:`,
         {
           picture: () => spaceTime(example, regionIdsOf(crdt, example)),
           instead: {

@@ -51,9 +51,20 @@ export function convergeHeadline(result: ConvergeResult): string {
     const schedules = held.reduce((sum, crdt) => sum + crdt.schedules, 0);
     const who =
       held.length > 3 ? plural(held.length, "data type") : enumerate(held.map(({ name }) => visible(name, 60)));
-    sentences.push(`${who} converged in all of ${plural(schedules, "schedule")}.`);
+    sentences.push(`${who} converged in all of ${plural(schedules, "schedule")}${describeLosses(held)}.`);
   }
   return sentences.join(" ") || "No verdict.";
+}
+
+/** Replicas can agree on a view that lacks an update. A pass must say so in its first sentence. */
+function describeLosses(crdts: readonly ConvergeCrdt[]): string {
+  const limits = crdts.flatMap((crdt) => crdt.limits ?? []);
+  const update = limits.find(({ kind }) => kind !== "restore");
+  const losses = [
+    ...(limits.some(({ kind }) => kind === "restore") ? ["a restore of the server loses data"] : []),
+    ...(update ? [`with a lost update: ${visible(update.example, 400)}`] : []),
+  ];
+  return losses.length === 0 ? "" : `, but ${losses.join(", and ")}`;
 }
 
 /** The title of an oracle. For a user's oracle, this is its name. */
@@ -277,6 +288,19 @@ export function reachedSentences({ crdts, mode }: ConvergeResult): string[] {
     const [operation, row, where] = evidence?.actions ? ["action", "row", "a view"] : ["operation", "key", "one field"];
     const rows = reached.rows > 1 ? `, and ${plural(reached.rows, row)} of ${where}` : "";
     return `${visible(name, 60)}: the largest schedules reached ${plural(reached.operations, operation)}${rows}.`;
+  });
+}
+
+/** How long the replicas of each application took to agree after the network had healed. */
+export function agreementSentences({ crdts }: ConvergeResult): string[] {
+  return crdts.flatMap(({ name, agreement }) => {
+    if (agreement === undefined) return [];
+    const rounds = Math.max(...Object.keys(agreement.schedulesByRounds).map(Number));
+    const syncs =
+      rounds === 0 ? "as soon as the waiting messages had arrived" : `within ${plural(rounds, "round")} of syncs`;
+    const time =
+      agreement.longestMs > 0 ? `, and within ${formatDuration(agreement.longestMs)} of their own timers` : "";
+    return `${visible(name, 60)}: after the network healed, the regions agreed ${syncs}${time}.`;
   });
 }
 

@@ -7,7 +7,6 @@ test.each([
   ["libraries", { library: "automerge", strict: true }, { oracle: "VIEW-CHECK" }],
 
   ["notes", { bug: "forgets" }, { oracle: "SYNC-CHANGED", needs: ["restart", "write()"] }],
-  ["notes", { shouts: true }, { oracle: "SYNC-CHANGED" }],
   ["states", { bug: "race" }, { needs: ["overlap", "tag()"] }],
   ["states", { bug: "race", storageMs: 200 }, { needs: ["overlap", "tag()"] }],
   ["states", { bug: "restless" }, { oracle: "NO-QUIESCENCE" }],
@@ -54,6 +53,8 @@ test.each([
   ["background", { push: "awaited" }, {}],
   ["background", { push: "caught" }, {}],
   ["notes", { seeds: 3 }, {}],
+  ["editor", {}, { schedules: 600 }],
+  ["notes", { shouts: true }, {}],
   ["notes", { shouts: true, syncChangesView: true }, {}],
   ["notes", { bulk: 100, page: 1, syncChangesView: true }, { schedules: 2, ops: 4, regions: 3 }],
   ["messages", { order: "causal" }, { schedules: 600 }],

@@ -30,5 +30,7 @@ export default defineReplicas({
     write: (client, pick) => client.outbox.push({ key: pick(["a", "b"]), text: pick.fresh(), changeId: crypto.randomUUID() }),
   },
   view: (client) => Object.fromEntries([...client.log, ...client.outbox].map(({ key, text }) => [key, text])),
+  // An action that leaves no trace beside a concurrent one fails the run. A newer text of the same note may replace an older one.
+  losesNoUpdate: true,
 });
 `;

@@ -34,4 +34,6 @@ export interface Habits {
   isAsync: boolean;
   /** The view at rest before any action, if a sync changes the view of a new replica. */
   seeded: { view: unknown } | undefined;
+  /** Time alone has changed a view, as when rows expire. */
+  expires: boolean;
 }

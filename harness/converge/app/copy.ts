@@ -52,6 +52,10 @@ export function listLeaves(value: unknown, leaves: unknown[] = []): unknown[] {
   return leaves;
 }
 
+/** The values of `pick.fresh()` within a view, also as parts of a text, and in capitals. */
+export const listFresh = (view: unknown): string[] =>
+  listLeaves(view).flatMap((leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || []);
+
 /** The length of the largest list, map or object within a view. */
 export function countRows(value: unknown): number {
   if (typeof value !== "object" || value === null) return 0;

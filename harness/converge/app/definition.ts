@@ -26,6 +26,8 @@ const definitionSchema = z.object({
     .refine((actions) => Object.keys(actions).length > 0, "needs at least one action"),
   view: functionSchema,
   check: optional,
+  checkAtRest: optional,
+  losesNoUpdate: z.union([z.boolean(), z.array(z.string())], "must be true, or a list of names of actions").optional(),
   yjs: optional,
   automerge: optional,
   loro: optional,
@@ -36,8 +38,11 @@ const definitionSchema = z.object({
   sync: optional,
   save: optional,
   load: optional,
+  saveServer: optional,
+  loadServer: optional,
+  restoreServer: optional,
   close: optional,
-  network: networkSchema.optional(),
+  network: networkSchema.extend({ repeatsRequests: z.boolean().optional() }).optional(),
   maxClockSkewMs: z.number().nonnegative().optional(),
   syncChangesView: z.boolean().optional(),
 });
@@ -92,12 +97,18 @@ const PARTNERS = [
   ["merge", "state"],
   ["save", "load"],
   ["load", "save"],
+  ["saveServer", "server"],
+  ["saveServer", "loadServer"],
+  ["loadServer", "saveServer"],
+  ["restoreServer", "saveServer"],
 ] as const;
 
 function findWayProblem(definition: ReplicasDefinition): Problem | undefined {
   for (const [member, partner] of PARTNERS) {
     if (definition[member] && !definition[partner]) return [member, `\`${member}\` needs \`${partner}\` beside it.`];
   }
+  if (definition.network?.repeatsRequests && !definition.server)
+    return ["repeatsRequests", "`repeatsRequests` needs a `server`. Messages of `send` arrive twice without it."];
   // A server may also send messages.
   const own = definition.server ? "server" : "receive";
   const [way, other] = (["yjs", "automerge", "loro", "state", own] as const).filter((member) => definition[member]);
@@ -112,6 +123,13 @@ function findWayProblem(definition: ReplicasDefinition): Problem | undefined {
     : undefined;
 }
 
+function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): Problem | undefined {
+  const names = Object.keys(actions);
+  const unknown = typeof losesNoUpdate === "object" ? losesNoUpdate.find((name) => !names.includes(name)) : undefined;
+  if (unknown === undefined) return undefined;
+  return ["losesNoUpdate", `\`losesNoUpdate\` names "${unknown}", and the actions are ${names.join(", ")}.`];
+}
+
 /**
  * Makes the adapter of an application. It tells the world about the network and the server. The replicas themselves are made by `Devices`.
  * @throws UsageError with the line of the mistake
@@ -121,7 +139,7 @@ export async function adaptApplication(
   { name, path }: { name: string; path: string },
 ): Promise<LoadedAdapter> {
   const definition = given as ReplicasDefinition;
-  const problem = findShapeProblem(given) ?? findWayProblem(definition);
+  const problem = findShapeProblem(given) ?? findWayProblem(definition) ?? findUnknownAction(definition);
   if (problem) throw describeMistake(path, ...problem);
   const { network = {}, sync, server } = definition;
   const refuse = (): never => {

@@ -13,6 +13,7 @@ export interface Call {
   role: "action" | "receive" | "sync" | "member";
   run(): unknown;
   onResult?(value: unknown): void;
+  onError?(error: unknown): void;
   /** Returns true if the error is no failure. */
   excuses?(error: unknown): boolean;
 }
@@ -28,6 +29,8 @@ export class Device {
   readonly index: number;
   readonly id: string;
   readonly process: ReplicaProcess;
+  /** 1 until its first restart. */
+  readonly life: number;
   app: unknown;
   /** False until `create` has ended, and from `close` on. */
   isUp = false;
@@ -38,10 +41,12 @@ export class Device {
   readonly requests: Request[] = [];
   /** How many of its requests got no answer. */
   lostRequests = 0;
+  answeredRequests = 0;
   private readonly surroundings: DeviceHost;
 
-  constructor(index: number, process: ReplicaProcess, surroundings: DeviceHost) {
+  constructor(index: number, life: number, process: ReplicaProcess, surroundings: DeviceHost) {
     this.index = index;
+    this.life = life;
     this.id = process.name;
     this.process = process;
     this.surroundings = surroundings;
@@ -93,6 +98,7 @@ export class Device {
     };
     const fail = (error: unknown) => {
       this.calls.splice(this.calls.indexOf(call), 1);
+      call.onError?.(error);
       if (!call.excuses?.(error)) this.surroundings.noteError(this, error, call, this.lostRequests > lostBefore);
     };
     try {

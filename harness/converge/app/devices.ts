@@ -27,6 +27,11 @@ const MOST_WAITS = 10_000;
 const REAL_WAIT_MS = 3_000;
 const REAL_SLICE_MS = 10;
 
+const CHECK_ORACLES: ReadonlyMap<string, string> = new Map([
+  ["check", "VIEW-CHECK"],
+  ["checkAtRest", "REST-CHECK"],
+]);
+
 const THREAD_NAME = randomBytes(4).toString("hex");
 let schedules = 0;
 
@@ -37,6 +42,9 @@ export const nameReplica = (index: number, hasServer: boolean): string =>
 /** These errors are never thrown on purpose, so no fault excuses them. */
 export const isProgrammingError = (error: unknown): boolean =>
   /^(Type|Reference|Syntax|Assertion)Error$/.test(Object(error).name);
+
+/** The members that start a process from a save. */
+export type Loader = "load" | "loadServer" | "restoreServer";
 
 export class Devices implements DeviceHost {
   readonly world: World;
@@ -49,6 +57,8 @@ export class Devices implements DeviceHost {
   readonly broadcasts: [from: number, letter: Letter][] = [];
   hasAddressedMessages = false;
   isAsync = false;
+  /** How often a drift guard has refused a call. */
+  driftRefusals = 0;
   /** The first exception. */
   thrown: { error: unknown; call: Call | undefined } | undefined;
   /** A call that ended only when real time had passed. */
@@ -69,19 +79,20 @@ export class Devices implements DeviceHost {
     return this.world.hasServer ? this.all.slice(1) : this.all;
   }
 
-  /** Starts a replica or the server: empty, or from a save. */
-  async boot(index: number, from?: { saved: unknown }): Promise<Device> {
+  /** Starts a replica or the server: empty, or from a save with the member that takes it. */
+  async boot(index: number, from?: { saved: unknown; member: Loader }): Promise<Device> {
     const { world, lives } = this;
     const { definition, transfer, path } = this.application;
     lives[index] = (lives[index] ?? 0) + 1;
     const seed = world.randomSeed + 2 ** 16 * index + 2 ** 20 * lives[index];
     const process = new ReplicaProcess(nameReplica(index, world.hasServer), this.time, this.findClock(index), seed);
-    const device = new Device(index, process, this);
+    const device = new Device(index, lives[index], process, this);
     this.all[index] = device;
     const context = this.makeContext(device);
-    const member = from ? "load" : world.hasServer && index === 0 ? "server" : "create";
+    const maker = world.hasServer && index === 0 ? "server" : "create";
+    const member = from?.member ?? maker;
     device.app = await this.ask(device, member, () =>
-      member === "load" ? definition.load!(from!.saved, context) : definition[member]!(context),
+      from ? definition[from.member]!(from.saved, context) : definition[maker]!(context),
     );
     if (Object(device.app) !== device.app)
       throw describeMistake(path, member, `${member}() must return an object, and it returned ${show(device.app)}.`);
@@ -177,7 +188,7 @@ export class Devices implements DeviceHost {
       device.index,
       error,
       call ? `${call.name}() ` : "a timer, a listener or a call that nobody awaits ",
-      call?.name === "check" && call.role === "member",
+      call?.role === "member" ? CHECK_ORACLES.get(call.name) : undefined,
     );
   }
 
@@ -244,6 +255,7 @@ export class Devices implements DeviceHost {
     if (regions.every(({ clock }) => clock.ms >= latestMs) || isProgrammingError(error)) return false;
     const { name, code, message = error } = Object(error);
     if (!/drift|skew|clock|future|ahead|time|hlc/i.test(`${name} ${code} ${String(message)}`)) return false;
+    this.driftRefusals++;
     coverage.met(SITUATION.driftRefusal);
     coverage.count("exceptions taken for a drift guard");
     return true;
@@ -265,8 +277,11 @@ export class Devices implements DeviceHost {
         "server",
         `A client gives api.${name}() a function, which no network carries. Let the server call \`send\`, and add \`receive\`.`,
       );
+    // The caller has a single connection, on which it gets the answer to the first copy of its request.
+    const isCopy = request.hasArrived === true;
+    request.hasArrived = true;
     const answer = (kind: "answer" | "error", body: unknown) => {
-      if (request.settle) this.post(0, client.index, { kind, body, request });
+      if (request.settle && !isCopy) this.post(0, client.index, { kind, body, request });
     };
     return {
       name,
@@ -328,6 +343,7 @@ export class Devices implements DeviceHost {
           path,
           settle(isError, result) {
             request.settle = undefined;
+            if (!(result instanceof NetworkError)) device.answeredRequests++;
             device.requests.splice(device.requests.indexOf(request), 1);
             (isError ? reject : resolve)(result);
           },

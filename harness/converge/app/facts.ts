@@ -7,15 +7,18 @@ import type { Scene } from "./scene.ts";
 
 export function describeApplication({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
   const { definition, actions, losesMessages } = adapter.application!;
-  const { check, save, receive, maxClockSkewMs, syncChangesView, network } = definition;
+  const { check, checkAtRest, save, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
+    definition;
   const sometimes: (SometimesKey | false)[] = [
     !hasServer && survivesDuplicates && "duplicateLate",
     !hasServer && !fifo && !causal && "outOfOrder",
   ];
   const leftOut = [
     !save && "restarts (add save and load)",
-    !check && "views on which all agree, but which are wrong or lack a concurrent change (add check)",
-    hasServer && "restarts of the server",
+    !check && !checkAtRest && "rules of your own for views on which all agree (add check or checkAtRest)",
+    hasServer && !saveServer && "restarts of the server (add saveServer and loadServer)",
+    saveServer && !restoreServer && "a server that is restored from a backup (add restoreServer)",
+    hasServer && !network?.repeatsRequests && "requests that the network repeats (network.repeatsRequests)",
     receive && !losesMessages && network?.survivesLoss === undefined && "lost messages (add sync)",
     maxClockSkewMs !== undefined && `clocks that differ by more than ${maxClockSkewMs} ms (maxClockSkewMs)`,
     syncChangesView && "what a sync does to the view of the only writer (syncChangesView)",
@@ -32,5 +35,12 @@ export function describeApplication({ adapter, hasServer, fifo, causal, survives
 const FAULTS = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
 
 /** The actions and faults that a schedule has not had. Its failure cannot be caused by them. */
-export const listUnused = ({ used, devices }: Scene): string[] =>
-  [...FAULTS, ...devices.application.actions.map((name) => `${name}()`)].filter((name) => !used.has(name));
+export function listUnused({ used, devices }: Scene): string[] {
+  const { actions, definition } = devices.application;
+  const declared = [
+    definition.saveServer && "server restart",
+    definition.restoreServer && "restore",
+    definition.network?.repeatsRequests && "repeated request",
+  ].filter((name) => typeof name === "string");
+  return [...FAULTS, ...declared, ...actions.map((name) => `${name}()`)].filter((name) => !used.has(name));
+}

@@ -11,6 +11,7 @@ export interface Request {
   path: readonly string[];
   /** Gives the caller its result. Undefined: it has got one, or has restarted. */
   settle: ((isError: boolean, result: unknown) => void) | undefined;
+  hasArrived?: boolean;
 }
 
 export interface Letter {
@@ -31,6 +32,16 @@ interface Envelope extends Letter {
 export class NetworkError extends Error {
   override readonly name = "NetworkError";
   readonly code = "ECONNRESET";
+}
+
+/** Many transports carry JSON text. It is shown as the data that it holds, since its escaped quotes are hard to read. */
+function showData(body: unknown): string {
+  if (typeof body !== "string" || !/^\s*[[{]/.test(body)) return show(body);
+  try {
+    return `JSON ${show(JSON.parse(body))}`;
+  } catch {
+    return show(body);
+  }
 }
 
 const NO_CAUSES: readonly number[] = [];
@@ -113,10 +124,10 @@ export class Network {
     const method = request?.path.join(".");
     const { transfer } = this.world.adapter.application!;
     if (kind === "state")
-      return transfer!.isOpaque ? `the ${transfer!.noun} for ${show(shown)}` : `the state ${show(body)}`;
-    if (kind === "request") return `${method}(${(body as unknown[]).map(show).join(", ")})`;
+      return transfer!.isOpaque ? `the ${transfer!.noun} for ${show(shown)}` : `the state ${showData(body)}`;
+    if (kind === "request") return `${method}(${(body as unknown[]).map(showData).join(", ")})`;
     if (kind === "error") return `${method}() threw ${body instanceof Error ? body : show(body)}`;
-    return kind === "answer" ? `${method}() returned${body === undefined ? "" : ` ${show(body)}`}` : show(body);
+    return kind === "answer" ? `${method}() returned${body === undefined ? "" : ` ${showData(body)}`}` : showData(body);
   }
 
   private causesAt(region: number): number[] {

@@ -12,25 +12,56 @@ const FEW = 3;
 /** The choices of one action. */
 export class Choices {
   readonly made: Choice[] = [];
+  /** What each call of `pick` returned. */
+  readonly values: unknown[] = [];
   readonly pick: Picker;
+  /** By choice: the names of all items of its list. */
+  private readonly lists: (readonly (string | undefined)[])[] = [];
+  private readonly source: string;
+  private readonly original: Choices | undefined;
   private readonly step: ActionStep;
   private readonly random: Random;
   private readonly takesNames: boolean;
 
-  /** @param takesNames the step is recorded. Naming the items would slow down the search */
-  constructor(step: ActionStep, takesNames: boolean) {
+  /**
+   * @param takesNames the step is recorded, or a calm run may repeat it. Naming the items would slow down the search
+   * @param original in a calm run, the choices that it repeats
+   */
+  constructor(step: ActionStep, action: (...args: never[]) => unknown, takesNames: boolean, original?: Choices) {
+    this.source = takesNames ? String(action) : "";
+    this.original = original;
     this.step = step;
     this.takesNames = takesNames;
     this.random = new Random().seed(step.seed, 0);
-    const pick = <Item>(items: Iterable<Item>) => this.pickItem(items);
-    pick.fresh = () => this.pickFresh();
-    pick.int = (least: number, most: number) => this.pickNumber(least, most);
+    const pick = <Item>(items: Iterable<Item>) => this.keep(this.pickItem(items));
+    pick.fresh = () => this.keep(this.pickFresh());
+    pick.int = (least: number, most: number) => this.keep(this.pickNumber(least, most));
     this.pick = pick;
   }
 
   /** The action as the user wrote it: `move("v1", "done")`. */
   describe(): string {
-    return `${this.step.name}(${this.made.map(({ fresh, name, index }) => (fresh ? show(fresh) : (name ?? `item ${index}`))).join(", ")})`;
+    const discarded = listDiscardedPicks(this.source);
+    const isGuard = (at: number) =>
+      (discarded.length === this.made.length && discarded[at]) ||
+      (this.lists[at]?.length === 1 && (this.values[at] ?? true) === true);
+    const words = this.made.map(({ fresh, name, index }) => (fresh ? show(fresh) : (name ?? `item ${index}`)));
+    return `${this.step.name}(${words.filter((_, at) => !isGuard(at)).join(", ")})`;
+  }
+
+  get fresh(): string[] {
+    return this.made.flatMap(({ fresh }) => fresh ?? []);
+  }
+
+  private keep<Value>(value: Value): Value {
+    this.values.push(value);
+    return value;
+  }
+
+  /** Whether an item that a calm run does not find is gone. If no item of its list is found, they have other random ids in this run. */
+  private isGone(names: readonly (string | undefined)[]): boolean {
+    const before = this.original?.lists[this.made.length];
+    return before !== undefined && (names.length < before.length || before.some((name) => names.includes(name)));
   }
 
   private get recorded(): Choice | undefined {
@@ -46,9 +77,11 @@ export class Choices {
     const name = this.recorded?.name;
     let index = this.drawIndex(items.length, this.step.seed % 2 === 1 ? FEW : items.length);
     if (name !== undefined && nameItem(items[index]) !== name) {
-      const moved = items.findIndex((item) => nameItem(item) === name);
-      if (moved >= 0) index = moved;
+      const names = items.map(nameItem);
+      if (names.includes(name)) index = names.indexOf(name);
+      else if (this.isGone(names)) throw NOTHING_TO_PICK;
     }
+    if (this.takesNames && !this.original) this.lists[this.made.length] = items.map(nameItem);
     this.made.push({ index, name: this.takesNames ? nameItem(items[index]) : undefined });
     return items[index]!;
   }
@@ -79,10 +112,20 @@ export class Choices {
   }
 }
 
+/**
+ * For each call of `pick` in the source of an action: whether it is a statement of its own, and so only guards the action. A wrong guess changes
+ * only the words of a step. `pick([])` never returns, so it is not counted.
+ */
+const listDiscardedPicks = (source: string): boolean[] =>
+  Array.from(
+    source.matchAll(/(?<=(\$\{|\S)\s*)\bpick(\.\w+)?\((?!\[\]\))/g),
+    ([, before = "", method]) => !method && /^[;{}]$/.test(before),
+  );
+
 const LONGEST_NAME = 80;
 
 /** A simple value is its own name, and a row is known by its id. Undefined for an object of a library, which may hold a whole database. */
-function nameItem(item: unknown): string | undefined {
+export function nameItem(item: unknown): string | undefined {
   if (typeof item === "function") return item.name || undefined;
   if (typeof item === "object" && item !== null && "id" in item && Object(item.id) !== item.id)
     return `{id: ${show(item.id)}}`;

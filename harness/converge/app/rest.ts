@@ -1,6 +1,6 @@
-// The end of an application's schedule: the replicas sync without faults until they are at rest, and a new one joins.
-import { fingerprint, same, showBeside } from "../values.ts";
-import { countRows, listLeaves } from "./copy.ts";
+// The replicas of an application sync without faults until they are at rest. At the end of a schedule, a new one then joins.
+import { fingerprint, same, show, showBeside } from "../values.ts";
+import { copyView, countRows, listLeaves } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { FAILED, nameReplica } from "./devices.ts";
 import type { Scene } from "./scene.ts";
@@ -33,8 +33,10 @@ export async function judgeAtRest(scene: Scene): Promise<void> {
   world.cuts = 0;
   for (const { clock } of world.regions) clock.ms = world.latestMs;
   if (story) story.isFinal = true;
-  story?.tell("settle", 0, "the final exchange begins: all sync without faults, until nothing changes");
+  story?.beginExchange("the final exchange begins: all sync without faults, until nothing changes");
   const exchange = new Exchange(scene);
+  const healedAtMs = devices.all[0]!.process.wallMs();
+  const hadDiffered = !agree(devices.replicas);
   await exchange.runUntilRest();
   for (const device of devices.replicas) {
     const open = device.calls.find(({ role }) => role !== "sync");
@@ -43,6 +45,8 @@ export async function judgeAtRest(scene: Scene): Promise<void> {
     await exchange.runUntilRest();
   }
   compareViews(scene, "DIVERGED");
+  const { agreedAt = { rounds: 0, wallMs: healedAtMs } } = exchange;
+  if (hadDiffered) world.coverage.noteAgreement(agreedAt.rounds, Math.max(0, agreedAt.wallMs - healedAtMs));
   // Without a sync, a new replica cannot ask for what was sent to single replicas.
   if (application.definition.sync || world.hasServer || !devices.hasAddressedMessages) {
     await exchange.join();
@@ -51,9 +55,53 @@ export async function judgeAtRest(scene: Scene): Promise<void> {
   } else world.coverage.count("skipped joiners");
   scene.isAtRest = true;
   scene.onlyWriter.judgeAtRest(devices.all);
+  scene.history.noteRest(devices.replicas[0]!.view, devices.time.listTimers().length > 0);
   if (world.hasChanged) world.coverage.count("synced changes");
   world.coverage.reach("rows", countRows(devices.replicas[0]!.view));
+  // A restore may take acknowledged actions, which is a limit and no violation.
+  if (application.definition.checkAtRest && !scene.used.has("restore")) await checkAtRest(scene);
 }
+
+async function checkAtRest({ devices, world, history }: Scene): Promise<void> {
+  const device = devices.replicas[0]!;
+  const { view, index } = device;
+  const result = await devices.ask(device, "checkAtRest", () =>
+    devices.application.definition.checkAtRest!(copyView(view), history.listForUser()),
+  );
+  if (result === false)
+    world.fail("REST-CHECK", index, "checkAtRest() passes", `checkAtRest() returned false for ${show(view)}`);
+  else if (world.hasChanged) world.coverage.count("checks at rest");
+}
+
+/** Heals the links, and syncs until nothing changes. False: the replicas do not agree, which is no failure while their clocks differ. */
+export function syncToRest(scene: Scene): Promise<boolean> {
+  scene.world.cut.fill(0);
+  scene.world.cuts = 0;
+  return new Exchange(scene, "midway").tryToAgree(() => false);
+}
+
+/**
+ * Syncs only until the replicas agree, so that little time passes.
+ * @param writer has just acted. Its action may not show yet, so an agreement on `viewBefore` does not count
+ */
+export async function syncToAgreement(scene: Scene, writer?: Device, viewBefore?: unknown): Promise<boolean> {
+  const { replicas, application } = scene.devices;
+  const isDone = () => agree(replicas) && (writer === undefined || !same(writer.view, viewBefore));
+  if (writer && application.transfer) {
+    for (const peer of replicas) {
+      if (peer === writer) continue;
+      await scene.sync(writer, peer);
+      await scene.deliver(scene.world.mail.count - 1);
+    }
+    if (isDone()) return true;
+  }
+  return await new Exchange(scene, "midway").tryToAgree(isDone);
+}
+
+/** Ends an exchange in the middle of a schedule that cannot come to rest. The final exchange judges that. */
+const RESTLESS = new Error("The replicas do not come to rest");
+/** In the middle of a schedule, views that differ get so many rounds without a change. */
+const MIDWAY_ROUNDS = 3;
 
 function compareViews(scene: Scene, oracle: string): void {
   const { world, devices } = scene;
@@ -74,28 +122,60 @@ const agree = (replicas: readonly Device[]): boolean =>
   replicas.every(({ view, isBusy }) => !isBusy && same(view, replicas[0]!.view));
 
 class Exchange {
+  /** After how many rounds the views first agreed, and when the last of them had changed. */
+  agreedAt: { rounds: number; wallMs: number } | undefined;
+  private rounds = 0;
   private readonly scene: Scene;
+  private readonly when: "midway" | "at the end";
+  /** True: no further timer and round is needed. */
+  private isDone = (): boolean => false;
   /** The fingerprints of the messages so far. */
   private readonly seen = new Set<number>();
   /** The views before the exchange. How long it may take depends on their size. */
   private readonly views: unknown[];
   private size: number | undefined;
 
-  constructor(scene: Scene) {
+  constructor(scene: Scene, when: "midway" | "at the end" = "at the end") {
     this.scene = scene;
+    this.when = when;
     this.views = [scene.devices.application.habits?.seeded?.view, ...scene.devices.replicas.map(({ view }) => view)];
+  }
+
+  /** Unlike `runUntilRest`, it moves no clock and fails no schedule. */
+  async tryToAgree(isDone: () => boolean): Promise<boolean> {
+    const { scene } = this;
+    const { replicas, application } = scene.devices;
+    this.isDone = isDone;
+    // A page of changes may change no view, so messages get a second round.
+    const quietRounds = application.transfer ? 1 : 2;
+    try {
+      await this.deliverAll();
+      for (let unchanged = 0; unchanged < (agree(replicas) ? quietRounds : MIDWAY_ROUNDS); ) {
+        const changesBefore = scene.changes;
+        await this.runRound();
+        if (isDone()) return true;
+        unchanged = scene.changes > changesBefore ? 0 : unchanged + 1;
+        if (this.exceeds(this.rounds)) return false;
+      }
+    } catch (error) {
+      if (error !== RESTLESS) throw error;
+      return false;
+    }
+    return agree(replicas);
   }
 
   async runUntilRest(): Promise<void> {
     const { scene, seen } = this;
     const { replicas } = scene.devices;
     await this.deliverAll();
+    this.noteAgreement();
     let changing = 0;
     let unchanged = 0;
     let silent = 0;
     for (;;) {
       const [changesBefore, seenBefore] = [scene.changes, seen.size];
       await this.runRound();
+      this.noteAgreement();
       if (scene.changes > changesBefore) {
         if (this.exceeds(++changing)) this.failToRest(`the views still change after ${changing} rounds`);
         unchanged = 0;
@@ -125,8 +205,15 @@ class Exchange {
     if (!agree(devices.replicas)) await this.runUntilRest();
   }
 
+  private noteAgreement(): void {
+    const { scene, rounds } = this;
+    if (this.agreedAt === undefined && agree(scene.devices.replicas))
+      this.agreedAt = { rounds, wallMs: scene.changedAtMs };
+  }
+
   private async runRound(): Promise<void> {
     const { scene } = this;
+    this.rounds++;
     const { all, replicas, application, time } = scene.devices;
     for (let turn = 0; turn < replicas.length; turn++) {
       const device = replicas[(turn + scene.world.finishBits) % replicas.length]!;
@@ -150,7 +237,8 @@ class Exchange {
     for (let fired = 0; ; fired++) {
       const { withinNs, timers } = isAgreed ? AGREED : PATIENT;
       const awaited = fired < CHAINED_TIMERS ? time.listTimers() : pending;
-      if (fired >= timers || !awaited.some(({ run, atNs }) => run && atNs <= startNs + withinNs)) break;
+      if (this.isDone() || fired >= timers || !awaited.some(({ run, atNs }) => run && atNs <= startNs + withinNs))
+        break;
       // No view is read here, because reading may start a timer again.
       await time.advanceTo(time.nextTimerNs());
       if (this.scene.world.mail.inFlightCount === 0) continue;
@@ -183,7 +271,9 @@ class Exchange {
       const before = seen.size + scene.changes;
       if (!application.transfer?.isOpaque)
         seen.add(fingerprint([mail.from[message], mail.to[message], request?.path, body]));
+      const { driftRefusals } = scene.devices;
       await scene.deliver(message);
+      if (this.when === "midway" && scene.devices.driftRefusals > driftRefusals) throw RESTLESS;
       idle = request && seen.size + scene.changes === before ? idle + 1 : 0;
     }
   }
@@ -198,6 +288,7 @@ class Exchange {
 
   private failToRest(actual: string): never {
     const { scene } = this;
+    if (this.when === "midway") throw RESTLESS;
     scene.isAtRest = true;
     scene.world.fail("NO-QUIESCENCE", scene.devices.replicas[0]!.index, "the replicas come to rest", actual);
     throw FAILED;

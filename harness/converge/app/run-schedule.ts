@@ -1,4 +1,4 @@
-import { HEADER, STRIDE } from "../schedule/schedule.ts";
+import { HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import type { World } from "../world/world.ts";
@@ -32,7 +32,7 @@ export function runAppSchedule(
   endMs = Number.POSITIVE_INFINITY,
 ): Promise<Scene> {
   return playScene(new Scene(world, watcher.story), async (scene) => {
-    const chooser = source instanceof Int32Array ? new Chooser(scene.devices, source) : undefined;
+    const chooser = source instanceof Int32Array ? new Chooser(scene, source) : undefined;
     const events = chooser ? (source.length - HEADER) / STRIDE : source.length;
     const enter = (event: number) => {
       world.event = event;
@@ -58,7 +58,7 @@ export function runAppSchedule(
         if (did) watcher.recorded?.push(scene.step!);
       }
       if (!did) world.coverage.skipped++;
-      else if (chooser) world.coverage.events[source[HEADER + event * STRIDE] as number]!++;
+      else if (chooser) world.coverage.events[findKind(step!, source[HEADER + event * STRIDE] as number)]!++;
       if (world.failure) return;
     }
     if (watcher.skipsFinish) return;
@@ -66,6 +66,11 @@ export function runAppSchedule(
     await judgeAtRest(scene);
   });
 }
+
+/** A schedule with a shape may have these steps in place of the event that was drawn. */
+const STEP_KINDS: Readonly<Record<string, number>> = { rest: KIND.send, clock: KIND.clock, drop: KIND.lose };
+
+const findKind = ({ event }: RecordedStep, drawn: number): number => STEP_KINDS[event] ?? drawn;
 
 /** Starts the replicas, runs `play` in their virtual time until the first failure, and closes them. */
 export function playScene(scene: Scene, play: (scene: Scene) => Promise<void>): Promise<Scene> {

@@ -1,5 +1,6 @@
 // Carries out the steps of one schedule on the replicas of an application, and judges their views after each.
 import { formatDurationMs } from "../../core/config/units.ts";
+import { hasCalmRuns } from "../generator.ts";
 import { KIND } from "../schedule/schedule.ts";
 import { same, show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
@@ -10,20 +11,27 @@ import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { copyMessage, copyView } from "./copy.ts";
 import type { Call, Device } from "./device.ts";
-import { Devices, FAILED } from "./devices.ts";
+import { Devices, FAILED, type Loader } from "./devices.ts";
+import { History } from "./history.ts";
 import { OnlyWriter } from "./only-writer.ts";
 import { Choices, NOTHING_TO_PICK } from "./pick.ts";
+import { syncToRest } from "./rest.ts";
 import type { ActionStep, Beside } from "./steps.ts";
 import type { Story } from "./story.ts";
 import { andThen } from "./transfers.ts";
 
 /** A wait ends early after so many timers, so that a short interval does not take all the time of the search. */
 const MOST_TIMERS = 100;
+/** A sync of all replicas takes this long. Otherwise the next action would have the time of one that it has seen. */
+const REST_MS = 10;
 
 export class Scene {
   readonly world: World;
   readonly devices: Devices;
   readonly onlyWriter: OnlyWriter;
+  readonly history = new History();
+  /** False for the seeds and counterexamples of earlier generators. */
+  readonly hasCalmRuns: boolean;
   /** The actions and faults that the schedule has had so far. */
   readonly used = new Set<string>();
   /** The running step, as a replay needs it. */
@@ -31,15 +39,44 @@ export class Scene {
   actions = 0;
   /** How often a view has changed. */
   changes = 0;
+  /** The wall clock of the first region when a view last changed. */
+  changedAtMs = 0;
   /** The views are being compared at rest, so a failure belongs to no single step. */
   isAtRest = false;
   /** Its time was over before its end, so it is not judged. */
   wasCutShort = false;
+  private readonly role: "judged" | "calm";
+  /** The earliest time to which a wall clock was set. */
+  private earliestMs: number;
+  private backup: { saved: unknown } | undefined;
 
-  constructor(world: World, story: Story | undefined) {
+  /** @param role a calm run is the measure for another scene, and is not judged itself */
+  constructor(world: World, story: Story | undefined, role: "judged" | "calm" = "judged") {
     this.world = world;
+    this.role = role;
+    this.earliestMs = world.startMs;
     this.devices = new Devices(world, story);
-    this.onlyWriter = new OnlyWriter(world);
+    this.hasCalmRuns = hasCalmRuns(world.options.generator);
+    this.onlyWriter = new OnlyWriter(world, !this.hasCalmRuns);
+    if (role === "calm") this.onlyWriter.giveUp();
+  }
+
+  /** No two readings of any wall clocks in this scene are further apart. */
+  get clockSpanMs(): number {
+    const latestMs = Math.max(this.world.latestMs, ...this.world.regions.map(({ clock }) => clock.ms));
+    return Math.ceil(latestMs + this.devices.time.nowMs - this.earliestMs);
+  }
+
+  /** Lets time pass for all wall clocks, but not for timers. */
+  moveClocks(ms: number): void {
+    for (const { clock } of this.world.regions) clock.ms += ms;
+    this.world.latestMs += ms;
+  }
+
+  /** Reads all views again. One that depends on the time changes although no code has run. */
+  readViews(): Promise<true> {
+    for (const { process } of this.devices.replicas) process.hasRun = true;
+    return this.settle();
   }
 
   async begin(): Promise<void> {
@@ -60,6 +97,12 @@ export class Scene {
       case "repeat":
       case "drop":
         return this.moveMessage(step);
+      case "rest":
+        return this.rest();
+      case "backup":
+        return this.backUpServer();
+      case "restore":
+        return this.restoreServer();
       case "wait":
         return this.wait(step.ms);
       case "clock":
@@ -88,8 +131,9 @@ export class Scene {
       if (isNew && device.hasView) this.noteChange();
       device.view = view;
       device.hasView = true;
+      this.history.noteView(device);
       devices.story?.noteView(device.index, device.id, view);
-      if (isNew && definition.check) await this.check(device);
+      if (isNew && definition.check && this.role === "judged") await this.check(device);
       device.process.hasRun = false;
       this.onlyWriter.judgeView(device);
     }
@@ -128,6 +172,7 @@ export class Scene {
 
   private noteChange(): void {
     this.changes++;
+    this.changedAtMs = this.devices.all[0]!.process.wallMs();
     if (this.actions === 0 || this.world.hasChanged) return;
     // What a replica gets without any action is no evidence.
     this.world.hasChanged = this.devices.application.habits?.seeded === undefined || this.step?.event === "action";
@@ -147,31 +192,44 @@ export class Scene {
       world.fail("VIEW-CHECK", device.index, "check() passes", `check() returned false for ${show(device.view)}`);
   }
 
-  private async act(step: ActionStep): Promise<boolean> {
-    const { devices, onlyWriter, world } = this;
+  /** @param original in a calm run, the choices of the action that it repeats */
+  async act(step: ActionStep, original?: Choices): Promise<boolean> {
+    const { devices, onlyWriter, world, history } = this;
     const { definition, actions } = devices.application;
     if (!actions.includes(step.name)) this.refuse(`there is no action "${step.name}"`);
     const device = this.find(step.region);
-    const choices = new Choices(step, devices.story !== undefined);
+    const action = definition.actions[step.name]!;
+    const takesNames = devices.story !== undefined || (this.hasCalmRuns && this.role === "judged" && history.isInTurn);
+    const choices = new Choices(step, action, takesNames, original);
+    const act = history.begin(step, device, choices);
+    const { lostRequests, answeredRequests } = device;
+    const end = (outcome: "returned" | "rejected", result: unknown) => {
+      act.outcome = outcome;
+      act.result = result;
+      act.isAnswered = device.answeredRequests > answeredRequests;
+      // A fault that met the open call is over if the call has seen no loss, and has its answer.
+      act.isInDoubt = device.lostRequests > lostRequests || (act.isInDoubt && !act.isAnswered);
+    };
     if (devices.story) this.step = { ...step, picks: choices.made };
     const number = ++this.actions;
     const isOverlapped = (step.beside !== undefined || device.isBusy) && !device.isIn("action");
     const readBetween = () =>
       andThen(this.readView(device), (view) => {
-        if (this.actions === number)
-          onlyWriter.noteBetween(
-            view,
-            choices.made.flatMap(({ fresh }) => fresh ?? []),
-          );
+        if (this.actions === number) onlyWriter.noteBetween(view, choices.fresh);
       });
-    const run = () => definition.actions[step.name]!(device.app, choices.pick);
+    const run = () => action.call(definition.actions, device.app, choices.pick);
+    const runAndRead = () => andThen(run(), (result) => andThen(readBetween(), () => result));
     const prepare = (): Call => {
       const told = devices.story?.tell("operation", device.index, () => `${device.id}: ${choices.describe()}`);
       return {
         name: step.name,
         role: "action",
-        run: isOverlapped && onlyWriter.isOn ? () => andThen(run(), readBetween) : run,
-        onResult: () => world.coverage.actions.add(step.name),
+        run: isOverlapped && onlyWriter.isOn ? runAndRead : run,
+        onResult(result) {
+          end("returned", result);
+          world.coverage.actions.add(step.name);
+        },
+        onError: (error) => (error === NOTHING_TO_PICK ? history.forget(act) : end("rejected", error)),
         excuses(error) {
           if (told && error === NOTHING_TO_PICK) told.refused = "there is nothing to pick from";
           return error === NOTHING_TO_PICK;
@@ -182,7 +240,7 @@ export class Scene {
     const lastTimer = devices.time.listTimers().at(-1)?.order ?? 0;
 
     this.used.add(`${step.name}()`);
-    onlyWriter.beginAction(device);
+    onlyWriter.beginAction(act);
     this.startBeside(device, prepare, step.beside);
     await this.settle();
 
@@ -269,17 +327,17 @@ export class Scene {
     return this.settle();
   }
 
-  /** A request arrives at most once, but perhaps after its caller has given up. An answer comes in time or never. */
+  /** A request arrives twice only with `repeatsRequests`, but it may arrive after its caller has given up. An answer comes in time or never. */
   private repeat(message: number): boolean | Promise<boolean> {
     const { mail, survivesDuplicates, fifo, causal, coverage } = this.world;
     const { kind, request } = this.devices.network.open(message);
     const isDuplicate = mail.arrivals[message]! > 0;
-    const isPossible = isDuplicate
-      ? survivesDuplicates && !request
-      : !fifo && !causal && (!request || kind === "request");
+    const { repeatsRequests = false } = this.devices.application.definition.network ?? {};
+    const mayRepeat = request ? repeatsRequests && kind === "request" : survivesDuplicates;
+    const isPossible = isDuplicate ? mayRepeat : !fifo && !causal && (!request || kind === "request");
     if (!isPossible || !this.world.reaches(mail.from[message]!, mail.to[message]!)) return false;
     if (isDuplicate) coverage.met(SITUATION.duplicateLate);
-    this.used.add(isDuplicate ? "duplicate" : "reordering");
+    this.used.add(isDuplicate ? (request ? "repeated request" : "duplicate") : "reordering");
     return this.deliver(message);
   }
 
@@ -294,9 +352,20 @@ export class Scene {
       content: devices.network.describe(message),
     });
     this.used.add("loss");
+    this.history.noteLoss();
     world.mail.takeOut(place);
     if (request?.settle) devices.failRequest(affected, request);
     return this.settle();
+  }
+
+  private async rest(): Promise<boolean> {
+    const { story, time, replicas } = this.devices;
+    story?.beginExchange("all sync without faults, until nothing changes");
+    const hasAgreed = await syncToRest(this);
+    if (story) story.isExchanging = false;
+    if (hasAgreed) this.history.noteRest(replicas[0]!.view, time.listTimers().length > 0);
+    this.moveClocks(REST_MS);
+    return true;
   }
 
   private async wait(ms: number): Promise<boolean> {
@@ -319,6 +388,8 @@ export class Scene {
     if (ms === 0 || Math.max(world.latestMs, ...clocksMs) - Math.min(...clocksMs) > maxClockSkewMs) return false;
     devices.story?.tell("clock", index, `${id}'s wall clock steps by ${ms > 0 ? "+" : ""}${ms} ms`);
     this.used.add("clock");
+    this.onlyWriter.noteClockStep();
+    this.earliestMs = Math.min(this.earliestMs, ...clocksMs);
     Object.assign(world.action, { region: index, stepMs: ms });
     return EVENTS[KIND.clock]!.perform(world) === true;
   }
@@ -332,16 +403,47 @@ export class Scene {
   }
 
   private async restart(device: Device): Promise<boolean> {
-    const { devices } = this;
-    const { definition } = devices.application;
-    if (!definition.save) this.refuse("there is no save()");
+    const isServer = this.world.hasServer && device.index === 0;
+    const saver = isServer ? "saveServer" : "save";
+    if (!this.devices.application.definition[saver]) this.refuse(`there is no ${saver}()`);
     // Nobody would send a half applied message again.
     if (device.isBusy) return false;
-    devices.story?.tell("restart", device.index, `${device.id} restarts from what it saved`);
-    this.used.add("restart");
-    const saved = await devices.ask(device, "save", () => andThen(definition.save!(device.app), copyMessage));
-    await devices.shutDown(device);
-    this.onlyWriter.noteRestart(await devices.boot(device.index, { saved }));
+    this.devices.story?.tell("restart", device.index, `${device.id} restarts from what it saved`);
+    this.used.add(isServer ? "server restart" : "restart");
+    return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
+  }
+
+  private async backUpServer(): Promise<boolean> {
+    const server = this.findRestorableServer();
+    if (server.isBusy) return false;
+    this.devices.story?.tell("backup", 0, "server is backed up");
+    this.backup = { saved: await this.save(server, "saveServer") };
+    return true;
+  }
+
+  private async restoreServer(): Promise<boolean> {
+    const server = this.findRestorableServer();
+    if (server.isBusy || this.backup === undefined) return false;
+    this.devices.story?.tell("restore", 0, "server is restored from its backup");
+    this.used.add("restore");
+    this.onlyWriter.giveUp();
+    return await this.reboot(server, copyMessage(this.backup.saved), "restoreServer");
+  }
+
+  private findRestorableServer(): Device {
+    if (!this.devices.application.definition.restoreServer) this.refuse("there is no restoreServer()");
+    return this.devices.all[0]!;
+  }
+
+  private save(device: Device, member: "save" | "saveServer"): Promise<unknown> {
+    const { definition } = this.devices.application;
+    return this.devices.ask(device, member, () => andThen(definition[member]!(device.app), copyMessage));
+  }
+
+  private async reboot(device: Device, saved: unknown, member: Loader): Promise<true> {
+    this.history.noteLoss();
+    await this.devices.shutDown(device);
+    this.onlyWriter.noteRestart(await this.devices.boot(device.index, { saved, member }));
     return await this.settle();
   }
 

@@ -38,6 +38,8 @@ export const appStepSchemas = [
   z.strictObject({ event: z.literal("arrive"), id, ...message, beside }),
   z.strictObject({ event: z.literal("repeat"), id, ...message }),
   z.strictObject({ event: z.literal("drop"), id, ...message }),
+  // The links heal, and all replicas sync until nothing changes. The clocks stay as they are.
+  z.strictObject({ event: z.literal("rest"), id, region }),
   // Time passes for all replicas. A wait names the first one, because programs that read steps expect a region or a message in each.
   z.strictObject({ event: z.literal("wait"), id, region, ms: whole }),
 ] as const;
@@ -61,8 +63,11 @@ export const makeWait = (stepId: number, ms: number): AppStep => ({
   ms,
 });
 
+export const makeRest = (stepId: number): AppStep => ({ event: "rest", id: stepId, region: REGION_IDS[0]! });
+
 /** Simpler forms of a step, the simplest first. */
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
+  if (step.event === "rest") return [];
   if (step.event === "wait") return WAITS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
   if (step.event === "sync") return step.deliveries < WHOLE_SYNC ? [{ ...step, deliveries: WHOLE_SYNC }] : [];
   if (step.event === "repeat" || step.event === "drop") return [{ ...step, event: "arrive" }];

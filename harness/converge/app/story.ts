@@ -7,7 +7,8 @@ interface Line {
   step: ConvergeStep;
   /** An action knows its arguments only when it has run. */
   write(): string;
-  isFinal: boolean;
+  /** It belongs to a sync of all replicas, of which only the steps that matter are shown. */
+  isInExchange: boolean;
   hadEffect: boolean;
 }
 
@@ -15,8 +16,11 @@ interface Line {
 const MOST_IDLE = 12;
 const MOST_EFFECTIVE = 20;
 
+const AGREED_FAILURES: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
+
 export class Story {
   isFinal = false;
+  isExchanging = false;
   valueAtStart: string | undefined;
   private readonly lines: Line[] = [];
   private readonly shown: string[] = [];
@@ -26,10 +30,15 @@ export class Story {
     this.lines.push({
       step,
       write: typeof text === "string" ? () => text : text,
-      isFinal: this.isFinal,
+      isInExchange: this.isExchanging,
       hadEffect: false,
     });
     return step;
+  }
+
+  beginExchange(text: string): void {
+    this.isExchanging = true;
+    this.tell("settle", 0, text);
   }
 
   /** The last step begins while the one before it still runs. */
@@ -61,12 +70,19 @@ export class Story {
   conclude(failure: Failure | undefined, isAtRest: boolean): { steps: ConvergeStep[]; failedAt: number } {
     const told = new Set<string>();
     let effective = 0;
-    const kept = this.lines.filter((line) => {
-      const { step, isFinal, hadEffect } = line;
+    // Of an exchange that has ended without the failure, only the steps with an effect are shown.
+    const failingFrom = this.isExchanging
+      ? this.lines.findLastIndex(({ step }) => step.kind === "settle")
+      : Number.POSITIVE_INFINITY;
+    const kept = this.lines.filter((line, at) => {
+      const { step, isInExchange, hadEffect } = line;
       step.text = line.write();
-      if (!isFinal || step.kind === "settle" || step.kind === "join" || (!isAtRest && line === this.lines.at(-1)))
+      if (!isInExchange || step.kind === "settle" || step.kind === "join" || (!isAtRest && line === this.lines.at(-1)))
         return true;
+      if (at < failingFrom) return hadEffect;
       if (hadEffect) return effective++ < MOST_EFFECTIVE;
+      // All agree on the view of such a failure, so a message without an effect explains nothing.
+      if (AGREED_FAILURES.has(failure?.oracle)) return false;
       // A message without an effect matters if one of the compared replicas sends it or gets it.
       const { from, to } = step.received ?? {};
       const content = `${from} ${to} ${step.content}`;

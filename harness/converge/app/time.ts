@@ -20,6 +20,11 @@ export class ScheduleTime extends VirtualTime {
   stepId = 0;
   /** A replica has started a timer. */
   hadTimers = false;
+  /** A replica has read its wall clock, or drawn a random number. */
+  hadClockReads = false;
+  hadRandom = false;
+  /** True: the wall clocks stand still while timers fire. */
+  stopsWallClocks = false;
   private readonly orchestrator = new Orchestrator(ORCHESTRATOR, this);
   private timers: VirtualEvent[] = [];
 
@@ -91,11 +96,14 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   }
 
   override wallMs(): number {
-    return Math.floor(this.clock.ms + this.time.nowMs);
+    const { time } = this;
+    if (running === this) time.hadClockReads = true;
+    return Math.floor(this.clock.ms + (time.stopsWallClocks ? 0 : time.nowMs));
   }
 
   random(): number {
     const { stepId } = this.time;
+    this.time.hadRandom = true;
     if (this.seededAt !== stepId) this.numbers.seed(this.seed, stepId);
     this.seededAt = stepId;
     return this.numbers.fraction();

@@ -1,7 +1,7 @@
 // Before the search, one user works without faults. What goes wrong then in the user's file is a mistake in it, and no finding.
 import { createHook } from "node:async_hooks";
 import { relative } from "node:path";
-import { START_MS } from "../schedule/schedule.ts";
+import { DECADES_MS, START_MS } from "../schedule/schedule.ts";
 import { same } from "../values.ts";
 import { locateError } from "../world/exception.ts";
 import { REGION_IDS } from "../world/region.ts";
@@ -9,9 +9,10 @@ import type { PreparedAdapter } from "../world/replica.ts";
 import { World } from "../world/world.ts";
 import type { Habits } from "./application.ts";
 import { describeMistake } from "./definition.ts";
-import { judgeAtRest } from "./rest.ts";
+import { judgeAtRest, syncToAgreement, syncToRest } from "./rest.ts";
 import { playScene } from "./run-schedule.ts";
 import { Scene } from "./scene.ts";
+import { makeWait } from "./steps.ts";
 import { runningReplica } from "./time.ts";
 
 /** Work outside the thread, by the type of its resource. It ends when it likes, so no schedule could be repeated. */
@@ -29,8 +30,10 @@ const REAL_WORK: Readonly<Record<string, string>> = {
 /** @throws UsageError with the line of the mistake, or with what Holdfast cannot imitate */
 export async function tryOut(adapter: PreparedAdapter, heartbeat: Int32Array | undefined): Promise<Habits> {
   const world = new World(adapter, { regions: 3, maxEvents: 1, heartbeat });
-  const play = async (work: (scene: Scene) => Promise<void>) => {
+  const begin = () =>
     world.begin({ pool: world.poolNumber(0), finishBits: 0, randomSeed: 0, startMs: START_MS }, 0, false);
+  const play = async (work: (scene: Scene) => Promise<void>) => {
+    begin();
     let hasBegun = false;
     const scene = await playScene(new Scene(world, undefined), (begun) => {
       hasBegun = true;
@@ -55,7 +58,14 @@ export async function tryOut(adapter: PreparedAdapter, heartbeat: Int32Array | u
     const problem = `The application waits for ${real?.what ?? "work outside its thread"}, whose timing Holdfast cannot control. Give it a storage in memory, and let it talk through \`send\` or \`api\`.`;
     throw describeMistake(devices.application.path, devices.waitedInRealTime ?? "create", problem, real?.place);
   }
+  let expires = false;
+  // Whatever fails here, the search finds again, and can then show its steps.
+  begin();
+  await playScene(new Scene(world, undefined, "calm"), async (scene) => {
+    expires = await changesWithTime(scene);
+  });
   return {
+    expires,
     isAsync: devices.isAsync || devices.time.hadTimers || world.hasServer,
     seeded: idle.changes > 0 ? { view: idle.devices.replicas[0]!.view } : undefined,
   };
@@ -79,7 +89,36 @@ async function useEachMember(scene: Scene): Promise<void> {
     }
   }
   if (definition.save) await scene.perform({ event: "restart", region });
+  if (definition.saveServer) await scene.perform({ event: "restart", region: REGION_IDS[0]! });
   await judgeAtRest(scene);
+}
+
+const YEAR_MS = 366 * 86_400_000;
+const HOUR_MS = 3_600_000;
+const EXPIRY_PASSES = 4;
+
+/** Whether a view changes when only time passes, for wall clocks and for timers, after some action. */
+async function changesWithTime(scene: Scene): Promise<boolean> {
+  const { devices } = scene;
+  const { time, application } = devices;
+  const writer = devices.all[1]!;
+  const region = REGION_IDS[writer.index]!;
+  const names = Array.from({ length: EXPIRY_PASSES }, () => application.actions).flat();
+  time.stopsWallClocks = true;
+  for (const [at, name] of names.entries()) {
+    const viewBefore = writer.view;
+    await scene.perform({ event: "action", id: at + 1, region, name, seed: 2 * at, picks: [] });
+    if (!(await (time.hadTimers ? syncToAgreement(scene, writer, viewBefore) : syncToRest(scene)))) return false;
+    const { view } = writer;
+    scene.moveClocks(at === names.length - 1 ? DECADES_MS : YEAR_MS);
+    await scene.readViews();
+    // A timer of an hour is beyond an exchange. Requests must arrive before it, or they would time out.
+    await syncToRest(scene);
+    if (time.listTimers().length > 0) await scene.perform(makeWait(at + 1, HOUR_MS));
+    await syncToRest(scene);
+    if (!same(writer.view, view)) return true;
+  }
+  return false;
 }
 
 function refuseMistake({ world: { failure }, devices }: Scene, hasBegun: boolean): void {

@@ -196,6 +196,18 @@ const BY_FAULT: Readonly<Record<string, Diagnosis>> = {
     cause: "It needs a restart.",
     fix: "Save what does not show, too: clocks, counters, tombstones, and changes that are not sent yet.",
   },
+  "server restart": {
+    cause: "It needs a restart of the server.",
+    fix: "Answer only when the change is saved, and save what does not show, too: counters, and the ids of applied changes.",
+  },
+  restore: {
+    cause: "It needs a server that is restored from a backup.",
+    fix: "Give a restored server a new epoch, and let a client that sees one start its cursor again.",
+  },
+  "repeated request": {
+    cause: "It needs a request that arrives twice.",
+    fix: "Give each change an id, and let the server ignore an id that it has applied.",
+  },
   duplicate: {
     cause: "It needs a message that arrives twice.",
     fix: "Ignore what was applied before. If your transport never repeats a message, declare `network: { survivesDuplicates: false }`.",
@@ -214,9 +226,19 @@ const BY_FAULT: Readonly<Record<string, Diagnosis>> = {
   },
 };
 
+export const LOST_UPDATE_FIX = "The usual fix is a counter for an amount, or a register for each field.";
+
 function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Diagnosis | undefined {
   const { needs = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
+  if (oracle === "CONCURRENT-LOSS")
+    return { cause: "Neither writer had seen the other action, and one of them is lost.", fix: LOST_UPDATE_FIX };
   if (shrinkingCutShort) return undefined;
+  if (oracle === "CALM-RUN" && needs.includes("clock") && !needs.some((name) => name !== "clock" && BY_FAULT[name])) {
+    return {
+      cause: "A write loses to one that its writer had seen, because their clocks differ.",
+      fix: "Give a write a later stamp than any that its replica has seen, as a hybrid logical clock does.",
+    };
+  }
   // The steps do not say which of several faults is handled wrongly.
   const faults = needs.flatMap((name) => BY_FAULT[name] ?? []);
   if (faults.length > 0)
@@ -227,11 +249,17 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Diag
       fix: "Let merge() or receive() change the replica itself: its result is not used. Leave out of the view what only one replica has.",
     };
   }
+  if (oracle === "CALM-RUN") {
+    return {
+      cause: "It needs no conflict and no fault, only another timing of the syncs.",
+      fix: "Look at what a sync does with several changes at once, and with one that is made while it runs.",
+    };
+  }
   if (oracle !== "SYNC-CHANGED") return undefined;
   return {
     cause: `No other replica has acted.${steps.some(({ kind }) => kind === "wait") ? " It needs time to pass." : ""}`,
     fix: hasServer
-      ? "Keep local changes until the sync has confirmed them. If the server rightly adds or refuses data, declare `syncChangesView: true`."
+      ? "Keep local changes until the sync has confirmed them. If the server rightly refuses or removes data, declare `syncChangesView: true`."
       : "Compare what the writer shows with what it sends, and with what comes back. An echo or an older state must not change its view.",
   };
 }

@@ -9,7 +9,13 @@ import type { Field } from "../../contracts/crdt-fields.ts";
 type Tier = "step" | "end" | "deep";
 
 /** Only applications have these oracles. */
-export type AppOracleName = "LATE-JOINER" | "SYNC-CHANGED" | "VIEW-CHECK";
+export type AppOracleName =
+  | "LATE-JOINER"
+  | "SYNC-CHANGED"
+  | "VIEW-CHECK"
+  | "CALM-RUN"
+  | "CONCURRENT-LOSS"
+  | "REST-CHECK";
 
 export interface Oracle {
   name: OracleName | AppOracleName;

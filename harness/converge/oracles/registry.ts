@@ -104,7 +104,26 @@ const APP_ORACLES: readonly Oracle[] = [
     name: "SYNC-CHANGED",
     title: "the only writer no longer sees what it wrote",
     tier: "step",
-    summary: "With defineReplicas: only one replica has acted, and a sync or a restart changed its view",
+    summary: "With defineReplicas: only one replica has acted, and a sync or a restart took back what it showed",
+  },
+  {
+    name: "CALM-RUN",
+    title: "actions in turn end otherwise than without faults",
+    tier: "end",
+    summary: "With defineReplicas: no two actions were concurrent, and a calm run of them ends with another view",
+  },
+  {
+    name: "CONCURRENT-LOSS",
+    title: "all replicas lose one of two concurrent updates",
+    tier: "end",
+    summary:
+      "With defineReplicas and losesNoUpdate: an action leaves no trace, although it matters in both serial orders",
+  },
+  {
+    name: "REST-CHECK",
+    title: "the view at rest failed its check",
+    tier: "end",
+    summary: "With defineReplicas: checkAtRest() threw or returned false",
   },
   {
     name: "LATE-JOINER",

@@ -18,7 +18,7 @@ import { EVENTS } from "../world/events.ts";
 import { type RecordedStep, type Recording, recordStep, StaleStep } from "../world/recorded-steps.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 import { Runner, type Watcher } from "../world/runner.ts";
-import type { Failure, World } from "../world/world.ts";
+import type { Failure, World, WorldOptions } from "../world/world.ts";
 import { FinalSteps } from "./final-steps.ts";
 import { type IsOver, shrink } from "./shrink.ts";
 import { describeEvent, describeStep, shownBy, withAcknowledgements } from "./step-texts.ts";
@@ -260,12 +260,15 @@ export function* unfinished(
 export const replayRecording = (
   adapter: PreparedAdapter,
   recording: Recording,
-  heartbeat?: Int32Array,
-): Awaitable<Counterexample> => runTask(replay(adapter, recording, heartbeat));
+  options: ReplayOptions = {},
+): Awaitable<Counterexample> => runTask(replay(adapter, recording, options));
 
-function* replay(adapter: PreparedAdapter, recording: Recording, heartbeat?: Int32Array): Task<Counterexample> {
+/** The steps of an application are judged by the rules of the generator that made them. */
+type ReplayOptions = Pick<WorldOptions, "heartbeat" | "generator">;
+
+function* replay(adapter: PreparedAdapter, recording: Recording, options: ReplayOptions): Task<Counterexample> {
   refuseUndeclared(adapter, recording);
-  const replayed = yield* describeRecording(runnerOf(adapter, recording, heartbeat), recording);
+  const replayed = yield* describeRecording(runnerOf(adapter, recording, options), recording);
   if (replayed.oracle === "") throwIfOperationsAreRefused(recording, replayed);
   return { ...replayed, steps: withAcknowledgements(replayed.steps, adapter.server === true) };
 }
@@ -274,13 +277,13 @@ function* replay(adapter: PreparedAdapter, recording: Recording, heartbeat?: Int
 export const failingOracle = async (
   adapter: PreparedAdapter,
   recording: Recording,
-  heartbeat?: Int32Array,
-): Promise<string> => (await runnerOf(adapter, recording, heartbeat).replay(recording))?.oracle ?? "";
+  options: ReplayOptions = {},
+): Promise<string> => (await runnerOf(adapter, recording, options).replay(recording))?.oracle ?? "";
 
 function runnerOf(
   adapter: PreparedAdapter,
   { regions, all, encodings, steps, writesLate, sendsInParts, overlaps, undefinedFields }: Recording,
-  heartbeat: Int32Array | undefined,
+  { heartbeat, generator }: ReplayOptions,
 ): Runner {
   const maxEvents = Math.max(1, steps.length);
   return new Runner(adapter, {
@@ -289,6 +292,7 @@ function runnerOf(
     allOracles: all,
     encodings,
     heartbeat,
+    generator,
     traits: { writesLate, sendsInParts, overlaps, undefinedFields },
   });
 }

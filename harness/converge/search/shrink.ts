@@ -368,13 +368,16 @@ function* renameAll(
   return current;
 }
 
+/** These steps name the first region, whichever it is. */
+const isForAll = ({ event }: RecordedStep): boolean => event === "wait" || event === "rest";
+
 /** With other regions, the final exchange has another order. So this many orders are tried. */
 const FINISHES = 16;
 
 /** Tries to rename the regions in the order of their first use, and to drop unused regions. */
 function* simplifyRegions(recording: Recording, attempts: Attempts): Task<Recording> {
   const named = recording.steps.flatMap((step) => [
-    ...("region" in step && step.event !== "wait" ? [step.region] : []),
+    ...("region" in step && !isForAll(step) ? [step.region] : []),
     ...("to" in step && step.to !== undefined ? [step.to] : []),
   ]);
   const first = attempts.hasServer ? REGION_IDS.slice(0, 1) : [];
@@ -384,7 +387,7 @@ function* simplifyRegions(recording: Recording, attempts: Attempts): Task<Record
     ...recording,
     steps: recording.steps.map((step) => {
       const copy = { ...step };
-      if ("region" in copy && copy.event !== "wait") copy.region = inOrder(copy.region);
+      if ("region" in copy && !isForAll(copy)) copy.region = inOrder(copy.region);
       if ("to" in copy && copy.to !== undefined) copy.to = inOrder(copy.to);
       return copy;
     }),

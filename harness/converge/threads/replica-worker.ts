@@ -185,11 +185,11 @@ export class ReplicaWorker {
   }
 
   replayRecording(recording: Recording): Awaitable<Counterexample> {
-    return replayRecording(this.adapter!, recording, this.heartbeat);
+    return replayRecording(this.adapter!, recording, { heartbeat: this.heartbeat, generator: this.plan!.generator });
   }
 
   failingOracle(recording: Recording): Promise<string> {
-    return failingOracle(this.adapter!, recording, this.heartbeat);
+    return failingOracle(this.adapter!, recording, { heartbeat: this.heartbeat, generator: this.plan!.generator });
   }
 
   close(): void {

@@ -1,4 +1,10 @@
 import { OPERATION_KINDS, type OperationKind } from "../../contracts/crdt-fields.ts";
+import {
+  type Agreement,
+  addAgreements,
+  type ConvergeLimit,
+  keepShortestLimits,
+} from "../../results/converge-schema.ts";
 import { EVENT_KINDS } from "../schedule/schedule.ts";
 
 /** Situations that should occur at least once in a campaign, by their names in results. */
@@ -43,6 +49,10 @@ export type Unit =
   | "late joiners"
   | "skipped joiners"
   | "synced changes of an only writer"
+  | "changes taken for the work of a sync"
+  | "calm runs"
+  | "concurrent pairs"
+  | "checks at rest"
   | "exceptions taken for a drift guard";
 
 /** Counts of events and situations over all schedules. They are plain numbers, so the counts of several threads can be added. */
@@ -63,6 +73,18 @@ export class Coverage {
   readonly actions = new Set<string>();
   /** The most that one schedule had. */
   reached = { operations: 0, rows: 0 };
+  /** What an application was seen to lose without a violation. */
+  limits: ConvergeLimit[] = [];
+  agreement: Agreement | undefined;
+
+  noteLimit(limit: ConvergeLimit): void {
+    this.limits = keepShortestLimits([...this.limits, limit]);
+  }
+
+  /** Replicas that differed when the network healed have agreed after so many rounds of syncs, and so much virtual time. */
+  noteAgreement(rounds: number, ms: number): void {
+    this.agreement = addAgreements([this.agreement, { schedulesByRounds: { [rounds]: 1 }, longestMs: ms }]);
+  }
 
   count(unit: Unit, times = 1): void {
     if (times > 0) this.evidence.set(unit, (this.evidence.get(unit) ?? 0) + times);
@@ -82,6 +104,8 @@ export class Coverage {
     this.skipped += other.skipped;
     for (const [unit, times] of other.evidence) this.count(unit, times);
     for (const name of other.actions) this.actions.add(name);
+    this.limits = keepShortestLimits([...this.limits, ...other.limits]);
+    this.agreement = addAgreements([this.agreement, other.agreement]);
     this.reach("operations", other.reached.operations);
     this.reach("rows", other.reached.rows);
     this.accepted |= other.accepted;
@@ -96,6 +120,8 @@ export class Coverage {
     this.skipped = 0;
     this.evidence.clear();
     this.actions.clear();
+    this.limits = [];
+    this.agreement = undefined;
     this.reached = { operations: 0, rows: 0 };
     this.accepted = 0;
     this.refused.fill(0);
@@ -131,6 +157,8 @@ export class Coverage {
       evidence: [...this.evidence],
       actions: [...this.actions],
       reached: { ...this.reached },
+      limits: this.limits,
+      agreement: this.agreement,
       accepted: this.accepted,
       refused: Array.from(this.refused),
       schedules: this.schedules,
@@ -149,6 +177,8 @@ export interface CoverageNumbers {
   evidence: readonly [Unit, number][];
   actions: readonly string[];
   reached: Coverage["reached"];
+  limits: readonly ConvergeLimit[];
+  agreement: Agreement | undefined;
   accepted: number;
   refused: readonly number[];
   schedules: number;

@@ -13,9 +13,15 @@ export function locateError(error: unknown): string | undefined {
 /**
  * Ends the schedule with an exception of the code under test.
  * @param thrower the start of the sentence, such as `merge() `
- * @param isCheck it comes from the `check` of an application
+ * @param checkOracle the oracle, if the thrower is a check of an application
  */
-export function failByException(world: World, region: number, error: unknown, thrower = "", isCheck = false): void {
+export function failByException(
+  world: World,
+  region: number,
+  error: unknown,
+  thrower = "",
+  checkOracle?: string,
+): void {
   if (world.failure !== undefined) {
     world.failure.thrown ||= thrower === "";
     return;
@@ -26,10 +32,10 @@ export function failByException(world: World, region: number, error: unknown, th
   const about = top ? `${relative(process.cwd(), top.file)}:${top.line}` : threw.replaceAll(/\d+/g, "#").slice(0, 100);
   const place = locateError(error);
   world.failure = {
-    oracle: isCheck ? "VIEW-CHECK" : "CRASH",
+    oracle: checkOracle ?? "CRASH",
     event: world.event,
     region,
-    expected: isCheck ? "check() passes" : "no exception",
+    expected: checkOracle ? `${thrower}passes` : "no exception",
     actual: `${thrower}${threw}`,
     about: place === undefined || place === about ? about : `${about}, called from ${place}`,
     place,

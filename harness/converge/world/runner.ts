@@ -3,6 +3,7 @@ import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import { listUnused } from "../app/facts.ts";
+import { judgeHistory } from "../app/judge-history.ts";
 import { type AppWatcher, runAppSchedule } from "../app/run-schedule.ts";
 import type { Scene } from "../app/scene.ts";
 import { reloadRegion } from "../oracles/end-oracles.ts";
@@ -119,6 +120,7 @@ export class Runner {
     world.begin(this.setup, 0, false);
     const scene = await runAppSchedule(world, source, watcher, endMs);
     this.scene = scene;
+    if (scene.hasCalmRuns && scene.isAtRest && !world.failure) await judgeHistory(scene);
     if (world.failure) world.failure.lacks = listUnused(scene);
     else if (scene.wasCutShort) return undefined;
     coverage.schedules++;

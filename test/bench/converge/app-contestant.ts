@@ -65,6 +65,15 @@ function runBare(steps: readonly RecordedStep[]): boolean {
   };
   const sent = new Map<number, () => void>();
   const flying = new Set<number>();
+  function syncToRest(): void {
+    for (const id of flying) sent.get(id)!();
+    flying.clear();
+    for (let before: unknown, views = docs.map(definition.view); !isDeepStrictEqual(before, views); ) {
+      for (const deliver of docs.flatMap((from) => docs.filter((to) => to !== from).map((to) => send(from, to))))
+        deliver();
+      [before, views] = [views, docs.map(definition.view)];
+    }
+  }
   for (const step of steps) {
     if (step.event === "action" && step.picks.length > 0) {
       let at = 0;
@@ -76,17 +85,14 @@ function runBare(steps: readonly RecordedStep[]): boolean {
       sent.set(step.id, send(find(step.region), find(step.to)));
       if (step.deliveries > 0) sent.get(step.id)!();
       else flying.add(step.id);
-    } else if ("sentIn" in step) {
+    } else if (step.event === "rest") syncToRest();
+    else if ("sentIn" in step) {
       flying.delete(step.sentIn);
-      if (step.event !== "drop") sent.get(step.sentIn)!();
+      // A message of a sync to rest is not kept, so its duplicate costs the bare loop nothing.
+      if (step.event !== "drop") sent.get(step.sentIn)?.();
     }
   }
-  for (const id of flying) sent.get(id)!();
-  for (let before: unknown, views = docs.map(definition.view); !isDeepStrictEqual(before, views); ) {
-    for (const deliver of docs.flatMap((from) => docs.filter((to) => to !== from).map((to) => send(from, to))))
-      deliver();
-    [before, views] = [views, docs.map(definition.view)];
-  }
+  syncToRest();
   const joiner = create();
   send(docs[0]!, joiner)();
   const joined = definition.view(joiner);

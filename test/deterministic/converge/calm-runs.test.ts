@@ -1,0 +1,95 @@
+import { expect, test } from "vitest";
+import { counterexampleText, parseReplayFile } from "../../../harness/converge/replay-file.ts";
+import { runReplay } from "../../../harness/converge/run-converge.ts";
+import { uniteEvidence } from "../../../harness/results/converge-schema.ts";
+import { agreementSentences, convergeHeadline } from "../../../reports/summary/converge.ts";
+import { refOf, search } from "../../fixtures/converge/search-fixture.ts";
+
+const PLAN = { schedules: 150, regions: 3 };
+
+test.each([
+  ["shop", { losesNoUpdate: true, showsTimes: true }],
+  ["shop", { losesNoUpdate: true, lifeMs: 20_000 }],
+  ["shop", { losesNoUpdate: true, design: "counter" }],
+  ["shop", { losesNoUpdate: true, design: "randomIds" }],
+  ["shop", { clock: "wall", maxClockSkewMs: 0 }],
+  ["home", {}],
+  ["ledger", { restarts: true, repeatsRequests: true, checks: true }],
+  ["ledger", { client: "retrying", restarts: true, checks: true }],
+  ["ledger", { client: "careless" }],
+])("the sound %s with %o passes without a limit", async (name, options) => {
+  expect(await search(`apps/${name}`, options, PLAN)).toMatchObject({ causes: [], status: "passed", limits: [] });
+});
+
+test("a write that loses to one which its writer had seen fails, and replays until the clock is fixed", async () => {
+  const { causes, files } = await search("apps/shop", { clock: "wall", showsTimes: true }, PLAN);
+  expect(causes[0]).toMatchObject({ oracle: "CALM-RUN", needs: expect.arrayContaining(["clock"]) });
+  const stored = parseReplayFile(counterexampleText(files[causes[0].file]), "file");
+  expect((await runReplay(refOf("apps/shop", { clock: "wall" }), stored)).oracle).toBe("CALM-RUN");
+  expect((await runReplay(refOf("apps/shop"), stored)).oracle).toBe("");
+});
+
+test("generator 4 keeps its rule on the only writer", async () => {
+  expect((await search("apps/home", {}, { generator: 4 })).causes[0].oracle).toBe("SYNC-CHANGED");
+});
+
+test.each([
+  [{ design: "stock" }, /sell\(\) at \w+ and sell\(\) at \w+ at once end as {stock: 49}, and in turn as {stock: 48}/],
+  [{ design: "receipts" }, /stock: 49.* in turn as .*stock: 48/],
+  [{ design: "row", showsTimes: true }, /rename.* and reprice|reprice.* and rename/],
+  [{ clock: "erasing" }, /at once end as {\w+: null}/],
+])("the lost update of %o is a limit in the verdict's sentence", async (options, example) => {
+  const run = await search("apps/shop", options, PLAN);
+  expect(run.status).toBe("passed");
+  expect(convergeHeadline(run)).toContain("but with a lost update");
+  expect(convergeHeadline(run)).toMatch(example);
+  expect(run.limits[0].message).toContain("a counter for an amount, or a register for each field");
+  expect(uniteEvidence([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
+});
+
+test("losesNoUpdate makes a violation of the actions that it names", async () => {
+  const run = (losesNoUpdate) => search("apps/shop", { design: "stock", losesNoUpdate }, PLAN);
+  expect((await run(["sell"])).causes).toMatchObject([
+    { oracle: "CONCURRENT-LOSS", needs: ["sell()"], eventsAfter: 2 },
+  ]);
+  expect(await run(["rename"])).toMatchObject({ status: "passed", crdt: { limits: [{ action: "sell" }] } });
+  await expect(run(["buy"])).rejects.toThrow('names "buy", and the actions are sell, rename');
+});
+
+test.each([
+  [{ bug: "drops all" }, "SYNC-CHANGED", []],
+  [{ client: "retrying", bug: "books twice" }, "CALM-RUN", ["loss"]],
+  [{ client: "online", bug: "books twice", repeatsRequests: true }, "CALM-RUN", ["repeated request"]],
+  [{ client: "online", bug: "saves late", restarts: true }, "CALM-RUN", ["server restart"]],
+  [{ client: "online", bug: "same epoch", restores: true }, "DIVERGED", ["restore"]],
+  [{ client: "careless", checks: true }, "REST-CHECK", ["loss"]],
+])("the ledger with %o fails by %s", async (options, oracle, faults) => {
+  const { crdt } = await search("apps/ledger", options, { ...PLAN, schedules: 1_500 });
+  expect(crdt.failures).toContainEqual(expect.objectContaining({ oracle, needs: ["book()", ...faults] }));
+});
+
+test("what a restore takes is a limit, and checkAtRest is not asked after it", async () => {
+  const run = await search(
+    "apps/ledger",
+    { client: "online", restores: true, checks: true },
+    { ...PLAN, schedules: 1_500 },
+  );
+  expect(run.status).toBe("passed");
+  expect(convergeHeadline(run)).toContain("but a restore of the server loses data");
+});
+
+test("a step shows JSON text as data, and no pick that only guards", async () => {
+  const [{ steps }] = (await search("apps/ledger", { bug: "drops all" })).causes;
+  expect(steps.map(({ text }) => text)).toContain('cai: book("v1")');
+  expect(steps.map(({ content }) => content).join()).toMatch(/book\(JSON {key: "[\w-]+", text: "v1"}\)/);
+});
+
+test("the time to agree has the period of a client that polls", async () => {
+  const run = await search("apps/ledger", { pollMs: 30_000 }, { schedules: 30, regions: 3 });
+  expect(run).toMatchObject({ status: "passed", assumptions: [{ name: "values from a sync" }] });
+  expect(run.crdt.agreement.longestMs).toBeGreaterThanOrEqual(30_000);
+  expect(run.crdt.agreement.longestMs).toBeLessThan(91_000);
+  expect(agreementSentences(run)[0]).toMatch(
+    /after the network healed, the regions agreed within .* of their own timers/,
+  );
+});
