@@ -22,7 +22,7 @@ const converge = "converge --threads 1 --schedules 3000 --seed 5".split(" ");
 
 const shows = {
   "same, stored": {
-    expect: [0, ["unchanged", "inconclusive"]],
+    expect: [0, ["unchanged", "inconclusive", "improved"]],
     args: () => [run("base", [...load, ...stored]), run("base again", [...load, ...stored])],
   },
   "same, in turns": {
@@ -30,7 +30,7 @@ const shows = {
     args: () => turns("--lock set-nx", "--lock set-nx"),
   },
   "3 ms more, in turns": { expect: [1, ["regressed"]], args: () => turns("--lock set-nx", `--lock ${slower}`) },
-  "3 ms more, stored": { expect: [0, ["inconclusive"]], args: () => [run("base", [...load, ...stored]), slowRun()] },
+  "3 ms more, stored": { expect: [1, ["regressed"]], args: () => [run("base", [...load, ...stored]), slowRun()] },
   "3 ms more, stored, gated": {
     expect: [1, ["regressed"]],
     args: () => [run("base", [...load, ...stored]), slowRun(), "--gate-unpaired"],

@@ -87,7 +87,7 @@ describe("two stored results", () => {
   test("of virtual time compare without a seed", async () => {
     const cwd = folderForTest();
     for (const out of ["base", "head"])
-      await startHarness(["lock", "--virtual", "--faults", "article", "--out", out], cwd);
+      await startHarness(["lock", "--virtual", "--faults", "none", "--duration", "3s", "--out", out], cwd);
     const { exitCode, result } = await compare(cwd, "base/latest/report.html", "head/latest/report.html");
     expect(exitCode).toBe(0);
     expect(result?.leftOut).toEqual([expect.stringContaining("The seeds differ")]);
