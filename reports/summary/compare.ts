@@ -274,8 +274,8 @@ export const spreadName = ({ paired, simulated, metrics }: CompareResult): strin
     : "range of the rounds";
 
 /** Whether the medians of all rounds change in the opposite direction to the paired effect. They would then confuse. */
-const isContrary = ({ base, head, effect, reference }: ComparedMetric): boolean =>
-  reference === undefined && base !== null && head !== null && effect !== null && (head - base) * effect < 0;
+const isContrary = ({ base, head, effect, judgedBy }: ComparedMetric): boolean =>
+  judgedBy !== "reference" && base !== null && head !== null && effect !== null && (head - base) * effect < 0;
 
 /** A longer comparison is not suggested. */
 const LONGEST_MS = 6 * 3_600_000;
