@@ -11,11 +11,11 @@ export const { card, cardInOneText } = all;
 export const remind = { actions: { remind: ({ client }) => client()("/remind", { method: "POST" }) } };`;
   const { run } = makeLibrary({ "some.mjs": scenarios });
   const { counterexample, further = [], leftOut, said } = await run("--scenario", "some.mjs", ...FLAGS);
-  expect(
-    [counterexample, ...further].map((finding) => finding?.kind),
-    said,
-  ).toEqual(["card: card and card", "remind: remind and remind"]);
-  expect(counterexample.schedule.faults).toMatchObject([{ isInside: true }]);
+  const faults = Object.fromEntries([counterexample, ...further].map((one) => [one?.kind, one?.schedule.faults]));
+  expect(faults, said).toEqual({
+    "card: card and card": [expect.objectContaining({ isInside: true })],
+    "remind: remind and remind": expect.anything(),
+  });
   expect(leftOut.join()).toMatch(/commit within their own text \(BEGIN cards/);
   expect((await makeLibrary().play("card", ...FLAGS, ...FIXED)).exitCode).toBe(0);
 });

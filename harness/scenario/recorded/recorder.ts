@@ -76,16 +76,10 @@ export class Recorder {
   }
 
   /** Resolves when the request may go on to the service. */
-  admit(request: IncomingMessage, response: ServerResponse): Promise<void> | undefined {
+  admit(request: IncomingMessage, response: ServerResponse): Promise<void> {
     this.seen += 1;
     learnHeaders(listHeaders(request));
-    if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!))) {
-      // Its statements are no background work.
-      this.noteBackground();
-      this.passing += 1;
-      response.once("close", () => this.passing--);
-      return undefined;
-    }
+    if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!))) return this.pass(response);
     return new Promise((go) => {
       const watch = this.watch(request, response, go)
         .catch((error: unknown) => {
@@ -95,6 +89,14 @@ export class Recorder {
         .finally(() => this.watches.delete(watch));
       this.watches.add(watch);
     });
+  }
+
+  /** A known read is not watched. It may still write, so it waits until the changes of the last request are read. */
+  private async pass(response: ServerResponse): Promise<void> {
+    this.passing += 1;
+    response.once("close", () => this.passing--);
+    await this.lastStep;
+    this.noteBackground();
   }
 
   /** The requests that the search gets. */
