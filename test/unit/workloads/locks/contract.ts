@@ -45,6 +45,8 @@ export function testContract(isWanted: (family: string) => boolean): void {
       const ports = servers.slice(0, lockModule.capabilities?.nodes).map(({ port }) => port);
       // Its locks of one process share a token, which is what is wrong with it: here each is given one.
       const options = name === "broken-reentrant-by-process" ? { identity: `process ${open.length}` } : {};
+      // Redlock gives each node 50 ms by default, so a busy machine would decide its tests.
+      if (name === "redlock") options.nodeTimeoutMs = 2_000;
       const lock = await lockModule.createLock(lockContext(ports, { options, ...overrides }));
       open.push(lock);
       return lock;
