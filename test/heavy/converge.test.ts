@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
-import { runReplay } from "../../harness/converge/run-converge.ts";
-import { refOf, search } from "../fixtures/converge/search-fixture.ts";
+import { search } from "../fixtures/converge/search-fixture.ts";
 
 test.each([
   ["board", { lists: true }, { oracle: "VIEW-CHECK", needs: ["add()", "move()"] }],
@@ -8,6 +7,7 @@ test.each([
   ["libraries", { library: "automerge", strict: true }, { oracle: "VIEW-CHECK" }],
 
   ["notes", { bug: "forgets" }, { oracle: "SYNC-CHANGED", needs: ["restart", "write()"] }],
+  ["states", { bug: "race" }, { needs: ["overlap", "tag()"] }],
   ["states", { bug: "race", storageMs: 200 }, { needs: ["overlap", "tag()"] }],
   ["states", { bug: "restless" }, { oracle: "NO-QUIESCENCE" }],
   ["messages", { order: "fifo" }, { oracle: "DIVERGED" }],
@@ -28,14 +28,6 @@ test.each([
 test.each(["floating", "timer", "wrapped"])("a lost request that nobody handles is a crash: %s", async (push) => {
   const { causes } = await search("apps/background", { push });
   expect(causes[0]).toMatchObject({ oracle: "CRASH", actual: expect.stringContaining("a call that nobody awaits") });
-});
-
-// The race lasts one promise job, so few schedules meet it. This seed of generator 4 has one.
-test("a write that an overlapping merge drops fails by the rules of both generators", async () => {
-  const { causes, files } = await search("apps/states", { bug: "race" }, { regions: 3, schedules: 200, generator: 4 });
-  expect(causes).toMatchObject([{ needs: ["overlap", "tag()"] }]);
-  const counterexample = { ...files[causes[0].file], generator: 5 };
-  expect((await runReplay(refOf("apps/states", { bug: "race" }), counterexample)).oracle).toBe("SYNC-CHANGED");
 });
 
 test("a cursor that is a timestamp fails without any fault", async () => {

@@ -44,6 +44,8 @@ const DELIVERIES = [0, 0, 0, 1, 2, 3, WHOLE_SYNC, WHOLE_SYNC];
  */
 type Shape = "free" | "in turn" | "pair";
 const SHAPES: readonly Shape[] = ["free", "free", "in turn", "pair"];
+/** An overlap must meet a moment as short as one promise job, and only a free schedule has enough actions for that. */
+const SHAPES_WITH_OVERLAPS: readonly Shape[] = ["free", "free", "free", "pair"];
 /** How many actions a schedule of each shape has. */
 const ACTION_COUNTS = { "in turn": [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
 const CLOCK_LAGS_MS = [50, 1_000, 30_000, 3_600_000];
@@ -90,8 +92,10 @@ export class Chooser {
     this.picksFromFew = random.below(2) === 0 && !isLong;
     this.events = random.below(3) === 0 && !isLong ? 4 + random.below(events) : events;
     this.history = history;
-    // This draws last, so that generator 4 keeps its schedules.
-    if (hasCalmRuns && !isLong && !this.hasOneWriter) this.shape = this.draw(SHAPES);
+    // The shape has random numbers of its own, so that a free schedule draws what it drew in generator 4.
+    const shapes = this.hasOverlaps ? SHAPES_WITH_OVERLAPS : SHAPES;
+    const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
+    if (hasCalmRuns && !isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
     if (this.shape === "pair" && devices.replicas.length < 2) this.shape = "in turn";
     if (this.shape === "free") return;
     this.mostActions = this.draw(ACTION_COUNTS[this.shape]);
