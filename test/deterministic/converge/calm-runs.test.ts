@@ -60,7 +60,7 @@ test.each([
   [{ bug: "drops all" }, "SYNC-CHANGED", []],
   [{ client: "retrying", bug: "books twice" }, "CALM-RUN", ["loss"]],
   [{ client: "online", bug: "books twice", repeatsRequests: true }, "CALM-RUN", ["repeated request"]],
-  [{ client: "online", bug: "saves late", restarts: true }, "CALM-RUN", ["server restart"]],
+  [{ client: "online", bug: "saves late", restarts: true }, "DIVERGED", ["server restart"]],
   [{ client: "online", bug: "same epoch", restores: true }, "DIVERGED", ["restore"]],
   [{ client: "careless", checks: true }, "REST-CHECK", ["loss"]],
 ])("the ledger with %o fails by %s", async (options, oracle, faults) => {
