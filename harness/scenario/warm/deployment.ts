@@ -29,7 +29,7 @@ import { type Member, Processes, type ProcessOptions } from "./processes.ts";
 import { WarmTraffic } from "./traffic.ts";
 
 /** The private PostgreSQL and the guard, as every real run has them. */
-export interface Surroundings {
+export interface PrivateServers {
   plan: AppPlan;
   environment: Environment;
   database: Database | undefined;
@@ -45,7 +45,7 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   listen: number | undefined;
   watchMs: number;
   findsPlaces: boolean;
-  openSurroundings(): Promise<Surroundings>;
+  openSurroundings(): Promise<PrivateServers>;
   onStranger(host: string): void;
 }
 
@@ -67,7 +67,7 @@ export class Deployment {
   private readonly id = randomUUID();
   private readonly owners = new ConnectionOwners(this.id);
   private readonly stop = new AbortController();
-  private readonly surroundings: Surroundings;
+  private readonly surroundings: PrivateServers;
   private readonly redis: RedisServer;
   private readonly outside: Outside;
 
@@ -83,7 +83,7 @@ export class Deployment {
     }
   }
 
-  private constructor(options: DeploymentOptions, scenario: Scenario, redis: RedisServer, surroundings: Surroundings) {
+  private constructor(options: DeploymentOptions, scenario: Scenario, redis: RedisServer, surroundings: PrivateServers) {
     const { plan, cwd, watchMs, supervisor, onStranger } = options;
     const { traffic, ports, stop } = this;
     const { signal } = stop;
