@@ -1,5 +1,7 @@
 // The replicas of an application sync without faults until they are at rest. At the end of a schedule, a new one then joins.
+
 import { fingerprint, same, show, showBeside } from "../values.ts";
+import type { RecordedStep } from "../world/recorded-steps.ts";
 import { copyView, countRows, listLeaves } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { FAILED, nameReplica } from "./devices.ts";
@@ -23,6 +25,8 @@ const BASE_ROUNDS = 40;
 const MESSAGES_PER_ROUND = 8;
 /** A client that polls without a pause is at rest when so many of its requests and answers in a row were known ones. */
 const IDLE_POLLS = 8;
+/** A sync of all replicas takes this long. Otherwise the next action would have the time of one that it has seen. */
+const REST_MS = 10;
 
 export async function judgeAtRest(scene: Scene): Promise<void> {
   const { world, devices } = scene;
@@ -71,6 +75,18 @@ async function checkAtRest({ devices, world, history }: Scene): Promise<void> {
   if (result === false)
     world.fail("REST-CHECK", index, "checkAtRest() passes", `checkAtRest() returned false for ${show(view)}`);
   else if (world.hasChanged) world.coverage.count("checks at rest");
+}
+
+/** Performs a sync to rest that is a step of a schedule. */
+export async function performRest(scene: Scene, step: RecordedStep): Promise<true> {
+  const { story, time, replicas } = scene.devices;
+  scene.beginStep(step);
+  story?.beginExchange("all sync without faults, until nothing changes");
+  const hasAgreed = await syncToRest(scene);
+  if (story) story.isExchanging = false;
+  if (hasAgreed) scene.history.noteRest(replicas[0]!.view, time.listTimers().length > 0);
+  scene.moveClocks(REST_MS);
+  return true;
 }
 
 /** Heals the links, and syncs until nothing changes. False: the replicas do not agree, which is no failure while their clocks differ. */

@@ -5,7 +5,7 @@ import type { World } from "../world/world.ts";
 import { Chooser } from "./choose.ts";
 import { describeMistake } from "./definition.ts";
 import { FAILED } from "./devices.ts";
-import { judgeAtRest } from "./rest.ts";
+import { judgeAtRest, performRest } from "./rest.ts";
 import { Scene } from "./scene.ts";
 import type { Story } from "./story.ts";
 
@@ -53,7 +53,7 @@ export function runAppSchedule(
       // A step that fails is recorded too.
       let did = true;
       try {
-        did = step !== undefined && (await scene.perform(step));
+        did = step !== undefined && (await (step.event === "rest" ? performRest(scene, step) : scene.perform(step)));
       } finally {
         if (did) watcher.recorded?.push(scene.step!);
       }

@@ -15,16 +15,12 @@ import { Devices, FAILED, type Loader } from "./devices.ts";
 import { History } from "./history.ts";
 import { OnlyWriter } from "./only-writer.ts";
 import { Choices, NOTHING_TO_PICK } from "./pick.ts";
-import { syncToRest } from "./rest.ts";
 import type { ActionStep, Beside } from "./steps.ts";
 import type { Story } from "./story.ts";
 import { andThen } from "./transfers.ts";
 
 /** A wait ends early after so many timers, so that a short interval does not take all the time of the search. */
 const MOST_TIMERS = 100;
-/** A sync of all replicas takes this long. Otherwise the next action would have the time of one that it has seen. */
-const REST_MS = 10;
-
 export class Scene {
   readonly world: World;
   readonly devices: Devices;
@@ -84,10 +80,17 @@ export class Scene {
     await this.settle();
   }
 
-  /** False: there was nothing to do. @throws StaleStep if the application lacks something that the step uses */
-  perform(step: RecordedStep): boolean | Promise<boolean> {
+  beginStep(step: RecordedStep): void {
     this.step = step;
     if ("id" in step) this.devices.time.stepId = step.id;
+  }
+
+  /**
+   * Performs any step but a sync to rest, which `performRest` makes of many of these. False: there was nothing to do.
+   * @throws StaleStep if the application lacks something that the step uses
+   */
+  perform(step: RecordedStep): boolean | Promise<boolean> {
+    this.beginStep(step);
     switch (step.event) {
       case "action":
         return this.act(step);
@@ -97,8 +100,6 @@ export class Scene {
       case "repeat":
       case "drop":
         return this.moveMessage(step);
-      case "rest":
-        return this.rest();
       case "backup":
         return this.backUpServer();
       case "restore":
@@ -356,16 +357,6 @@ export class Scene {
     world.mail.takeOut(place);
     if (request?.settle) devices.failRequest(affected, request);
     return this.settle();
-  }
-
-  private async rest(): Promise<boolean> {
-    const { story, time, replicas } = this.devices;
-    story?.beginExchange("all sync without faults, until nothing changes");
-    const hasAgreed = await syncToRest(this);
-    if (story) story.isExchanging = false;
-    if (hasAgreed) this.history.noteRest(replicas[0]!.view, time.listTimers().length > 0);
-    this.moveClocks(REST_MS);
-    return true;
   }
 
   private async wait(ms: number): Promise<boolean> {

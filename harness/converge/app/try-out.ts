@@ -60,10 +60,12 @@ export async function tryOut(adapter: PreparedAdapter, heartbeat: Int32Array | u
   }
   let expires = false;
   // Whatever fails here, the search finds again, and can then show its steps.
-  begin();
-  await playScene(new Scene(world, undefined, "calm"), async (scene) => {
-    expires = await changesWithTime(scene);
-  });
+  for (let run = 0; run < EXPIRY_RUNS && !expires; run++) {
+    begin();
+    await playScene(new Scene(world, undefined, "calm"), async (scene) => {
+      expires = await changesWithTime(scene, run);
+    });
+  }
   return {
     expires,
     isAsync: devices.isAsync || devices.time.hadTimers || world.hasServer,
@@ -95,19 +97,21 @@ async function useEachMember(scene: Scene): Promise<void> {
 
 const YEAR_MS = 366 * 86_400_000;
 const HOUR_MS = 3_600_000;
-const EXPIRY_PASSES = 4;
+/** Each run has other picks, and no more actions than `useEachMember`. An endless loop on more data must be left to the search, which can report it. */
+const EXPIRY_RUNS = 2;
 
 /** Whether a view changes when only time passes, for wall clocks and for timers, after some action. */
-async function changesWithTime(scene: Scene): Promise<boolean> {
+async function changesWithTime(scene: Scene, run: number): Promise<boolean> {
   const { devices } = scene;
   const { time, application } = devices;
   const writer = devices.all[1]!;
   const region = REGION_IDS[writer.index]!;
-  const names = Array.from({ length: EXPIRY_PASSES }, () => application.actions).flat();
+  const names = [...application.actions, ...application.actions];
   time.stopsWallClocks = true;
   for (const [at, name] of names.entries()) {
     const viewBefore = writer.view;
-    await scene.perform({ event: "action", id: at + 1, region, name, seed: 2 * at, picks: [] });
+    const seed = 2 * (run * names.length + at);
+    await scene.perform({ event: "action", id: at + 1, region, name, seed, picks: [] });
     if (!(await (time.hadTimers ? syncToAgreement(scene, writer, viewBefore) : syncToRest(scene)))) return false;
     const { view } = writer;
     scene.moveClocks(at === names.length - 1 ? DECADES_MS : YEAR_MS);
