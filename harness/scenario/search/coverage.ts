@@ -56,7 +56,8 @@ export class Coverage {
       this.succeeded.add(qualify(trial.scenario, answer.action));
     const needsStandIn = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const wasInjected = needsStandIn ? outcome?.hasStandInFault === true : struck.length === faults.length;
-    if (!wasInjected && this.planned.includes(task)) this.missed.add(task);
+    // A second pause that never comes is no gap: the first request may rightly keep its rival out.
+    if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
   }

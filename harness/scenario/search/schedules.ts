@@ -78,12 +78,31 @@ function listRaces(study: Study, pair: [string, string], allowed: readonly Comma
       if (command.isWrite && leaseAt >= 0 && own.indexOf(command) > leaseAt)
         rest.push(pause(command.at, "faults", { name: LONG_PAUSE }));
       // Within a transaction, the pause at its COMMIT does the same.
-      if (command.autocommit === "pausable" && writesRows(command))
-        inside.push(pause(command.at, isAside ? "further" : stage, { isInside: true }));
+      if (!canPauseInside(command)) continue;
+      const task = pause(command.at, isAside ? "further" : stage, { isInside: true });
+      inside.push(task);
+      if (study.runner.warm) inside.push(...listMeetingsInside(task, own.slice(0, own.indexOf(command) + 1), rival));
     }
   }
   // Warm processes play `together` many times, so there it comes only if the pauses have found nothing.
   return study.runner.warm ? [...writes, ...inside, ...rest, together] : [...writes, together, ...inside, ...rest];
+}
+
+const canPauseInside = (command: Command): boolean => command.autocommit === "pausable" && writesRows(command);
+
+/**
+ * A pause inside a statement keeps its row locks. If the rival needs one of them at an earlier statement, as for a version column, it never
+ * reaches the statement that races. So the first request waits before its statement, until the rival is inside its own.
+ * @param sent the commands of the first request, up to the paused one
+ */
+function listMeetingsInside(task: Task, sent: readonly Command[], rival: Profile): Task[] {
+  const paused = sent.at(-1)!;
+  const { isInside: _, ...before } = task.faults[0]!;
+  const writes = rival.commands.filter((command) => !command.isAfterWork && overlap(command.writes, paused.writes));
+  return thinOut(writes.slice(1).filter(canPauseInside)).map(({ at, kind }) => {
+    const nth = at.nth + sent.filter((command) => command.kind === kind).length;
+    return { ...task, faults: [before, { ...before, at: { ...at, nth }, isInside: true }] };
+  });
 }
 
 export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
@@ -128,7 +147,7 @@ function listFailures(study: Study, action: string, allowed: readonly CommandFau
 export function listSecondPauses(task: Task, commands: readonly SeenCommand[]): Task[] {
   const { study, trial, faults, stage } = task;
   const [first] = faults;
-  if (first?.name !== PAUSE || first.isInside || stage === "further") return [];
+  if (first?.name !== PAUSE || faults.some(({ isInside }) => isInside) || stage === "further") return [];
   const { access } = study.profiles.get(trial.actions[0]!)!;
   const matters = (command: SeenCommand) => {
     const own = readAccess(command, study.idle.catalog);

@@ -83,7 +83,12 @@ export class Deployment {
     }
   }
 
-  private constructor(options: DeploymentOptions, scenario: Scenario, redis: RedisServer, surroundings: PrivateServers) {
+  private constructor(
+    options: DeploymentOptions,
+    scenario: Scenario,
+    redis: RedisServer,
+    surroundings: PrivateServers,
+  ) {
     const { plan, cwd, watchMs, supervisor, onStranger } = options;
     const { traffic, ports, stop } = this;
     const { signal } = stop;
