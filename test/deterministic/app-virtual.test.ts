@@ -1,9 +1,9 @@
 import { cpSync, existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
-import { globSync } from "tinyglobby";
 import { describe, expect, test } from "vitest";
 import { latestRun } from "../e2e/run-harness.ts";
+import { findAddon } from "../tools/find-tool.ts";
 import { project } from "./virtual-project.ts";
 
 const queue = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs {id}"];
@@ -70,7 +70,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
 
   test("gives a service the addon whose error it logs, and passes its work without commands", async () => {
     const { cwd, app } = project();
-    cpSync(globSync("node_modules/@parcel/watcher-*/watcher.node")[0]!, join(cwd, "addon.node"));
+    cpSync(findAddon(), join(cwd, "addon.node"));
     const serve = 'require("node:http").createServer((_, response) => response.end()).listen(process.env.PORT)';
     const code = `try { require("./addon.node"); ${serve} } catch (error) { console.log(error.message) }`;
     writeFileSync(join(cwd, "logs.cjs"), code);

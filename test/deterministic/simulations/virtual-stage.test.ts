@@ -3,12 +3,12 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { runInNewContext } from "node:vm";
-import { globSync } from "tinyglobby";
 import ts from "typescript";
 import { afterAll, describe, expect, test } from "vitest";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
 import { IOREDIS, project, simulationOf, usersServer } from "../../e2e/simulations/project.ts";
+import { findAddon } from "../../tools/find-tool.ts";
 
 // One process runs all simulations of this file, as it runs all schedules of a search.
 const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
@@ -585,7 +585,7 @@ test.each([
 });
 
 describe("a native addon that Holdfast does not know", () => {
-  const ADDON = readFileSync(globSync("node_modules/@parcel/watcher-*/watcher.node")[0]);
+  const ADDON = readFileSync(findAddon());
   const WITH_FALLBACK = 'try { module.exports = require("./optional.node") } catch { module.exports = "JavaScript" }';
 
   test("is left out where its package has a fallback", async () => {
