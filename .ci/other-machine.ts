@@ -35,7 +35,11 @@ try {
   const copy = join(folder, "checkout");
   execFileSync("sh", ["-c", 'cp -al . "$0" 2>/dev/null || { rm -rf "$0"; cp -a . "$0"; }', copy]);
   chmodSync(copy, 0o755);
-  if (isRoot) chownSync(home, NOBODY, NOBODY);
+  // Vitest writes its cache of modules there, so the other user needs one of its own.
+  const modules = join(copy, "node_modules/.experimental-vitest-cache");
+  rmSync(modules, { recursive: true, force: true });
+  mkdirSync(modules);
+  if (isRoot) for (const own of [home, modules]) chownSync(own, NOBODY, NOBODY);
   const [program = "env", ...words] = isRoot
     ? ["setpriv", `--reuid=${NOBODY}`, `--regid=${NOBODY}`, "--clear-groups"]
     : [];
