@@ -56,6 +56,12 @@ test("each write belongs to a tested request or is named, and a read is not left
   expect(leftOut.join()).not.toContain("/search");
 });
 
+test("a race that comes only once is no pass, however many routes hold", async () => {
+  const { exitCode, routes, said } = await record("POST /reserve", "POST /visit", "POST /borrow", "POST /enrol");
+  expect(routes?.map(({ grade }) => grade) ?? said).toEqual(["left out", "held", "held", "held"]);
+  expect(exitCode).toBe(2);
+});
+
 test("a table that the tests drop for good is named, and not the service's memory", async () => {
   const { exitCode, routes } = await record("POST /late", "drop table members");
   expect([exitCode, routes]).toMatchObject([

@@ -281,8 +281,7 @@ export class ScenarioSearch {
     const routes = this.listRoutes();
     const tooFew = routes && (routes.length > 0 || !this.options.shard) && describeTooFewRoutes(routes);
     if (tooFew) tally.doubt("routes", tooFew);
-    for (const violation of routes ? [] : findings.unconfirmed)
-      tally.doubt(violation.property, describeUnconfirmed(violation));
+    for (const violation of findings.unconfirmed) tally.doubt(violation.property, describeUnconfirmed(violation));
   }
 
   private listRoutes(): RouteRow[] | undefined {
