@@ -304,9 +304,9 @@ function refuseMisplaced({ name, positionals = [] }: Command, words: readonly st
   words.forEach((word, index) => {
     const positional = positionals[Math.min(index, positionals.length - 1)];
     if (positional?.choices && !positional.choices.includes(word)) {
-      throw new UsageError(`harness ${name} does not know "${word}".${didYouMean(word, positional.choices)}`, {
-        code: "BAD_VALUE",
-      });
+      const without = positional.required ? "" : ` \`harness ${name}\` also runs without ${positional.name}.`;
+      const next = didYouMean(word, positional.choices) + without;
+      throw new UsageError(`harness ${name} does not know "${word}".${next}`, { code: "BAD_VALUE" });
     }
   });
 }
