@@ -141,13 +141,17 @@ export function exampleSentence(
   return `When ${visible(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${visible(expected, 200)}.${shown}`;
 }
 
+/** These oracles judge the view on which all replicas have agreed. */
+const JUDGES_AGREED_VIEW: readonly string[] = ["CALM-RUN", "CONCURRENT-LOSS", "REST-CHECK"];
+
 /** Says when a failure happened that belongs to no step, and where. The merge laws and the versions are checked before the final exchange. */
 export function endText(
-  { steps, region, comparedWith }: Pick<ConvergeFailure, "steps" | "region" | "comparedWith">,
+  { oracle, steps, region, comparedWith }: Pick<ConvergeFailure, "oracle" | "steps" | "region" | "comparedWith">,
   regionIds: readonly string[],
 ): string {
   const merges = steps.filter(({ kind }) => kind === "exchange");
   if (merges.length === 0) return "After the last step";
+  if (JUDGES_AGREED_VIEW.includes(oracle)) return "After the final exchange, all replicas agree on a wrong view";
   // Version 0.1 stored neither the single merges nor the wrong replica.
   if (merges.every(({ received }) => received === undefined)) return "After all replicas had exchanged everything";
   const [id, other] = [region, comparedWith].map((index) => visible(regionIds[index ?? -1] ?? "", 20));

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { counterexampleText, parseReplayFile } from "../../../harness/converge/replay-file.ts";
 import { runReplay } from "../../../harness/converge/run-converge.ts";
 import { uniteEvidence } from "../../../harness/results/converge-schema.ts";
-import { agreementSentences, convergeHeadline } from "../../../reports/summary/converge.ts";
+import { agreementSentences, convergeHeadline, endText } from "../../../reports/summary/converge.ts";
 import { refOf, search } from "../../fixtures/converge/search-fixture.ts";
 
 const PLAN = { schedules: 150, regions: 3 };
@@ -54,6 +54,11 @@ test("losesNoUpdate makes a violation of the actions that it names", async () =>
   ]);
   expect(await run(["rename"])).toMatchObject({ status: "passed", crdt: { limits: [{ action: "sell" }] } });
   await expect(run(["buy"])).rejects.toThrow('names "buy", and the actions are sell, rename');
+});
+
+test("a lost update blames no single replica", async () => {
+  const { crdt } = await search("apps/shop", { design: "stock", losesNoUpdate: true }, PLAN);
+  expect(endText(crdt.failures[0], crdt.regionIds)).toContain("all replicas agree on a wrong view");
 });
 
 test.each([

@@ -176,3 +176,12 @@ it("a data type is said to have held only in a run that has a verdict", () => {
   expect(shown("interrupted")).not.toContain("held");
   expect(shown("unknown")).not.toContain("held");
 });
+
+it("says that a counterexample on a page that passed is the baseline's", () => {
+  const faults = [{ fault: "partition", baseline: 3, subject: 0 }];
+  const baseline = { name: "row-lww", schedules: 10, writes: 4, faults, example: lostUpdate() };
+  const { sections } = convergeDocument({ ...convergeResult(), baseline });
+  expect(sections.find(({ id }) => id === "baseline").blocks).toContainEqual(
+    expect.stringContaining("belongs to the baseline, row-lww, and not to document"),
+  );
+});
