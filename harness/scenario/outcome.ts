@@ -72,7 +72,7 @@ export const isSuccess = ({ status }: Pick<Answer, "status">): boolean => status
 export const isServerError = ({ status }: Answer): boolean => status === 0 || status >= 500;
 
 /** GraphQL and many other APIs refuse a request with status 200. */
-export function hasErrorInBody(answer: Answer): boolean {
+export function hasErrorInBody(answer: Pick<Answer, "status" | "body">): boolean {
   const { ok, success, error, errors } = Object(answer.body);
   return isSuccess(answer) && (ok === false || success === false || Boolean(error) || errors?.length > 0);
 }

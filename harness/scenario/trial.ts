@@ -57,8 +57,8 @@ export interface Outline {
   isPairOnly?: boolean | undefined;
   /** True: its setup sends no request, and it has no stand-ins. On warm processes, all such scenarios of a file run on the same ones. */
   sharesStart?: boolean | undefined;
-  /** True: the request changes no rows, so its values in Redis are compared. */
-  comparesKeys?: boolean | undefined;
+  /** The keys in Redis whose values are compared, as subjects of an access. */
+  comparedKeys?: readonly string[] | undefined;
   /** Only a request of the user's tests has it. Nobody chose such a request, so its findings are graded. */
   recorded?: Recorded | undefined;
 }

@@ -1,8 +1,10 @@
 // Judges one outcome by its references. It knows no testbed, and starts no run.
+
 import { type Answer, isGranted, isServerError, type Outcome, showStatus } from "../outcome.ts";
 import { type Difference, describeValue, findDifferences, type Masks, subtract } from "./compare.ts";
 import { findClockFields, learnNoise, nameAnswer } from "./noise.ts";
 import type { Order } from "./orders.ts";
+import { findSharedValues } from "./repeats.ts";
 import { findTimeDifferences } from "./times.ts";
 
 /** An order that the trial may equal, with its runs. */
@@ -19,6 +21,8 @@ export interface Rules {
   allowsRepeats: boolean;
   /** True: nobody chose these requests, so another status alone is seldom a violation. */
   isGraded: boolean;
+  /** True: two requests have overlapped. */
+  isRace: boolean;
 }
 
 export interface Comparison {
@@ -55,9 +59,9 @@ export function judge(seen: Outcome, references: readonly References[], rules: R
     .flatMap(({ order, outcomes }) =>
       outcomes.map((reference): Comparison => {
         const rows = findDifferences(seen, reference, masks);
-        const data = rows.every(isRepeatedCall)
-          ? [...rows, ...findTimeDifferences(seen, reference, outcomes, masks)]
-          : rows;
+        const times = rows.every(isRepeatedCall) ? findTimeDifferences(seen, reference, outcomes, masks) : [];
+        const shared = rules.isRace && rows.length === 0 ? findSharedValues(seen, outcomes, masks) : [];
+        const data = [...rows, ...times, ...shared];
         return { order, reference, data, statuses: compareAnswers(order, reference, describeStatus) };
       }),
     )

@@ -19,8 +19,8 @@ export interface Hints {
   probe?: string | undefined;
   /** On warm processes, a watched action is watched only this long. */
   watchMs?: number | undefined;
-  /** True: the values in Redis are part of the outcome. Only warm processes read them. */
-  comparesKeys?: boolean | undefined;
+  /** The values of these keys in Redis are part of the outcome. Only warm processes read them. */
+  comparedKeys?: readonly string[] | undefined;
   /** True: a refused probe is repeated until the locks have expired. */
   outwaitsLocks?: boolean | undefined;
 }

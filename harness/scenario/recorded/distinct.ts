@@ -27,6 +27,8 @@ export interface Exchange {
   mayHideWrites: boolean;
   /** True: it wrote to Redis, or called an outside service. */
   wroteElsewhere: boolean;
+  /** The keys in Redis that it read and then wrote, as subjects of an access. */
+  rewrittenKeys: string[];
 }
 
 export interface RecordedRequest extends Exchange, Footprint {

@@ -1,11 +1,12 @@
 // Watches the requests of the user's tests as they pass, and finds out what each one changes. No request waits for the answer to another.
 import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Readable } from "node:stream";
 import { remembered } from "../../core/remembered.ts";
 import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
 import { ANSWER_WITHIN_MS } from "../play/bed.ts";
-import { readAccess, writesRows } from "../search/access.ts";
+import { listRewrittenKeys, readAccess, writesRows } from "../search/access.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { WarmCommand } from "../warm/traffic.ts";
@@ -19,7 +20,7 @@ import {
   nameOperation,
   type RecordedRequest,
 } from "./distinct.ts";
-import { LastSuccesses } from "./last-successes.ts";
+import { LastSuccesses, MOST_BODY_BYTES } from "./last-successes.ts";
 
 /** A request under way. */
 interface Watched {
@@ -31,7 +32,7 @@ interface Watched {
 }
 
 /** What the commands of a request tell of it. */
-type Seen = Pick<Exchange, "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere">;
+type Seen = Pick<Exchange, "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys">;
 
 /** A request that rests this long is a long poll or a stream. A writing one may sleep on its way, as for a slow provider. */
 const LONGEST_REST_MS = { read: 250, write: 3_000 };
@@ -140,7 +141,9 @@ export class Recorder {
     const { method = "", url = "" } = request;
     const inTests = this.seen;
     const ended = new Promise((resolve) => response.once("close", resolve));
-    const readBody = copyBody(request);
+    const readBody = copyBody(request, LIMITS.bodyBytes);
+    let readAnswer: ReturnType<typeof copyBody> | undefined;
+    response.once("pipe", (answer) => (readAnswer = copyBody(answer, MOST_BODY_BYTES)));
     const watched: Watched = { method, isOverlapped: [...underWay].some((other) => !isRead(other.method)), logs: [] };
     for (const other of underWay) other.isOverlapped = true;
     underWay.add(watched);
@@ -164,7 +167,7 @@ export class Recorder {
         `It had not ended after ${LONGEST_REST_MS.write / 1_000} s in which the service rested.`,
       );
     if (!hasEnded) return;
-    this.lastSuccesses.note(exchange);
+    this.lastSuccesses.note(exchange, parseBody(String(readAnswer?.() ?? "")));
     if (!this.isNew(exchange, commands)) return this.onAdded();
     if (watched.isOverlapped) requests.addOverlapped(exchange);
     else await this.enqueue(() => this.add(exchange));
@@ -253,6 +256,7 @@ export class Recorder {
       statements: [...new Set(commands.map(nameKind))].sort(),
       mayHideWrites: commands.some((command) => this.mayWrite(command)),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
+      rewrittenKeys: listRewrittenKeys(commands),
     };
   }
 
@@ -274,9 +278,10 @@ export class Recorder {
   private async add(exchange: Exchange): Promise<void> {
     const { processes, data, traffic } = this.deployment;
     await processes.awaitRest(AFTER_ANSWER_MS);
-    const { wroteElsewhere, writes } = this.describe(exchange, traffic.log.commands);
+    const { wroteElsewhere, rewrittenKeys, writes } = this.describe(exchange, traffic.log.commands);
     if (exchange.body) this.lateWrites.set(exchange.body, writes);
-    this.requests.add({ ...exchange, wroteElsewhere }, readFootprint(await data.readChanges(), Date.now()));
+    const footprint = readFootprint(await data.readChanges(), Date.now());
+    this.requests.add({ ...exchange, wroteElsewhere, rewrittenKeys }, footprint);
     this.onAdded();
   }
 }
@@ -294,14 +299,14 @@ const listHeaders = ({ headers }: IncomingMessage): [string, string][] =>
   Object.entries(headers).flatMap(([name, value]) => (OF_THE_CONNECTION.test(name) ? [] : [[name, String(value)]]));
 
 /** Copies a body as it passes. The returned function gives undefined if the body is too large or incomplete. */
-function copyBody(request: IncomingMessage): () => Buffer | undefined {
+function copyBody(message: Readable, mostBytes: number): () => Buffer | undefined {
   const chunks: Buffer[] = [];
   let bytes = 0;
-  request.pause().on("data", (chunk: Buffer) => {
+  message.pause().on("data", (chunk: Buffer) => {
     bytes += chunk.length;
-    if (bytes <= LIMITS.bodyBytes) chunks.push(chunk);
+    if (bytes <= mostBytes) chunks.push(chunk);
   });
-  return () => (request.readableEnded && bytes <= LIMITS.bodyBytes ? Buffer.concat(chunks) : undefined);
+  return () => (message.readableEnded && bytes <= mostBytes ? Buffer.concat(chunks) : undefined);
 }
 
 const hasValue = (commands: readonly WarmCommand[], part: string): boolean =>

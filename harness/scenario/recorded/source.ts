@@ -13,7 +13,7 @@ import type { RouteRow } from "../../results/simulation-schema.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { type Additions, loadAdditions, type Scenario } from "../load.ts";
 import { NO_CATALOG } from "../outcome.ts";
-import { readAccess, writesBeyond } from "../search/access.ts";
+import { ANY_KEY, readAccess, writesBeyond } from "../search/access.ts";
 import type { Outline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
@@ -109,9 +109,9 @@ export class TestsSource implements ActionSource {
       const { name, status, checkpoint, fields, wroteElsewhere } = request;
       const recorded = { status, origin: describeOrigin(request), hasWritten: wroteElsewhere || fields.some(counts) };
       const later = requests.slice(index + 1).filter((other) => kept.includes(other));
-      const own: Outline[] = [
-        { ...common, name, actions: [name], recorded, comparesKeys: wroteElsewhere && !fields.some(counts) },
-      ];
+      // Beside rows, most keys are a queue's or a session's, and change in their own time.
+      const comparedKeys = wroteElsewhere && !fields.some(counts) ? [ANY_KEY] : request.rewrittenKeys;
+      const own: Outline[] = [{ ...common, name, actions: [name], recorded, comparedKeys }];
       const isCounted = (row: string) =>
         fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
       // A variant between two requests does not keep them from meeting.

@@ -14,7 +14,8 @@ export interface Access {
   isWrite: boolean;
 }
 
-const [ANY_TABLE, ANY_KEY] = ["table:", "key:"];
+const ANY_TABLE = "table:";
+export const ANY_KEY = "key:";
 const WRITES_ROWS = new Set(["InsertStmt", "UpdateStmt", "DeleteStmt", "MergeStmt"]);
 const TRANSPARENT = new Set([...WRITES_ROWS, "SelectStmt", "TransactionStmt", "VariableSetStmt", "VariableShowStmt"]);
 const CHANGES_SHARED_STATE = /^(setval|pg_notify)$/;
@@ -40,8 +41,21 @@ function readRedisCommand([word = "", ...args]: readonly string[]): Access {
   // A script may use keys that it does not declare, and a message may lead to anything.
   if (!exists(name) || /^(eval|fcall|s?publish|flush)/.test(name)) return makeAccess([ANY_KEY], true);
   if (name === "scan" || name === "keys") return makeAccess([ANY_KEY], false);
-  const keys = findKeys(name.toUpperCase(), args).map((key) => ANY_KEY + withoutIds(key));
+  const keys = findKeys(name.toUpperCase(), args).map(nameKey);
   return makeAccess(keys, hasFlag(name, "write"));
+}
+
+export const nameKey = (key: string): string => ANY_KEY + withoutIds(key);
+
+/** The keys that one plain command reads and a later one writes. Another request can come between the two. */
+export function listRewrittenKeys(commands: readonly SeenCommand[]): string[] {
+  const [read, rewritten] = [new Set<string>(), new Set<string>()];
+  for (const { reads, isWrite } of commands.flatMap(({ words }) => (words ? readRedisCommand(words) : [])))
+    for (const key of reads.filter((subject) => subject !== ANY_KEY)) {
+      if (!isWrite) read.add(key);
+      else if (read.has(key)) rewritten.add(key);
+    }
+  return [...rewritten];
 }
 
 /** A statement may leave the schema out, so only the table's own name counts. */

@@ -117,6 +117,7 @@ export async function judgeRun(study: Study, schedule: Schedule, run: Run): Prom
     ...study.rules,
     allowsRepeats: isRetried(trial) && subject.guarantee === "at-least-once",
     isGraded: study.outline.recorded !== undefined,
+    isRace: trial.actions.length === 2,
   };
   const gather = async (orders: readonly Order[], count: number | "one more") => {
     const found: References[] = [];

@@ -9,7 +9,7 @@ import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
 import { describeLength } from "../judge/times.ts";
 import { isSuccess } from "../outcome.ts";
 import { isRetried, type Outline } from "../trial.ts";
-import { writesRows } from "./access.ts";
+import { ANY_KEY, overlap, writesRows } from "./access.ts";
 import { describeRefusal, listRefusedReads } from "./coverage.ts";
 import type { Examined } from "./examine.ts";
 import { changesNothing, onlyReads } from "./routes.ts";
@@ -106,9 +106,11 @@ function matchesAnything(entry: string, { idle, outline, seenNames }: Study): bo
 }
 
 const writesUnreadKeys = ({ profiles, outline }: Study): boolean =>
-  !outline.comparesKeys &&
+  !outline.comparedKeys?.includes(ANY_KEY) &&
   [...profiles.values()].some(
-    ({ commands, reads }) => reads.length === 0 && commands.some(({ words, isWrite }) => words && isWrite),
+    ({ commands, reads }) =>
+      reads.length === 0 &&
+      commands.some(({ words, isWrite, writes }) => words && isWrite && !overlap(writes, outline.comparedKeys ?? [])),
   );
 
 /** What the judge has left out of its comparisons. */
@@ -131,7 +133,7 @@ export function listUncompared(studies: readonly Study[], masked: ReadonlySet<st
       : []),
     ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
     ...(studies.some(writesUnreadKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
-    ...(studies.some(({ outline }) => outline.comparesKeys) ? ["keys in Redis that have a TTL"] : []),
+    ...(studies.some(({ outline }) => outline.comparedKeys?.length) ? ["keys in Redis that have a TTL"] : []),
     "the values of generated ids and past times",
     ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
     ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),

@@ -151,8 +151,8 @@ export class Study {
 
   async play(schedule: Schedule, hints?: Partial<Hints>, options?: PlayOptions): Promise<Run> {
     const { paces, idle } = this;
-    const { comparesKeys } = this.outline;
-    const run = await this.runner.play(schedule, { paces, idleKinds: idle.kinds, comparesKeys, ...hints }, options);
+    const { comparedKeys } = this.outline;
+    const run = await this.runner.play(schedule, { paces, idleKinds: idle.kinds, comparedKeys, ...hints }, options);
     this.checkRestore(run);
     for (const name of Object.keys(run.outcome?.tables ?? {})) this.seenNames.add(name);
     return { ...run, outcome: run.outcome && dropIdleCalls(run.outcome, idle.habits) };

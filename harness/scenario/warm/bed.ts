@@ -34,8 +34,8 @@ export class WarmBed implements ScenarioBed {
   frontUrl: string | undefined;
   /** What the rival has sent during the first pause. */
   duringPause: WarmCommand[] | undefined;
-  /** True: the values in Redis are read with the tables. */
-  comparesKeys = false;
+  /** The values of these keys in Redis are read with the tables. */
+  comparedKeys: readonly string[] = [];
   /** With it, an action is watched for less than the usual time. */
   shortWatchMs: number | undefined;
   private readonly parts: BedParts;
@@ -234,7 +234,9 @@ export class WarmBed implements ScenarioBed {
 
   async readTables(): Promise<Tables> {
     const { data } = this.parts;
-    return { ...(await data.readChanges()), ...(this.comparesKeys && (await data.readChangedKeys(this.checkpoint!))) };
+    const { comparedKeys } = this;
+    const rows = await data.readChanges();
+    return { ...rows, ...(comparedKeys.length > 0 && (await data.readChangedKeys(this.checkpoint!, comparedKeys))) };
   }
 
   readCatalog(): Promise<Catalog> {

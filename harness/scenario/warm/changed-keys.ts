@@ -1,16 +1,19 @@
 // Reads what a request has stored in Redis, as tables that the judge can compare.
+
 import type { Redis } from "ioredis";
 import { withoutIds } from "../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import { parseBody, type Tables } from "../outcome.ts";
+import { nameKey, overlap } from "../search/access.ts";
 
 /** The keys without a TTL that are new, changed or gone, in one table for each pattern. A key with a TTL is taken for a cache, a lock or a limiter. */
-export async function readChangedKeys(redis: Redis, before: KeyCopies): Promise<Tables> {
+export async function readChangedKeys(redis: Redis, before: KeyCopies, subjects: readonly string[]): Promise<Tables> {
   const now = await listKeyCopies(redis);
   const tables: Tables = {};
   for (const [id, { db, key, ttlMs }] of new Map([...before, ...now])) {
     const [was, is] = [before.get(id), now.get(id)];
     if (ttlMs > 0 || (was && is && was.dump.equals(is.dump))) continue;
+    if (!overlap([nameKey(String(key))], subjects)) continue;
     const name = `Redis ${withoutIds(String(key))}`;
     tables[name] ??= { source: "reads", rows: [] };
     tables[name].rows.push({ key: String(key), value: await readValue(redis, db, key) });

@@ -78,8 +78,8 @@ export class WarmData {
     return Object.assign({}, ...(await this.inEachDatabase((database) => database.readChanges())));
   }
 
-  readChangedKeys({ keys }: Checkpoint): Promise<Tables> {
-    return readChangedKeys(this.redis, keys);
+  readChangedKeys({ keys }: Checkpoint, subjects: readonly string[]): Promise<Tables> {
+    return readChangedKeys(this.redis, keys, subjects);
   }
 
   async readCatalog(): Promise<Catalog> {

@@ -171,7 +171,7 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
     );
     restoreCookies();
     // After a fault, a counter in Redis may rightly have counted each try. References for faults have a probe, too.
-    bed.comparesKeys = trial.mode !== "idle" && hints.comparesKeys === true && hints.probe === undefined;
+    bed.comparedKeys = trial.mode !== "idle" && hints.probe === undefined ? (hints.comparedKeys ?? []) : [];
     if (isShown) await places.begin();
     processes.forget(variant);
     traffic.begin(

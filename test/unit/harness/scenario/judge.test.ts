@@ -343,6 +343,58 @@ test("a noisy text that only a race stores twice is found, unless it is short or
   expect([find("red"), find("2026-01-01"), find("INV-0101-1", run("INV-0102-1", "INV-0102-1"))]).toEqual([[], [], []]);
 });
 
+test.each([
+  [
+    "a sequence",
+    [
+      [1, 2],
+      [3, 4],
+    ],
+    [9, 9],
+    100,
+    "wrong data",
+  ],
+  [
+    "a die",
+    [
+      [2, 5],
+      [3, 4],
+    ],
+    [6, 6],
+    100,
+    "held",
+  ],
+  [
+    "an invoice number",
+    [
+      ["INV-0001", "INV-0002"],
+      ["INV-0003", "INV-0004"],
+    ],
+    ["INV-0009", "INV-0009"],
+    100,
+    "wrong data",
+  ],
+  [
+    "a token of slow runs",
+    [
+      ["token-01", "token-02"],
+      ["token-03", "token-04"],
+    ],
+    ["token-09", "token-09"],
+    10_000,
+    "held",
+  ],
+])("a race that stores one value of %s twice is judged", (_, serial, raced, lengthMs, grade) => {
+  const clock = { fromMs: NOW, untilMs: NOW + lengthMs };
+  const run = (numbers) => ({ ...outcome({ tickets: numbers.map((number) => ({ number })) }), clock });
+  const gradeWith = (rules) => rule(run(raced), serial.map(run), rules).grade;
+  expect(gradeWith({ isRace: true })).toBe(grade);
+  expect([gradeWith({ isRace: false }), gradeWith({ isRace: true, ignored: ["tickets.number"] })]).toEqual([
+    "held",
+    "held",
+  ]);
+});
+
 test("412 and 422 give way only to a success", () => {
   const gives = (status, other) => hasGivenWay(answer("a", status), [answer("a", status), answer("a", other)]);
   expect([gives(412, 200), gives(422, 200), gives(422, 422), gives(400, 200)]).toEqual([true, true, false, false]);

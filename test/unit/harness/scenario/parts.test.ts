@@ -119,6 +119,20 @@ test.each([
   expect(last.listBeside([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
 });
 
+test.each([
+  ["an error in its body", { writes: ["INSERT"] }, { error: { code: -32_000 } }, [1]],
+  ["the same reads and no write", { writes: [], statements: ["SELECT seats"] }, "<p>Sold out</p>", [1]],
+  ["other reads", { writes: [], statements: ["SELECT prices"] }, { result: 3 }, []],
+])("an answer of 200 with %s follows these last successes", (_, third, answer, chosen) => {
+  const last = new LastSuccesses();
+  const common = { url: "/rpc", writes: ["INSERT"], statements: ["INSERT", "SELECT seats"] };
+  const calls = [{}, {}, third].map((more, checkpoint) =>
+    makeExchange("POST /rpc", { ...common, checkpoint, ...more }),
+  );
+  for (const call of calls) last.note(call, call === calls[2] ? answer : {});
+  expect(last.listBeside([calls[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
+});
+
 test("requests of a route are one only if their statements are, and a variant says which request it is", () => {
   const requests = new DistinctRequests();
   const send = (url, statements, fields = ["jars.count"]) => {
