@@ -100,8 +100,10 @@ function pickFromPage(
 function findBesidePage(page: string, named: string, path: string): Result {
   const beside = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   if (beside !== undefined && page.includes(`Run ${beside.id},`)) return beside;
+  const isCutOff = /<html/i.test(page) && !/<\/html>\s*$/i.test(page);
+  const why = isCutOff ? "The page is cut off." : "Only reports of runs from Holdfast 0.4 on have one.";
   throw new UsageError(
-    `${named} has no result in it. Only reports of runs from Holdfast 0.4 on have one. Name the ${RESULT_FILE} of its run, or put that file beside it.`,
+    `${named} has no result in it. ${why} Name the ${RESULT_FILE} of its run, or put that file beside it.`,
     { code: "NO_RESULT" },
   );
 }

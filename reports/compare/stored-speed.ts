@@ -173,6 +173,9 @@ function judgeFigure(
   const harms = head.map(({ ms, referenceMs }) => harmOf(ms, expectedAt(referenceMs)));
   const harm = medianOf(harms);
   const limit = Math.log1p(threshold);
+  // Unchanged code has reached half of the limit only in its worst pair. A head that is beyond that in each round is not the same.
+  const looksWorse = harm <= limit && Math.min(...harms) > limit / 2;
+  const clearVerdict = harm > limit ? "regressed" : harm < -limit ? "improved" : "unchanged";
   const shown = (ms: number) => (isThroughput ? 1_000 / ms : ms);
   const middle = (readings: readonly Reading[], key: "ms" | "referenceMs") => medianOf(readings.map((one) => one[key]));
   const changes = harms.map((one) => Math.expm1(isThroughput ? -one : one));
@@ -194,8 +197,9 @@ function judgeFigure(
     pAdjusted: null,
     threshold,
     smallestSeen: { from: shown(leastMs), to: shown(mostMs * (1 + threshold)) },
-    verdict: harm > limit ? "regressed" : harm < -limit ? "improved" : "unchanged",
-    note: null,
+    verdict: looksWorse ? "inconclusive" : clearVerdict,
+    looksWorse,
+    note: looksWorse ? "slower in each round, but within the threshold" : null,
   };
 }
 

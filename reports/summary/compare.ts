@@ -231,9 +231,13 @@ function describeLimit({ gated, judgedBy, threshold }: ComparedMetric): string {
   return threshold >= 1 ? `${formatNumber(1 + threshold, 1)} times` : formatShare(threshold);
 }
 
+const BEYOND_STORED_RUNS = "Only --run judges a P99, or takes a narrower --threshold.";
+
 /** The smallest slowdowns that a comparison of stored runs could have seen. */
 export function describeSensitivity({ metrics }: CompareResult): string[] {
-  const referenced = metrics.filter(({ judgedBy, metric }) => judgedBy === "reference" && !/\.p[59]0$/.test(metric));
+  const referenced = metrics.filter(
+    ({ judgedBy, metric }) => judgedBy === "reference" && !/\.p50$|release\.p90/.test(metric),
+  );
   const names = shortNames(referenced);
   const sizes = referenced.flatMap(({ smallestSeen, better }, index) => {
     if (!smallestSeen) return [];
@@ -242,7 +246,9 @@ export function describeSensitivity({ metrics }: CompareResult): string[] {
   });
   const { factor, ms } = BEYOND_ANY_MACHINE;
   return [
-    ...(sizes.length > 0 ? [`The smallest slowdowns that this comparison could have seen: ${enumerate(sizes)}.`] : []),
+    ...(sizes.length > 0
+      ? [`The smallest slowdowns that this comparison could have seen: ${enumerate(sizes)}. ${BEYOND_STORED_RUNS}`]
+      : []),
     ...(metrics.some(({ judgedBy }) => judgedBy === "factor")
       ? [
           `No reference tells the lock from the machine here. So a slowdown fails only if each round is ${factor} times as slow, and a latency ${ms} ms longer. Runs of 0.5 or later have references, if they have one fixed --rate and at least 20 jobs.`,

@@ -94,7 +94,7 @@ export const command = defineCommand({
 
 const noRun = (commands: string, cwd: string): UsageError =>
   new UsageError(
-    `There is no run of ${commands} in ${cwd} yet, from which to take the options. Make one, such as: npx harness app --virtual --request 'GET /' -- npm start`,
+    `There is no run of ${commands} in ${cwd} yet, from which to take the options. Make one without --out, such as: npx harness app --virtual --request 'GET /' -- npm start`,
     { code: "NO_RUN" },
   );
 

@@ -46,9 +46,17 @@ describe("two stored runs with references", () => {
   test("fail just beyond the slowdown that they print, and not just below it", () => {
     const same = judge({}, {});
     expect(describeSensitivity(same)).toEqual([
-      "The smallest slowdowns that this comparison could have seen: acquire P10 +0.16 ms, release P10 +0.23 ms and throughput at full load −60 %.",
+      expect.stringMatching(
+        /could have seen: acquire P10 \+0.16 ms, release P10 \+0.23 ms, acquire P90 \+[\d.]+ ms and throughput at full load −60 %. Only --run judges a P99/,
+      ),
     ]);
     expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["passed", "failed"]);
+  });
+
+  test("do not call a figure the same that is far worse in each round, though within its threshold", () => {
+    const { status, verdict, metrics } = judge({}, { tailSleepMs: 1.2 });
+    expect([status, verdict]).toEqual(["passed", "inconclusive"]);
+    expect(metrics.filter(({ looksWorse }) => looksWorse).map(({ metric }) => metric)).toEqual(["acquire.p90"]);
   });
 
   test("fail for a lock so slow that each of its calls meets a pause", () => {
