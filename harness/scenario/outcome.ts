@@ -41,6 +41,8 @@ export interface Outcome {
   tables: Tables;
   /** The service's clock at its start and at this reading, ms since the Unix epoch. */
   clock: { fromMs: number; untilMs: number };
+  /** The length of the run. Warm processes have started long before it. */
+  tookMs: number;
   /** One more call of the action, after the tables were read. `waitedMs` is the time that passed for locks before it. */
   probe?: { answer: Answer; waitedMs: number } | undefined;
   /** True: a stand-in has answered with an error, or has called back in an unusual way. */

@@ -21,8 +21,7 @@ export function findSharedValues(seen: Outcome, peers: readonly Outcome[], masks
   });
 }
 
-const isWithinOneSecond = ({ clock }: Outcome): boolean =>
-  Math.floor(clock.fromMs / 1_000) === Math.floor(clock.untilMs / 1_000);
+const isWithinOneSecond = ({ clock, tookMs }: Outcome): boolean => tookMs <= clock.untilMs % 1_000;
 
 /** A random number may come twice by chance. A counter, such as a sequence, rises through all serial runs, and never repeats. */
 function findRepeatedCounters(seen: Outcome, peers: readonly Outcome[], { noise }: Masks): string[] {

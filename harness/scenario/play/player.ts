@@ -104,7 +104,7 @@ export class Player {
 
   async readOutcome(answers: Answer[]): Promise<Outcome> {
     const tables = { ...(await this.readEffects()), ...(await this.observe()) };
-    return { answers, tables, clock: { fromMs: this.bed.startedAtMs, untilMs: Date.now() } };
+    return { answers, tables, clock: { fromMs: this.bed.startedAtMs, untilMs: Date.now() }, tookMs: this.bed.nowMs() };
   }
 
   private async observe(): Promise<Tables> {

@@ -384,9 +384,9 @@ test.each([
     10_000,
     "held",
   ],
-])("a race that stores one value of %s twice is judged", (_, serial, raced, lengthMs, grade) => {
-  const clock = { fromMs: NOW, untilMs: NOW + lengthMs };
-  const run = (numbers) => ({ ...outcome({ tickets: numbers.map((number) => ({ number })) }), clock });
+])("a race that stores one value of %s twice is judged", (_, serial, raced, tookMs, grade) => {
+  const clock = { fromMs: NOW - HOUR, untilMs: NOW + 500 };
+  const run = (numbers) => ({ ...outcome({ tickets: numbers.map((number) => ({ number })) }), clock, tookMs });
   const gradeWith = (rules) => rule(run(raced), serial.map(run), rules).grade;
   expect(gradeWith({ isRace: true })).toBe(grade);
   expect([gradeWith({ isRace: false }), gradeWith({ isRace: true, ignored: ["tickets.number"] })]).toEqual([
