@@ -21,7 +21,7 @@ export interface Answer {
   verdict: "PASSED" | "FAILED" | "UNKNOWN";
   detail: string | undefined;
   /** How the independent judge saw a wrong outcome. Undefined: it saw none. */
-  conviction: "plain" | "with random waits" | undefined;
+  conviction: "plain" | "with random waits" | "beside its neighbour" | undefined;
 }
 
 function askJudge(cwd: string): Promise<Record<string, Answer["conviction"]>> {

@@ -106,6 +106,12 @@ export const joinAccesses = (accesses: readonly Access[]): Access => ({
   isWrite: accesses.some(({ isWrite }) => isWrite),
 });
 
+const LOCKING_READ = /\bFOR\s+(NO\s+KEY\s+UPDATE|UPDATE|(KEY\s+)?SHARE)\b/i;
+
+/** The subjects on which a command takes locks. A wrong guess from the text of a statement costs only a further schedule. */
+export const listLocked = ({ reads, writes, sql = "" }: Access & Pick<SeenCommand, "sql">): string[] =>
+  LOCKING_READ.test(sql) ? [...reads, ...writes] : writes;
+
 export const writesRows = ({ writes }: Access): boolean => overlap(writes, [ANY_TABLE]);
 
 /** True: it writes more than the tables that `ignore` names as a whole. */

@@ -3,7 +3,7 @@ import type { CommandFault, CommandFaultName } from "../../contracts/command-fau
 import { groupBy } from "../../core/collections.ts";
 import { canStrike, inTurns, type SeenCommand, SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";
-import { conflict, overlap, readAccess, writesRows } from "./access.ts";
+import { conflict, listLocked, overlap, readAccess, writesRows } from "./access.ts";
 import { FAULTS } from "./faults.ts";
 import type { Command, Profile, Study } from "./study.ts";
 
@@ -91,15 +91,17 @@ function listRaces(study: Study, pair: [string, string], allowed: readonly Comma
 const canPauseInside = (command: Command): boolean => command.autocommit === "pausable" && writesRows(command);
 
 /**
- * A pause inside a statement keeps its row locks. If the rival needs one of them at an earlier statement, as for a version column, it never
+ * A pause inside a statement keeps its row locks. If the rival needs one of them at an earlier statement, as for a version column or with FOR UPDATE, it never
  * reaches the statement that races. So the first request waits before its statement, until the rival is inside its own.
  * @param sent the commands of the first request, up to the paused one
  */
 function listMeetingsInside(task: Task, sent: readonly Command[], rival: Profile): Task[] {
   const paused = sent.at(-1)!;
   const { isInside: _, ...before } = task.faults[0]!;
-  const writes = rival.commands.filter((command) => !command.isAfterWork && overlap(command.writes, paused.writes));
-  return thinOut(writes.slice(1).filter(canPauseInside)).map(({ at, kind }) => {
+  const locking = rival.commands.filter(
+    (command) => !command.isAfterWork && overlap(listLocked(command), paused.writes),
+  );
+  return thinOut(locking.slice(1).filter(canPauseInside)).map(({ at, kind }) => {
     const nth = at.nth + sent.filter((command) => command.kind === kind).length;
     return { ...task, faults: [before, { ...before, at: { ...at, nth }, isInside: true }] };
   });
