@@ -62,6 +62,9 @@ const alsoByRequire = exported.filter((entry) => !entry.endsWith("vitest"));
 /** The shipped simulations stay sources: `harness init` copies them, and `harness explore` runs them as it runs those of users. */
 const SIMULATIONS = join("workloads", "simulations");
 
+/** The bridges to locks in other languages are no JavaScript. */
+const BRIDGES = join("workloads", "bridges");
+
 const packageName = (specifier) => specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/");
 
 const onlyListedPackages = {
@@ -84,10 +87,12 @@ const englishOnly = {
   },
 };
 
+const isTypeScript = (name) => name.endsWith(".ts");
+
 function sourceFiles(folder, accept) {
   if (!existsSync(join(root, folder))) return [];
   return readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile() && entry.name.endsWith(".ts") && accept(entry.name))
+    .filter((entry) => entry.isFile() && accept(entry.name))
     .map((entry) => relative(root, join(entry.parentPath, entry.name)));
 }
 
@@ -97,7 +102,7 @@ async function bundle(esbuild, outdir) {
     entryPoints: [
       ...["harness/cli/bin", ...exported].map((entry) => `${entry}.ts`),
       ...sourceFiles("harness", (name) => name === "entry.ts"),
-      ...sourceFiles("workloads", () => true).filter((file) => !file.startsWith(SIMULATIONS)),
+      ...sourceFiles("workloads", isTypeScript).filter((file) => !file.startsWith(SIMULATIONS)),
     ],
     outdir,
     outbase: ".",
@@ -121,7 +126,7 @@ async function bundle(esbuild, outdir) {
   chmodSync(join(outdir, "harness/cli/bin.js"), 0o755);
   writeFileSync(join(outdir, "THIRD-PARTY-LICENCES.txt"), thirdPartyLicences(metafile, root));
   copyLua(outdir);
-  cpSync(join(root, SIMULATIONS), join(outdir, SIMULATIONS), { recursive: true });
+  for (const folder of [SIMULATIONS, BRIDGES]) cpSync(join(root, folder), join(outdir, folder), { recursive: true });
   return Object.fromEntries(Object.values(metafile.outputs).map(({ entryPoint, exports }) => [entryPoint, exports]));
 }
 
@@ -150,7 +155,8 @@ function declareTypes(outdir) {
 
 /** What a build is made from. `npx harness` in a checkout prepares the package again: the same sources need no new build. */
 function fingerprint() {
-  const sources = ["harness", "workloads", "reports"].flatMap((folder) => sourceFiles(folder, () => true));
+  const sources = ["harness", "workloads", "reports"].flatMap((folder) => sourceFiles(folder, isTypeScript));
+  sources.push(...sourceFiles(BRIDGES, () => true));
   const helpers = readdirSync(join(root, "build"))
     .filter((name) => name.endsWith(".mjs"))
     .map((name) => `build/${name}`);

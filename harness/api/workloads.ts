@@ -7,22 +7,24 @@ import { lockRegistry } from "../../workloads/locks/registry.ts";
 import { queueRegistry } from "../../workloads/queues/registry.ts";
 import type { Job } from "../contracts/job.ts";
 import type { LockModule } from "../contracts/lock-adapter.ts";
-import type {
-  LockRegistryEntry,
-  ModuleRef,
-  NeededPackage,
-  QueueRegistryEntry,
-  RegistryEntry,
+import {
+  isBridged,
+  type LockRegistryEntry,
+  type ModuleRef,
+  type NeededPackage,
+  type QueueRegistryEntry,
+  type RegistryEntry,
 } from "../contracts/module-ref.ts";
 import type { CrdtRef } from "../converge/plan.ts";
 import type { ReplayFile } from "../converge/replay-file.ts";
 import { didYouMean } from "../core/config/nearest.ts";
 import { type Origin, shellLiteral, splitList } from "../core/config/option.ts";
 import { parseDurationMs, UnitError } from "../core/config/units.ts";
-import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
+import { impossible, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction, loadModule } from "../core/load-module.ts";
 import { callIn, parseCall } from "../lock/as-written/call.ts";
+import { GUIDE } from "../lock/bridge/languages.ts";
 import { type MatrixLock, type MatrixWorkloads, plainCapabilities } from "../lock/matrix/cells.ts";
 import { armName } from "../lock/plan/make-lock-plan.ts";
 import { describeLock } from "./module-probe/describe-lock.ts";
@@ -146,15 +148,23 @@ export function addCall(
   if (origins.call?.kind === "file" && origins.lock?.kind !== "file") return texts;
   const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
   if (!locks.some(({ isFile }) => isFile)) refuse("it needs the file of your lock. Add --lock ./my-lock.js");
+  if (locks.every((lock) => !lock.isFile || isBridgedText(lock)))
+    refuse(`it is for JavaScript. A lock in another language defines with_lock (${GUIDE})`);
   return locks.map(({ text, place, isFile, options }) => {
-    if (!isFile || callIn(options) !== undefined) return text;
+    if (!isFile || isBridgedText({ place, options }) || callIn(options) !== undefined) return text;
     if (Object.keys(options).length > 0) refuse(`only an adapter gets options. Write those of ${text} into the call`);
     return `${place}(call=${call})`;
   });
 }
 
+const isBridgedText = ({ place, options }: Omit<WorkloadText, "isFile">): boolean =>
+  isBridged({ path: place, options });
+
+/** True: the lock runs in a process of another language. */
+export const isBridgedWorkload = ({ ref, options }: FoundWorkload): boolean => isBridged({ ...ref, options });
+
 /**
- * Puts `--renews` among the options of each lock that has a call.
+ * Puts `--renews` among the options of each lock that has a call, or is in another language.
  * @throws UsageError if none has
  */
 export function addRenewal(
@@ -164,14 +174,16 @@ export function addRenewal(
 ): readonly string[] {
   if (!renews || (origins.renews?.kind === "file" && origins.lock?.kind !== "file")) return texts;
   const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
-  if (!locks.some(({ options }) => callIn(options)))
+  if (!locks.some((lock) => callIn(lock.options) || isBridgedText(lock)))
     throw new UsageError(
       '--renews is for a lock with --call. An adapter says it itself: capabilities: { renewal: "auto" }.',
       { code: "BAD_VALUE" },
     );
-  return locks.map(({ text, place, options }) =>
-    callIn(options) ? `${place}(renews=true, call=${options.call})` : text,
-  );
+  return locks.map(({ text, place, options }) => {
+    if (callIn(options)) return `${place}(renews=true, call=${options.call})`;
+    const pairs = Object.entries({ ...options, renews: true }).map((pair) => pair.join("="));
+    return isBridgedText({ place, options }) ? `${place}(${pairs.join(", ")})` : text;
+  });
 }
 
 /**
@@ -184,6 +196,7 @@ export async function loadLock(
   found: FoundWorkload,
   isVirtual = false,
 ): Promise<Pick<LockModule, "capabilities" | "changedDefaults">> {
+  refuseOtherLanguage(found, isVirtual);
   await refuseUnloadable("lock", found, isVirtual);
   const made = await probeOf("lock", found, isVirtual);
   const description = found.entry ? describeLock(await load("lock", found), found.ref.path) : made.description;
@@ -192,6 +205,23 @@ export async function loadLock(
   refuseMissing("lock", found, packages);
   if (made.noLock !== undefined) throw new UsageError(`--lock: ${made.noLock}.`, { code: "BAD_MODULE" });
   return { capabilities: made.capabilities ?? capabilities, changedDefaults };
+}
+
+/** Sources of languages that have no shipped bridge. */
+const OTHER_SOURCE = /\.(go|rs|java|kt|scala|cs|exs?|erl|c|cc|cpp|swift|lua|pl|sh|jar)$/;
+
+/** Refuses a lock in another language that has no bridge, or would have to run in virtual time. @throws UsageError */
+function refuseOtherLanguage(found: FoundWorkload, isVirtual: boolean): void {
+  const { path } = found.ref;
+  if (isBridgedWorkload(found) && isVirtual)
+    throw impossible(
+      `${path} is in another language, and only JavaScript runs in virtual time. Use harness lock or harness matrix, with a real Redis and without --virtual.`,
+    );
+  if (!isBridgedWorkload(found) && OTHER_SOURCE.test(path))
+    throw new UsageError(
+      `--lock: ${path} is in a language for which Holdfast has no bridge. Port the one that \`npx harness init python\` writes, and name your program: --lock './my-lock(bridge=true)' (${GUIDE}).`,
+      { code: "BAD_MODULE" },
+    );
 }
 
 /**
@@ -332,7 +362,8 @@ export function parseWorkloadText(text: string): WorkloadText {
   };
 }
 
-const looksLikeFile = (place: string): boolean => /[/\\]/.test(place) || /\.[cm]?[jt]s$/.test(place);
+const looksLikeFile = (place: string): boolean =>
+  /[/\\]/.test(place) || /\.[cm]?[jt]s$/.test(place) || OTHER_SOURCE.test(place) || isBridged({ path: place });
 
 function readOptions(inner: string): WorkloadOptions {
   const pairs = splitList(inner).map((pair) => {

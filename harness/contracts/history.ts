@@ -26,6 +26,7 @@ export type Operation =
    * release the lock. fail with outcome `gone`: the queue refused, because the job belongs to another worker by now.
    */
   | "ack"
+  /** detail.tookNs of the answer is present if the lock has timed the call itself. */
   | "release"
   /** The worker gave the delivery up. `outcome` says why: `refused`, `done`, `stale`, `lost`, `failed`, or `dropped` by `--on-skip drop`. */
   | "skip"

@@ -122,27 +122,34 @@ export interface NodeError {
   error: unknown;
 }
 
-export type AcquireOutcome =
-  | {
-      outcome: "granted";
-      /** Identifies this grant. `release` and `extend` get it as an argument. */
-      token: string;
-      /** Grows with every grant of the key. Absent: the lock has no fencing tokens. */
-      fencingToken?: number;
-      /** Until when the worker has the lock, as the lock promises it: ms since the epoch, by the wall clock of the worker. */
-      validUntil?: number;
-      /** True: the lock watches this grant, and calls the listener of `onLost` when its lease ends. A lock with `tellsLoss: false` may say so here. */
-      watchesLease?: boolean;
-    }
-  /**
-   * The lock was not granted. A reason is needed only if nobody holds it, as when a fair lock lets another worker go first. With the
-   * reason `done`, the job of this key is already done. The worker may then acknowledge the delivery.
-   */
-  | { outcome: "refused"; reason?: string }
-  /** An error came back, and the worker certainly does not have the lock. */
-  | { outcome: "failed"; error: unknown; nodeErrors?: readonly NodeError[] }
-  /** No answer came in time. The worker may have the lock. */
-  | { outcome: "indeterminate"; error: unknown; nodeErrors?: readonly NodeError[] };
+/** A lock in another process times its calls there, so that the way to this process is not in the figures. The checks do not use this time. */
+interface OwnTime {
+  tookNs?: number | undefined;
+}
+
+export type AcquireOutcome = OwnTime &
+  (
+    | {
+        outcome: "granted";
+        /** Identifies this grant. `release` and `extend` get it as an argument. */
+        token: string;
+        /** Grows with every grant of the key. Absent: the lock has no fencing tokens. */
+        fencingToken?: number;
+        /** Until when the worker has the lock, as the lock promises it: ms since the epoch, by the wall clock of the worker. */
+        validUntil?: number;
+        /** True: the lock watches this grant, and calls the listener of `onLost` when its lease ends. A lock with `tellsLoss: false` may say so here. */
+        watchesLease?: boolean;
+      }
+    /**
+     * The lock was not granted. A reason is needed only if nobody holds it, as when a fair lock lets another worker go first. With the
+     * reason `done`, the job of this key is already done. The worker may then acknowledge the delivery.
+     */
+    | { outcome: "refused"; reason?: string }
+    /** An error came back, and the worker certainly does not have the lock. */
+    | { outcome: "failed"; error: unknown; nodeErrors?: readonly NodeError[] }
+    /** No answer came in time. The worker may have the lock. */
+    | { outcome: "indeterminate"; error: unknown; nodeErrors?: readonly NodeError[] }
+  );
 
 export type ExtendOutcome =
   | { outcome: "extended"; validUntil?: number }
@@ -150,11 +157,13 @@ export type ExtendOutcome =
   | { outcome: "failed"; error: unknown }
   | { outcome: "unknown"; error: unknown };
 
-export type ReleaseOutcome =
-  | { outcome: "released" }
-  | { outcome: "not-owner" }
-  | { outcome: "failed"; error: unknown }
-  | { outcome: "unknown"; error: unknown };
+export type ReleaseOutcome = OwnTime &
+  (
+    | { outcome: "released" }
+    | { outcome: "not-owner" }
+    | { outcome: "failed"; error: unknown }
+    | { outcome: "unknown"; error: unknown }
+  );
 
 /** The lock calls this when it learns that its holder has lost it. */
 export type LostListener = (lost: { key: string; token: string; reason: string }) => void;

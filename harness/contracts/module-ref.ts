@@ -12,6 +12,21 @@ export interface ModuleRef {
 /** A module with its options: `bullmq(stalledIntervalMs=500)`. */
 export type ConfiguredModule = ModuleRef & { options?: Readonly<Record<string, string | number | boolean>> };
 
+/** The languages for whose locks Holdfast has a bridge. */
+export const BRIDGED_LANGUAGES = [
+  { name: "python", ending: ".py", interpreter: "python3" },
+  { name: "ruby", ending: ".rb", interpreter: "ruby" },
+  { name: "php", ending: ".php", interpreter: "php" },
+] as const;
+
+export type BridgedLanguage = (typeof BRIDGED_LANGUAGES)[number];
+
+/** True: the lock runs in a process of another language. With the option `bridge`, its file is a program that speaks to the worker itself. */
+export function isBridged({ path, options }: { path: string; options?: Readonly<Record<string, unknown>> }): boolean {
+  if (BRIDGED_LANGUAGES.some(({ ending }) => path.endsWith(ending))) return true;
+  return options?.bridge === true && !/\.[cm]?[jt]sx?(#.*)?$/.test(path);
+}
+
 /** An npm package that a workload needs, with the version for which it was written. Any version of the same major works. */
 export interface NeededPackage {
   name: string;

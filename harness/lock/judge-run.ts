@@ -1,5 +1,6 @@
 import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts";
 import { findHotKeys, type LockPlan, type PlannedArm, type PlannedTrial } from "../contracts/lock-plan.ts";
+import { isBridged } from "../contracts/module-ref.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { duration } from "../core/words.ts";
 import { loadStartNs } from "../history/fault-windows.ts";
@@ -57,6 +58,8 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
   const unknown = [...(meta.unknown ?? []), ...unansweredServers(run.armRounds)];
   return assembleLockResult(run, judgeRun(run, options), { ...meta, unknown, warnings });
 }
+
+const NOT_BRIDGED = "clock offsets of workers, and the search in virtual time: a lock is in another language";
 
 /** The trial of a defect needs nothing but its faults. */
 const SCENARIO_OF_DEFECT = { reach: [] };
@@ -175,7 +178,9 @@ export function assembleLockResult(
     startedAt,
     durationMs,
     ...conclude({ plan, arms, findings, power, bounds, properties, doubts: [...ofRun, ...doubts], interrupted }),
-    leftOut: outcome.leftOut,
+    leftOut: plan.arms.some(({ lock }) => isBridged(lock))
+      ? [...(outcome.leftOut ?? []), NOT_BRIDGED]
+      : outcome.leftOut,
     limits: limitLines(limits),
     seed: plan.seed,
     argv,

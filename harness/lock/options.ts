@@ -139,8 +139,8 @@ export const lockOptions = {
     group: lock,
     type: text("NAME|FILE"),
     default: ["set-nx"],
-    examples: ["set-nx", "./my-lock.ts", "my-lock.ts(retries=3)"],
-    summary: "The lock to test: a name, or a module of your own",
+    examples: ["set-nx", "./my-lock.ts", "my-lock.ts(retries=3)", "./lock.py"],
+    summary: "The lock to test: a name, a module of your own, or a file in Python, Ruby or PHP",
   }),
   call: option({
     group: lock,
@@ -151,7 +151,7 @@ export const lockOptions = {
   }),
   renews: flag({
     group: lock,
-    summary: "The lock of --call renews its key while a job runs, and fails if it does not",
+    summary: "The lock of --call, or in another language, renews its key while a job runs, and fails if it does not",
   }),
   check: listOption({
     variable: "HARNESS_CHECK_FILE",

@@ -20,6 +20,8 @@ export interface Benchmark {
   method: string;
   /** True: it needs packages from the registry, so `--short` leaves it out. */
   installsPackages?: boolean;
+  /** Names a program that it needs and this machine lacks. It is then skipped. */
+  findMissing?(): string | undefined;
   run(): Promise<Figure[]>;
 }
 

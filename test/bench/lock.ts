@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
 import { type LockResult, lockResultSchema } from "../../harness/results/lock-schema.ts";
+import { findPythonWithRedis } from "../e2e/interpreters.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { withRedis } from "./redis.ts";
 import { sized } from "./size.ts";
@@ -51,6 +52,45 @@ export const observerEffect: Benchmark = {
     return [against("acquire P50", bare), against("acquire P50, same order", asksFirst)];
   },
 };
+
+const REDIS_PY = "./workloads/bridges/python/redis-py-lock.py";
+
+/** Whether the bridge to another language is in the latency of acquire. */
+export const pythonLock: Benchmark = {
+  name: "python lock",
+  method:
+    "redis-py's Lock, 4 workers, 100 jobs/s of 20 ms, no faults or proxy, 3 rounds. The peer calls the same function in 4 Python loops, at the same rate",
+  findMissing: () => (findPythonWithRedis() === undefined ? "python3 with redis-py" : undefined),
+  async run() {
+    const python = findPythonWithRedis()!;
+    const ours: number[] = [];
+    const bare: number[] = [];
+    for (let round = 0; round < ROUNDS; round += 1) {
+      const load = ["--rate", "100/s", "--job-time", "constant(20ms)", "--duration", `${LOAD_SECONDS}s`];
+      const result = await harnessLock([...load, "--no-control", "--lock", `${REDIS_PY}(interpreter=${python})`]);
+      ours.push(lockArm(result).acquire.p50Ms ?? Number.NaN);
+      bare.push(await barePythonP50Ms(python));
+    }
+    return [
+      {
+        name: "acquire P50",
+        measured: `${median(ours).toFixed(3)} ms`,
+        peer: `bare Python ${median(bare).toFixed(3)} ms`,
+        ratio: median(ours.map((value, index) => value / bare[index]!)),
+        goal: { atMost: 1.15 },
+      },
+    ];
+  },
+};
+
+function barePythonP50Ms(python: string): Promise<number> {
+  return withRedis(async ({ port }) => {
+    const args = ["test/bench/programs/bare-loop.py", REDIS_PY, ...[100 / WORKERS, LOAD_SECONDS, 20].map(String)];
+    const options = { detached: true, env: { REDIS_URL: `redis://127.0.0.1:${port}` } };
+    const outputs = await Promise.all(Array.from({ length: WORKERS }, () => execa(python, args, options)));
+    return median(outputs.map(({ stdout }) => Number(stdout) / 1e6));
+  });
+}
 
 /** Cycles of acquire and release in a second, compared with redis-benchmark with the same two commands and as many connections. */
 export const saturation: Benchmark = {

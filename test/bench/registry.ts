@@ -12,7 +12,7 @@ import { convergeApplication, convergeLibraries, convergeRunner } from "./conver
 import { due } from "./due.ts";
 import type { Benchmark } from "./figure.ts";
 import { largeService } from "./large-service.ts";
-import { lateness, observerEffect, saturation } from "./lock.ts";
+import { lateness, observerEffect, pythonLock, saturation } from "./lock.ts";
 import { modelScripts } from "./model.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
@@ -28,6 +28,7 @@ import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
 export const benchmarks: readonly Benchmark[] = [
   startup,
   observerEffect,
+  pythonLock,
   saturation,
   lateness,
   proxyOverhead,

@@ -33,7 +33,13 @@ console.log(
   `${machine}, load ${os.loadavg()[0]?.toFixed(1)}\n\n| benchmark | figure | peer | ratio | goal |\n| --- | --- | --- | --- | --- |`,
 );
 const failed: string[] = [];
+const skipped: string[] = [];
 for (const benchmark of chosen) {
+  const missing = benchmark.findMissing?.();
+  if (missing !== undefined) {
+    skipped.push(`"${benchmark.name}" is skipped, because it needs ${missing}`);
+    continue;
+  }
   try {
     await measure(benchmark);
   } catch (error) {
@@ -42,7 +48,8 @@ for (const benchmark of chosen) {
   }
 }
 if (!isShort) console.log(`\n${chosen.map(({ name, method }) => `- ${name}: ${method}`).join("\n")}`);
-console.log(`\n${chosen.length - failed.length} passed, ${failed.length} failed`);
+for (const line of skipped) console.log(`\n${line}`);
+console.log(`\n${chosen.length - failed.length - skipped.length} passed, ${failed.length} failed`);
 if (failed.length > 0) process.exitCode = 1;
 
 async function measure(benchmark: Benchmark): Promise<void> {

@@ -19,6 +19,7 @@ let supervisor: Supervisor;
 let server: RedisServer;
 let folder: string;
 let tlsPort: number;
+let unusedPort: number;
 let certificate: string;
 beforeAll(async () => {
   supervisor = await startSupervisor({ runId: `test-${randomBytes(4).toString("hex")}` });
@@ -29,6 +30,7 @@ beforeAll(async () => {
   const request = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1", "-keyout", key, "-out", certificate];
   execFileSync("openssl", [...request, ...subject], { stdio: "ignore" });
   tlsPort = await freePort();
+  unusedPort = await freePort();
   server = await startRedisServer({
     redis: await findRedis(),
     supervisor,
@@ -54,7 +56,8 @@ const start = (args: readonly string[], cwd: string) =>
   execa(process.execPath, [bin, "lock", "--json", ...args], {
     cwd,
     reject: false,
-    env: { NODE_EXTRA_CA_CERTS: certificate },
+    // The locks as written connect to OWN_PORTS, and are led to the server of the run.
+    env: { NODE_EXTRA_CA_CERTS: certificate, OWN_PORTS: String(unusedPort) },
   });
 
 /** Every file of a run, as text. */
@@ -170,6 +173,27 @@ describe("on a server of somebody else", () => {
     const { arms } = lockResultSchema.parse(JSON.parse(stdout));
     expect(arms).toHaveLength(1);
     for (const { name, jobs } of arms) expect(jobs, name).toMatchObject({ executed: jobs.offered, lost: 0 });
+  });
+
+  const withLock = ["with-lock.mjs", "withLock(name, ttlMs, work)"];
+  const pair = ["pair.mjs", "token = acquireLock(name, ttlSeconds); releaseLock(name, token)"];
+  test.each([
+    ["ioredis, a password", withLock, () => `redis://:${ENCODED}@127.0.0.1:${server.port}`],
+    ["ioredis, TLS, a user and a database", withLock, () => `rediss://ann:${ENCODED}@localhost:${tlsPort}/2`],
+    ["node-redis, TLS, a user and a database", pair, () => `rediss://ann:${ENCODED}@localhost:${tlsPort}/2`],
+  ])("--call works with %s", async (_, [file, call], url) => {
+    const cwd = folderForTest();
+    const lock = ["--lock", resolve("test/fixtures/locks/as-written", file), "--call", call];
+    const { stdout, stderr } = await start(
+      ["--redis", url(), "--faults", "latency(base=2ms)", ...load, "--no-control", "--workers", "1", ...lock],
+      cwd,
+    );
+    expect(stdout, stderr).not.toBe("");
+    const [{ jobs }] = lockResultSchema.parse(JSON.parse(stdout)).arms;
+    expect(jobs.offered).toBeGreaterThan(0);
+    expect(jobs).toMatchObject({ executed: jobs.offered, lost: 0 });
+    expect(stdout + stderr + filesOf(cwd)).not.toContain(PASSWORD);
+    await expectUntouched();
   });
 
   test("a lock that tells its address when it fails gives no password away", async () => {

@@ -4,6 +4,7 @@ import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
 import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
 import { hasRivalLoops } from "../../contracts/lock-plan.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
 import { isGiven, type Resolved, withDefaults } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
@@ -14,7 +15,6 @@ import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/p
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
-import { callIn } from "../../lock/as-written/call.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import {
@@ -45,6 +45,7 @@ import {
   controlModule,
   type FoundWorkload,
   findWorkload,
+  isBridgedWorkload,
   type LoadedLock,
   loadJob,
   loadLock,
@@ -66,6 +67,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
   const seed = values.seed ?? randomInt(2 ** 32);
   const { plan, parts, sweep, searchedLocks, locks } = await planRun(options, context, seed);
   refuseEncrypted(plan, values.redis);
+  refuseBesideBridge(plan, values);
   if (values.virtual) refuseNotSimulated(plan);
   const request = await resolveRequest("lock", lockTable, options, context, { seed });
   const { remoteWorkers, joinHost: host, joinPort: port, joinToken: token } = values;
@@ -80,7 +82,10 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     parts,
     sweep,
     searchedLocks,
-    uncontestedLocks: costOnly(plan) && !hasRivalLoops(plan) ? locks.filter(({ family }) => family === "own") : [],
+    uncontestedLocks:
+      costOnly(plan) && !hasRivalLoops(plan)
+        ? locks.filter(({ family, module }) => family === "own" && !isBridged(module))
+        : [],
     measuresFullLoad: hasTrials(options),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
@@ -116,6 +121,7 @@ async function planRun(
     roundMs,
     rounds: values.rounds,
     refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
+    hasBridgedLock: values.lock.some((text) => isBridgedWorkload(findWorkload("lock", text, folderOf("lock")))),
   };
   const faults = await readFaults(faultTexts(values), folderOf("faults"), faultContext, context.cwd);
   const time = readJobTime(values.jobTime, folderOf("jobTime"));
@@ -145,7 +151,9 @@ async function planRun(
     return { plan: sweep.planOf(sweep.first), sweep, searchedLocks: [], locks: tried };
   }
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
-  const searchedLocks = isSpecial(options) ? [] : tried.filter((lock) => lock.queue === undefined);
+  const searchedLocks = isSpecial(options)
+    ? []
+    : tried.filter((lock) => lock.queue === undefined && !isBridged(lock.module));
   if (!hasTrials(options)) return { plan, parts, searchedLocks, locks: tried };
   const toPlan = { scenarios: trialScenarios, locks: tried, seed, rounds: values.rounds };
   const trials = planTrials(toPlan, await matrixWorkloads());
@@ -199,7 +207,6 @@ async function loadWorkloads(
   const texts = addRenewal(addCall(values.lock, values.call, options.origins), values.renews, options.origins);
   const found = texts.map((text) => findWorkload("lock", text, folderOf("lock")));
   refuseSharedKeys(values, found);
-  refuseUnreachable(values, found);
   const job = findWorkload("job", values.job, folderOf("job"));
   const queue = findQueue(options, found, folderOf("queue"));
   const ack = acknowledgement(options, queue);
@@ -265,13 +272,16 @@ function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[])
   );
 }
 
-/** With a call, only the address of the module's client is replaced. It keeps its own login and database. */
-function refuseUnreachable({ redis }: LockValues, locks: readonly FoundWorkload[]): void {
-  const lock = locks.find(({ options }) => callIn(options) !== undefined);
-  if (lock === undefined || !redis.some(({ password, tls, db }) => password || tls || db)) return;
-  throw impossible(
-    `--call cannot give the client of ${lock.ref.path} the login, TLS or database of --redis. Leave out --redis, or write an adapter (docs/reference/lock-adapters.md).`,
-  );
+/** Refuses what cannot reach the process of a lock in another language. */
+function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers }: LockValues): void {
+  const path = arms.find(({ lock }) => isBridged(lock))?.lock.path;
+  if (path === undefined) return;
+  if (remoteWorkers > 0)
+    throw impossible(`${path} is in another language, and runs only on this machine. Leave out --remote-workers.`);
+  if (proxied && redis.some(({ tls, tlsSkipsVerification }) => tls && !tlsSkipsVerification))
+    throw impossible(
+      `The client of ${path} would check the certificate of --redis against the address of the fault proxy. Use --faults none, or a server without TLS.`,
+    );
 }
 
 /** The order of acknowledgement: what the user set, or what the queue can do. */

@@ -1,6 +1,7 @@
 // Loads one module, and reports when loading has ended, even with an error. For the module of a lock, it also reports
 // what the module declares, and what createLock returns.
 import { setImmediate } from "node:timers/promises";
+import { type ConfiguredModule, isBridged } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
@@ -14,11 +15,15 @@ import { tryMakingLock } from "./make-lock.ts";
 import { startStandIn } from "./stand-in.ts";
 
 const [path = "", mark = "", waitMs, files, lockOptions] = process.argv.slice(2);
-const options: Record<string, unknown> | undefined = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
+const options: ConfiguredModule["options"] = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
 const call = options && callIn(options);
 const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
 
 startMarking(mark);
+if (options && isBridged({ path, options })) {
+  await say(await (await import("./try-bridge.ts")).tryBridge({ path, options }, Number(waitMs)));
+  process.exit(0);
+}
 const given: { host: string; port: number }[] = [];
 if (options) {
   redirectLock({

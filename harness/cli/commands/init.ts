@@ -3,12 +3,15 @@ import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { shippedFolder } from "../../api/simulation/find.ts";
+import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";
 import { flag, isGiven, option, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { shippedBridgeFolder } from "../../lock/bridge/languages.ts";
 import { defineCommand } from "../command.ts";
 import { SCENARIO_COMMAND, SCENARIO_FOLDER, scenarioFiles } from "../init/scenario.ts";
 import { type Template, templates } from "../init/templates.ts";
 
+const languages: readonly string[] = BRIDGED_LANGUAGES.map(({ name }) => name);
 const group = "Files";
 /** The registry does not have Holdfast, so its name alone must never be installed. */
 const HOLDFAST_SOURCE = "git+URL (the URL of its repository)";
@@ -18,8 +21,9 @@ export const command = defineCommand({
   positionals: [
     {
       name: "SIMULATION",
-      summary: "Write this shipped simulation, and nothing else. `scenario` is a service with a race, and its scenario",
-      choices: [...simulationRegistry.map(({ name }) => name), "scenario"],
+      summary:
+        "Write this shipped simulation, and nothing else. `scenario` is a service with a race, and its scenario. A language is a lock in it, and its bridge",
+      choices: [...simulationRegistry.map(({ name }) => name), "scenario", ...languages],
     },
   ],
   options: {
@@ -36,6 +40,7 @@ export const command = defineCommand({
     { command: "init --dir locks-under-test", does: "into another" },
     { command: "init rate-limiter", does: "writes a simulation and its program, to begin your own with" },
     { command: "init scenario", does: "writes a small service with a race, and its scenario" },
+    { command: "init python", does: "writes a lock in Python, and the bridge that runs it" },
   ],
   async run({ options: { values, origins }, positionals: [simulation] }, io) {
     const folder = resolve(io.cwd, values.dir);
@@ -48,7 +53,7 @@ export const command = defineCommand({
           ...(values.ci ? [await makeFileForCi(io.cwd, isGiven(origins.dir))] : []),
         ]
       : simulation
-        ? filesOfSimulation(simulation)
+        ? (languages.includes(simulation) ? filesOfLanguage : filesOfSimulation)(simulation)
         : filesFor(application);
     for (const { path, does, contents, notes = [] } of files) {
       const file = join(folder, path);
@@ -77,6 +82,11 @@ export const command = defineCommand({
     if (isOfRuns) return 0;
     if (simulation === "scenario") {
       io.stdout(`\nNext: cd ${shellQuote(relative(io.cwd, join(folder, SCENARIO_FOLDER)))} && ${SCENARIO_COMMAND}\n`);
+      return 0;
+    }
+    if (simulation && languages.includes(simulation)) {
+      const lock = files.find(({ path }) => !isBridge(path))!;
+      io.stdout(`\nNext: npx harness lock --lock ${shellQuote(`./${relative(io.cwd, join(folder, lock.path))}`)}\n`);
       return 0;
     }
     if (simulation) {
@@ -127,6 +137,15 @@ const filesOfSimulation = (name: string): Template[] =>
             : "the program that it tests",
         contents: readFileSync(join(shippedFolder(name), file), "utf8"),
       }));
+
+const isBridge = (file: string): boolean => file.startsWith("holdfast-bridge.");
+
+const filesOfLanguage = (name: string): Template[] =>
+  readdirSync(shippedBridgeFolder(name)).map((path) => ({
+    path,
+    does: isBridge(path) ? "the bridge, which runs the locks of this folder" : "a lock, to replace with yours",
+    contents: readFileSync(join(shippedBridgeFolder(name), path), "utf8"),
+  }));
 
 interface Manifest {
   dependencies?: Readonly<Record<string, string>>;

@@ -156,9 +156,9 @@ export function signalProcess(identity: ProcessIdentity, signal: NodeJS.Signals)
   for (const target of [-pid, pid]) if (isAlive(identity)) trySignal(target, signal);
 }
 
-/** Kills the process group of a child that was started with `detached`. If the child has ended, nothing is killed. */
-export function killGroupOf({ pid, exitCode, signalCode }: ChildProcess): void {
-  if (pid !== undefined && exitCode === null && signalCode === null) trySignal(-pid, "SIGKILL");
+/** Signals the process group of a child that was started with `detached`. If the child has ended, nothing is sent. */
+export function killGroupOf({ pid, exitCode, signalCode }: ChildProcess, signal: NodeJS.Signals = "SIGKILL"): void {
+  if (pid !== undefined && exitCode === null && signalCode === null) trySignal(-pid, signal);
 }
 
 function trySignal(target: number, signal: NodeJS.Signals): void {

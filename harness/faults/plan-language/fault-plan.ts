@@ -44,6 +44,8 @@ export interface PlanContext {
   refusesHarmfulFaults?: boolean;
   /** True: the workers are somebody else's program. */
   hasForeignWorkers?: boolean;
+  /** True: a lock runs in a process of another language. Profiles then leave out the faults that act inside a worker. */
+  hasBridgedLock?: boolean;
 }
 
 /**
@@ -110,7 +112,7 @@ function whyImpossible(
   if (topologies && !topologies.includes(context.topology)) {
     return `${name} does not work with the topology ${context.topology}. It needs ${topologies.join(" or ")}.`;
   }
-  if (needsOwnWorker && context.hasForeignWorkers) {
+  if (needsOwnWorker && (context.hasForeignWorkers || context.hasBridgedLock)) {
     return `${name} acts inside a worker, and cannot be done to another program. worker-stop stops a whole process.`;
   }
   if (
@@ -143,7 +145,8 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
   // For the workers, a partition looks like a pause. Other users of the server do not notice it.
   const gentle = context.topology === "external" ? text.replaceAll("redis-pause(", "partition(") : text;
   const source = { name: `profile ${profile.name}`, text: gentle };
-  return readFaultPlan(source, context).specs;
+  const { specs } = readFaultPlan(source, { ...context, hasBridgedLock: false });
+  return context.hasBridgedLock ? specs.filter((spec) => !("fault" in spec && spec.fault.needsOwnWorker)) : specs;
 }
 
 const roundsText = (rounds: number): string => (rounds === 1 ? "one round" : `${rounds} rounds`);

@@ -7,12 +7,15 @@ import { LOCAL } from "../../core/host-names.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
 import { REDIS_PORTS } from "../../simulation/scene/switchboard.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
+import type { LoginRelay } from "./login-relay.ts";
 import { offerAddress } from "./own-address.ts";
 
 type Address = Pick<LockNode, "host" | "port">;
 
 interface Redirection {
   to: Address;
+  /** Present if `to` is the address of this relay. */
+  relay?: LoginRelay | undefined;
   /** The servers of the run. Connections to them stay as they are. */
   given: readonly Address[];
   /** True: an adapter may use other services, so only what looks like a client of Redis is redirected. */
@@ -40,6 +43,7 @@ export function redirectLock(redirection: Redirection): void {
     if (!isOwnAddress(flat, redirection)) return Reflect.apply(connect, this, args);
     const { host, port, listeners } = addressIn(flat);
     redirection.onOwnAddress(host, port);
+    redirection.relay?.admit(this);
     const options = typeof flat[0] === "object" ? flat[0] : {};
     const to = { ...options, path: undefined, family: undefined, lookup: undefined, ...redirection.to };
     return Reflect.apply(connect, this, [to, ...listeners]);
@@ -53,6 +57,7 @@ export function redirectLock(redirection: Redirection): void {
   syncBuiltinESMExports();
   restore = () => {
     withdrawAddress?.();
+    redirection.relay?.close();
     net.Socket.prototype.connect = connect;
     Object.assign(tls, { connect: encrypted });
     syncBuiltinESMExports();

@@ -1,8 +1,9 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
-import type { ConfiguredModule, ModuleRef } from "../../contracts/module-ref.ts";
+import { type ConfiguredModule, isBridged, type ModuleRef } from "../../contracts/module-ref.ts";
 import type { Scenario, ScenarioLock } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
+import { faultRegistry } from "../../faults/registry.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 
 interface MatrixShape {
@@ -35,8 +36,15 @@ export function whyNotApplicable(lock: MatrixLock, scenario: Scenario): string |
   return (
     lock.missing ??
     scenario.notApplicable?.(lock) ??
+    (isBridged(lock.module) ? faultInsideWorker(lock, scenario) : undefined) ??
     (lock.capabilities.oncePerKey ? sharedKey(lock, scenario) : undefined)
   );
+}
+
+function faultInsideWorker(lock: MatrixLock, scenario: Scenario): string | undefined {
+  const { faults } = scenario.plan(lock);
+  const fault = faultRegistry.find(({ name, needsOwnWorker }) => needsOwnWorker && faults.includes(name));
+  return fault && `${fault.name} cannot be done to a lock in another language`;
 }
 
 function sharedKey(lock: MatrixLock, scenario: Scenario): string | undefined {

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
-import { CLIENTS_AT_LEAST } from "../run/run-network.ts";
+import { CLIENTS_AT_LEAST, needsOwnPorts } from "../run/run-network.ts";
 import {
   prepareServerEnvironment,
   type RunServers,
@@ -127,6 +127,7 @@ export function createServerPool(
 }
 
 /** Two plans of the same kind can use the same servers. */
-function kindOf({ topology, queueOn, workers }: LockPlan, environment: ServerEnvironment): string {
-  return `${topology} ${queueOn} ${Math.max(workers, CLIENTS_AT_LEAST)} ${JSON.stringify(environment)}`;
+function kindOf(plan: LockPlan, environment: ServerEnvironment): string {
+  const { topology, queueOn, workers } = plan;
+  return JSON.stringify([topology, queueOn, Math.max(workers, CLIENTS_AT_LEAST), needsOwnPorts(plan), environment]);
 }

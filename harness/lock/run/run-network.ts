@@ -1,5 +1,6 @@
 import { numbered, type PlannedFault, type TopologyName } from "../../contracts/fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../../faults/fault.ts";
@@ -28,7 +29,7 @@ export interface RunNetwork {
 }
 
 interface RunNetworkOptions {
-  plan: Pick<LockPlan, "seed" | "workers" | "topology" | "rounds" | "traceBy">;
+  plan: Pick<LockPlan, "seed" | "workers" | "topology" | "rounds" | "traceBy" | "arms">;
   runId: string;
   supervisor: Supervisor;
   /** A Toxiproxy server that takes the place of the built-in proxy. */
@@ -60,15 +61,20 @@ async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNet
   proxy.on("connected", (source, address) => sources.set(address, source));
   const reportsCommands = plan.traceBy === "proxy";
   const addNode: AddNode = (node) => proxy.addNode({ ...node, reportsCommands });
+  const marking = hasAddresses && !needsOwnPorts(plan) ? byAddresses(addNode) : byListeners(addNode, clients);
   return {
     faults: proxy,
     sources,
     onExchange: (listener) => proxy.on("replied", listener),
     died,
     close: () => proxy.close(),
-    ...(hasAddresses ? byAddresses(addNode) : byListeners(addNode, clients)),
+    ...marking,
+    ...(hasAddresses && { nodes: { ...marking.nodes, sourceAddress } }),
   };
 }
+
+/** The client of a lock in another language gets a URL, and this cannot name a source address. */
+export const needsOwnPorts = ({ arms }: Pick<LockPlan, "arms">): boolean => arms.some(({ lock }) => isBridged(lock));
 
 type AddNode = FaultProxy["addNode"];
 
@@ -77,7 +83,6 @@ function byAddresses(addNode: AddNode): Pick<RunNetwork, "nodes" | "markOf"> {
   const ports: number[] = [];
   return {
     nodes: {
-      sourceAddress,
       async addNode(node) {
         const address = await addNode(node);
         ports.push(address.port);
@@ -89,7 +94,7 @@ function byAddresses(addNode: AddNode): Pick<RunNetwork, "nodes" | "markOf"> {
 }
 
 /**
- * For systems with only one loopback address: the proxy has a port for each client and node, and tells clients apart by the port.
+ * For clients that have only one loopback address: the proxy has a port for each client and node, and tells clients apart by the port.
  * Clients still get the common address of a node, since sentinels and replicas know only that one.
  */
 function byListeners(addNode: AddNode, clients: readonly string[]): Pick<RunNetwork, "nodes" | "markOf"> {

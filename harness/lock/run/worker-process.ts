@@ -6,6 +6,7 @@ import { untilProcess } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { killGroupOf } from "../../core/supervisor/process-identity.ts";
 import { createFailureChannel, withinTime } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
@@ -211,9 +212,10 @@ export function startLocalProcess(supervisor: Supervisor): ProcessHandle {
     exited,
     port,
     onTrigger: () => {},
-    signal: (name) => void child.kill(name),
+    // The group has the process of a lock in another language. After SIGTERM, the worker needs it to finish its jobs.
+    signal: (name) => (name === "SIGTERM" ? void child.kill(name) : killGroupOf(child, name)),
     async stop() {
-      child.kill("SIGSTOP");
+      killGroupOf(child, "SIGSTOP");
       await untilProcess(pid, "stopped");
     },
   };

@@ -8,7 +8,7 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { OfDelivery } from "../../history/journal.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "./connected-worker.ts";
-import { acquireAnswer, ContractBreach, promised, readError, releaseAnswer } from "./contract-answers.ts";
+import { acquireAnswer, ContractBreach, promised, readError, readOwnTime, releaseAnswer } from "./contract-answers.ts";
 
 /** The phase that the history gives each answer of acquire and release. */
 const PHASES = {
@@ -23,6 +23,9 @@ const PHASES = {
 
 /** Numbers from 0 to 1 that are spread evenly, however many are taken: multiples of the golden ratio. */
 const spread = (index: number): number => (index * 0.6180339887498949) % 1;
+
+const formatTook = (tookNs: number | undefined): string =>
+  tookNs === undefined ? "" : `,"detail":{"tookNs":${tookNs}}`;
 
 /**
  * The closed loop of `--rate max`: `inFlight` cycles of acquire and release at the same time, until the worker closes or `cycles`
@@ -59,7 +62,7 @@ export function runSaturation(
       const invokedAtNs = journal.now();
       if (holds) journal.recordJson(`"op":"acquire","phase":"invoke","key":"${key}"`);
       const grant = acquireAnswer(await lock.acquire(key, plan.ttlMs, { signal }), path);
-      const took = holds ? "" : `,"detail":{"tookNs":${journal.now() - invokedAtNs}}`;
+      const took = formatTook(readOwnTime(grant)?.tookNs ?? (holds ? undefined : journal.now() - invokedAtNs));
       if (grant.outcome !== "granted") {
         const phase = PHASES[grant.outcome];
         journal.recordJson(`"op":"acquire","phase":"${phase}","outcome":"${grant.outcome}","key":"${key}"${took}`);
@@ -71,8 +74,10 @@ export function runSaturation(
       reference?.sample("acquire");
       if (holds) await sleep((holdMs ?? 0) * spread(begun));
       journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
-      const { outcome } = releaseAnswer(await lock.release(key, grant.token), path);
-      journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${hold}`);
+      const answer = releaseAnswer(await lock.release(key, grant.token), path);
+      const { outcome } = answer;
+      const end = hold + formatTook(readOwnTime(answer)?.tookNs);
+      journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${end}`);
       reference?.sample("release");
     }
   }
@@ -109,13 +114,13 @@ async function tryAcquire(worker: ConnectedWorker, cycle: Cycle): Promise<string
     (error: unknown): AcquireOutcome => ({ outcome: "failed", error }),
   );
   const { outcome } = acquireAnswer(answer, assignment.arm.lock.path);
-  const entry = { op: "acquire", phase: PHASES[outcome], outcome } as const;
+  const entry = { op: "acquire", phase: PHASES[outcome], outcome, detail: readOwnTime(answer) } as const;
   if (answer.outcome === "granted") {
     journal.record({ ...entry, token: answer.token, fencingToken: answer.fencingToken }, cycle);
     return answer.token;
   }
   if (answer.outcome !== "refused") journal.record({ ...entry, error: messageOf(answer.error) }, cycle);
-  else journal.record({ ...entry, detail: answer.reason ? { reason: blankSecrets(answer.reason) } : undefined }, cycle);
+  else journal.record({ ...entry, ...(answer.reason && { detail: { reason: blankSecrets(answer.reason) } }) }, cycle);
   return undefined;
 }
 
@@ -128,5 +133,5 @@ async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cy
   );
   const { outcome } = releaseAnswer(answer, assignment.arm.lock.path);
   const error = readError(answer);
-  journal.record({ op: "release", phase: PHASES[outcome], outcome, token, error }, cycle);
+  journal.record({ op: "release", phase: PHASES[outcome], outcome, token, error, detail: readOwnTime(answer) }, cycle);
 }

@@ -41,6 +41,10 @@ export function releaseAnswer(answer: ReleaseOutcome, path: string): ReleaseOutc
   return answer;
 }
 
+/** The detail of an event, if the lock has timed its call itself. */
+export const readOwnTime = ({ tookNs }: { tookNs?: number | undefined }): { tookNs: number } | undefined =>
+  Number.isSafeInteger(tookNs) ? { tookNs: tookNs! } : undefined;
+
 /** The error of an answer. A lock may have the field in all its answers, and leave it empty when nothing went wrong. */
 export function readError(answer: ExtendOutcome | ReleaseOutcome): string | undefined {
   if (!("error" in answer)) return undefined;

@@ -15,7 +15,15 @@ import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal, JournalEntry, OfDelivery } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
-import { acquireAnswer, ContractBreach, extendAnswer, promised, readError, releaseAnswer } from "./contract-answers.ts";
+import {
+  acquireAnswer,
+  ContractBreach,
+  extendAnswer,
+  promised,
+  readError,
+  readOwnTime,
+  releaseAnswer,
+} from "./contract-answers.ts";
 import type { ReferenceProbe } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
@@ -104,7 +112,7 @@ async function acquire(delivery: Delivery, tools: ExecutionTools, record: Record
   journal.flush();
   const invokedAtNs = journal.now();
   const { outcome, atNs } = await answerOf(() => lock.acquire(delivery.key, assignment.plan.ttlMs, { signal }), tools);
-  const tookNs = atNs - invokedAtNs;
+  const tookNs = readOwnTime(outcome)?.tookNs ?? atNs - invokedAtNs;
   if (outcome.outcome === "granted") {
     const { token, fencingToken, validUntil, watchesLease } = outcome;
     record({
@@ -334,7 +342,7 @@ async function release(
     });
   const phase = outcome.outcome === "released" ? "ok" : outcome.outcome === "unknown" ? "info" : "fail";
   const error = readError(outcome);
-  record({ op: "release", phase, outcome: outcome.outcome, token: hold.token, error });
+  record({ op: "release", phase, outcome: outcome.outcome, token: hold.token, error, detail: readOwnTime(outcome) });
   tools.reference?.sample("release");
 }
 

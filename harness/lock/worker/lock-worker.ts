@@ -5,6 +5,7 @@ import { Worker } from "node:worker_threads";
 import type { SampleDetail } from "../../contracts/history.ts";
 import type { Job } from "../../contracts/job.ts";
 import type { AcquireOutcome, CreateLock, Lock, LockModule } from "../../contracts/lock-adapter.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
@@ -17,8 +18,10 @@ import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../f
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, openJournal } from "../../history/journal.ts";
 import { adaptByCall, callIn } from "../as-written/call.ts";
+import { needsRelay, startLoginRelay } from "../as-written/login-relay.ts";
 import { watchOwnAddresses } from "../as-written/own-address.ts";
 import { asLock, createAsLock, endRedirection, redirectLock } from "../as-written/redirect-real.ts";
+import { createBridgedLock } from "../bridge/bridged-lock.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
@@ -61,7 +64,8 @@ export class LockWorker {
   async load(assignment: WorkerAssignment): Promise<void> {
     for (const { password } of [...assignment.lockNodes, assignment.queueNode]) keepSecret(password);
     endRedirection();
-    const workloads = isBuiltIn(assignment.arm.lock) ? await loadWorkloads(assignment) : undefined;
+    const { lock } = assignment.arm;
+    const workloads = isBuiltIn(lock) || isBridged(lock) ? await loadWorkloads(assignment) : undefined;
     this.loaded = { assignment, workloads };
   }
 
@@ -71,8 +75,10 @@ export class LockWorker {
     const { host, port, sentinel, cluster } = lockNodes[0]!;
     const others = [...discoverable, ...(sentinel?.sentinels ?? []), ...(cluster?.nodes ?? [])];
     const noteAddress = watchOwnAddresses(arm.lock.path, (reason) => this.reportBreach(`${reason}.`));
+    const relay = needsRelay(lockNodes[0]!) ? await startLoginRelay(lockNodes[0]!) : undefined;
     redirectLock({
-      to: { host, port },
+      to: relay?.address ?? { host, port },
+      relay,
       given: [...lockNodes, queueNode, witnessNode, ...others],
       isAdapter: callIn(arm.lock.options) === undefined,
       sharesProcess: !isBuiltIn(plan.job) || !isBuiltIn(plan.queue),
@@ -108,7 +114,7 @@ export class LockWorker {
       triggers: createTriggers((line) => {
         journal.flush();
         reportToOrchestrator(line);
-      }),
+      }, stopOwnGroup),
       connectWitness: () =>
         connectWitness(assignment.witnessNode, { enforceFencing: assignment.plan.fencing === "on" }),
       connectReference: () => connectReference(assignment.lockNodes[0]!, journal),
@@ -191,6 +197,9 @@ export class LockWorker {
     return this.connected;
   }
 }
+
+/** A worker leads a process group, to which the process of a lock in another language belongs. */
+const stopOwnGroup = (): void => void process.kill(-process.pid, "SIGSTOP");
 
 /** Batches are faster only if many cycles wait for nothing but Redis. No process is used again after such a plan. */
 const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
@@ -289,15 +298,25 @@ async function createBaselineLock({ plan, lockNodes, keyPrefix }: WorkerAssignme
 
 const isBuiltIn = ({ path }: { path: string }): boolean => path.startsWith(builtFile("workloads"));
 
+async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<CreateLock> {
+  if (!isBridged(lock))
+    return createAsLock(createLockOf(await asLock(() => loadModule(lock.path)), lock.path, callIn(lock.options)));
+  // Another process does not mark its connections. So it gets the ports of this worker.
+  const ownPorts = mark && "ownPorts" in mark ? mark.ownPorts : {};
+  return (context) => {
+    const nodes = context.nodes.map((node) => ({ ...node, port: ownPorts[node.port] ?? node.port }));
+    return createBridgedLock(lock, { ...context, nodes });
+  };
+}
+
 /** Loads the lock, the queue and the job of an assignment. */
-async function loadWorkloads({ arm, plan }: WorkerAssignment): Promise<Workloads> {
-  const { lock } = arm;
-  const { queue, job } = plan;
+async function loadWorkloads(assignment: WorkerAssignment): Promise<Workloads> {
+  const { queue, job } = assignment.plan;
   // The lock comes first, because a job may import its client.
-  const lockModule = await asLock(() => loadModule(lock.path));
+  const createLock = await loadLockOf(assignment);
   const [queueModule, jobModule] = await Promise.all([queue, job].map(({ path }) => loadModule(path)));
   return {
-    createLock: createAsLock(createLockOf(lockModule, lock.path, callIn(lock.options))),
+    createLock,
     createConsumer: exportedFunction<QueueModule["createConsumer"]>(queueModule!, "createConsumer", queue.path),
     job: jobOf(jobModule!, job.path),
   };

@@ -1,5 +1,6 @@
 import type { PlannedFault } from "../../contracts/fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
 import { faultNamed, type ServerFaultName } from "../../faults/registry.ts";
@@ -157,7 +158,8 @@ const injectionOf = ({ name }: FaultDefinition) =>
   name in injections ? injections[name as ServerFaultName] : undefined;
 
 /** Names a part of the plan that cannot be simulated: `The fault worker-slow`. Undefined: there is none. */
-export function notSimulated({ rounds, topology, load }: LockPlan): string | undefined {
+export function notSimulated({ rounds, topology, load, arms }: LockPlan): string | undefined {
+  if (arms.some(({ lock }) => isBridged(lock))) return "A lock in another language";
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
   if (topology === "external" || topology === "cluster") return `The topology ${topology}`;

@@ -1,0 +1,47 @@
+import { extname } from "node:path";
+import type { ConfiguredModule } from "../../contracts/module-ref.ts";
+import { messageOf } from "../../core/errors.ts";
+import { readTextFile } from "../../core/text-file.ts";
+import { createFailureChannel, LATE, withinWait } from "../../core/waiting.ts";
+import { createBridgedLock } from "../../lock/bridge/bridged-lock.ts";
+import { findLanguage, GUIDE } from "../../lock/bridge/languages.ts";
+import { capabilitiesOfLock, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
+import type { MadeLock } from "./make-lock.ts";
+import { startStandIn } from "./stand-in.ts";
+
+const OPTIONS = ["interpreter", "renews", "bridge"];
+const USE_THE_ADDRESS = "Its client must take the address from REDIS_URL, or from REDIS_HOST and REDIS_PORT";
+
+/** Starts a lock in another language and calls it once, to see that it loads, and that it uses the address that it is given. */
+export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: number): Promise<MadeLock> {
+  const { path, options = {} } = module;
+  const language = findLanguage(module);
+  const example = language ? `\`npx harness init ${language.name}\` writes a lock and its bridge ` : "See the guide ";
+  const refuse = (problem: string): MadeLock => ({ flaw: `${problem.replace(/\.$/, "")}. ${example}(${GUIDE})` });
+  const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
+  if (unknown !== undefined)
+    return refuse(`A ${extname(path)} lock has no option "${unknown}". It takes ${OPTIONS.join(", ")}`);
+  // The connections of another language cannot be redirected. So a lock with an address of its own must not even start.
+  if (language && !/REDIS_(URL|PORT)/.test(readTextFile(path)))
+    return refuse(`${path} does not name REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, say so in a comment`);
+
+  let onConnection = (): void => {};
+  const connected = new Promise<true>((resolve) => {
+    onConnection = () => resolve(true);
+  });
+  const nodes = [{ host: "127.0.0.1", port: await startStandIn(onConnection), db: 0 }];
+  const context = { nodes, keyPrefix: "holdfast-probe:", clock: Date, options };
+  const { broken, breakWith } = createFailureChannel();
+  try {
+    const lock = await withinWait(waitMs, createBridgedLock(module, context, breakWith));
+    if (lock === LATE) return refuse(`${path} was not ready after ${waitMs / 1_000} s`);
+    const answer = lock.acquire(PROBE_KEY, 1_000, { signal: new AbortController().signal });
+    const first = await withinWait(waitMs, Promise.race([connected, answer, broken]));
+    if (first === true) return { capabilities: capabilitiesOfLock(lock) };
+    const error = first !== LATE && "error" in first ? ` It threw ${messageOf(first.error)}.` : "";
+    return refuse(`${path} did not connect to the Redis that it was given.${error} ${USE_THE_ADDRESS}`);
+  } catch (error) {
+    const other = language ? `. For another ${language.interpreter}, write --lock '${path}(interpreter=PATH)'` : "";
+    return refuse(`${path} could not be loaded: ${messageOf(error).replace(/\.$/, "")}${other}`);
+  }
+}

@@ -1,0 +1,104 @@
+import { spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+import { z } from "zod";
+import type { LockNode } from "../../contracts/lock-adapter.ts";
+import { lastErrorLine } from "../../core/errors.ts";
+import { blankSecrets } from "../../core/secrets.ts";
+
+/** What a bridge reads: `run` calls the lock, and `end` lets the work of this call return, or throw the error. */
+type Request = ["run", call: number, name: string, ttlMs: number] | ["end", call: number, error: string | null];
+
+const tookNs = z.number().nonnegative();
+/** What a bridge writes. `work`: the lock has called the work. `over`: the lock has returned, or has thrown the error. */
+const lineSchema = z.union([
+  z.tuple([z.literal("ready")]),
+  z.tuple([z.literal("work"), z.int(), tookNs]),
+  z.tuple([z.literal("over"), z.int(), tookNs, z.string().nullable()]),
+]);
+
+export type Report = Exclude<z.infer<typeof lineSchema>, ["ready"]>;
+
+export interface BridgeProcess {
+  send(request: Request): void;
+  close(): Promise<void>;
+}
+
+interface BridgeListeners {
+  onReport(report: Report): void;
+  /** The process has ended by itself, or has written what is no report. */
+  onFailure(error: Error): void;
+}
+
+const STDERR_TAIL = 4_000;
+
+/**
+ * Starts the process of a lock, and waits until it has loaded the lock. It stays in the process group of the worker, so the faults
+ * that stop or kill the worker reach it, too. Its calls overlap, so the blocking pipe of replicas cannot serve here.
+ * @throws Error with the last words of the process, if it ends before it is ready
+ */
+export function startBridgeProcess(
+  [program = "", ...args]: readonly string[],
+  node: LockNode,
+  { onReport, onFailure }: BridgeListeners,
+): Promise<BridgeProcess> {
+  const env = { ...process.env, REDIS_URL: formatUrl(node), REDIS_HOST: node.host, REDIS_PORT: String(node.port) };
+  const child = spawn(program, args, { env });
+  let stderr = "";
+  let isClosing = false;
+  child.stderr.setEncoding("utf8").on("data", (chunk: string) => {
+    stderr = blankSecrets(stderr + chunk).slice(-STDERR_TAIL);
+  });
+  // A broken pipe shows in `close`.
+  child.stdin.on("error", () => {});
+  const exited = new Promise<void>((resolve) => child.once("exit", () => resolve()));
+
+  function kill(): void {
+    isClosing = true;
+    process.off("exit", kill);
+    // A child that could not be started has no id. Node would signal our own process group then.
+    if (child.pid !== undefined) child.kill("SIGKILL");
+  }
+  process.once("exit", kill);
+
+  const bridge: BridgeProcess = {
+    send: (request) => void child.stdin.write(`${JSON.stringify(request)}\n`),
+    async close() {
+      kill();
+      await exited;
+      for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy();
+    },
+  };
+  return new Promise((resolve, reject) => {
+    let report: (error: Error) => void = reject;
+    function fail(problem: string): void {
+      if (isClosing) return;
+      kill();
+      report(new Error(`${program} ${problem}`));
+    }
+    child.on("error", ({ message }) => fail(`could not be started (${message})`));
+    child.once("close", (code, signal) => {
+      fail(`ended with ${signal ?? `code ${code}`}: ${lastErrorLine(stderr) || "it printed no error"}`);
+    });
+    createInterface({ input: child.stdout }).on("line", (text) => {
+      const line = parseLine(text);
+      if (!line) return fail(`wrote ${blankSecrets(text).slice(0, 200)}, which is no line of a bridge`);
+      if (line[0] !== "ready") return onReport(line);
+      report = onFailure;
+      resolve(bridge);
+    });
+  });
+}
+
+function parseLine(text: string): z.infer<typeof lineSchema> | undefined {
+  try {
+    return lineSchema.parse(JSON.parse(text));
+  } catch {
+    return undefined;
+  }
+}
+
+function formatUrl({ host, port, db, username = "", password, tls, tlsSkipsVerification }: LockNode): string {
+  const login = password === undefined ? "" : `${encodeURIComponent(username)}:${encodeURIComponent(password)}@`;
+  const address = `${host.includes(":") ? `[${host}]` : host}:${port}`;
+  return `${tls ? "rediss" : "redis"}://${login}${address}/${db}${tlsSkipsVerification ? "?ssl_cert_reqs=none" : ""}`;
+}

@@ -1,0 +1,85 @@
+import { defineLock, type Lock, type LockCapabilities, type LockContext } from "../../contracts/lock-adapter.ts";
+import type { ConfiguredModule } from "../../contracts/module-ref.ts";
+import { messageOf } from "../../core/errors.ts";
+import { type Report, startBridgeProcess } from "./bridge-process.ts";
+import { bridgeCommand, findLanguage } from "./languages.ts";
+
+type BridgedModule = Omit<ConfiguredModule, "name">;
+
+/** One call of the lock in the other process, from `run` to `over`. */
+interface Call {
+  name: string;
+  /** How long the latest step took in the other process: first the acquire, then the release. */
+  tookNs?: number;
+  onReport?(report: Report): void;
+}
+
+export function describeBridgedLock(module: BridgedModule): Partial<LockCapabilities> {
+  const client = findLanguage(module)?.name ?? "another language";
+  // The process has one address, and knows nothing of the other servers of a run.
+  return { renewal: module.options?.renews === true ? "auto" : "none", client, sentinel: false, cluster: false };
+}
+
+/**
+ * Makes a lock that lives in a process of another language. Its answers say how long the call took there.
+ * @param onFailure is called if this process ends by itself. By default the worker crashes, as it would with a lock of its own
+ */
+export async function createBridgedLock(
+  module: BridgedModule,
+  context: LockContext,
+  onFailure: (error: Error) => void = crash,
+): Promise<Lock> {
+  const calls = new Map<number, Call>();
+  const bridge = await startBridgeProcess(bridgeCommand(module), context.nodes[0]!, {
+    onReport: (report) => calls.get(report[1])?.onReport?.(report),
+    onFailure,
+  });
+
+  /** @param numeral the number of the call, because two calls may have the same name */
+  function run(numeral: string, work: () => Promise<void>, ttlMs: number): Promise<void> {
+    const number = Number(numeral);
+    const call = calls.get(number)!;
+    let errorOfJob: unknown;
+    const endWork = (error?: unknown) => {
+      errorOfJob = error;
+      bridge.send(["end", number, error === undefined ? null : messageOf(error)]);
+    };
+    return new Promise((resolve, reject) => {
+      call.onReport = ([step, , tookNs, error]) => {
+        call.tookNs = Math.round(tookNs);
+        if (step === "work") return void work().then(() => endWork(), endWork);
+        calls.delete(number);
+        if (error === null) resolve();
+        else reject(errorOfJob !== undefined && error === messageOf(errorOfJob) ? errorOfJob : new Error(error));
+      };
+      bridge.send(["run", number, call.name, ttlMs]);
+    });
+  }
+
+  const using = () => ({ run, close: bridge.close });
+  const lock = await defineLock({ capabilities: describeBridgedLock(module), using }).createLock(context);
+  const holds = new Map<string, Call>();
+  let count = 0;
+  return {
+    ...lock,
+    // Nobody sees what the other process leaves open.
+    staysOpen: true,
+    async acquire(key, ttlMs, options) {
+      const call: Call = { name: context.keyPrefix + key };
+      count += 1;
+      calls.set(count, call);
+      const answer = await lock.acquire(String(count), ttlMs, options);
+      if (answer.outcome === "granted") holds.set(answer.token, call);
+      return { ...answer, tookNs: call.tookNs };
+    },
+    async release(key, token, options) {
+      const call = holds.get(token);
+      holds.delete(token);
+      return { ...(await lock.release(key, token, options)), tookNs: call?.tookNs };
+    },
+  };
+}
+
+function crash(error: Error): never {
+  throw error;
+}

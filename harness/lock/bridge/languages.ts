@@ -1,0 +1,25 @@
+import { existsSync } from "node:fs";
+import { dirname, extname, join } from "node:path";
+import { BRIDGED_LANGUAGES, type BridgedLanguage, type ConfiguredModule } from "../../contracts/module-ref.ts";
+import { builtFile } from "../../core/folders.ts";
+
+export const GUIDE = "docs/guides/lock-in-another-language.md";
+
+/** The folder with the bridge of a language, and with a lock that uses it. */
+export const shippedBridgeFolder = (name: string): string => builtFile(`workloads/bridges/${name}`);
+
+/** Undefined: the file is its own bridge. */
+export function findLanguage({ path, options }: Omit<ConfiguredModule, "name">): BridgedLanguage | undefined {
+  return options?.bridge === true ? undefined : BRIDGED_LANGUAGES.find(({ ending }) => ending === extname(path));
+}
+
+/** The program that runs a lock, with its arguments. A bridge beside the lock takes the place of the shipped one. */
+export function bridgeCommand(lock: Omit<ConfiguredModule, "name">): string[] {
+  const language = findLanguage(lock);
+  const interpreter = lock.options?.interpreter ?? language?.interpreter;
+  const start = interpreter === undefined ? [] : [String(interpreter)];
+  if (!language) return [...start, lock.path];
+  const file = `holdfast-bridge${language.ending}`;
+  const own = join(dirname(lock.path), file);
+  return [...start, existsSync(own) ? own : join(shippedBridgeFolder(language.name), file), lock.path];
+}

@@ -1,0 +1,10 @@
+import { spawnSync } from "node:child_process";
+
+/** The first program that runs this code. Debian's packages are only for the one in /usr/bin. */
+const findInterpreter = (name: string, ...args: string[]): string | undefined =>
+  [name, `/usr/bin/${name}`].find((program) => spawnSync(program, args, { stdio: "ignore" }).status === 0);
+
+export const findPythonWithRedis = () => findInterpreter("python3", "-c", "import redis");
+export const findRubyWithRedis = () => findInterpreter("ruby", "-e", 'require "redis"');
+export const findPhpWithSymfonyLock = () =>
+  findInterpreter("php", "-r", 'require "Symfony/Component/Lock/autoload.php"; new Redis();');

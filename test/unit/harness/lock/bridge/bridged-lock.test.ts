@@ -1,0 +1,62 @@
+import { resolve } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { isBridged } from "../../../../../harness/contracts/module-ref.ts";
+import { createFailureChannel } from "../../../../../harness/core/waiting.ts";
+import { createBridgedLock } from "../../../../../harness/lock/bridge/bridged-lock.ts";
+
+const path = resolve("test/fixtures/locks/bridged/scripted-bridge.mjs");
+const { signal } = new AbortController();
+
+async function start({ node = {}, interpreter = process.execPath, onFailure = undefined } = {}) {
+  const nodes = [{ host: "127.0.0.1", port: 1, db: 0, ...node }];
+  const context = { nodes, keyPrefix: "p:", clock: Date, options: {} };
+  const lock = await createBridgedLock({ path, options: { bridge: true, interpreter } }, context, onFailure);
+  onTestFinished(() => lock.close());
+  return { lock, acquire: (key) => lock.acquire(key, 1_000, { signal }) };
+}
+
+test("calls overlap, also on one name, and each answer has the time of the other process", async () => {
+  const { lock, acquire } = await start();
+  const [first, refused, second] = await Promise.all(["free", "held", "free"].map(acquire));
+  expect(refused).toEqual({ outcome: "refused", tookNs: 33 });
+  for (const grant of [second, first]) {
+    expect(grant).toMatchObject({ outcome: "granted", tookNs: 11 });
+    expect(await lock.release("free", grant.token)).toEqual({ outcome: "released", tookNs: 22 });
+  }
+});
+
+test("a lock that throws the error of its job has been released", async () => {
+  const { lock, acquire } = await start();
+  const { token } = await acquire("free");
+  expect(await lock.release("free", token, { error: new Error("no mail") })).toMatchObject({ outcome: "released" });
+});
+
+test("REDIS_URL has the login, TLS and database, and an error fails the acquire", async () => {
+  const { acquire } = await start({ node: { tls: true, username: "ann", password: "a/b@c", db: 3 } });
+  expect(await acquire("address")).toMatchObject({
+    outcome: "failed",
+    error: { message: "rediss://ann:a%2Fb%40c@127.0.0.1:1/3" },
+  });
+});
+
+test.each([
+  ["prints", "wrote hello, which is no line of a bridge"],
+  ["exits", "ended with code 3"],
+])("a process that %s is a failure", async (key, said) => {
+  const { broken, breakWith } = createFailureChannel();
+  void (await start({ onFailure: breakWith })).acquire(key);
+  await expect(broken).rejects.toThrow(said);
+});
+
+test("a missing interpreter is named", async () => {
+  await expect(start({ interpreter: "./no-such-program" })).rejects.toThrow("./no-such-program could not be started");
+});
+
+test.each([
+  ["/lock.py", {}, true],
+  ["/lock", { bridge: true }, true],
+  ["/lock", {}, false],
+  ["/lock.ts", { bridge: true }, false],
+])("%s with %o is in another language: %s", (path, options, expected) => {
+  expect(isBridged({ path, options })).toBe(expected);
+});

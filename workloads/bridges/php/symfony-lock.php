@@ -1,0 +1,29 @@
+<?php
+// With Composer, require vendor/autoload.php. This is the path of Debian's php-symfony-lock.
+require 'Symfony/Component/Lock/autoload.php';
+
+use Symfony\Component\Lock\{LockFactory, Store\RedisStore};
+
+function connect(): Redis
+{
+    $url = parse_url(getenv('REDIS_URL'));
+    $redis = new Redis();
+    $redis->connect(($url['scheme'] === 'rediss' ? 'tls://' : '') . $url['host'], $url['port']);
+    if (isset($url['pass'])) $redis->auth(array_map('rawurldecode', [$url['user'] ?: 'default', $url['pass']]));
+    if ($url['path'] !== '/0') $redis->select((int) substr($url['path'], 1));
+    return $redis;
+}
+
+function with_lock(string $name, int $ttlMs, callable $work): void
+{
+    static $redis, $factory;
+    // A client of phpredis that has lost its server does not connect again.
+    if (!$redis?->isConnected()) $factory = new LockFactory(new RedisStore($redis = connect()));
+    $lock = $factory->createLock($name, $ttlMs / 1000, autoRelease: false);
+    if (!$lock->acquire()) return;
+    try {
+        $work();
+    } finally {
+        $lock->release();
+    }
+}
