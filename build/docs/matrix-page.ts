@@ -1,8 +1,31 @@
 import type { CellVerdict, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { table } from "./markdown.ts";
 
-/** The part of `docs/matrix.md` from `## Measured` on, for a virtual matrix. Locks that are broken on purpose are left out. */
-export function measuredPart({ locks, cells, seed, environment, tool }: MatrixResult): string {
+const VIRTUAL = "## Measured";
+const REAL = "## Locks in other languages";
+
+/** The page with the section of this matrix replaced. A matrix on real processes is that of the locks that `harness init` writes. */
+export function withMatrix(page: string, result: MatrixResult): string {
+  const [before = "", virtual = "", real = ""] = page.split(new RegExp(`^(?=(?:${VIRTUAL}|${REAL})$)`, "m"));
+  return result.config.virtual
+    ? `${before}${measuredPart(result)}\n${real}`
+    : `${before}${virtual}\n${realPart(result)}`;
+}
+
+export function measuredPart(result: MatrixResult): string {
+  return `${VIRTUAL}\n\n${describeSetting("--virtual", result)}\n\n${tabulate(result)}\n`;
+}
+
+function realPart(result: MatrixResult): string {
+  const locks = "with each `--lock` that [`harness init python` and `php`](guides/lock-in-another-language.md) write";
+  return `${REAL}\n\nThese run on real processes, ${locks}.\n${describeSetting("", result)}\n\n${tabulate(result)}\n`;
+}
+
+const describeSetting = (flag: string, { seed, environment, tool }: MatrixResult): string =>
+  `\`npx harness matrix ${`${flag} --seed ${seed}`.trim()}\`, with Holdfast ${tool.version} on Node ${environment.node}:`;
+
+/** Locks that are broken on purpose are left out. */
+function tabulate({ locks, cells }: MatrixResult): string {
   const rows = locks
     .filter(({ brokenOnPurpose }) => !brokenOnPurpose)
     .map(({ name }) => {
@@ -12,8 +35,7 @@ export function measuredPart({ locks, cells, seed, environment, tool }: MatrixRe
       const held = `${scenarios("held").length}/${own.length}`;
       return [name, held, ...NOT_HELD.map((verdict) => scenarios(verdict).join(", "))];
     });
-  const setting = `\`npx harness matrix --virtual --seed ${seed}\`, with Holdfast ${tool.version} on Node ${environment.node}:`;
-  return `## Measured\n\n${setting}\n\n${table(["lock", "held", ...NOT_HELD], rows)}\n`;
+  return table(["lock", "held", ...NOT_HELD], rows);
 }
 
 const NOT_HELD = ["broke", "hung", "unknown"] as const;

@@ -1,8 +1,8 @@
-// npm run docs:matrix -- DIR: writes the verdicts of a stored virtual matrix into docs/matrix.md.
+// npm run docs:matrix -- DIR: writes the verdicts of a stored matrix into docs/matrix.md.
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { readResult } from "../../harness/results/store.ts";
-import { measuredPart } from "./matrix-page.ts";
+import { withMatrix } from "./matrix-page.ts";
 
 const PAGE = "docs/matrix.md";
 const [folder] = process.argv.slice(2);
@@ -10,6 +10,5 @@ if (folder === undefined) throw new Error("Say which matrix: npm run docs:matrix
 const result = readResult(folder);
 if (result.kind !== "matrix") throw new Error(`${folder} holds a result of kind ${result.kind}, and no matrix`);
 
-const [before] = readFileSync(PAGE, "utf8").split(/^## Measured$/m);
-writeFileSync(PAGE, `${before}${measuredPart(result)}`);
+writeFileSync(PAGE, withMatrix(readFileSync(PAGE, "utf8"), result));
 execFileSync("npx", ["biome", "check", "--write", PAGE], { stdio: "inherit" });

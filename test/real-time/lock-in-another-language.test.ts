@@ -20,7 +20,7 @@ for (const [needs, interpreter, file] of [
   ["php and symfony/lock", findPhpWithSymfonyLock(), "php/symfony-lock.php"],
 ])
   test.skipIf(interpreter === undefined)(`with ${needs}, the lock of init holds`, async () => {
-    const expected = { "same-key": "held", "job-throws": "held", "client-clock-step": "not-applicable" };
+    const expected = { "kill-holder": "held", "job-throws": "held", "client-clock-step": "not-applicable" };
     const lock = `workloads/bridges/${file}`;
     expect(await verdictsOf(lock, `interpreter=${interpreter}`, Object.keys(expected))).toEqual(expected);
   });

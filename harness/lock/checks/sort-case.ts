@@ -51,6 +51,10 @@ export function sortCase(found: Case, round: LockRound, checker: Checker, option
   return [{ ...found, round, text: checker.classes[found.tag]!, property: checker.property, kind, limit }];
 }
 
+/** A lock that was given the TTL of the plan, and uses it, has made no choice. */
+const hasOwnTtl = ({ chosenTtlMs, capabilities, plan }: LockRound): boolean =>
+  chosenTtlMs !== undefined && !(capabilities.keepsTtl && chosenTtlMs >= plan.ttlMs);
+
 function gatherFacts(found: Case, round: LockRound, checker: Checker, { scenario, defect }: SortOptions): Facts {
   const { index, plan } = round;
   const text = checker.classes[found.tag]!;
@@ -63,7 +67,6 @@ function gatherFacts(found: Case, round: LockRound, checker: Checker, { scenario
     isKnownDefect: found.tag === defect,
     isPremise: scenario?.premises?.some((premise) => tagOf(premise) === found.tag) === true,
     isFenced: Boolean(text.harmlessWhenFenced && (scenario || plan.excusesLimits) && round.isFenced),
-    outlastsOwnTtl: () =>
-      round.chosenTtlMs !== undefined && round.renewal === "auto" && faultWindows(index).some(isInterruption),
+    outlastsOwnTtl: () => hasOwnTtl(round) && round.renewal === "auto" && faultWindows(index).some(isInterruption),
   };
 }

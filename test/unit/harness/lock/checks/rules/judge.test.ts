@@ -128,6 +128,7 @@ describe("limits", () => {
     ([lock, faults]) => exclusion([overdue, faults], { lock }),
     [[own, [stop, during("latency", "node:1", 5, 6)]], "outlived lease: expired hold"],
     [[{ renewal: "auto" }, stop], "expired hold"],
+    [[{ ...own, keepsTtl: true }, stop], "expired hold"],
     [[{ lease: "own" }, stop], "expired hold"],
     [[own, []], "broken promise"],
   );
