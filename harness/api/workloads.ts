@@ -448,6 +448,7 @@ export function matrixLockOf({ text, found, capabilities }: LoadedLock): MatrixL
     family: entry?.family ?? "own",
     capabilities: { ...plainCapabilities, ...capabilities },
     queue: entry?.queue,
+    isBridged: isBridged(module) || undefined,
     module,
   };
 }

@@ -11,6 +11,8 @@ export interface ScenarioLock {
   capabilities: LockCapabilities;
   /** For the lock of a queue: the name of this queue. The lock works with no other. */
   queue?: string | undefined;
+  /** True: the lock runs in a process of another language, which faults inside a worker cannot reach. */
+  isBridged?: boolean | undefined;
 }
 
 /** A job of a scenario. `atMs` is counted from the start of the load. */

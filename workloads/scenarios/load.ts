@@ -1,14 +1,18 @@
-import type { Scenario } from "../../harness/contracts/scenario.ts";
+import type { Scenario, ScenarioLock } from "../../harness/contracts/scenario.ts";
 import { needsOwnAcquire } from "./needs.ts";
 import { callsOf, eventsOf, faultDuringAcquire, faultHappened, faultWithinHold, holdWindowsOf } from "./reach.ts";
 import { ACQUIRE, quick, steadyJobs } from "./timing.ts";
+
+/** The scenarios that have this fault test more than clocks. So a lock whose clock cannot be moved runs them without it. */
+const wrongClock = ({ isBridged }: ScenarioLock): string[] =>
+  isBridged ? [] : ["worker-clock(target=worker:3, offset=+60s)"];
 
 export const article: Scenario = {
   name: "article",
   summary:
     "The load and the faults of the article: 4 workers, 1,200 jobs a minute, jitter, a Redis pause of 2 s, a stopped worker, a wrong clock",
   correctLock: "Every job has its effect once",
-  plan: () => ({
+  plan: (lock) => ({
     workers: 4,
     concurrency: 16,
     ttlMs: 15_000,
@@ -20,7 +24,7 @@ export const article: Scenario = {
       "jitter(base=0.2ms, p99=1.5ms)",
       "redis-pause(at=600ms, for=2s)",
       "worker-stop(target=worker:1, at=3.2s, for=2.4s)",
-      "worker-clock(target=worker:3, offset=+60s)",
+      ...wrongClock(lock),
     ].join(", "),
     roundMs: 6_000,
   }),
@@ -36,7 +40,7 @@ export const contention: Scenario = {
   summary: `Four workers compete for ${KEYS} keys, under jitter, a Redis pause of 700 ms and error replies; the clock of one is a minute ahead`,
   correctLock: "At most one worker holds a key at a time, and an error reply is not taken for a grant",
   notApplicable: needsOwnAcquire,
-  plan: () => ({
+  plan: (lock) => ({
     workers: 4,
     concurrency: 4,
     // Not a whole number of seconds, so that a lock that rounds its TTL is found.
@@ -50,7 +54,7 @@ export const contention: Scenario = {
     faults: [
       "jitter(base=0.2ms, p99=5ms)",
       // Finds locks that compare times of two workers, or make fencing tokens of them.
-      "worker-clock(target=worker:3, offset=+60s)",
+      ...wrongClock(lock),
       "redis-pause(at=1s, for=700ms)",
       // At the end of the round, since a key whose release fails stays until its TTL ends.
       `error-reply(command='${ACQUIRE}', probability=0.3, error=TRYAGAIN, at=3.2s, for=600ms)`,

@@ -83,9 +83,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     sweep,
     searchedLocks,
     uncontestedLocks:
-      costOnly(plan) && !hasRivalLoops(plan)
-        ? locks.filter(({ family, module }) => family === "own" && !isBridged(module))
-        : [],
+      costOnly(plan) && !hasRivalLoops(plan) ? locks.filter((lock) => lock.family === "own" && !lock.isBridged) : [],
     measuresFullLoad: hasTrials(options),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
@@ -151,9 +149,7 @@ async function planRun(
     return { plan: sweep.planOf(sweep.first), sweep, searchedLocks: [], locks: tried };
   }
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
-  const searchedLocks = isSpecial(options)
-    ? []
-    : tried.filter((lock) => lock.queue === undefined && !isBridged(lock.module));
+  const searchedLocks = isSpecial(options) ? [] : tried.filter((lock) => lock.queue === undefined && !lock.isBridged);
   if (!hasTrials(options)) return { plan, parts, searchedLocks, locks: tried };
   const toPlan = { scenarios: trialScenarios, locks: tried, seed, rounds: values.rounds };
   const trials = planTrials(toPlan, await matrixWorkloads());

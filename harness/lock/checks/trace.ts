@@ -36,16 +36,19 @@ export const askingDuring = oncePerObject((index: RoundIndex): ((span: Span) => 
   return spansDuring(calls);
 });
 
-/** The calls of acquire that may have sent a command. Its time may be later than the truth, but never earlier. */
-function askingAt(index: RoundIndex, event: CommandEvent): Asking[] {
+/** The calls of acquire that may have sent a command. Its time may be later than the truth by `errorNs`, but never earlier. */
+function mayHaveSent(index: RoundIndex, event: CommandEvent, errorNs = timeErrorNs(index)): Asking[] {
   const atNs = carriedOutNs(index)(event);
   const { worker } = event.detail;
-  const during = (startNs: number) =>
-    askingDuring(index)({ startNs, endNs: atNs }).filter(
-      ({ execution }) => (worker ?? execution.worker) === execution.worker,
-    );
-  const exact = during(atNs);
-  return exact.length > 0 ? exact : during(atNs - timeErrorNs(index));
+  return askingDuring(index)({ startNs: atNs - errorNs, endNs: atNs }).filter(
+    ({ execution }) => (worker ?? execution.worker) === execution.worker,
+  );
+}
+
+/** The calls of acquire that most likely sent a command. */
+function askingAt(index: RoundIndex, event: CommandEvent): Asking[] {
+  const exact = mayHaveSent(index, event, 0);
+  return exact.length > 0 ? exact : mayHaveSent(index, event);
 }
 
 /**
@@ -61,7 +64,9 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
     if (!isCommand(event) || event.detail.client === "fault" || containing.has(event.detail.physicalKey)) continue;
     const { physicalKey } = event.detail;
     const names = [...new Set(askingAt(index, event).map(({ name }) => name))];
-    const [contained] = names.filter((name) => containsWord(physicalKey, name)).sort((a, b) => b.length - a.length);
+    // A short call may seem to be over at the time of its command, while the next one has begun.
+    const possible = mayHaveSent(index, event).map(({ name }) => name);
+    const [contained] = possible.filter((name) => containsWord(physicalKey, name)).sort((a, b) => b.length - a.length);
     if (contained !== undefined) containing.set(physicalKey, contained);
     if (containing.size > 0 || names.length !== 1) continue;
     askedFor.set(event, names[0]!);

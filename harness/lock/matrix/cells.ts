@@ -1,6 +1,6 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
-import { type ConfiguredModule, isBridged, type ModuleRef } from "../../contracts/module-ref.ts";
+import type { ConfiguredModule, ModuleRef } from "../../contracts/module-ref.ts";
 import type { Scenario, ScenarioLock } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { faultRegistry } from "../../faults/registry.ts";
@@ -36,7 +36,7 @@ export function whyNotApplicable(lock: MatrixLock, scenario: Scenario): string |
   return (
     lock.missing ??
     scenario.notApplicable?.(lock) ??
-    (isBridged(lock.module) ? faultInsideWorker(lock, scenario) : undefined) ??
+    (lock.isBridged ? faultInsideWorker(lock, scenario) : undefined) ??
     (lock.capabilities.oncePerKey ? sharedKey(lock, scenario) : undefined)
   );
 }

@@ -220,3 +220,18 @@ describe("a lease that was counted from before the wait", () => {
     [[false, real], false],
   );
 });
+
+describe("a key that the lock does not declare", () => {
+  const unnamed = (events) => events.map((one) => (one.op === "trace" ? { ...one, key: undefined } : one));
+  const seen = hold(1, 100, 200);
+  const next = hold(2, 2_020, 2_100, { asked: 2_007, written: 2_015, job: "j3", key: "k3" });
+  rule(
+    "belongs to a call that seems just over, also while the worker's next call is under way",
+    (more) => {
+      const short = hold(2, 2_005, 2_100, { asked: 2_000, written: 2_008, key: "k2", ...more });
+      return said([seen, short, next].map(unnamed), { real: true });
+    },
+    [{}, ""],
+    [{ nodes: [] }, "no key"],
+  );
+});
