@@ -65,7 +65,7 @@ export const appOptions = {
     type: text("COMMAND"),
     examples: ["npm run test:e2e", "pytest tests/api"],
     summary:
-      "Your own tests, which send HTTP to BASE_URL. Each request that writes then overlaps with itself, and fails",
+      "Your own tests, which call the application in their process or send HTTP to BASE_URL. Each request that writes then overlaps with itself, and fails",
   }),
   backgroundWithin: option({
     group: program,

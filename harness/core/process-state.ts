@@ -20,6 +20,18 @@ export function hasRunnableThread(pid: number): boolean {
   }
 }
 
+/** With this variable, Linux asks `ps` as other systems do, so that tests can try that way. */
+export const hasProc = (): boolean => process.platform === "linux" && !process.env.HOLDFAST_WITHOUT_PROC;
+
+/** True: one of these processes or of their descendants runs, or waits for a processor or the disk. It asks `ps` once, and does not block. */
+export async function isTreeRunnable(roots: readonly number[]): Promise<boolean> {
+  const table = [...(await runPs("-A", "-o", "pid=,ppid=,state=")).matchAll(/^ *(\d+) +(\d+) +(\S)/gm)];
+  const tree = new Set(roots);
+  for (const parent of tree) for (const [, pid, ppid] of table) if (Number(ppid) === parent) tree.add(Number(pid));
+  // A wait for the disk is D on Linux, and U on macOS.
+  return table.some(([, pid, , state = ""]) => tree.has(Number(pid)) && "RDU".includes(state));
+}
+
 /** The processor time that a process has used, in ms. Undefined: the process is gone. */
 export async function processorTimeMs(pid: number): Promise<number | undefined> {
   if (process.platform === "linux") {
@@ -67,14 +79,14 @@ function fieldsFromProc(pid: number | `${number}/task/${string}`): string[] | un
   }
 }
 
-async function askPs(field: "state" | "time", pid: number): Promise<string | undefined> {
+async function runPs(...args: string[]): Promise<string> {
   // Every command loads this file at its start, and Linux never needs the module.
   const { execFile } = await import("node:child_process");
-  const stdout = await new Promise<string>((resolve) =>
-    execFile("ps", ["-o", `${field}=`, "-p", String(pid)], (error, text) => resolve(error ? "" : text)),
-  );
-  return stdout.trim() || undefined;
+  return await new Promise((resolve) => execFile("ps", args, (error, text) => resolve(error ? "" : text)));
 }
+
+const askPs = async (field: "state" | "time", pid: number): Promise<string | undefined> =>
+  (await runPs("-o", `${field}=`, "-p", String(pid))).trim() || undefined;
 
 /** How long the threads of this process have run, and have waited for a processor. Only Linux reports it. Elsewhere both are 0. */
 export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {

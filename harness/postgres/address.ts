@@ -8,9 +8,17 @@ export const POSTGRES_PORT = 5432;
 
 export const socketIn = (folder: string): string => `${folder}/.s.PGSQL.${POSTGRES_PORT}`;
 
-export function makeEnvironment(host: string, port: number | string, password: string): Record<string, string> {
+/** The first scheme in the manual of libpq. SQLAlchemy takes no other. */
+export const USUAL_SCHEME = "postgresql";
+
+export function makeEnvironment(
+  host: string,
+  port: number | string,
+  password: string,
+  scheme = USUAL_SCHEME,
+): Record<string, string> {
   return {
-    DATABASE_URL: `postgres://${SUPERUSER}:${password}@${host}:${port}/${MAIN_DATABASE}`,
+    DATABASE_URL: `${scheme}://${SUPERUSER}:${password}@${host}:${port}/${MAIN_DATABASE}`,
     PGHOST: host,
     PGPORT: String(port),
     PGUSER: SUPERUSER,
@@ -19,5 +27,5 @@ export function makeEnvironment(host: string, port: number | string, password: s
   };
 }
 
-/** What a simulation with PostgreSQL and its processes find in their environment. */
-export const POSTGRES_ENVIRONMENT = makeEnvironment("localhost", POSTGRES_PORT, "postgres");
+/** What a simulation with PostgreSQL and its processes find in their environment. Stored schedules were found with this scheme. */
+export const POSTGRES_ENVIRONMENT = makeEnvironment("localhost", POSTGRES_PORT, "postgres", "postgres");

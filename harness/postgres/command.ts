@@ -4,7 +4,12 @@ import { delimiter, dirname, join } from "node:path";
 import { learnProjectSecrets } from "../core/env-files.ts";
 import { UsageError } from "../core/errors.ts";
 import { openGuard } from "../core/own-servers/guard.ts";
-import { checkOwnAddresses, findOwnAddresses, redirectAddresses } from "../core/own-servers/own-servers.ts";
+import {
+  checkOwnAddresses,
+  findDatabaseScheme,
+  findOwnAddresses,
+  redirectAddresses,
+} from "../core/own-servers/own-servers.ts";
 import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
 import { describeUnguarded } from "../core/own-servers/unguarded.ts";
 import { blankSecrets, keepSecret } from "../core/secrets.ts";
@@ -14,7 +19,7 @@ import { openGateway } from "./gateway.ts";
 import { openScratchRedis } from "./scratch-redis.ts";
 
 /** The folder of the nearest package.json, where `npm run` would run a command. */
-function findProject(file: string): string {
+export function findProject(file: string): string {
   for (let folder = dirname(file); folder !== dirname(folder); folder = dirname(folder))
     if (existsSync(join(folder, "package.json"))) return folder;
   return dirname(file);
@@ -23,6 +28,8 @@ function findProject(file: string): string {
 export interface CommandOptions {
   /** The file of the simulation. */
   file: string;
+  /** Where the command runs. Default: the project of `file`. */
+  cwd?: string | undefined;
   /** That of the server. */
   folder: string;
   supervisor: Supervisor;
@@ -39,7 +46,7 @@ const KEPT_CHARACTERS = 2_000;
  */
 export async function runSetupCommand(command: string, options: CommandOptions): Promise<void> {
   const { file, folder, supervisor, rewrite } = options;
-  const cwd = findProject(file);
+  const cwd = options.cwd ?? findProject(file);
   const project = { cwd, environment: process.env, commands: [command] };
   const addresses = findOwnAddresses(project);
   checkOwnAddresses(addresses, project);
@@ -50,7 +57,8 @@ export async function runSetupCommand(command: string, options: CommandOptions):
   const unguarded = describeUnguarded(project);
   if (unguarded) process.stderr.write(`${unguarded}\n`);
   const guard = openGuard({ project, kinds: ["postgres", "redis"], addresses, supervisor, onRefusal: fail });
-  const gateway = await openGateway(folder, { rewrite, fail, isSetup: true, onListen: guard.allow });
+  const scheme = findDatabaseScheme(addresses);
+  const gateway = await openGateway(folder, { scheme, rewrite, fail, isSetup: true, onListen: guard.allow });
   keepSecret(gateway.password);
   const redis = await openScratchRedis(supervisor, fail);
   guard.allow(redis.address);
@@ -61,7 +69,7 @@ export async function runSetupCommand(command: string, options: CommandOptions):
       ...redirectAddresses(addresses, { postgres: gateway.address, redis: redis.address }),
       ...gateway.variables,
       ...guard.variables,
-      PATH: [join(cwd, "node_modules", ".bin"), process.env.PATH].join(delimiter),
+      PATH: [join(findProject(file), "node_modules", ".bin"), process.env.PATH].join(delimiter),
     };
     signal.throwIfAborted();
     const child = spawnForeign(supervisor, "sh", ["-c", command], { cwd, env, stdio: ["ignore", "pipe", "pipe"] });

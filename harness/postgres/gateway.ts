@@ -17,6 +17,8 @@ const LOOPBACK = "127.0.0.1";
 type AcceptFrom = (client: Wire, clientPort: number) => Wire;
 
 export interface GatewayOptions extends Omit<PlainOptions, "password"> {
+  /** That of DATABASE_URL. */
+  scheme?: string | undefined;
   /** Is told of each port of the gateway. */
   onListen?(address: { host: string; port: number }): void;
 }
@@ -67,7 +69,7 @@ export async function openGateway(
   const port = await listen((client) => server.accept(client));
   // These would lead libpq elsewhere, or to the certificates of another server.
   const others = Object.entries(inherited).filter(([name]) => !/^PG[A-Z]/.test(name));
-  const address = makeEnvironment(LOOPBACK, port, password);
+  const address = makeEnvironment(LOOPBACK, port, password, options.scheme);
   const variables = { ...address, ...storeCertificate(tls.ca, folder, inherited) };
   return {
     environment: { ...Object.fromEntries(others), ...variables },

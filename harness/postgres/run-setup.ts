@@ -7,6 +7,8 @@ import { runSqlFiles } from "./sql-files.ts";
 export interface SetupPlace {
   /** The file of the simulation. */
   file: string;
+  /** Where a command runs. Default: the project of `file`. */
+  cwd?: string | undefined;
   /** That of the server. */
   folder: string;
   supervisor: Supervisor;

@@ -2,7 +2,7 @@ import type { Supervisor } from "../core/supervisor/parent.ts";
 import { makeRunnable } from "./data-folder.ts";
 import { findPostgres } from "./find.ts";
 import { PlainServer } from "./plain-server.ts";
-import { runSetup } from "./run-setup.ts";
+import { runSetup, type SetupPlace } from "./run-setup.ts";
 import { type PostgresServer, startPostgres } from "./server.ts";
 import type { PostgresSetup } from "./setup.ts";
 
@@ -21,14 +21,17 @@ export async function startAndSetUp(
   setup: PostgresSetup,
   file: string,
   supervisor: Supervisor,
-  signal?: AbortSignal,
+  { signal, cwd }: Pick<SetupPlace, "signal" | "cwd"> = {},
 ): Promise<PostgresServer> {
   const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
   const server = await startPostgres({ programs, supervisor });
   // Without its server, a setup of SQL files ends, too.
   signal?.addEventListener("abort", server.end);
   try {
-    await runSetup(setup, { file, folder: server.folder, supervisor, signal });
+    await runSetup(setup, { file, cwd, folder: server.folder, supervisor, signal });
+  } catch (error) {
+    server.end();
+    throw error;
   } finally {
     signal?.removeEventListener("abort", server.end);
   }

@@ -1,6 +1,7 @@
 import { open, stat } from "node:fs/promises";
 import { createServer, type IncomingMessage } from "node:http";
 import { StringDecoder } from "node:string_decoder";
+import { readIdempotencyKey } from "../core/idempotency.ts";
 import { type Database, followList, listLines, listRows } from "./effect-lists.ts";
 import { serve } from "./http.ts";
 import type { EffectSource, RequestIdentity } from "./plan.ts";
@@ -186,7 +187,7 @@ async function startReceiver(
     const { method = "", url = "/", headers } = request;
     // These methods only read, so they are no effects.
     const found = /^(GET|HEAD|OPTIONS)$/.test(method) ? undefined : identityOf(identity, { url, headers, body });
-    const key = headers["idempotency-key"]?.toString();
+    const key = readIdempotencyKey(headers);
     if (found !== undefined) onEffect({ identity: found, text: quotable(`${method} ${url} ${body}`), key }, worker);
     await hanging;
   }

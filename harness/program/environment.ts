@@ -6,6 +6,8 @@ export function makeEnvironment(plan: AppPlan, worker: number, variables: Enviro
   const { REDIS_URL: url, REDIS_HOST: host, REDIS_PORT: port, REDIS_SENTINELS: sentinels } = variables;
   const { REDIS_NODES: nodes = `${host}:${port}`, EFFECTS_URL: effects, PORT: http, PGPORT: pgport } = variables;
   const places: Environment = { url, host, port, sentinels, nodes, effects, worker: String(worker), http, pgport };
+  // Only `--tests` has this place. In any other run, the word stays as it is.
+  if (variables.BASE_URL !== undefined) Object.assign(places, { baseUrl: variables.BASE_URL });
   const fill = (text: string) =>
     text.replace(/\{(\w+)\}/g, (all, place: string) => (Object.hasOwn(places, place) ? (places[place] ?? "") : all));
   const own = Object.entries(plan.env).map(([name, value]) => [name, fill(value)]);

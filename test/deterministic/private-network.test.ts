@@ -110,3 +110,47 @@ test("where the system refuses namespaces, no command runs, and the error names 
   expect(run).toMatchObject({ exitCode: 69, stderr: expect.stringMatching(/--network\s+host/) });
   expect(existsSync(join(cwd, "ran"))).toBe(false);
 });
+
+describe("where the system has neither namespaces nor /proc, a search on warm processes", () => {
+  // The service calls its provider by a name that only its own lookup knows, so a call that passes reaches this test and nobody else.
+  const makeServer = (port) => `import { createServer, get } from "node:http";
+import pg from "pg";
+const pool = new pg.Pool().on("error", () => {});
+const lookup = (_host, { all }, done) => done(null, all ? [{ address: "127.0.0.1", family: 4 }] : "127.0.0.1", 4);
+createServer((_, response) => {
+  get({ host: "pay.example", port: ${port}, lookup }).on("error", async () => {
+    await pool.query("insert into orders values ('a') on conflict do nothing");
+    response.end();
+  });
+}).listen(process.env.PORT);`;
+
+  async function search(...words) {
+    const provider = await usersServer();
+    const files = {
+      "bin/unshare": "#!/bin/sh\nexit 1",
+      "schema.sql": "create table orders (id text primary key)",
+      "server.mjs": makeServer(provider.port),
+      "tests.mjs": 'await fetch(process.env.BASE_URL + "/orders", { method: "POST" });',
+    };
+    const cwd = project(files, ["pg"]);
+    chmodSync(join(cwd, "bin/unshare"), 0o755);
+    const env = { PATH: `${cwd}/bin:${process.env.PATH}`, HOLDFAST_WITHOUT_PROC: "1" };
+    const flags = ["--workers", "1", "--faults", "none", "--postgres", "schema.sql", "--tests", "node tests.mjs"];
+    const { exitCode, stderr } = await execa("node", [bin, "app", ...flags, ...words], { cwd, env, reject: false });
+    return { exitCode, said: stderr.replaceAll(/\s+/g, " "), calls: provider.connections };
+  }
+
+  test("runs a Node service, and keeps it from outside hosts", async () => {
+    expect(await search("--", "node", "server.mjs")).toMatchObject({ exitCode: 0, calls: 0 });
+  });
+
+  test("stops for another language, and names the providers", async () => {
+    const said = expect.stringMatching(/not python3\..*--network host.*real providers/);
+    expect(await search("--", "python3", "server.py")).toMatchObject({ exitCode: 69, said });
+  });
+
+  test("reaches the provider with --network host, after a warning", async () => {
+    const { said, calls } = await search("--network", "host", "--schedules", "1", "--", "node", "server.mjs");
+    expect([said, calls > 0]).toEqual([expect.stringContaining("real providers"), true]);
+  });
+});

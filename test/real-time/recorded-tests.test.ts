@@ -1,6 +1,8 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { startHarness } from "../e2e/run-harness.ts";
+import { project } from "../e2e/simulations/project.ts";
 import { makeService, NO_FAULTS } from "../fixtures/scenario/project.ts";
 
 const read = (name) => readFileSync(join(import.meta.dirname, "../fixtures/parallel-tests", name), "utf8");
@@ -59,4 +61,51 @@ test("the table names the routes for which the time was too short", async () => 
   const { run } = makeService({ "tests.mjs": WRITE_THEN_READ });
   const { exitCode, routes } = await run("--tests", "node tests.mjs", "--workers", "1", "--time", "1s");
   expect([exitCode, routes.map(({ grade }) => grade)]).toEqual([2, ["left out", "left out"]]);
+});
+
+const IN_A_PACKAGE = {
+  "package.json": "{}",
+  "api/.env": "DATABASE_URL=postgresql+asyncpg://ann@db.example/shop",
+  "api/tests.mjs": `if (!process.env.DATABASE_URL.startsWith("postgresql+asyncpg://")) throw new Error("another scheme");
+await fetch(process.env.API_URL + process.argv[2], { method: "POST" });
+console.log("2 failing");
+process.exit(1);`,
+  "api/server.mjs": `import { createServer } from "node:http";
+import pg from "pg";
+const pool = new pg.Pool().on("error", () => {});
+createServer(async ({ url }, response) => {
+  if (url === "/api/tags") await pool.query("insert into tags values ('red')");
+  response.writeHead(url === "/api/tags" ? 201 : 404).end();
+}).listen(process.env.PORT);`,
+};
+const MIGRATION = `import pg from "pg"; await new pg.Pool().query("create table tags (name text)"); process.exit();`;
+
+function runInPackage(files, path) {
+  const cwd = join(project({ ...IN_A_PACKAGE, ...files }, ["pg"]), "api");
+  const flags = [
+    "--json",
+    "--workers",
+    "1",
+    ...NO_FAULTS,
+    "--postgres",
+    "node migrate.mjs",
+    "--env",
+    "API_URL={baseUrl}",
+  ];
+  return startHarness(["app", ...flags, "--tests", `node tests.mjs ${path}`, "--", "node", "server.mjs"], cwd);
+}
+
+test("failed tests are counted, and the setup runs in the current folder", async () => {
+  const files = { "api/migrate.mjs": MIGRATION, "migrate.mjs": "throw 1" };
+  const { exitCode, stdout, stderr } = await runInPackage(files, "/api/tags");
+  expect(exitCode, stderr).toBe(0);
+  expect(JSON.parse(stdout).leftOut).toContain("the further requests of 2 tests that failed");
+});
+
+test("a setup of the package's folder still works, and tests with other paths are told so", async () => {
+  const { exitCode, stderr } = await runInPackage({ "migrate.mjs": MIGRATION }, "/tags");
+  expect([exitCode, stderr.replaceAll(/\s+/g, " ")]).toEqual([
+    64,
+    expect.stringContaining("other paths than the started one"),
+  ]);
 });

@@ -1,3 +1,4 @@
+import { isGiven } from "../../core/config/option.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
@@ -51,8 +52,9 @@ const prepareSearch = (app: CheckedApp, request: SimulationRequest): PreparedApp
   record: (io) => recordInNetwork("simulation", request, io, { ...readNeeds(app), redis: request.warm }),
 });
 
-const readNeeds = ({ options: { values } }: CheckedApp): NetworkNeeds => ({
+const readNeeds = ({ mode, options: { values, origins } }: CheckedApp): NetworkNeeds => ({
   isPrivate: values.network === "private",
+  hasSubstitute: mode.runner === "warmSearch" && !isGiven(origins.network),
   hasPostgres: values.postgres !== undefined,
 });
 

@@ -1,5 +1,4 @@
 // What the commands of a real run find around them: a private PostgreSQL, and variables that lead away from the user's own servers.
-import { join } from "node:path";
 import { learnProjectSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { nameAddress } from "../../core/host-names.ts";
@@ -7,6 +6,7 @@ import type { PrivateServer, Variables } from "../../core/own-servers/addresses.
 import { type Guard, openGuard } from "../../core/own-servers/guard.ts";
 import {
   checkOwnAddresses,
+  findDatabaseScheme,
   findOwnAddresses,
   type OwnAddress,
   type Project,
@@ -19,13 +19,11 @@ import { keepSecret } from "../../core/secrets.ts";
 import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
 import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/gateway.ts";
 import { hasPolicies } from "../../postgres/logins.ts";
-import { postgresSetupSchema } from "../../postgres/setup.ts";
-import { startAndSetUp } from "../../postgres/start-plain.ts";
 import type { Database } from "../../program/effect-lists.ts";
 import { type AppPlan, listCommands } from "../../program/plan.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import { readPostgresSetup } from "./postgres.ts";
+import { setUpDatabase } from "./set-up-database.ts";
 
 type Owner = Pick<Run<"app">, "supervisor" | "breakOff">;
 
@@ -35,6 +33,8 @@ interface Wanted {
   topology: string;
   listen: number | undefined;
   externalServer: NodeAddress | undefined;
+  /** True: Node processes may connect only to this machine. */
+  refusesOutside?: boolean;
 }
 
 export interface Surroundings {
@@ -62,7 +62,7 @@ const USUAL_REDIS_PORT = 6_379;
 
 /** @throws UsageError before any command of the user has run, if one of them would reach a server of the user */
 export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo): Promise<Surroundings> {
-  const { plan, postgres, externalServer } = wanted;
+  const { plan, postgres, externalServer, refusesOutside } = wanted;
   const { cwd, environment, progress } = io;
   const allowed = externalServer ? [externalServer.path ?? nameAddress(externalServer.host, externalServer.port)] : [];
   const project = { cwd, environment, commands: listCommands(plan), given: plan.env, allowed };
@@ -75,11 +75,17 @@ export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo
     stop.abort(error);
     run.breakOff(error);
   };
-  const guard = openGuard({ project, kinds, addresses, supervisor: await run.supervisor(), onRefusal: fail });
+  const supervisor = await run.supervisor();
+  const guard = openGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
   const database =
     postgres === undefined
       ? undefined
-      : await startDatabase(postgres, { fail, onListen: guard.allow }, run, io).catch((error: unknown) => {
+      : await startDatabase(
+          postgres,
+          { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) },
+          run,
+          io,
+        ).catch((error: unknown) => {
           guard.close();
           throw error;
         });
@@ -133,18 +139,18 @@ function listProtectedAddresses(wanted: Wanted, project: Project, { progress }: 
 /** One private PostgreSQL serves all trials. */
 async function startDatabase(
   written: string,
-  hooks: Pick<GatewayOptions, "fail" | "onListen">,
+  hooks: Pick<GatewayOptions, "fail" | "onListen" | "scheme">,
   run: Owner,
-  { cwd, environment, signal, progress }: CommandIo,
+  io: CommandIo,
 ) {
-  const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));
-  const server = await startAndSetUp(setup, join(cwd, "package.json"), await run.supervisor(), signal);
+  const { environment, progress } = io;
+  const server = await setUpDatabase(written, await run.supervisor(), io);
   const gateway = await openGateway(server.folder, { isParallel: true, ...hooks }, environment);
   keepSecret(gateway.password);
   if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(PASSES_POLICIES);
   // The run goes around the gateway, so that its own queries do not count as a use by the program.
   const socket = { host: server.folder, port: POSTGRES_PORT };
-  const placed = makeEnvironment(gateway.address.host, POSTGRES_PORT_PLACE, gateway.password);
+  const placed = makeEnvironment(gateway.address.host, POSTGRES_PORT_PLACE, gateway.password, hooks.scheme);
   return {
     gateway,
     socket,

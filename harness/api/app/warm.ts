@@ -1,4 +1,5 @@
 // Searches and replays a scenario, or the user's tests, on warm processes.
+
 import { join } from "node:path";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { TestsSource } from "../../scenario/recorded/source.ts";
@@ -16,6 +17,7 @@ import type { Run } from "../run.ts";
 import { keepOutput } from "./output.ts";
 import { openSurroundings } from "./surroundings.ts";
 import { readService } from "./virtual/read-options.ts";
+import { checkNetwork } from "./warm-network.ts";
 
 /** The options of a run on warm processes that no counterexample stores. */
 export interface WarmRequest {
@@ -26,6 +28,8 @@ export interface WarmRequest {
 }
 
 export interface WarmContext extends WarmRequest {
+  /** Undefined: that of the service's options. */
+  network?: string | undefined;
   simulation: SimulationRef;
   run: Run<"simulation">;
   io: CommandIo;
@@ -49,15 +53,23 @@ export function replayWarm(context: WarmContext, schedule: FaultSchedule): Promi
 }
 
 async function withRunner<Result>(
-  { simulation, run, io, redisBin, showOutput }: WarmContext,
+  { simulation, run, io, redisBin, showOutput, network }: WarmContext,
   { replayed, ...own }: { seed: number; findsPlaces: boolean; killsSlowStarters: boolean; replayed?: FaultSchedule },
   work: (runner: WarmRunner, tests: TestsSource | undefined) => Promise<Result>,
 ): Promise<Result> {
   const { cwd, signal, progress } = io;
-  const { postgres, listen: port, warm: _, network: __, ...service } = fillSecretsIn(simulation.app!);
+  const { postgres, listen: port, warm: _, network: stored, ...service } = fillSecretsIn(simulation.app!);
   const { plan } = readService(service, cwd, { isVirtual: false });
   const listen = port === undefined ? undefined : Number(port);
-  const wanted = { plan, listen, postgres: postgres?.toString(), topology: "single", externalServer: undefined };
+  const refusesOutside = await checkNetwork(network ?? stored, plan, io);
+  const wanted = {
+    plan,
+    listen,
+    refusesOutside,
+    postgres: postgres?.toString(),
+    topology: "single",
+    externalServer: undefined,
+  };
   const tell = (sentence: string) => progress.note(sentence);
   const tests = plan.tests === undefined ? undefined : await TestsSource.open(plan.tests, plan.scenario, cwd, tell);
   if (replayed) tests?.stopAt(replayed);

@@ -16,6 +16,8 @@ import { type Recorders, recorders } from "./recorders.ts";
 /** The network of a run, and the servers that it starts. A missing one must be fetched before the run loses the way out. */
 export interface NetworkNeeds {
   isPrivate: boolean;
+  /** True: where the system allows no private network, the run begins without one, and guards its processes in another way or stops. */
+  hasSubstitute?: boolean | undefined;
   redis?: Pick<FindRedisOptions, "redisBin"> | undefined;
   hasPostgres: boolean;
 }
@@ -35,8 +37,9 @@ export function recordInNetwork<Name extends keyof Recorders>(
 }
 
 /** A stored service names its private network, because its setup may reach the user's servers in any other. */
-export const readNeeds = (app: Readonly<Record<string, unknown>> = {}, network = app.network): NetworkNeeds => ({
-  isPrivate: network === "private",
+export const readNeeds = (app: Readonly<Record<string, unknown>> = {}, named?: string): NetworkNeeds => ({
+  isPrivate: (named ?? app.network) === "private",
+  hasSubstitute: Boolean(app.warm) && named === undefined,
   redis: app.warm ? {} : undefined,
   hasPostgres: app.postgres !== undefined,
 });
@@ -48,7 +51,10 @@ async function recordPrivately(
   needs: NetworkNeeds,
 ): Promise<RecordedRun<Result>> {
   const { progress, signal, cwd, argv, colour, width } = io;
-  const launcher = await findLauncher();
+  const launcher = await findLauncher().catch((error: unknown) =>
+    needs.hasSubstitute ? undefined : Promise.reject(error),
+  );
+  if (!launcher) return await recorders[name](request as never, io);
   const note = (line: string) => progress.note(line);
   if (needs.redis) await findRedis({ redisBin: needs.redis.redisBin, onProgress: note });
   if (needs.hasPostgres) await findPostgres({ onProgress: note });

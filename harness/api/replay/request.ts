@@ -99,8 +99,13 @@ export async function makeReplay(
     case "simulation":
       if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: leave out --redis.");
       return replayInNetwork(
-        { ...output, path, debugging, real: values.real ? { redisBin, runtime: values.runtime } : undefined },
-        values.network,
+        {
+          ...output,
+          path,
+          debugging,
+          network: values.network,
+          real: values.real ? { redisBin, runtime: values.runtime } : undefined,
+        },
         cwd,
       );
     case "replicas":
@@ -115,9 +120,9 @@ export async function makeReplay(
   }
 }
 
-function replayInNetwork(request: ReplayRequest, network: string | undefined, cwd: string): PreparedRun {
+function replayInNetwork(request: ReplayRequest, cwd: string): PreparedRun {
   const needs = {
-    ...readNeeds(readCounterexample(request.path, cwd).simulation.app, network),
+    ...readNeeds(readCounterexample(request.path, cwd).simulation.app, request.network),
     ...(request.real && { redis: request.real }),
   };
   if (needs.isPrivate && (request.debugging || request.real?.runtime === "docker"))

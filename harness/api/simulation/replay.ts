@@ -44,12 +44,17 @@ export interface ReplayRequest extends RunRequest {
   path: string;
   /** Undefined: in virtual time. */
   real: Pick<FindRedisOptions, "redisBin" | "runtime"> | undefined;
+  /** Undefined: that of the stored run. */
+  network?: string | undefined;
   /** Undefined: without a debugger. */
   debugging?: Omit<Debugging, "tell"> | undefined;
 }
 
 /** Reads the counterexample of a simulation for `harness replay`. Starts nothing. */
-export function simulationReplay({ path, real, debugging, ...output }: ReplayRequest, cwd: string): PreparedRun {
+export function simulationReplay(
+  { path, real, network, debugging, ...output }: ReplayRequest,
+  cwd: string,
+): PreparedRun {
   const { simulation, known } = readCounterexample(path, cwd);
   const { property, ...schedule } = known;
   if (real && property === NO_BUSY_LOOP)
@@ -69,7 +74,7 @@ export function simulationReplay({ path, real, debugging, ...output }: ReplayReq
   const recordWarm = (io: CommandIo) =>
     recordExplored(request, io, async (_owner, run) => {
       const { replayWarm } = await import("../app/warm.ts");
-      return judgeReplay(schedule, await replayWarm({ ...real, simulation, run, io }, schedule), property);
+      return judgeReplay(schedule, await replayWarm({ ...real, network, simulation, run, io }, schedule), property);
     });
   const record = (io: CommandIo) =>
     recordExplored(request, io, (owner, run) =>

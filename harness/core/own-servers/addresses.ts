@@ -20,6 +20,8 @@ export interface Address {
   variable: string;
   kind: ServerKind;
   isUrl: boolean;
+  /** Only a value that begins with a URL has it. */
+  scheme?: string | undefined;
   /** Each as `nameAddress` writes it. */
   endpoints: string[];
   /** The variables that lead to a private server in its place. Undefined: a private server cannot serve this kind of address. */
@@ -101,7 +103,8 @@ function readUrls(variable: string, value: string): Address[] {
       value.replace(URLS[kind], (_, scheme: string, login = "", _host, path = "") =>
         kind === "redis" ? to.url : makePostgresUrl(scheme, login, path, to),
       );
-    return { variable, kind, isUrl: true, endpoints, redirect: (to) => ({ [variable]: rewrite(to) }) };
+    const scheme = /^([\w+]+):\/\//.exec(value)?.[1];
+    return { variable, kind, isUrl: true, scheme, endpoints, redirect: (to) => ({ [variable]: rewrite(to) }) };
   });
 }
 

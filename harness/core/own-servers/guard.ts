@@ -26,6 +26,7 @@ export interface GuardOptions {
   kinds: readonly ServerKind[];
   /** Those that the project's variables name. */
   addresses: readonly OwnAddress[];
+  refusesOutside?: boolean | undefined;
   supervisor: Supervisor;
   /** Is told once why the run must stop. */
   onRefusal(error: Error): void;
@@ -33,7 +34,8 @@ export interface GuardOptions {
 
 const CHECK_EVERY_MS = 100;
 
-export function openGuard({ project, kinds, addresses, supervisor, onRefusal }: GuardOptions): Guard {
+export function openGuard(options: GuardOptions): Guard {
+  const { project, kinds, addresses, refusesOutside = false, supervisor, onRefusal } = options;
   // Files carry the news, because a process can read and write them at once, even just before it crashes.
   const folder = makeOwnedFolder(supervisor);
   // A program may change its user. So all may enter the folder, but only the programs know the names in it.
@@ -50,6 +52,7 @@ export function openGuard({ project, kinds, addresses, supervisor, onRefusal }: 
     named: listNamedEndpoints(project),
     own: Object.fromEntries(addresses.flatMap(({ kind, endpoints }) => endpoints.map((endpoint) => [endpoint, kind]))),
     isNetworkPrivate: isInPrivateNetwork(),
+    refusesOutside,
     allowedFile: makeFile("allowed", "", 0o644),
     refusalsFile: makeFile("refusals", "", 0o622),
     localNames: LOCAL.source,

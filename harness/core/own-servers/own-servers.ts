@@ -70,6 +70,11 @@ export function findOwnAddresses(project: Project): OwnAddress[] {
   );
 }
 
+/** The scheme of the user's own DATABASE_URL, which may name a driver, as in `postgresql+asyncpg`. */
+export const findDatabaseScheme = (addresses: readonly OwnAddress[]): string | undefined =>
+  addresses.find(({ variable, kind, isInUse }) => variable === "DATABASE_URL" && kind === "postgres" && isInUse)
+    ?.scheme;
+
 /** These commands let a file win over the variables that are set. */
 const OVERRIDES = /\benv-cmd\b|\bdotenvx?\b.* (-o|--override|--overload)\b|\bDOTENV_CONFIG_OVERRIDE=/i;
 /** The words by which a shell loads a file: `. ./.env`, or `export $(grep -v '^#' .env)`. */

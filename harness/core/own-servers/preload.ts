@@ -10,6 +10,8 @@ export interface GuardSettings {
   own: Readonly<Record<string, ServerKind>>;
   /** True: only a Unix socket can lead out of the run. */
   isNetworkPrivate: boolean;
+  /** True: a connection to another machine fails, as it does in a private network. The run goes on. */
+  refusesOutside: boolean;
   /** Has a line `IP:port` for each private server. It grows during the run. */
   allowedFile: string;
   /** Gets a line of JSON for each refused connection. */
@@ -118,9 +120,14 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require): voi
     const dial = { endpoint: readEndpoint(args.flat()), origin: captureStack(), sent: "" };
     dials.set(this, dial);
     const kind = settings.own[dial.endpoint];
-    if (!kind || isPrivateServer(dial.endpoint.replace("localhost", "127.0.0.1")))
-      return Reflect.apply(connect, this, args);
-    setImmediate(() => this.destroy(refuse(this, kind, dial)));
+    const isOwn = kind && !isPrivateServer(dial.endpoint.replace("localhost", "127.0.0.1"));
+    const isOutside = settings.refusesOutside && !/^(localhost:|\/)/.test(dial.endpoint);
+    if (!isOwn && !isOutside) return Reflect.apply(connect, this, args);
+    const unreachable = () =>
+      Object.assign(new Error(`Holdfast has refused ${dial.endpoint}, which has no stand-in.`), {
+        code: "ENETUNREACH",
+      });
+    setImmediate(() => this.destroy(isOwn ? refuse(this, kind, dial) : unreachable()));
     return Object.assign(this, { connecting: true });
   };
 

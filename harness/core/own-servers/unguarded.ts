@@ -13,16 +13,21 @@ const PREFIX = /^(\w+=.*|-.*|exec|env|cross-env|npx)$/s;
 /** These come from npm, but connect from native code. */
 const NATIVE = /^(prisma|dbmate|supabase|atlas|bun|deno)$/;
 
-/** One line about the commands that the guard of Node processes does not reach. Undefined: none is known. */
-export function describeUnguarded({ commands, cwd }: Pick<Project, "commands" | "cwd">): string | undefined {
-  if (isInPrivateNetwork()) return undefined;
-  const names = new Set(
-    withScripts(commands, cwd)
-      .flatMap(splitCommands)
-      .flatMap((words) => findUnguarded(words, cwd) ?? []),
-  );
-  if (names.size === 0) return undefined;
-  return `Not guarded: ${[...names].join(", ")} can reach your own servers. \`harness app --network private\` prevents that.`;
+type Commands = Pick<Project, "commands" | "cwd">;
+
+/** The programs that the guard of Node processes does not reach, as far as the words of the commands tell. */
+export function listUnguarded({ commands, cwd }: Commands): string[] {
+  const names = withScripts(commands, cwd)
+    .flatMap(splitCommands)
+    .flatMap((words) => findUnguarded(words, cwd) ?? []);
+  return [...new Set(names)];
+}
+
+/** One line about those programs. Undefined: none is known. */
+export function describeUnguarded(project: Commands): string | undefined {
+  const names = isInPrivateNetwork() ? [] : listUnguarded(project);
+  if (names.length === 0) return undefined;
+  return `Not guarded: ${names.join(", ")} can reach your own servers. \`harness app --network private\` prevents that.`;
 }
 
 function findUnguarded(words: readonly string[], cwd: string): string | undefined {

@@ -1,6 +1,7 @@
 import type { Socket } from "node:net";
 import type { ReceivedCall, StandIn, StandInTools } from "../../contracts/app-scenario.ts";
 import { isTelemetry } from "../../core/host-names.ts";
+import { readIdempotencyKey } from "../../core/idempotency.ts";
 import { withoutIds } from "../../core/words.ts";
 import type { Scenario } from "../load.ts";
 import { parseBody, type Tables } from "../outcome.ts";
@@ -119,9 +120,9 @@ export class StandIns {
 
   /** True: an earlier call to the same host had its idempotency key. */
   private isRepeated({ url, headers }: ReceivedCall, index: number): boolean {
-    const key = headers["idempotency-key"];
+    const key = readIdempotencyKey(headers);
     const isSame = (other: ReceivedCall) =>
-      other.headers["idempotency-key"] === key && new URL(other.url).host === new URL(url).host;
+      readIdempotencyKey(other.headers) === key && new URL(other.url).host === new URL(url).host;
     return Boolean(key) && this.received.findIndex(isSame) < index;
   }
 
@@ -144,7 +145,7 @@ export class StandIns {
         host: this.mailHosts.get(call) ?? hostname,
         hasIdempotencyKeys: true,
       };
-      tables[name].hasIdempotencyKeys &&= Boolean(headers["idempotency-key"]);
+      tables[name].hasIdempotencyKeys &&= Boolean(readIdempotencyKey(headers));
       tables[name].rows.push(row);
     }
     return tables;

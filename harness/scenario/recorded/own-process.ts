@@ -1,39 +1,46 @@
-// Tests that call the application within their own process send nothing to BASE_URL. This finds the line that does so.
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
-import { glob } from "tinyglobby";
-import { cut } from "../../core/secrets.ts";
+// Most tests call their application within their own process. Preloaded files lead those requests to the started service.
+import { chmodSync, readFileSync, writeFileSync } from "node:fs";
+import { delimiter, join } from "node:path";
+import { z } from "zod";
+import { builtFile } from "../../core/folders.ts";
+import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import type { Environment } from "../../program/shell.ts";
+import { SITE_CUSTOMIZE } from "./preload/python.ts";
+import { type ForwardSettings, type Note, SETTINGS_VARIABLE } from "./preload/settings.ts";
 
-const CLIENTS = [
-  {
-    library: /supertest|chai-http/,
-    call: /\b(request|supertest|agent|execute)\((?!process\.env)[\w.]+(\(\))?\)/,
-    instead: "$1(process.env.BASE_URL)",
-  },
-  { library: /testclient/, call: /\bTestClient\(\w+\)/, instead: 'httpx.Client(base_url=os.environ["BASE_URL"])' },
-  {
-    library: /\b(import|require)\b.*["']/,
-    call: /["'`]http:\/\/(localhost|127\.0\.0\.1):\d+\/?["'`]/,
-    instead: "process.env.BASE_URL",
-  },
-];
-const TEST_FILES = [
-  "**/*{test,spec,playwright}*.{js,mjs,cjs,ts,mts,py}",
-  "**/{test,tests,e2e,__tests__}/**/*.{js,mjs,cjs,ts,mts,py}",
-];
-const MOST_FILES = 500;
+const noteSchema = z.object({ kind: z.enum(["forwarded", "mock", "refused"]), subject: z.string() });
 
-export async function adviseOnBaseUrl(cwd: string): Promise<string> {
-  const ignore = ["**/{node_modules,site-packages,harness-results,dist}/**"];
-  const files = await glob(TEST_FILES, { cwd, ignore, deep: 5, followSymbolicLinks: false });
-  for (const file of files.sort().slice(0, MOST_FILES)) {
-    const text = readFileSync(join(cwd, file), "utf8");
-    const lines = text.split("\n");
-    for (const { call, instead } of CLIENTS.filter(({ library }) => library.test(text))) {
-      const index = lines.findIndex((line) => call.test(line));
-      const found = call.exec(lines[index] ?? "")?.[0];
-      if (found) return `In ${file}:${index + 1}, change ${cut(found, 80)} to ${found.replace(call, instead)}.`;
-    }
-  }
-  return "Let the tests take the address of the service from that variable. With supertest, write request(process.env.BASE_URL).";
+export type Notes = Record<Note["kind"], string[]>;
+
+export interface Forwarding {
+  /** The environment of the tests, with the preloaded files. */
+  env: Environment;
+  /** What those files have done so far. */
+  readNotes(): Notes;
+}
+
+export function prepareForwarding(env: Environment, baseUrl: string, cwd: string, supervisor: Supervisor): Forwarding {
+  const folder = makeOwnedFolder(supervisor);
+  const notesFile = join(folder, "notes.ndjson");
+  // The tests may change their user.
+  chmodSync(folder, 0o755);
+  writeFileSync(join(folder, "sitecustomize.py"), SITE_CUSTOMIZE);
+  writeFileSync(notesFile, "");
+  const preload = JSON.stringify(builtFile("harness/scenario/recorded/preload/entry.js"));
+  return {
+    env: {
+      ...env,
+      [SETTINGS_VARIABLE]: JSON.stringify({ baseUrl, cwd, notesFile } satisfies ForwardSettings),
+      NODE_OPTIONS: `${env.NODE_OPTIONS ?? ""} --require ${preload}`.trim(),
+      PYTHONPATH: [folder, env.PYTHONPATH].filter(Boolean).join(delimiter),
+    },
+    readNotes() {
+      // The last line is empty, or a killed process has not finished it.
+      const lines = [...new Set(readFileSync(notesFile, "utf8").split("\n").slice(0, -1))].sort();
+      const notes: Notes = { forwarded: [], mock: [], refused: [] };
+      for (const { kind, subject } of lines.map((line) => noteSchema.parse(JSON.parse(line))))
+        notes[kind].push(subject);
+      return notes;
+    },
+  };
 }

@@ -45,6 +45,8 @@ const OF_THE_CONNECTION =
 export class Recorder {
   readonly requests: DistinctRequests;
   seen = 0;
+  /** The statuses of the requests whose method may write. */
+  readonly writingStatuses = new Set<number>();
   private readonly lastSuccesses = new LastSuccesses();
   private readonly deployment: Deployment;
   private readonly onAdded: () => void;
@@ -156,6 +158,7 @@ export class Recorder {
     learnFields(new URLSearchParams(url.split("?")[1]));
     learnFields(parseBody(String(body), request.headers["content-type"]));
     const status = response.headersSent ? response.statusCode : 0;
+    if (!isRead(method)) this.writingStatuses.add(status);
     const sent = this.describe({ method, url, headers: listHeaders(request), body, status, checkpoint }, commands);
     const inRoute = (this.seenOfRoute.get(sent.route) ?? 0) + 1;
     this.seenOfRoute.set(sent.route, inRoute);

@@ -8,7 +8,7 @@ import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { connectTo, startBalancer } from "../../program/http.ts";
-import { type Environment, quotedLines, runCommand } from "../../program/shell.ts";
+import { quotedLines, runCommand } from "../../program/shell.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { type Additions, loadAdditions, type Scenario } from "../load.ts";
@@ -19,8 +19,9 @@ import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
 import { findBookkeeping } from "./changes.ts";
+import { describeForwarding, explainUselessTests, readFailedTests, TestStatements } from "./diagnosis.ts";
 import { describeOrigin, isRead } from "./distinct.ts";
-import { adviseOnBaseUrl } from "./own-process.ts";
+import { prepareForwarding } from "./own-process.ts";
 import { makeInit, Recorder } from "./recorder.ts";
 
 /** It stands between the names of two requests that meet. */
@@ -36,6 +37,10 @@ export class TestsSource implements ActionSource {
   bookkeeping: string[] | undefined;
   private refused: string[] = [];
   private strayWrites: string[] = [];
+  /** Such as "2 tests". Undefined: all have passed. */
+  private failedTests: string | undefined;
+  /** The error for a last run of the tests that gave the search nothing. */
+  private refuseRun = (problem: string): UsageError => refuseTests(problem);
   private readonly command: string;
   private readonly additions: Additions;
   private readonly tell: (sentence: string) => void;
@@ -76,11 +81,12 @@ export class TestsSource implements ActionSource {
 
   /** What the table of routes does not show, for the report. */
   get leftOut(): string[] {
-    const { refused, strayWrites, bookkeeping = [] } = this;
+    const { refused, strayWrites, failedTests, bookkeeping = [] } = this;
     return [
       "races between different requests, unless they follow each other and change the same row (a scenario has them)",
       "requests that repeat the statements of an earlier one, except the last success before a refusal",
       ...(strayWrites.length > 0 ? [`writes that no tested request sent (${strayWrites.join(", ")})`] : []),
+      ...(failedTests ? [`the further requests of ${failedTests} that failed`] : []),
       ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
       ...(bookkeeping.length > 0 ? [`bookkeeping, which reading requests write, too (${bookkeeping.join(", ")})`] : []),
     ];
@@ -139,10 +145,10 @@ export class TestsSource implements ActionSource {
       )
       .map(({ plainKind }) => plainKind);
     this.unrecorded = [...leftOut.values()];
-    if (requests.length + this.unrecorded.length > 0) return checkpoints;
-    throw refuseTests(
-      `The tests sent ${count(recorder.seen, "request")}, and none wrote anything. Name tests that change data.`,
-    );
+    // A refused request may still write, as into a log. That is too little if the tests have failed.
+    const usable = requests.filter(({ status }) => !this.failedTests || status < 400);
+    if (usable.length + this.unrecorded.length > 0) return checkpoints;
+    throw this.refuseRun(`sent ${count(recorder.seen, "request")}, and none that succeeded wrote anything`);
   }
 
   private async record(deployment: Deployment): Promise<Recorder> {
@@ -168,9 +174,8 @@ export class TestsSource implements ActionSource {
     await deployment.startService(variables);
     await data.followDatabases();
     await player.setUp();
-    const env = await deployment.makeTestEnvironment(variables);
     isRecording = true;
-    await this.runTests(deployment, env, recorder, enough.signal);
+    await this.runTests(deployment, proxy.url, recorder, enough.signal);
     isRecording = false;
     await recorder.finish();
     await bed.watch("idle");
@@ -181,34 +186,46 @@ export class TestsSource implements ActionSource {
     return recorder;
   }
 
-  /** @param enough ends the tests early @throws UsageError */
+  /** A test that patches its own process fails now, because the service answers. So failed tests do not end the run. @param enough ends the tests early @throws UsageError */
   private async runTests(
     deployment: Deployment,
-    env: Environment,
+    baseUrl: string,
     recorder: Recorder,
     enough: AbortSignal,
   ): Promise<void> {
     const { supervisor, cwd, onLine } = deployment.options;
+    const statements = new TestStatements();
+    const plain = await deployment.makeTestEnvironment({ BASE_URL: baseUrl }, (bytes) => statements.note(bytes));
+    const { env, readNotes } = prepareForwarding(plain, baseUrl, cwd, supervisor);
     const startMs = performance.now();
+    let counted: string | undefined;
     const { failure, lastLines } = await runCommand(
       this.command,
       { supervisor, cwd, env },
       {
         signal: AbortSignal.any([deployment.signal, enough]),
-        onLine: (line) => onLine?.("tests", line),
+        onLine(line) {
+          counted = readFailedTests(line) ?? counted;
+          onLine?.("tests", line);
+        },
       },
     );
-    const sent = count(recorder.seen, "request");
+    const [notes, sent] = [readNotes(), count(recorder.seen, "request")];
+    const facts = { notes, statements, statuses: recorder.writingStatuses, requests: recorder.seen };
+    this.refuseRun = (problem) =>
+      refuseTests(
+        `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}${problem}. ${explainUselessTests(facts)}\n${quotedLines(lastLines).trimStart()}`,
+      );
     if (enough.aborted) return this.tell(`The tests ran up to ${this.lastActions!.at(-1)}, and sent ${sent}.`);
-    if (recorder.seen === 0)
-      throw refuseTests(
-        `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}sent no request to BASE_URL. ${await adviseOnBaseUrl(cwd)}\n${quotedLines(lastLines).trimStart()}`,
-      );
-    if (failure)
-      throw refuseTests(
-        `--tests '${this.command}' ${failure}. The tests must pass, on the data that --postgres makes. ` +
-          `If some fail without Holdfast, too, end the command with "|| true". --show-output prints all lines.${quotedLines(lastLines)}`,
-      );
-    this.tell(`The tests passed in ${((performance.now() - startMs) / 1_000).toFixed(2)} s, and sent ${sent}.`);
+    deployment.signal.throwIfAborted();
+    if (recorder.seen === 0) throw this.refuseRun("sent no request to the service");
+    const seconds = ((performance.now() - startMs) / 1_000).toFixed(2);
+    this.failedTests = failure && (counted ?? "tests");
+    if (this.outlines.length === 0) for (const sentence of describeForwarding(notes)) this.tell(sentence);
+    this.tell(
+      failure
+        ? `The tests ${failure} after ${seconds} s, and sent ${sent}. ${counted ?? "Some"} failed, as a test does that patches its own process. --show-output prints their lines.`
+        : `The tests passed in ${seconds} s, and sent ${sent}.`,
+    );
   }
 }

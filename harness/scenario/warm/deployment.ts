@@ -70,6 +70,7 @@ export class Deployment {
   private readonly surroundings: PrivateServers;
   private readonly redis: RedisServer;
   private readonly outside: Outside;
+  private onStatementsOfTests: ((bytes: Buffer) => void) | undefined;
 
   /** Starts the servers, but not yet the service. */
   static async open(options: DeploymentOptions, scenario: Scenario): Promise<Deployment> {
@@ -155,9 +156,10 @@ export class Deployment {
     return { command: roleOf(plan, member.worker).command.map(fill), env: { ...env, ...preload } };
   }
 
-  /** The user's tests reach the servers unwatched, for their fixtures. */
-  async makeTestEnvironment(variables: Environment): Promise<Environment> {
+  /** The user's tests reach the servers unwatched, for their fixtures. @param onStatements gets the bytes that they send to PostgreSQL */
+  async makeTestEnvironment(variables: Environment, onStatements: (bytes: Buffer) => void): Promise<Environment> {
     const { plan, environment } = this.surroundings;
+    this.onStatementsOfTests = onStatements;
     return makeEnvironment(plan, 0, { ...(await this.openServers(undefined)), ...variables }, environment).env;
   }
 
@@ -186,7 +188,15 @@ export class Deployment {
 
   private toPostgres(member: Member | undefined): Accept {
     const server: Accept = (client) => this.surroundings.gateway!.server.accept(client);
-    return member ? this.traffic.watch(member, server, { host: "postgres", isToPostgres: true }) : server;
+    if (member) return this.traffic.watch(member, server, { host: "postgres", isToPostgres: true });
+    return (client) => {
+      const wire = server(client);
+      const receive = (bytes: Buffer) => {
+        this.onStatementsOfTests?.(bytes);
+        wire.receive(bytes);
+      };
+      return { ...wire, receive };
+    };
   }
 
   /** Rejects as soon as the deployment cannot go on, with the reason. */

@@ -3,7 +3,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../core/errors.ts";
-import { hasRunnableThread, processorTimeMs } from "../../core/process-state.ts";
+import { hasProc, hasRunnableThread, isTreeRunnable, processorTimeMs } from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { descendantsOf, identify } from "../../core/supervisor/process-identity.ts";
 import { measureSlowdown } from "../../program/clock.ts";
@@ -213,11 +213,13 @@ export class Processes {
     // Listing the processes reads a file for each thread, and keeps the relay waiting.
     if (traffic.isWaiting()) return false;
     // A process that ends is no longer listed, while its last threads still hold its port.
-    const pids = [...new Set([...this.listPids(), ...this.members.flatMap((member) => member.pids ?? [])])];
+    const known = this.members.flatMap(({ pids = [], runner }) => [...pids, ...[runner?.pidOf(1) ?? []].flat()]);
+    const pids = [...new Set([...(hasProc() ? this.listPids() : []), ...known])];
+    const isComputing = () => (hasProc() ? pids.some(hasRunnableThread) : isTreeRunnable(pids));
     const { packets } = traffic;
     // The threads are read one by one, so one look can miss work that passes from one to another.
     for (let look = 0; look < 2; look++) {
-      if (traffic.isWaiting() || pids.some(hasRunnableThread)) return false;
+      if (traffic.isWaiting() || (await isComputing())) return false;
       await nextTurn();
       await nextTurn();
     }

@@ -6,7 +6,8 @@ import { dirname, join, resolve } from "node:path";
 import { onTestFinished } from "vitest";
 import { findTool } from "../../tools/find-tool.ts";
 
-const findPackage = (name) => (name === "jest" ? findTool(name) : resolve("node_modules", name));
+const TOOLS = ["jest", "mocha", "supertest", "express", "fastify", "hono"];
+const findPackage = (name) => (TOOLS.includes(name) ? findTool(name) : resolve("node_modules", name));
 
 /** A project of a user with these files, and with Holdfast and the Redis clients installed. */
 export function project(files, packages = []) {

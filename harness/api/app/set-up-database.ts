@@ -1,0 +1,29 @@
+import { join } from "node:path";
+import { UsageError } from "../../core/errors.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { findProject } from "../../postgres/command.ts";
+import type { PostgresServer } from "../../postgres/server.ts";
+import { postgresSetupSchema } from "../../postgres/setup.ts";
+import { startAndSetUp } from "../../postgres/start-plain.ts";
+import type { CommandIo } from "../io.ts";
+import { readPostgresSetup } from "./postgres.ts";
+
+/**
+ * Starts the PostgreSQL of a real run. A command of `--postgres` runs in the current folder, as the tests and the service do. One that fails
+ * there gets a new server and the folder of the nearest package.json, because command lines for 0.4 rely on that folder.
+ * @param written the value of `--postgres`
+ */
+export async function setUpDatabase(written: string, supervisor: Supervisor, io: CommandIo): Promise<PostgresServer> {
+  const { cwd, signal, progress } = io;
+  const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));
+  const file = join(cwd, "package.json");
+  try {
+    return await startAndSetUp(setup, file, supervisor, { signal, cwd });
+  } catch (error) {
+    const project = findProject(file);
+    const hasFailed = error instanceof UsageError && error.code === "BAD_SIMULATION";
+    if (!hasFailed || !("command" in setup) || project === cwd) throw error;
+    progress.note(`The setup of PostgreSQL failed in ${cwd}, so it runs again in ${project}.`);
+    return await startAndSetUp(setup, file, supervisor, { signal }).catch(() => Promise.reject(error));
+  }
+}

@@ -1,0 +1,35 @@
+// A search on warm processes sends each request hundreds of times. So it must not reach a real provider, also without a private network.
+import { messageOf, UnavailableError } from "../../core/errors.ts";
+import { findLauncher, isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { listUnguarded } from "../../core/own-servers/unguarded.ts";
+import { type AppPlan, listRoles } from "../../program/plan.ts";
+import type { CommandIo } from "../io.ts";
+
+const REACHES_PROVIDERS =
+  "The search sends each request hundreds of times. With --network host, each of them reaches the real providers of payments and mail that your service calls, unless they have stand-ins.";
+
+/**
+ * Resolves with true if the guard of Node processes must refuse all outside hosts, in place of a private network.
+ * @param network the one that the run has asked for @throws UnavailableError if the guard does not reach the service
+ */
+export async function checkNetwork(network: unknown, plan: AppPlan, { cwd, progress }: CommandIo): Promise<boolean> {
+  if (isInPrivateNetwork()) return false;
+  if (network !== "private") {
+    progress.note(`Warning: ${REACHES_PROVIDERS}`);
+    return false;
+  }
+  const unguarded = listUnguarded({ commands: listRoles(plan).map(({ command }) => command.join(" ")), cwd });
+  if (unguarded.length === 0) {
+    progress.note(
+      "This system allows no private network. So a guard keeps each Node process from outside hosts without a stand-in.",
+    );
+    return true;
+  }
+  const reason = await findLauncher().then(() => "", messageOf);
+  throw new UnavailableError(
+    `Only a Node service can be kept from outside hosts here, and not ${unguarded.join(", ")}. ${reason} ${REACHES_PROVIDERS}`,
+    {
+      code: "NO_PRIVATE_NETWORK",
+    },
+  );
+}

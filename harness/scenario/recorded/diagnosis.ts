@@ -1,0 +1,81 @@
+// Says why a run of the user's tests gave the search nothing, from what that run has shown. It reads no file, because most of them never ran.
+import { stripVTControlCharacters } from "node:util";
+import { cut } from "../../core/secrets.ts";
+import { count } from "../../core/words.ts";
+import type { Notes } from "./own-process.ts";
+
+/** What the tests have sent to PostgreSQL themselves. */
+export class TestStatements {
+  rollbacks = 0;
+  readonly madeDatabases = new Set<string>();
+
+  /** A statement that is split between two packets is missed, which costs only a hint. */
+  note(bytes: Buffer): void {
+    const text = bytes.toString("latin1");
+    if (/\bROLLBACK( TRANSACTION)?;?\0/i.test(text)) this.rollbacks += 1;
+    const made = /\bCREATE DATABASE +"?([\w-]+)/i.exec(text)?.[1];
+    if (made) this.madeDatabases.add(made);
+  }
+}
+
+export interface TestFacts {
+  notes: Notes;
+  statements: TestStatements;
+  /** The status of each request that may write. */
+  statuses: ReadonlySet<number>;
+  requests: number;
+}
+
+const ROLLS_BACK =
+  "The tests roll their transactions back, as those of Django and Rails do. Another process cannot see those rows, so such tests cannot drive the service. " +
+  "Use tests that commit their data, or write a scenario.";
+
+const list = (names: Iterable<string>): string => cut([...names].join(", "), 200);
+
+export function explainUselessTests({ notes, statements, statuses, requests }: TestFacts): string {
+  const { rollbacks, madeDatabases } = statements;
+  const reasons = requests === 0 ? explainSilence(notes) : [];
+  if (statuses.size === 1 && statuses.has(404))
+    reasons.push(
+      "Each writing request got 404. The application of the tests may have other paths than the started one, such as no prefix.",
+    );
+  if (rollbacks > 0) reasons.push(ROLLS_BACK);
+  if (madeDatabases.size > 0 && requests > 0)
+    reasons.push(
+      `The tests made the database ${list(madeDatabases)}, and the service stays on its own. Let both use that of DATABASE_URL.`,
+    );
+  if (reasons.length > 0) return reasons.join(" ");
+  return requests === 0
+    ? "No client that Holdfast knows has called the application. Let the tests send HTTP to the address in BASE_URL."
+    : "Name tests that change data.";
+}
+
+function explainSilence({ refused, mock }: Notes): string[] {
+  return [
+    ...(refused.length > 0
+      ? [
+          `The tests found nothing at ${list(refused)}. If a variable of theirs has the service's address, add --env 'NAME={baseUrl}'.`,
+        ]
+      : []),
+    ...(mock.length > 0
+      ? [
+          `The server of ${list(mock)} was taken for a mock. If it is the application, make it in a file that is no test, or send to BASE_URL.`,
+        ]
+      : []),
+  ];
+}
+
+/** The guesses of the preloaded files, which can change a verdict. */
+export const describeForwarding = ({ forwarded, mock }: Notes): string[] => [
+  ...(forwarded.length > 0 ? [`Requests within the tests' own process went to the service (${list(forwarded)}).`] : []),
+  ...(mock.length > 0 ? [`A server of the tests was taken for a mock, and kept its requests (${list(mock)}).`] : []),
+];
+
+/** The summaries of Jest, Vitest and pytest, of Mocha, and of `node --test`. Where a runner also counts files, the tests come last. */
+const FAILED_TESTS = /\b(\d+) fail(?:ed|ing)\b|^(?:#|ℹ) fail (\d+)$/;
+
+/** Undefined: the line is no summary. */
+export function readFailedTests(line: string): string | undefined {
+  const [, before, after] = FAILED_TESTS.exec(stripVTControlCharacters(line)) ?? [];
+  return (before ?? after) && count(Number(before ?? after), "test");
+}

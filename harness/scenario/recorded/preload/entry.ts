@@ -1,0 +1,12 @@
+// Each Node process of the user's tests loads this first. It leads the requests to an application within that process to the started service.
+import { forwardInjections } from "./fastify.ts";
+import { forwardHonoRequests } from "./hono.ts";
+import { forwardServers } from "./servers.ts";
+import { type ForwardSettings, SETTINGS_VARIABLE } from "./settings.ts";
+
+const settings: ForwardSettings | null = JSON.parse(process.env[SETTINGS_VARIABLE] ?? "null");
+if (settings) {
+  forwardServers(settings);
+  forwardInjections(settings);
+  forwardHonoRequests(settings);
+}

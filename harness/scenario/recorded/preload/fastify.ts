@@ -1,0 +1,27 @@
+// Fastify's `inject` uses no socket. Fastify announces each new instance on a channel, which Jest's own modules share.
+import { subscribe } from "node:diagnostics_channel";
+import { IncomingMessage, type ServerResponse } from "node:http";
+import { forward, note } from "./forward.ts";
+import type { ForwardSettings } from "./settings.ts";
+
+type Hook = (
+  request: { raw: IncomingMessage },
+  reply: { raw: ServerResponse; hijack(): void },
+  done: () => void,
+) => void;
+
+export function forwardInjections(settings: ForwardSettings): void {
+  const onRequest: Hook = (request, reply, done) => {
+    // A request from a socket has passed `servers.ts` already.
+    if (!(request.raw instanceof IncomingMessage)) {
+      note(settings, "forwarded", "Fastify's inject");
+      reply.hijack();
+      forward(settings, request.raw, reply.raw);
+    }
+    done();
+  };
+  subscribe("fastify.initialization", (message) => {
+    const { fastify } = message as { fastify: { addHook(name: "onRequest", hook: Hook): void } };
+    fastify.addHook("onRequest", onRequest);
+  });
+}

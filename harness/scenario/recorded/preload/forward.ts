@@ -1,0 +1,32 @@
+import { appendFileSync } from "node:fs";
+import http, { type IncomingMessage, type ServerResponse } from "node:http";
+import type { ForwardSettings, Note } from "./settings.ts";
+
+// A library such as nock replaces this function later.
+const { request: sendRequest } = http;
+const noted = new Set<string>();
+
+/** Sends a request on to the started service, and answers it with the service's answer. */
+export function forward({ baseUrl }: ForwardSettings, request: IncomingMessage, response: ServerResponse): void {
+  const { method, url: path, headers } = request;
+  const onward = sendRequest(baseUrl, { method, path, headers, agent: false }, (answer) => {
+    const { connection: _, "keep-alive": __, "transfer-encoding": ___, ...own } = answer.headers;
+    response.writeHead(answer.statusCode!, own);
+    answer.on("error", (error) => response.destroy(error)).pipe(response);
+  });
+  onward.on("error", (error) => response.destroy(error));
+  response.once("close", () => onward.destroy());
+  request.pipe(onward);
+}
+
+/** Tells the run, once for each process. */
+export function note({ notesFile }: ForwardSettings, kind: Note["kind"], subject: string): void {
+  const line = `${JSON.stringify({ kind, subject } satisfies Note)}\n`;
+  if (noted.has(line)) return;
+  noted.add(line);
+  try {
+    appendFileSync(notesFile, line);
+  } catch {
+    // The run is over, or the tests have replaced the file system. Neither must fail a test.
+  }
+}

@@ -1,0 +1,95 @@
+// Tells the application's server from a mock, by the files in which it was made.
+import { EventEmitter } from "node:events";
+import http from "node:http";
+import { createRequire } from "node:module";
+import { isAbsolute, relative } from "node:path";
+import { fileURLToPath } from "node:url";
+import { takeStack } from "../../../traffic/places/caller.ts";
+
+export interface Origin {
+  isApplication: boolean;
+  /** The client or the file that has decided it. */
+  source: string;
+}
+
+/** A server that one of these has made or started is the one under test. */
+const TESTING_LIBRARY = /\/node_modules\/(supertest|chai-http|@nestjs\/core)\//;
+/**
+ * A guess: a file with such a name belongs to the tests, and any other file of the project to the application. A wrong guess lets an
+ * application answer in the test's process, or sends the requests for a mock to the service. So the run prints each decision.
+ */
+const TEST_FILE = /(^|[/._-])(tests?|specs?|e2e|mocks?|fakes?|stubs?|fixtures?)([/._-])/i;
+
+export class ServerOrigins {
+  /** The stacks at which a server was made and started, or an application of Express was made. */
+  private readonly stacks = new WeakMap<object, string>();
+  private readonly judged = new WeakMap<http.Server, Origin>();
+  private readonly cwd: string;
+
+  constructor(cwd: string) {
+    this.cwd = cwd;
+    const { stacks } = this;
+    const keepStack = (subject: object) => stacks.set(subject, `${stacks.get(subject) ?? ""}\n${takeStack()}`);
+    const { on } = EventEmitter.prototype;
+    EventEmitter.prototype.on = function (this: EventEmitter, name, listener) {
+      // A new server listens for its requests, and a new application of Express for being mounted.
+      if (name === "request" || (name === "mount" && typeof this === "function")) keepStack(this);
+      return on.call(this, name, listener);
+    };
+    const { listen } = http.Server.prototype;
+    http.Server.prototype.listen = function (this: http.Server, ...args: unknown[]) {
+      keepStack(this);
+      return Reflect.apply(listen, this, args);
+    };
+  }
+
+  judge(server: http.Server): Origin {
+    if (!this.judged.has(server)) this.judged.set(server, this.findOrigin(server));
+    return this.judged.get(server)!;
+  }
+
+  private findOrigin(server: http.Server): Origin {
+    const handlers = server.listeners("request");
+    const stacks = [server, ...handlers].map((subject) => this.stacks.get(subject) ?? "").join("\n");
+    const library = TESTING_LIBRARY.exec(stacks)?.[1];
+    if (library) return { isApplication: true, source: library };
+    const places = [...stacks.matchAll(/(?:\(|at (?:async )?)((?:file:\/\/)?\/.+?)(?:\?.*)?:\d+:\d+\)?$/gm)];
+    const files = [...places.map(([, file = ""]) => file), ...handlers.flatMap((one) => locateFunction(one) ?? [])]
+      .map((file) => (file.startsWith("file:") ? fileURLToPath(file) : file))
+      .filter((file) => isAbsolute(file) && !file.includes("/node_modules/") && !file.startsWith(OWN_FOLDER))
+      .map((file) => relative(this.cwd, file));
+    const application = files.find((file) => !TEST_FILE.test(file));
+    return { isApplication: application !== undefined, source: application ?? files[0] ?? "a library" };
+  }
+}
+
+/** This file is built into `dist/harness/scenario/recorded/preload`, and is on each stack. */
+const OWN_FOLDER = fileURLToPath(new URL("../../../../", import.meta.url));
+const PROBE = "__holdfastHandler";
+
+/** The file in which a function is written. Only the inspector knows that. Undefined: this Node has none, or the function is native. */
+function locateFunction(handler: unknown): string | undefined {
+  if (!process.features.inspector) return undefined;
+  const { Session }: typeof import("node:inspector") = createRequire(import.meta.url)("node:inspector");
+  const session = new Session();
+  const urls = new Map<string, string>();
+  // Within its own thread, a session answers before `post` returns.
+  const ask = (method: string, parameters: object = {}) => {
+    let answer: unknown;
+    session.post(method, parameters, (_error, result) => (answer = result));
+    return Object(answer);
+  };
+  session.connect();
+  session.on("Debugger.scriptParsed", ({ params }) => urls.set(params.scriptId, params.url));
+  Reflect.set(globalThis, PROBE, handler);
+  try {
+    ask("Debugger.enable");
+    const objectId = ask("Runtime.evaluate", { expression: PROBE }).result?.objectId;
+    const properties: { name: string; value?: { value?: { scriptId?: string } } }[] =
+      ask("Runtime.getProperties", { objectId }).internalProperties ?? [];
+    return urls.get(properties.find(({ name }) => name === "[[FunctionLocation]]")?.value?.value?.scriptId ?? "");
+  } finally {
+    Reflect.deleteProperty(globalThis, PROBE);
+    session.disconnect();
+  }
+}

@@ -1,0 +1,42 @@
+// Tests start their application on a server of their own, as supertest does. They also start mocks in that way, which must keep their requests.
+import { subscribe } from "node:diagnostics_channel";
+import http, { type IncomingMessage, type ServerResponse } from "node:http";
+import type { Socket } from "node:net";
+import { LOCAL } from "../../../core/host-names.ts";
+import { forward, note } from "./forward.ts";
+import { ServerOrigins } from "./origins.ts";
+import type { ForwardSettings } from "./settings.ts";
+
+export function forwardServers(settings: ForwardSettings): void {
+  const origins = new ServerOrigins(settings.cwd);
+  const clients = watchClients(settings);
+  const { emit } = http.Server.prototype;
+  http.Server.prototype.emit = function (this: http.Server, name: string, ...args: unknown[]): boolean {
+    const [request, response] = args as [IncomingMessage, ServerResponse];
+    // A request from another process may be one of the service to a mock.
+    if (name !== "request" || ![...clients].some(({ localPort }) => localPort === request.socket?.remotePort))
+      return Reflect.apply(emit, this, [name, ...args]);
+    const { isApplication, source } = origins.judge(this);
+    note(settings, isApplication ? "forwarded" : "mock", source);
+    if (!isApplication) return Reflect.apply(emit, this, [name, ...args]);
+    forward(settings, request, response);
+    return true;
+  };
+}
+
+/** Returns the open connections that this process has made. */
+function watchClients(settings: ForwardSettings): ReadonlySet<Socket> {
+  const clients = new Set<Socket>();
+  subscribe("net.client.socket", (message) => {
+    const { socket } = message as { socket: Socket };
+    clients.add(socket);
+    socket.once("close", () => {
+      clients.delete(socket);
+      // With several addresses for a name, Node has an error for each.
+      const error = Object(socket.errored);
+      const { code, address = "", port } = error.errors?.[0] ?? error;
+      if (code === "ECONNREFUSED" && LOCAL.test(address)) note(settings, "refused", `localhost:${port}`);
+    });
+  });
+  return clients;
+}

@@ -1,0 +1,131 @@
+// Tests that call their application within their own process reach the started service, under each runner.
+import { spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { execa } from "execa";
+import { expect, onTestFinished, test } from "vitest";
+import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { prepareForwarding } from "../../harness/scenario/recorded/own-process.ts";
+import { project } from "../e2e/simulations/project.ts";
+
+/** Runs a command as `--tests` does, beside a service that says what it has got. */
+async function runTests(command, cwd) {
+  const received = [];
+  const service = createServer(async (request, response) => {
+    received.push(`${request.method} ${request.url} ${await text(request)}`);
+    response.writeHead(201, { "content-type": "text/plain", "set-cookie": ["a=1", "b=2"] }).end("service");
+  });
+  const supervisor = await startSupervisor({ runId: `tests-as-written-${process.pid}-${Date.now()}` });
+  onTestFinished(() => Promise.all([supervisor.close(), service.close()]));
+  await once(service.listen(0, "127.0.0.1"), "listening");
+  const { env, readNotes } = prepareForwarding({}, `http://127.0.0.1:${service.address().port}`, cwd, supervisor);
+  const { exitCode, all } = await execa(command, { shell: true, cwd, env, all: true, reject: false });
+  expect(exitCode, all).toBe(0);
+  return { received: received.sort(), notes: readNotes() };
+}
+
+const APPLICATIONS = `const local = (_, response) => response.end("local");
+const plain = local;
+const routed = express().use(local);
+const injected = fastify().post("/*", async () => "local");
+const edge = new Hono().post("/*", (context) => context.text("local"));`;
+
+const TESTS = `const body = { method: "POST", body: "x" };
+async function call(handler, path) {
+  const server = http.createServer(handler);
+  await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
+  const answer = await (await fetch("http://127.0.0.1:" + server.address().port + path, body)).text();
+  server.close().closeAllConnections();
+  return answer;
+}
+it("reaches the service, and its own mocks", async () => {
+  const { text, headers } = await request(routed).post("/supertest?q=1").send("x");
+  const answers = [
+    text + headers["set-cookie"].length,
+    await call(plain, "/plain"),
+    await call(routed, "/express"),
+    (await injected.inject({ ...body, url: "/inject", headers: { "content-type": "text/plain" } })).body,
+    await (await edge.request("/hono", body)).text(),
+    await call((_, response) => response.end("mock"), "/mock"),
+    await call(express().use((_, response) => response.end("mock")), "/mock"),
+  ];
+  assert.equal(answers.join(), "service2,service,service,service,service,mock,mock");
+});`;
+
+const LIBRARIES = {
+  assert: "node:assert",
+  http: "node:http",
+  request: "supertest",
+  express: "express",
+  fastify: "fastify",
+  "{ Hono }": "hono",
+};
+const NAMES = "{ plain, routed, injected, edge }";
+
+function makeProject(extension, runner) {
+  const isModule = extension === "mjs";
+  const load = (name, from) => (isModule ? `import ${name} from "${from}";` : `const ${name} = require("${from}");`);
+  const head = Object.entries(LIBRARIES)
+    .map(([name, from]) => load(name, from))
+    .join("\n");
+  const files = {
+    "package.json": "{}",
+    [`src/app.${extension}`]: `${head}\n${APPLICATIONS}\n${isModule ? "export" : "module.exports ="} ${NAMES};`,
+    [`api.test.${extension}`]: `${head}\n${runner ? load("{ it }", runner) : ""}\n${load(NAMES, `./src/app.${extension}`)}\n${TESTS}`,
+  };
+  return project(files, ["supertest", "express", "fastify", "hono", "jest", "mocha", "vitest"]);
+}
+
+test.each([
+  ["node --test", "mjs", "node:test"],
+  ["node node_modules/mocha/bin/mocha.js --timeout 0 --parallel --jobs 2 api.test.js", "js", undefined],
+  ["node node_modules/jest/bin/jest.js --testTimeout 200000 --transform={} --no-cache", "js", undefined],
+  ["node node_modules/vitest/vitest.mjs run --testTimeout 0 --pool forks", "mjs", "vitest"],
+  ["node node_modules/vitest/vitest.mjs run --testTimeout 0 --pool threads", "mjs", "vitest"],
+])("under %s, each client reaches the service, and a mock is left alone", async (command, extension, runner) => {
+  const { received, notes } = await runTests(command, makeProject(extension, runner));
+  expect(received).toEqual(
+    ["/express", "/hono", "/inject", "/plain", "/supertest?q=1"].map((path) => `POST ${path} x`),
+  );
+  expect(notes).toEqual({
+    forwarded: ["Fastify's inject", `src/app.${extension}`, "supertest"],
+    mock: [`api.test.${extension}`],
+    refused: [],
+  });
+});
+
+test("a server of the project keeps a request from another process, and a closed port is noted", async () => {
+  const provider = `import { execFile } from "node:child_process";
+import { createServer } from "node:http";
+const server = createServer((_, response) => response.end("local")).listen(0, "127.0.0.1", () => {
+  const url = "http://127.0.0.1:" + server.address().port;
+  execFile(process.execPath, ["-e", \`fetch("\${url}").then((answer) => answer.text()).then(console.log)\`], (_, answer) => {
+    process.exitCode = answer === "local\\n" ? 0 : 1;
+    server.close(() => fetch(url).catch(() => {}));
+  });
+});`;
+  const { received, notes } = await runTests("node provider.mjs", project({ "provider.mjs": provider }));
+  expect([received, notes.refused]).toEqual([[], [expect.stringMatching(/^localhost:\d+$/)]]);
+});
+
+const PYTHON = "/usr/bin/python3";
+const hasClients = spawnSync(PYTHON, ["-c", "import flask, httpx, starlette"]).status === 0;
+
+test.runIf(hasClients)("the test clients of Starlette, HTTPX and Flask reach the service", async () => {
+  const tests = `import asyncio, flask, httpx
+from starlette.applications import Starlette
+from starlette.testclient import TestClient
+
+async def post():
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app=Starlette()), base_url="http://test") as client:
+        return await client.post("/httpx", content="x")
+
+with TestClient(Starlette()) as client:
+    answers = [client.post("/starlette?q=1", content="x"), asyncio.run(post()), flask.Flask("app").test_client().post("/flask/%C3%A4?q=1", data="x")]
+    assert dict(client.cookies) == {"a": "1", "b": "2"}
+assert [(answer.status_code, answer.text) for answer in answers] == [(201, "service")] * 3
+`;
+  const { received } = await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }));
+  expect(received).toEqual(["POST /flask/%C3%A4?q=1 x", "POST /httpx x", "POST /starlette?q=1 x"]);
+});

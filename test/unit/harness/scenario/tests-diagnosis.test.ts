@@ -1,0 +1,46 @@
+import { expect, test } from "vitest";
+import { readIdempotencyKey } from "../../../../harness/core/idempotency.ts";
+import {
+  explainUselessTests,
+  readFailedTests,
+  TestStatements,
+} from "../../../../harness/scenario/recorded/diagnosis.ts";
+
+function explain({ notes, sent = [], statuses = [], requests = statuses.length }) {
+  const statements = new TestStatements();
+  for (const sql of sent) statements.note(Buffer.from(`Q\0\0\0\r${sql}\0`));
+  return explainUselessTests({
+    notes: { forwarded: [], mock: [], refused: [], ...notes },
+    statements,
+    statuses: new Set(statuses),
+    requests,
+  });
+}
+
+test.each([
+  [{}, /^No client that Holdfast knows/],
+  [{ sent: ["BEGIN", "ROLLBACK"] }, /^The tests roll their transactions back/],
+  [{ sent: ["ROLLBACK TO SAVEPOINT a"] }, /^No client/],
+  [{ notes: { refused: ["localhost:3000"] } }, /localhost:3000.*NAME={baseUrl}/],
+  [{ notes: { mock: ["api.test.js"] } }, /api.test.js was taken for a mock/],
+  [{ statuses: [404] }, /other paths than the started one/],
+  [{ statuses: [404, 401], sent: ['CREATE DATABASE "shop_test"'] }, /^The tests made the database shop_test/],
+  [{ statuses: [200] }, /^Name tests that change data/],
+])("tests that give the search nothing get their reason (%j)", (facts, reason) => {
+  expect(explain(facts)).toMatch(reason);
+});
+
+test.each([
+  ["Tests:       2 failed, 7 passed, 9 total", "2 tests"],
+  ["      Tests  \u001b[31m1 failed\u001b[39m | 3 passed (4)", "1 test"],
+  ["  3 failing", "3 tests"],
+  ["# fail 4", "4 tests"],
+  ["===== 5 failed, 1 passed in 0.31s =====", "5 tests"],
+  ["login failed", undefined],
+])("the line %j counts the failed tests", (line, counted) => {
+  expect(readFailedTests(line)).toBe(counted);
+});
+
+test("a provider's own header is an idempotency key, and the id of a trace is none", () => {
+  expect([{ "paypal-request-id": "a" }, { "x-request-id": "b" }].map(readIdempotencyKey)).toEqual(["a", undefined]);
+});
