@@ -1,13 +1,48 @@
 import { formatDurationMs } from "../core/config/units.ts";
 
+/** The sizes of a profile's faults that a user can change. The keys are those of the options, and the values are in ms. */
+export interface FaultSizes {
+  /** The P99 of the network's delay. */
+  jitter: number;
+  /** How long Redis pauses. */
+  pause: number;
+  /** How far the clock of a worker is ahead. */
+  clockOffset: number;
+}
+
+/** For each size: the faults that have it in a plan, and how the plan language writes it. On a user's server, a partition stands for a pause. */
+export const sizedFaults: Readonly<Record<keyof FaultSizes, { names: readonly string[]; write(ms: number): string }>> =
+  {
+    jitter: {
+      names: ["latency"],
+      write: (ms) => `jitter(base=${formatDurationMs(Math.min(0.2, ms))}, p99=${formatDurationMs(ms)})`,
+    },
+    pause: { names: ["redis-pause", "partition"], write: (ms) => `redis-pause(at=1s, for=${formatDurationMs(ms)})` },
+    clockOffset: {
+      names: ["worker-clock"],
+      write: (ms) => `worker-clock(offset=${formatDurationMs(ms, { signed: true })}, target=worker:any)`,
+    },
+  };
+
+export const SIZE_NAMES = Object.keys(sizedFaults) as (keyof FaultSizes)[];
+
+export const DEFAULT_SIZES: FaultSizes = { jitter: 1.5, pause: 2_000, clockOffset: 60_000 };
+
+/** By how much a pause is longer than the default one. A round needs this much more time. */
+export const extraPauseMs = (pauseMs = DEFAULT_SIZES.pause): number =>
+  Math.ceil(Math.max(0, pauseMs - DEFAULT_SIZES.pause));
+
 /** A named fault plan: a text of the plan language that fits any round from `minRoundMs` on. */
 export interface FaultProfile {
   name: string;
   /** One sentence, without a full stop at the end. */
   summary: string;
+  /** With the default sizes. */
   minRoundMs: number;
+  /** The sizes that `text` uses. */
+  sizes?: readonly (keyof FaultSizes)[];
   /** The plan for a round of this length. */
-  text(roundMs: number): string;
+  text(roundMs: number, sizes: FaultSizes): string;
 }
 
 export const faultProfiles: readonly FaultProfile[] = [
@@ -23,15 +58,18 @@ export const faultProfiles: readonly FaultProfile[] = [
     summary:
       "Network jitter, a Redis pause of 2 s, then a worker stopped for longer than the visibility timeout, a clock a minute ahead",
     minRoundMs: 4_000,
-    text(roundMs) {
-      const { cycleMs, every, at } = cycles(roundMs, 4_000);
+    sizes: SIZE_NAMES,
+    text(roundMs, { jitter, pause, clockOffset }) {
+      const extraMs = extraPauseMs(pause);
+      const { cycleMs, every } = cycles(roundMs, 5_000 + extraMs);
+      const usualMs = cycleMs - extraMs;
       // A worker that stops while Redis pauses holds no new jobs, so it stops after the pause. Only a cycle under 5 s has no room for that.
-      const stopAt = rounded(Math.min(0.51 * cycleMs, cycleMs - 2_450));
+      const stopAt = rounded(extraMs + Math.min(0.51 * usualMs, usualMs - 2_450));
       return [
-        "jitter(base=0.2ms, p99=1.5ms)",
-        `redis-pause(at=${at(0.08)}, every=${every}, for=2s)`,
+        sizedFaults.jitter.write(jitter),
+        `redis-pause(at=${rounded(usualMs * 0.08)}, every=${every}, for=${formatDurationMs(pause)})`,
         `worker-stop(at=${stopAt}, every=${every}, for=2.4s, target=worker:any)`,
-        "worker-clock(offset=+60s, target=worker:any)",
+        sizedFaults.clockOffset.write(clockOffset),
       ].join(", ");
     },
   },
@@ -39,7 +77,9 @@ export const faultProfiles: readonly FaultProfile[] = [
     name: "incident",
     summary: "Redis stalls once for 2 s",
     minRoundMs: 3_000,
-    text: (roundMs) => `jitter(base=0.2ms, p99=1.5ms), redis-pause(at=${rounded(roundMs * 0.2)}, for=2s)`,
+    sizes: ["jitter", "pause"],
+    text: (roundMs, { jitter, pause }) =>
+      `${sizedFaults.jitter.write(jitter)}, redis-pause(at=${rounded((roundMs - extraPauseMs(pause)) * 0.2)}, for=${formatDurationMs(pause)})`,
   },
   {
     name: "gentle",

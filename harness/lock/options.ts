@@ -19,8 +19,9 @@ import {
   type ValueType,
   whole,
 } from "../core/config/option.ts";
-import { formatDurationMs, formatRate } from "../core/config/units.ts";
+import { formatDurationMs, formatRate, parseDurationMs } from "../core/config/units.ts";
 import { impossible } from "../core/errors.ts";
+import { DEFAULT_SIZES, extraPauseMs, SIZE_NAMES } from "../faults/profiles.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
 import { parseJobTime, type WrittenJobTime } from "./plan/job-time.ts";
@@ -40,6 +41,14 @@ const keys: ValueType<number | "per-job"> = {
   argument: "N",
   parse: (written) => (written.trim() === "per-job" ? "per-job" : whole().parse(written)),
 };
+
+/** The size of a fault in ms. It may be 0. */
+const faultSize = (options: { signed?: boolean } = {}): ValueType<number> => ({
+  argument: "DURATION",
+  parse: (written) => parseDurationMs(written, options),
+});
+
+const DEFAULT_DURATION_MS = 15_000;
 
 export const HOT_KEY_DEFAULTS = { holdMs: 2, retryAfterMs: 10 } as const;
 
@@ -86,7 +95,7 @@ export const lockOptions = {
   duration: option({
     group: load,
     type: duration(),
-    default: "15s",
+    default: formatDurationMs(DEFAULT_DURATION_MS),
     summary: "How long jobs arrive, with each lock, in all rounds together",
   }),
   rounds: option({
@@ -230,6 +239,27 @@ export const lockOptions = {
     summary: "If the lock is refused. leave: the queue delivers the job again. drop: the worker acknowledges it",
   }),
 
+  jitter: option({
+    group: trouble,
+    type: faultSize(),
+    whenAbsent: formatDurationMs(DEFAULT_SIZES.jitter),
+    examples: ["50ms", "0"],
+    summary: "Network jitter: 99 % of the replies of Redis are at most this late. 0: no jitter",
+  }),
+  pause: option({
+    group: trouble,
+    type: faultSize(),
+    whenAbsent: formatDurationMs(DEFAULT_SIZES.pause),
+    examples: ["500ms", "0"],
+    summary: "How long Redis pauses. A longer pause makes the default --duration longer. 0: no pause",
+  }),
+  clockOffset: option({
+    group: trouble,
+    type: faultSize({ signed: true }),
+    whenAbsent: formatDurationMs(DEFAULT_SIZES.clockOffset),
+    examples: ["5min", "-5s", "0"],
+    summary: "How far the clock of one worker is ahead, or with a minus behind. 0: all clocks are right",
+  }),
   faults: listOption({
     group: trouble,
     type: text("PLAN|PROFILE|FILE"),
@@ -352,6 +382,11 @@ const rules: readonly Rule[] = [
     const hasFaults = faults.length > 0 && faults.join() !== "none";
     const other = hasFaults ? "--faults" : preset ? "--preset" : trace === "on" ? "--trace on" : undefined;
     return sweep && other && `--sweep measures cost, without faults and without a trace: leave out ${other}.`;
+  },
+  (values) => {
+    const other = values.sweep ? "--sweep" : values.rate === "max" ? "--rate max" : undefined;
+    const size = SIZE_NAMES.find((name) => values[name] !== undefined);
+    return other && size && `${other} measures cost, without faults: leave out --${flagName(size)}, or ${other}.`;
   },
   ({ sweep, remoteWorkers }) =>
     sweep && remoteWorkers > 0 ? "--sweep starts new workers for each step: leave out --remote-workers." : undefined,
@@ -480,6 +515,12 @@ export function chooseSweepDefaults({ sweep, virtual }: LockValues): Defaults {
   if (sweep.of !== "rate") return { ...always, rate: "max", duration: "6s" };
   // Real workers take about as long to start as a round lasts. So a sweep of the rate has fewer rounds.
   return { ...always, rate: "250/s", duration: "3s", rounds: virtual ? "3" : "2" };
+}
+
+/** A long pause makes each round longer, so that the other faults keep their room. */
+export function choosePauseDefaults({ pause, rounds }: LockValues): Defaults {
+  const extraMs = extraPauseMs(pause);
+  return extraMs === 0 ? {} : { duration: `${DEFAULT_DURATION_MS + rounds * extraMs}ms` };
 }
 
 /** The defaults of workers that compete for keys, as a user would write them. */

@@ -20,6 +20,7 @@ import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import {
   atSweptValue,
   chooseHotKeyDefaults,
+  choosePauseDefaults,
   chooseSweepDefaults,
   countParts,
   hasHotKeys,
@@ -95,7 +96,10 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
 
 /** Adds the defaults that depend on other options. A sweep begins with its first value. @throws UsageError */
 function completeOptions(given: LockOptions): LockOptions {
-  const swept = withDefaults(lockTable, given, chooseSweepDefaults(given.values));
+  const swept = withDefaults(lockTable, given, {
+    ...choosePauseDefaults(given.values),
+    ...chooseSweepDefaults(given.values),
+  });
   const options = withDefaults(lockTable, swept, chooseHotKeyDefaults(swept.values));
   refuseImpossible(options.values, options.origins);
   return { ...options, values: atSweptValue(options.values, options.values.sweep?.values?.[0]) };
@@ -120,6 +124,7 @@ async function planRun(
     rounds: values.rounds,
     refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
     hasBridgedLock: values.lock.some((text) => isBridgedWorkload(findWorkload("lock", text, folderOf("lock")))),
+    sizes: { jitter: values.jitter, pause: values.pause, clockOffset: values.clockOffset },
   };
   const faults = await readFaults(faultTexts(values), folderOf("faults"), faultContext, context.cwd);
   const time = readJobTime(values.jobTime, folderOf("jobTime"));

@@ -8,10 +8,19 @@ import {
   TRIGGER_EVENTS,
 } from "../../contracts/fault.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
+import { flagName } from "../../core/config/option.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, UnitError } from "../../core/config/units.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
-import { type FaultProfile, faultProfiles } from "../profiles.ts";
+import {
+  DEFAULT_SIZES,
+  extraPauseMs,
+  type FaultProfile,
+  type FaultSizes,
+  faultProfiles,
+  SIZE_NAMES,
+  sizedFaults,
+} from "../profiles.ts";
 import {
   defaultOf,
   defaultTargets,
@@ -46,6 +55,8 @@ export interface PlanContext {
   hasForeignWorkers?: boolean;
   /** True: a lock runs in a process of another language. Profiles then leave out the faults that act inside a worker. */
   hasBridgedLock?: boolean;
+  /** The sizes that the user chose for the faults of a profile. 0 switches a fault off. */
+  sizes?: { readonly [Name in keyof FaultSizes]?: number | undefined };
 }
 
 /**
@@ -68,6 +79,8 @@ interface FaultSpec {
   terms: readonly TargetTerm[];
   /** Where errors point: at the start or duration, and at the target. */
   tokens: { timing: Token; target: Token };
+  /** True: it never happens. It keeps its place, because the later entries draw their targets by theirs. */
+  isOff?: boolean;
 }
 
 type EventTrigger = Extract<FaultTrigger, { kind: "on" }>;
@@ -92,6 +105,7 @@ export function resolveEntries(entries: readonly FaultEntry[], context: PlanCont
     if (reason !== undefined) throw planError(entry.name, reason);
     return [resolveEntry(entry, fault, context.counts)];
   });
+  refuseUnusedSizes(entries, context);
   const [only, ...others] = entries;
   return { specs, profile: only && others.length === 0 ? profileOf(only)?.name : undefined };
 }
@@ -101,6 +115,22 @@ function refuseNoneBesideOthers(entries: readonly FaultEntry[]): void {
   const other = entries.find(({ name }) => name.text !== "none");
   if (none && other) {
     throw planError(none.name, `none stands for no faults, and ${other.name.text} is one: leave one of them out.`);
+  }
+}
+
+function refuseUnusedSizes(entries: readonly FaultEntry[], { sizes = {}, hasBridgedLock }: PlanContext): void {
+  if (hasBridgedLock && sizes.clockOffset)
+    throw impossible("--clock-offset cannot move the clock of a lock in another language: leave it out.");
+  for (const name of SIZE_NAMES) {
+    const ms = sizes[name];
+    if (ms === undefined || entries.some((entry) => profileOf(entry)?.sizes?.includes(name))) continue;
+    const flag = `--${flagName(name)}`;
+    const profiles = faultProfiles.filter((profile) => profile.sizes?.includes(name)).map((profile) => profile.name);
+    const way = ms === 0 ? "name only the faults that you want" : `write ${sizedFaults[name].write(ms)}`;
+    throw impossible(
+      `${flag} changes only the fault profile ${profiles.join(" or ")}, and this run has other faults. ` +
+        `Use --faults ${profiles[0]}, or leave out ${flag} and ${way} in --faults.`,
+    );
   }
 }
 
@@ -133,19 +163,27 @@ const profileOf = (entry: FaultEntry): FaultProfile | undefined =>
   faultProfiles.find((profile) => profile.name === entry.name.text);
 
 function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["specs"] {
-  if (context.roundMs < profile.minRoundMs) {
-    const least = formatDurationMs(profile.minRoundMs * context.rounds);
+  const { sizes: chosen = {}, ...plain } = context;
+  const { sizes: changeable = [] } = profile;
+  const sizes = { ...DEFAULT_SIZES };
+  for (const name of changeable) sizes[name] = chosen[name] || sizes[name];
+  const minRoundMs = profile.minRoundMs + extraPauseMs(sizes.pause);
+  if (context.roundMs < minRoundMs) {
+    const least = formatDurationMs(minRoundMs * context.rounds);
     throw new UsageError(
-      `The fault profile ${profile.name} needs rounds of at least ${formatDurationMs(profile.minRoundMs)}, and these last ` +
+      `The fault profile ${profile.name} needs rounds of at least ${formatDurationMs(minRoundMs)}, and these last ` +
         `${formatDurationMs(context.roundMs)}. The shortest --duration that fits ${roundsText(context.rounds)} is ${least}.`,
       { code: "FAULT_DOES_NOT_FIT" },
     );
   }
-  const text = profile.text(context.roundMs);
+  const text = profile.text(context.roundMs, sizes);
   // For the workers, a partition looks like a pause. Other users of the server do not notice it.
   const gentle = context.topology === "external" ? text.replaceAll("redis-pause(", "partition(") : text;
   const source = { name: `profile ${profile.name}`, text: gentle };
-  const { specs } = readFaultPlan(source, { ...context, hasBridgedLock: false });
+  const off = changeable.flatMap((name) => (chosen[name] === 0 ? sizedFaults[name].names : []));
+  const specs = readFaultPlan(source, { ...plain, hasBridgedLock: false }).specs.map((spec) =>
+    "fault" in spec && off.includes(spec.fault.name) ? { ...spec, isOff: true } : spec,
+  );
   return context.hasBridgedLock ? specs.filter((spec) => !("fault" in spec && spec.fault.needsOwnWorker)) : specs;
 }
 
@@ -348,6 +386,7 @@ function byStart(a: Occurrence, b: Occurrence): number {
 }
 
 function occurrencesOf(spec: FaultSpec, entry: number, context: PlanContext): Occurrence[] {
+  if (spec.isOff) return [];
   const { fault, timing } = spec;
   const { roundMs } = context;
   const startMs = timing.kind === "at" ? timing.atMs : timing.afterMs;
