@@ -9,7 +9,7 @@ import type { convergeOptions } from "../converge/options.ts";
 import { type AnyContent, type Format1File, parseReplayFile, type ReplayFile } from "../converge/replay-file.ts";
 import { type RunReplayOptions, runReplay } from "../converge/run-converge.ts";
 import type { Counterexample } from "../converge/search/counterexample.ts";
-import { REGION_IDS } from "../converge/world/region.ts";
+import { listRegionIds } from "../converge/world/region.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { readTextFile } from "../core/text-file.ts";
 import type { KnownDefect, WrittenSchedule } from "../lock/explore/schedule.ts";
@@ -315,7 +315,7 @@ export async function replay(
   const outcome = await runReplay(crdtOfCounterexample(stored.crdt, path, cwd), stored, options);
   return outcome.oracle === ""
     ? { failure: undefined }
-    : { failure: outcome, message: exampleSentence(outcome, REGION_IDS) };
+    : { failure: outcome, message: exampleSentence(outcome, listRegionIds(stored.crdt)) };
 }
 
 function read(counterexample: AnyContent | string | URL, cwd: string): { stored: AnyContent; path?: string } {

@@ -78,7 +78,7 @@ export function findWorkload(kind: WorkloadKind, text: string, folder: string): 
  * @throws UsageError if the data type is not found
  */
 export function crdtOfCounterexample(
-  { argument, module, options }: ReplayFile["crdt"],
+  { argument, module, options, regionNames }: ReplayFile["crdt"],
   path: string | undefined,
   cwd: string,
 ): CrdtRef {
@@ -90,7 +90,7 @@ export function crdtOfCounterexample(
     );
   }
   const { ref } = findWorkload("crdt", place !== undefined && existsSync(place) ? place : argument, cwd);
-  return { ...ref, argument, options };
+  return { ...ref, argument, options, regionNames };
 }
 
 /**

@@ -14,6 +14,7 @@ import {
 } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
 import { GENERATOR } from "./generator.ts";
+import { findFlawOfNames } from "./region-names.ts";
 
 /** The bounds of the numbers in a plan. */
 export const convergeBounds = {
@@ -53,6 +54,21 @@ const crdtArguments: ValueType<Readonly<Record<string, unknown>>> = {
   },
 };
 
+/** A count, or names with commas between them. */
+const regions: ValueType<number | { names: string[] }> = {
+  argument: "N|NAMES",
+  parse(written) {
+    if (!/^\s*\p{L}|,.*\p{L}/u.test(written)) return whole(convergeBounds.regions).parse(written);
+    const names = written.split(",").map((name) => name.trim());
+    const { min, max } = convergeBounds.regions;
+    if (names.length < min || names.length > max)
+      throw new UnitError(`give a number, or ${min} to ${max} names such as cairo,frankfurt.`);
+    const flaw = findFlawOfNames(names);
+    if (flaw !== undefined) throw new UnitError(flaw);
+    return { names };
+  },
+};
+
 /** Options of `harness converge`. */
 export const convergeOptions = {
   crdt: listOption({
@@ -71,9 +87,10 @@ export const convergeOptions = {
   }),
   regions: option({
     group: tested,
-    type: whole(convergeBounds.regions),
+    type: regions,
+    examples: ["3", "cairo,frankfurt"],
     whenAbsent: `2 to 5, different in each schedule; ${convergeDefaults.exhaustiveRegions} with --exhaustive`,
-    summary: "How many replicas there are",
+    summary: "How many replicas there are, or their names",
   }),
   zoo: flag({
     group: tested,

@@ -1,8 +1,14 @@
 import { z } from "zod";
 import { convergeBounds, convergeDefaults } from "./options.ts";
+import { findFlawOfNames } from "./region-names.ts";
 
 const whole = z.int().nonnegative();
 const within = ({ min, max }: { min: number; max: number }) => z.int().min(min).max(max);
+
+export const regionNamesSchema = z.array(z.string()).superRefine((names, { addIssue }) => {
+  const message = findFlawOfNames(names);
+  if (message !== undefined) addIssue({ code: "custom", message });
+});
 
 /** The module of a CRDT, with its options. */
 const crdtRefSchema = z.object({
@@ -14,6 +20,8 @@ const crdtRefSchema = z.object({
   packages: z.array(z.string()).optional(),
   /** Options of the adapter, from `--crdt-args`. */
   options: z.record(z.string(), z.unknown()).optional(),
+  /** The ids of its replicas, from `--regions`. Absent: the default ids. */
+  regionNames: regionNamesSchema.optional(),
 });
 
 /**

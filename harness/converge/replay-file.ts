@@ -4,7 +4,7 @@ import { fillSecretsIn } from "../core/config/secret-variables.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { parseJson } from "../core/text-file.ts";
 import { integersSchema } from "./format-1.ts";
-import type { CrdtRef } from "./plan.ts";
+import { type CrdtRef, regionNamesSchema } from "./plan.ts";
 import { recordingSchema } from "./world/recorded-steps.ts";
 
 const REPLAY_SCHEMA = "harness.counterexample/2";
@@ -18,6 +18,8 @@ const failureShape = {
     /** The path of a user's module, relative to this file. */
     module: z.string().optional(),
     options: z.record(z.string(), z.unknown()).optional(),
+    /** The ids that the replicas get. The steps still name each region by the default id of its place. */
+    regionNames: regionNamesSchema.optional(),
   }),
   seed: z.int(),
   /** The version of the generator that made the schedule of `seed` and `index`. Absent: the number of the format. */
@@ -136,6 +138,6 @@ export function placeReplayFile(replay: AnyContent, path: string, module: string
 }
 
 /** The reference and argument of a CRDT as they stand in a replay file. */
-export function crdtOf({ name, argument, options }: CrdtRef): ReplayFile["crdt"] {
-  return { name, argument: argument ?? name, options };
+export function crdtOf({ name, argument, options, regionNames }: CrdtRef): ReplayFile["crdt"] {
+  return { name, argument: argument ?? name, options, ...(regionNames && { regionNames }) };
 }

@@ -22,7 +22,7 @@ import {
 import { MAX_REGIONS } from "./threads/replica-worker.ts";
 import { judgeOutcome } from "./verdict.ts";
 import { BrokenThread } from "./world/heartbeat.ts";
-import { REGION_IDS } from "./world/region.ts";
+import { listRegionIds } from "./world/region.ts";
 
 export interface ConvergeOptions extends OpenPlan {
   /**
@@ -122,7 +122,7 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
     crdt: {
       name: ref.name,
       regions,
-      regionIds: report.facts.regionIds?.slice(0, regions + 1) ?? REGION_IDS.slice(0, regions),
+      regionIds: report.facts.regionIds?.slice(0, regions + 1) ?? listRegionIds(ref).slice(0, regions),
       schedules,
       ...coverageOf(report.facts, coverage),
       schedulesPerSecond: elapsedMs > 0 ? Math.round((schedules / elapsedMs) * 1_000) : 0,

@@ -18,7 +18,7 @@ import type { PooledThread, ThreadPool } from "./threads/replica-thread.ts";
 import type { AdapterFacts } from "./threads/replica-worker.ts";
 import { Coverage } from "./world/coverage.ts";
 import { absoluteNowMs, BrokenThread } from "./world/heartbeat.ts";
-import { REGION_IDS } from "./world/region.ts";
+import { listRegionIds } from "./world/region.ts";
 
 /** A search that would take longer is refused, unless it has a limit of time. */
 const LONGEST_S = 7 * 24 * 3_600;
@@ -100,7 +100,7 @@ function crdtRunOf(
   const crdt: ConvergeCrdt = {
     name: ref.name,
     regions: search.regions,
-    regionIds: REGION_IDS.slice(0, search.regions),
+    regionIds: listRegionIds(ref).slice(0, search.regions),
     schedules,
     ...coverageOf(facts, coverage),
     schedulesPerSecond: elapsedMs > 0 ? Math.round((schedules / elapsedMs) * 1_000) : 0,

@@ -271,7 +271,7 @@ const maxSteps = 30;
 
 /** The last steps of a counterexample as text, with a column for each replica. The failed step is marked. */
 function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint, width: number): string[] {
-  const ids = regionIdsOf(crdt, failure).map((id) => visible(id, 8));
+  const ids = regionIdsOf(crdt, failure).map((id) => visible(id, 20));
   const laneWidth = Math.max(4, ...ids.map(columns)) + 2;
   const all = shownSteps(failure);
   const left = all.length - maxSteps;
@@ -310,7 +310,7 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
 const maxDrawnSteps = 60;
 const maxChanges = 2;
 const rowHeight = 62;
-const laneWidth = 50;
+const LONGEST_LANE_NAME = 14;
 /** The middle of a row's first line of text. */
 const rowMiddle = 14;
 const headHeight = 26;
@@ -332,14 +332,17 @@ function spaceTime(failure: ConvergeFailure, regionIds: readonly string[]): Mark
   const regions = touchedRegions(rows, failure.region);
   const atEnd = failure.failedAt >= failure.steps.length;
   const count = rows.length + (atEnd ? 1 : 0);
+  const nameOf = (region: number) => clip(regionIds[region] ?? String(region), LONGEST_LANE_NAME);
+  // A letter takes about 7 px.
+  const laneWidth = Math.max(50, ...regions.map((region) => 8 + 7 * nameOf(region).length));
   const layout: Layout = {
-    x: (region) => 26 + regions.indexOf(region) * laneWidth,
+    x: (region) => 1 + (regions.indexOf(region) + 0.5) * laneWidth,
     y: (row) => headHeight + row * rowHeight + rowMiddle,
   };
-  const [width, height] = [52 + (regions.length - 1) * laneWidth, headHeight + count * rowHeight];
+  const [width, height] = [2 + regions.length * laneWidth, headHeight + count * rowHeight];
   const lanes = regions.map(
     (region) =>
-      html`<g class="${colour(region)}"><line class="region-line" x1="${layout.x(region)}" x2="${layout.x(region)}" y1="${headHeight - 6}" y2="${height}"/><text class="label strong on" x="${layout.x(region)}" y="12" text-anchor="middle">${clip(regionIds[region] ?? String(region), 7)}</text></g>`,
+      html`<g class="${colour(region)}"><line class="region-line" x1="${layout.x(region)}" x2="${layout.x(region)}" y1="${headHeight - 6}" y2="${height}"/><text class="label strong on" x="${layout.x(region)}" y="12" text-anchor="middle">${nameOf(region)}</text></g>`,
   );
   const rowOf = new Map(rows.map(({ index }, row) => [index, row]));
   const arrows = arrowsOf(failure).map((arrow) => drawArrow(arrow, layout, rowOf));

@@ -132,6 +132,7 @@ test("a user's own type, with its options", async () => {
 test.each([
   [["--crdt", "documnet"], 'Did you mean "document"?'],
   [["--regions", "1"], "1 is too small: the least is 2."],
+  [["--regions", "cairo"], "give a number, or 2 to 9 names"],
   [["--depth", "3"], "--depth is about --exhaustive: add it."],
   [["--no-symmetry"], "--no-symmetry is about --exhaustive: add it."],
   [["--exhaustive", "--ops", "3"], "--ops is about random schedules"],
@@ -156,4 +157,24 @@ test("Ctrl-C: what was found so far is stored as interrupted", async () => {
   expect(exitCode).toBe(130);
   const result = JSON.parse(readFileSync(join(folder, "results", "latest", "result.json"), "utf8"));
   expect(result.status).toBe("interrupted");
+});
+
+test("named regions tell the counterexample, also when it is replayed", async () => {
+  const run = await harness(
+    "converge",
+    "--crdt",
+    "row-lww",
+    "--regions",
+    "cairo,frankfurt",
+    "--schedules",
+    "50",
+    "--seed",
+    "1",
+  );
+  const again = await harness("replay", /harness replay (\S+)/.exec(run.stdout)![1]!);
+  for (const { exitCode, stdout } of [run, again]) {
+    expect(exitCode).toBe(1);
+    expect(stdout).toMatch(/cairo +frankfurt\n/);
+    expect(stdout).not.toMatch(/\b(fra|cai)\b/);
+  }
 });

@@ -34,13 +34,15 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
   const crdtFolder = baseFolder(origins.crdt, context);
   for (const text of values.crdt) await refuseUnloadable("crdt", findWorkload("crdt", text, crdtFolder));
   const { regions, ops, schedules, shard, oracles, index, depth, alphabet, symmetry } = values;
+  const regionNames = typeof regions === "object" ? regions.names : undefined;
+  const named = (ref: CrdtRef): CrdtRef => (regionNames ? { ...ref, regionNames } : ref);
   const seed = values.seed ?? randomInt(2 ** 32);
   const generator = values.generator ?? GENERATOR;
   const plan: ConvergePlan = {
     schema: "harness.plan/1",
     kind: "converge",
-    crdts: crdtsOf(values, origins, crdtFolder),
-    regions,
+    crdts: crdtsOf(values, origins, crdtFolder).map(named),
+    regions: typeof regions === "object" ? regions.names.length : regions,
     ops,
     schedules,
     timeMs: values.time,
@@ -68,7 +70,7 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     plan,
     config: { ...request.config, threads: String(plan.threads) },
     agents: address && { address, shards, queue },
-    baseline: isFirstLook ? findWorkload("crdt", "row-lww", crdtFolder).ref : undefined,
+    baseline: isFirstLook ? named(findWorkload("crdt", "row-lww", crdtFolder).ref) : undefined,
     emitTest,
   };
 }

@@ -4,7 +4,7 @@ import type { ConvergePlan } from "../../converge/plan.ts";
 import { type AnyContent, generatorOf, parseReplayFile } from "../../converge/replay-file.ts";
 import { runReplay } from "../../converge/run-converge.ts";
 import type { Counterexample } from "../../converge/search/counterexample.ts";
-import { REGION_IDS } from "../../converge/world/region.ts";
+import { listRegionIds } from "../../converge/world/region.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { beginConverge, type ConvergeRequest, convergeResult, superviseAdapters } from "../converge/run.ts";
@@ -90,7 +90,7 @@ function replayedRun({
       {
         name: crdt.name,
         regions,
-        regionIds: REGION_IDS.slice(0, regions),
+        regionIds: listRegionIds(crdt).slice(0, regions),
         schedules: 1,
         events: outcome.eventsAfter,
         schedulesPerSecond: 0,

@@ -26,6 +26,11 @@ const CREATE_LIMIT_MS = 20_000;
  * @throws UnavailableError when a package that it imports is not installed
  */
 export async function loadAdapter(ref: CrdtRef, ownsThread = false): Promise<LoadedAdapter> {
+  const adapter = await loadUnnamed(ref, ownsThread);
+  return ref.regionNames === undefined ? adapter : withChanges(adapter, { regionNames: ref.regionNames });
+}
+
+async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAdapter> {
   // Whether a file is an application shows only when it has loaded, and by then its libraries have taken their clocks.
   if (ownsThread && !ref.path.startsWith(builtFile("workloads"))) await shareGlobals();
   const { create, takes, isApplication } = await loadCreate(ref);

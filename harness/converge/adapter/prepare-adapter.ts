@@ -1,7 +1,7 @@
 import type { AsyncCrdtAdapter, AsyncReplica, Awaitable } from "../../contracts/crdt-adapter.ts";
 import { UsageError } from "../../core/errors.ts";
 import { isPromise } from "../task.ts";
-import { sampleContext } from "../world/region.ts";
+import { listRegionIds, sampleContext } from "../world/region.ts";
 import {
   checkReplica,
   type LoadedAdapter,
@@ -24,7 +24,7 @@ export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAd
   }
   const made = adapter.genesis?.();
   const genesis = await made;
-  const created = adapter.create(sampleContext(genesis));
+  const created = adapter.create(sampleContext(genesis, listRegionIds(adapter)));
   const sample = checkReplica(await created);
   const reads = readsOf(adapter, sample).map(({ read }) => attempt(read));
   await Promise.allSettled(reads);

@@ -6,7 +6,7 @@ import { SITUATION } from "../world/coverage.ts";
 import { failByException } from "../world/exception.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { placeInFlight } from "../world/messages.ts";
-import { REGION_IDS } from "../world/region.ts";
+import { listRegionIds } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import type { Application } from "./application.ts";
 import { copyMessage } from "./copy.ts";
@@ -36,8 +36,8 @@ const THREAD_NAME = randomBytes(4).toString("hex");
 let schedules = 0;
 
 /** The ids of the replicas. The one after the last region joins late. */
-export const nameReplica = (index: number, hasServer: boolean): string =>
-  hasServer && index === 0 ? "server" : (REGION_IDS[index] ?? "new");
+export const nameReplica = (index: number, { adapter, hasServer }: Pick<World, "adapter" | "hasServer">): string =>
+  hasServer && index === 0 ? "server" : (listRegionIds(adapter)[index] ?? "new");
 
 /** These errors are never thrown on purpose, so no fault excuses them. */
 export const isProgrammingError = (error: unknown): boolean =>
@@ -85,7 +85,7 @@ export class Devices implements DeviceHost {
     const { definition, transfer, path } = this.application;
     lives[index] = (lives[index] ?? 0) + 1;
     const seed = world.randomSeed + 2 ** 16 * index + 2 ** 20 * lives[index];
-    const process = new ReplicaProcess(nameReplica(index, world.hasServer), this.time, this.findClock(index), seed);
+    const process = new ReplicaProcess(nameReplica(index, world), this.time, this.findClock(index), seed);
     const device = new Device(index, lives[index], process, this);
     this.all[index] = device;
     const context = this.makeContext(device);
@@ -323,7 +323,7 @@ export class Devices implements DeviceHost {
     // As a listener, `send` may get further arguments, which are no address.
     const isForAll = typeof to !== "string" || (world.hasServer && device.index > 0);
     const ids = Array.from({ length: Math.max(world.regions.length, this.all.length) }, (_, index) =>
-      nameReplica(index, world.hasServer),
+      nameReplica(index, world),
     );
     if (!isForAll && !ids.includes(to))
       throw new TypeError(`send() got the receiver ${show(to)}, and the ids are ${ids.join(", ")}`);

@@ -25,7 +25,7 @@ export function describeApplication({ adapter, hasServer, fifo, causal, survives
   ];
   return {
     actions,
-    regionIds: Array.from({ length: REGION_IDS.length + 1 }, (_, index) => nameReplica(index, hasServer)),
+    regionIds: Array.from({ length: REGION_IDS.length + 1 }, (_, index) => nameReplica(index, { adapter, hasServer })),
     sometimes: sometimes.filter((key) => key !== false),
     leftOut: leftOut.filter((text) => typeof text === "string"),
     switchedOff: [],

@@ -211,7 +211,7 @@ class Exchange {
     const { devices, world } = scene;
     const index = devices.all.length;
     const missed = devices.application.losesMessages ? [] : devices.broadcasts;
-    devices.story?.tell("join", index, `${nameReplica(index, world.hasServer)} joins as a new replica`);
+    devices.story?.tell("join", index, `${nameReplica(index, world)} joins as a new replica`);
     for (const [from, letter] of missed) if (world.isLinked(from, index)) devices.post(from, index, letter);
     const joiner = await devices.boot(index);
     await scene.settle();

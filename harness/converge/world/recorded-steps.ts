@@ -3,6 +3,7 @@ import type { Loss } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_VALUES, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
 import { UsageError } from "../../core/errors.ts";
 import { appStepSchemas } from "../app/steps.ts";
+import { isIdOfRegion } from "../region-names.ts";
 import type { OperationTemplate } from "../schedule/pool.ts";
 import { type EventKind, KIND } from "../schedule/schedule.ts";
 import { type Task, wait } from "../task.ts";
@@ -10,7 +11,7 @@ import { readValue, same, storeValue } from "../values.ts";
 import { EVENTS } from "./events.ts";
 import { isPossible } from "./operation.ts";
 import { canOverlap } from "./overlap.ts";
-import { REGION_IDS } from "./region.ts";
+import { listRegionIds, REGION_IDS } from "./region.ts";
 import type { Overlap, World } from "./world.ts";
 
 const region = z.enum(REGION_IDS as [string, ...string[]]);
@@ -112,7 +113,7 @@ export const recordingSchema = z.object({
 export type Recording = z.infer<typeof recordingSchema>;
 
 /** Records the step in `world.action`. This works before and after the event has run. */
-export function recordStep({ action, encodings }: World, event: EventKind): RecordedStep {
+export function recordStep({ action, adapter, encodings }: World, event: EventKind): RecordedStep {
   const at = REGION_IDS[action.region]!;
   const to = REGION_IDS[action.peer]!;
   const overlap = action.overlap && { during: action.overlap };
@@ -121,7 +122,7 @@ export function recordStep({ action, encodings }: World, event: EventKind): Reco
       return {
         event,
         region: at,
-        ...recordOperation(action.operation!),
+        ...recordOperation(action.operation!, listRegionIds(adapter)),
         refused: action.refusal !== undefined || undefined,
         ...overlap,
       };
@@ -154,7 +155,10 @@ export function recordStep({ action, encodings }: World, event: EventKind): Reco
 }
 
 /** The properties of an operation that belong to its kind. */
-function recordOperation({ kind, field, key, element, value, amount, index, parent, to }: Operation) {
+function recordOperation(
+  { kind, field, key, element, value, amount, index, parent, to }: Operation,
+  ids: readonly string[],
+) {
   const hasValue = ["set", "insert", "move", "claim"].includes(kind) || value !== undefined;
   const hasAmount = kind === "increment" || kind === "decrement" || kind === "transfer";
   return {
@@ -166,7 +170,7 @@ function recordOperation({ kind, field, key, element, value, amount, index, pare
     amount: hasAmount ? amount : undefined,
     index: kind === "insert" || kind === "erase" || kind === "move" ? index : undefined,
     parent: parent || undefined,
-    to: kind === "transfer" ? REGION_IDS.find((id) => to.startsWith(id))! : undefined,
+    to: kind === "transfer" ? REGION_IDS[ids.findIndex((id) => isIdOfRegion(to, id))]! : undefined,
   };
 }
 

@@ -1,5 +1,6 @@
 import type { ReplicaContext } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
+import { isIdOfRegion } from "../region-names.ts";
 import type { Group } from "../schedule/pool.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import type { PreparedReplica } from "./replica.ts";
@@ -7,6 +8,18 @@ import type { Knowledge } from "./truth.ts";
 
 /** The names of the regions. They are not in alphabetical order, so that the order of ids is not the order of the regions. */
 export const REGION_IDS: readonly string[] = ["fra", "cai", "iad", "gru", "syd", "nrt", "bom", "cpt", "arn"];
+
+/** The ids of all places. Those after the user's names have default ids, as for a replica that joins late. */
+export function listRegionIds({
+  regionNames: names,
+}: {
+  regionNames?: readonly string[] | undefined;
+}): readonly string[] {
+  if (names === undefined) return REGION_IDS;
+  const free = REGION_IDS.filter((id) => !names.some((name) => isIdOfRegion(name, id)));
+  return [...names, ...free].slice(0, REGION_IDS.length);
+}
+
 const LOCALES: readonly string[] = ["en", "sv", "de", "lt", "es", "et", "tr", "da", "cs"];
 
 class WallClock {
@@ -206,8 +219,8 @@ export class Region {
 }
 
 /** The context of a replica outside any schedule. */
-export function sampleContext(genesis: unknown): ReplicaContext {
-  const region = new Region(0, REGION_IDS.slice(0, 3), genesis, 0, 0);
+export function sampleContext(genesis: unknown, ids = REGION_IDS): ReplicaContext {
+  const region = new Region(0, ids.slice(0, 3), genesis, 0, 0);
   region.begin(START_MS);
   return region.renew(1, { reaches: () => true, learned() {}, sharedService: new Map(), randomSeed: 0 });
 }

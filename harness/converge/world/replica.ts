@@ -28,6 +28,8 @@ export type LoadedAdapter = AsyncCrdtAdapter &
   Pick<CrdtAdapter, "style" | "encodings"> & {
     /** Only for a file of `defineReplicas`. */
     application?: Application;
+    /** The names that the user gave to the regions. */
+    regionNames?: readonly string[];
   };
 
 /** An adapter as the world runs it. Every synchronous adapter is one, and `prepareAdapter` makes one of the others. */

@@ -17,7 +17,7 @@ import { same } from "../values.ts";
 import { Coverage } from "./coverage.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { Mailbox } from "./mailbox.ts";
-import { REGION_IDS, Region, type ScheduleEnvironment } from "./region.ts";
+import { listRegionIds, Region, type ScheduleEnvironment } from "./region.ts";
 import { checkReplica, type PreparedAdapter, type PreparedReplica, refusePromise } from "./replica.ts";
 import { ListOrder, Truth } from "./truth.ts";
 
@@ -236,7 +236,7 @@ export class World implements ScheduleEnvironment {
     const maxWords = Math.max(1, Math.ceil(maxEvents / 32));
     let cells = 0;
     for (let number = 0; number < POOLS; number++) cells = Math.max(cells, makePool(adapter, number).cells.length);
-    const ids = REGION_IDS.slice(0, regions);
+    const ids = listRegionIds(adapter).slice(0, regions);
     const genesis = adapter.genesis?.();
     this.regions = ids.map((_, index) => new Region(index, ids, genesis, maxWords * 32, adapter.fields.length));
     // Operations that only this adapter has are counted in one more cell.
