@@ -2,6 +2,7 @@ import { plural } from "../../../reports/format.ts";
 import { armTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { type LockProgress, type Turn, turnsOf } from "../../lock/run/run.ts";
+import { sum } from "../../statistics/sums.ts";
 import type { Progress } from "../terminal.ts";
 
 const EVERY_MS = 500;
@@ -24,7 +25,11 @@ export function showLockProgress(plan: LockPlan, progress: Progress) {
     }
     const jobs = now.jobsSent();
     const seconds = Math.max(1, (performance.now() - turnStartedMs) / 1_000);
-    const leftMs = turns.slice(now.done).reduce((sum, turn) => sum + turn.plan.roundMs + BETWEEN_ROUNDS_MS, 0);
+    // Trials run two at a time.
+    const leftMs = sum(
+      turns.slice(now.done),
+      ({ plan, trial }) => (plan.roundMs + BETWEEN_ROUNDS_MS) / (trial ? 2 : 1),
+    );
     // If the effect log is busy, the last count is shown.
     twice = await now.surplusEffects().catch(() => twice);
     if (now !== latest) return;

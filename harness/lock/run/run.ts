@@ -83,6 +83,8 @@ export interface Turn {
   round: PlannedRound;
   arm: PlannedArm;
   armIndex: number;
+  /** Absent: the turn belongs to the comparison. */
+  trial?: PlannedTrial;
 }
 
 /**
@@ -91,7 +93,8 @@ export interface Turn {
  * @throws Error when the run could not go on. What was recorded until then stays in the journals
  */
 export async function startServersAndRun(options: LockRunOptions): Promise<void> {
-  const opening = Array.from({ length: countServerSets(options) }, (_, index) => {
+  const sets = countServerSets(options);
+  const opening = Array.from({ length: sets.forRounds + sets.forTrials }, (_, index) => {
     const temporaryFolder = join(options.temporaryFolder, index === 0 ? "servers" : `servers-${index + 1}`);
     mkdirSync(temporaryFolder);
     return startRunServers({ ...options, temporaryFolder, keyPrefix: keyPrefixOf(options.runId) });
@@ -101,34 +104,49 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
     for (const one of opening) void one.then((late) => late.close()).catch(() => {});
     throw error;
   });
-  const [servers, ...spareServers] = opened as [RunServers, ...RunServers[]];
+  const [servers, ...spareServers] = opened.slice(0, sets.forRounds) as [RunServers, ...RunServers[]];
+  const trialServers = opened.slice(sets.forRounds);
+  const playing = { ...options, servers, triesLocksFirst: options.triesLocksFirst ?? true };
+  const [firstAtFullLoad] = options.fullLoad ? turnsAtFullLoad(options.plan) : [];
+  let startedAhead: RoundWorkers | undefined;
+  const onLastLoad = () => {
+    startedAhead ??= firstAtFullLoad && workersAtFullLoad(firstAtFullLoad, playing);
+  };
   try {
-    await playTurns({ ...options, servers, spareServers, triesLocksFirst: options.triesLocksFirst ?? true });
-    if (options.fullLoad) await measureFullLoad({ ...options, servers, triesLocksFirst: false }, options.fullLoad);
+    await playTurns({ ...playing, spareServers, trialServers, onLastLoad });
+    if (options.fullLoad) await measureFullLoad(playing, options.fullLoad, startedAhead);
   } finally {
+    startedAhead?.kill();
     await Promise.all(opened.map((one) => one.close()));
   }
 }
 
-/** Measures each lock, one after the other. The workers reach Redis directly, because the proxy would be measured, too. */
+const turnsAtFullLoad = (plan: LockPlan): Turn[] =>
+  turnsOfPart({ ...plan, queueOn: "own", trace: false, timesReference: false, rounds: plan.rounds.slice(0, 1) }).filter(
+    ({ arm }) => arm.role === "lock",
+  );
+
+/** These workers reach Redis directly, because the proxy would be measured, too. */
+function workersAtFullLoad(turn: Turn, options: PlayTurnsOptions): RoundWorkers {
+  const { servers } = options;
+  const lockNodes = servers.topology.clientNodes.map(({ direct: { host, port, db } }) => ({ host, port, db }));
+  return workersFor(turn, { ...options, servers: { ...servers, lockNodes, markOf: () => ({}) } }, "full-load");
+}
+
+/**
+ * Measures each lock, one after the other.
+ * @param startedAhead the workers of the first lock, if they run already
+ */
 async function measureFullLoad(
   options: PlayTurnsOptions,
   { onBegin, onMeasured }: NonNullable<LockRunOptions["fullLoad"]>,
+  startedAhead: RoundWorkers | undefined,
 ): Promise<void> {
   const { plan, servers, signal } = options;
   if (signal.aborted) return;
   onBegin();
-  const lockNodes = servers.topology.clientNodes.map(({ direct: { host, port, db } }) => ({ host, port, db }));
-  const direct = { ...options, servers: { ...servers, lockNodes, markOf: () => ({}) } };
-  const turns = turnsOfPart({
-    ...plan,
-    queueOn: "own",
-    trace: false,
-    timesReference: false,
-    rounds: plan.rounds.slice(0, 1),
-  });
-  for (const turn of turns.filter(({ arm }) => arm.role === "lock")) {
-    const workers = workersFor(turn, direct, "full-load");
+  for (const [index, turn] of turnsAtFullLoad(plan).entries()) {
+    const workers = (index === 0 && startedAhead) || workersAtFullLoad(turn, options);
     const queue = (await loadProducer(plan))(servers.queueNodes(turn.plan).direct, keyPrefixOf(options.runId));
     try {
       await unlessAborted(signal, Promise.all([workers.load(), servers.empty()]));
@@ -146,13 +164,17 @@ async function measureFullLoad(
 
 /**
  * With a second set of servers, a round begins while the queue of the round before drains. Two baselines run side by side
- * and drain at the same time, so the round after them needs a third set.
+ * and drain at the same time, so the round after them needs a third set. Trials run two at a time, on sets of their own.
  */
-function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone }: LockRunOptions): number {
+function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone }: LockRunOptions): {
+  forRounds: number;
+  forTrials: number;
+} {
   const startsAllItself = externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
-  if (plan.load.kind !== "open" || !startsAllItself || runsAlone) return 1;
+  if (plan.load.kind !== "open" || !startsAllItself || runsAlone) return { forRounds: 1, forTrials: 0 };
+  if (plan.topology !== "single") return { forRounds: 2, forTrials: 0 };
   const baselines = plan.arms.filter(({ role }) => role === "control").length;
-  return baselines > 1 && plan.topology === "single" ? 3 : 2;
+  return { forRounds: baselines > 1 ? 3 : 2, forTrials: Math.min(2, plan.trials?.length ?? 0) };
 }
 
 interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment"> {
@@ -160,6 +182,10 @@ interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServe
   servers: RunServers;
   /** Further sets of servers. Then the load of a round begins while the queue of the round before drains. */
   spareServers?: readonly RunServers[] | undefined;
+  /** Sets of servers for the trials. Then these run beside each other, and beside the last baselines. */
+  trialServers?: readonly RunServers[] | undefined;
+  /** Called when the load of the last known turn has begun, if other processes may start beside it. */
+  onLastLoad?: (() => void) | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
   /** How long workers may take to end, beyond the TTL and the longest job, ms. */
@@ -187,7 +213,7 @@ export async function playTurns(options: PlayTurnsOptions): Promise<void> {
   const player = new TurnPlayer({ ...options, signal, breakOff });
   try {
     player.add(turns);
-    player.startNextWorkers();
+    player.startFirstWorkers();
     if (options.triesLocksFirst) await tryLocks(turns, options);
     await player.beginAll();
     if (moreTrials && !signal.aborted) player.add(turnsOfTrials(await unlessAborted(signal, moreTrials())));
@@ -208,14 +234,16 @@ interface EarlyEnd {
 }
 
 /** An error ends the run in the same way as the signal of the caller does. So does the loss of a process that the run needs. */
-function earlyEnd({ signal: ofCaller, supervisor, hosts, servers, spareServers = [] }: PlayTurnsOptions): EarlyEnd {
+function earlyEnd(options: PlayTurnsOptions): EarlyEnd {
+  const { signal: ofCaller, supervisor, hosts, servers, spareServers = [], trialServers = [] } = options;
   const breaking = new AbortController();
   const signal = AbortSignal.any([ofCaller, breaking.signal]);
   // Every fault of several rounds listens to the signal, and Node warns of a leak from the eleventh listener on.
   setMaxListeners(0, signal);
   const breakOff = (error: unknown) => breaking.abort(error);
   void supervisor.lost.then(breakOff);
-  for (const loss of [hosts?.lost, ...[servers, ...spareServers].map(({ broken }) => broken)]) loss?.catch(breakOff);
+  const sets = [servers, ...spareServers, ...trialServers];
+  for (const loss of [hosts?.lost, ...sets.map(({ broken }) => broken)]) loss?.catch(breakOff);
   return { signal, breakOff };
 }
 
@@ -231,6 +259,7 @@ function earlyEnd({ signal: ofCaller, supervisor, hosts, servers, spareServers =
 class TurnPlayer {
   private readonly options: PlayTurnsOptions & EarlyEnd;
   private readonly serverSets: readonly ServerSet[];
+  private readonly trialSets: readonly ServerSet[];
   private readonly turns: Turn[] = [];
   /** The index of the first turn that has not begun. */
   private next = 0;
@@ -239,19 +268,26 @@ class TurnPlayer {
 
   constructor(options: PlayTurnsOptions & EarlyEnd) {
     this.options = options;
-    this.serverSets = [options.servers, ...(options.spareServers ?? [])].map((servers) => ({
+    const open = (servers: RunServers) => ({
       servers,
       witness: readWitness(servers.witnessNode),
       idle: Promise.resolve(),
-    }));
+    });
+    this.serverSets = [options.servers, ...(options.spareServers ?? [])].map(open);
+    this.trialSets = (options.trialServers ?? []).map(open);
   }
 
   add(turns: readonly Turn[]): void {
     this.turns.push(...turns);
   }
 
+  /** Starts the workers of the first turn, and of the second one if it runs beside it. */
+  startFirstWorkers(): void {
+    this.startNextWorkers(this.hasRoom(0) && this.hasRoom(1) ? 2 : 1);
+  }
+
   /** Starts the workers of so many next turns, unless they run already. */
-  startNextWorkers(turns = 1): void {
+  private startNextWorkers(turns = 1): void {
     const { options, waiting } = this;
     const end = Math.min(this.next + turns, this.turns.length);
     for (let index = this.next + waiting.length; index < end && !options.signal.aborted; index += 1)
@@ -271,16 +307,28 @@ class TurnPlayer {
 
   /** Waits for the turns that have begun. */
   async close(): Promise<void> {
-    await Promise.all(this.serverSets.map(({ idle }) => idle));
+    const sets = [...this.serverSets, ...this.trialSets];
+    await Promise.all(sets.map(({ idle }) => idle));
     for (const workers of this.waiting) workers.kill();
-    for (const { witness } of this.serverSets) witness.close();
+    for (const { witness } of sets) witness.close();
   }
 
   private serverSetOf(index: number): ServerSet {
-    return this.serverSets[index % this.serverSets.length] as ServerSet;
+    const sets = this.turns[index]?.trial && this.trialSets.length > 0 ? this.trialSets : this.serverSets;
+    return sets[index % sets.length] as ServerSet;
   }
 
-  /** Resolves when the next turn may begin: when this one drains, or with one set of servers, when it is over. */
+  /**
+   * Whether other work may run beside a turn. No lock is measured in a baseline or a trial, and their workers mostly wait. The replay of
+   * a defect runs alone, because it must meet the times of its schedule.
+   */
+  private hasRoom(index: number): boolean {
+    const turn = this.turns[index];
+    if (turn?.trial) return this.trialSets.length > 0 && !turn.trial.defect;
+    return this.serverSets.length > 1 && turn?.arm.role === "control";
+  }
+
+  /** Resolves when the next turn may begin: at once if both have room, or else when this one drains. With one set of servers, when it is over. */
   private begin(index: number, serverSet: ServerSet, workers: RoundWorkers): Promise<void> {
     const { options, turns } = this;
     const turn = turns[index] as Turn;
@@ -289,10 +337,12 @@ class TurnPlayer {
       const onPhase = (phase: ArmRoundPhase) => {
         // Once the next turn has begun, only that one reports its progress.
         if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
-        // No lock is measured in a baseline, and its workers mostly wait. So later workers start now, and two baselines run side by side.
-        const hasRoom = this.serverSets.length > 1 && isBaseline(turn);
-        if (hasRoom && phase.phase === "load") this.startNextWorkers(turn.plan.workers <= FEW_WORKERS ? 2 : 1);
-        if (phase.phase !== (hasRoom && isBaseline(turns[index + 1]) ? "load" : "drain")) return;
+        const hasRoom = this.hasRoom(index);
+        if (hasRoom && phase.phase === "load") {
+          this.startNextWorkers(countTurnsAhead(turn));
+          if (index === turns.length - 1) options.onLastLoad?.();
+        }
+        if (phase.phase !== (hasRoom && this.hasRoom(index + 1) ? "load" : "drain")) return;
         this.startNextWorkers();
         if (this.serverSets.length > 1) nextMayBegin();
       };
@@ -306,7 +356,8 @@ class TurnPlayer {
 /** With more workers, two further sets of processes would take too much memory. */
 const FEW_WORKERS = 8;
 
-const isBaseline = (turn: Turn | undefined): boolean => turn?.arm.role === "control";
+/** For how many turns the workers start beside this one. Two trials run at once, so each starts only one set. */
+const countTurnsAhead = ({ plan, trial }: Turn): number => (trial || plan.workers > FEW_WORKERS ? 1 : 2);
 
 /** How long createLock may take before the first fault, ms. */
 const FIRST_CREATION_MS = 10_000;
@@ -420,7 +471,8 @@ export function turnsOf(plan: LockPlan): Turn[] {
   return [...turnsOfPart(plan), ...turnsOfTrials(plan.trials)];
 }
 
-const turnsOfTrials = (trials: readonly PlannedTrial[] = []) => trials.flatMap(({ plan }) => turnsOfPart(plan));
+const turnsOfTrials = (trials: readonly PlannedTrial[] = []) =>
+  trials.flatMap((trial) => turnsOfPart(trial.plan).map((turn) => ({ ...turn, trial })));
 
 const turnsOfPart = (plan: LockPlan): Turn[] =>
   plan.rounds.flatMap((round) =>
