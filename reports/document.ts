@@ -19,6 +19,10 @@ export interface ReportDocument {
   overview?: Table | undefined;
   /** True: `evidence` has the lines of each new violation, so the table of properties does not repeat them. */
   hasOwnEvidence?: boolean;
+  /** One line above the figures: under which faults they were measured. */
+  conditions?: string | undefined;
+  /** The page draws some of `figures`, and has a table of only the others. */
+  charts?: { picture: () => Markup; otherFigures: Table | undefined } | undefined;
   /** The few figures that a reader wants first. They stand above the table of properties. */
   figures?: Table | undefined;
   /** Sentences below these figures. */

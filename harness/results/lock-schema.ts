@@ -195,6 +195,8 @@ const armSchema = armFiguresSchema.extend({
   role: z.enum(["control", "lock"]),
   /** The options of the lock's library that differ from its defaults. */
   changedDefaults: z.array(changedDefaultSchema).optional(),
+  /** The lease of a lock inside the queue. Other locks have the TTL of the plan. */
+  ttlMs: z.number().optional(),
   /** Whether a command of the lock carried a time of day. Absent: there is no trace. */
   sendsTimeOfDay: z.boolean().optional(),
   /** True: the lock runs a function while it is held, so a wrapper turned it into acquire and release. Only with `--rate max`. */
@@ -243,6 +245,8 @@ export const faultRecordSchema = z.object({
   params: z.record(z.string(), z.union([z.number(), z.string()])),
   /** In ms since the start of the round's load. null: the fault waits for an event. */
   plannedAtMs: z.number().nullable(),
+  /** How long it was to last. Absent: it has no length, did not happen, or is from before 0.5. */
+  plannedForMs: z.number().optional(),
   injectedAtMs: z.number().nullable(),
   healedAtMs: z.number().nullable(),
   /** Only for faults that end a server: when workers got locks again, in ms since the injection. null: not within the round. */
@@ -273,8 +277,9 @@ const boundsSchema = z.object({
 });
 
 const adviceSchema = z.object({
+  /** The P99.9 of the time from a grant to its release. A pause makes it longer than the job. */
   jobTimeP999Ms: z.number().nullable(),
-  /** 1.5 x P99.9 of the job time. */
+  /** 1.5 times this time. */
   suggestedTtlMs: z.number().nullable(),
   lockWorthIt: z.object({
     /** The mean job time in seconds, multiplied by the jobs per second. It estimates how often different jobs overlap. */

@@ -1,10 +1,11 @@
 // The first figures of a comparison of locks: duplicates, acquire and throughput, base beside head.
 import type { ComparedLock, CompareResult, LockCard } from "../../harness/results/compare-schema.ts";
 import type { Block, Table } from "../document.ts";
-import { formatMs, formatNumber, formatShare, nothing, visible } from "../format.ts";
-import { type Bar, throughputBars, valueBars } from "../html/charts/bars.ts";
-import { latencyHistogram } from "../html/charts/histogram.ts";
+import { formatMs, formatNumber, nothing, visible } from "../format.ts";
+import { duplicateBars, throughputBars, valueBars } from "../html/charts/bars.ts";
+import { CARD_WIDTH, latencyHistogram } from "../html/charts/histogram.ts";
 import { html, type Markup } from "../html/markup.ts";
+import { type Duplicates, describeDuplicates } from "../summary/lock-figures.ts";
 import { formatMultiple, inRoundTrips, type LockCall } from "../summary/reference.ts";
 import { formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
 
@@ -13,8 +14,6 @@ export const SIDES = [
   { side: "base", label: "Base", series: "s-control" },
   { side: "head", label: "Head", series: "s1" },
 ] as const;
-
-const CARD_WIDTH = 320;
 
 export function lockCards({ locks = [] }: CompareResult): Block[] {
   return locks.map((lock, index) => {
@@ -27,29 +26,15 @@ export function lockCards({ locks = [] }: CompareResult): Block[] {
   });
 }
 
-type Duplicates = LockCard["withLock"];
-
-const rateOf = ({ executed, duplicated }: Duplicates): number => (executed === 0 ? 0 : duplicated / executed);
-
-const describeDuplicates = (jobs: Duplicates): string =>
-  `${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.executed)}${jobs.duplicated > 0 ? ` (${formatShare(rateOf(jobs))})` : ""}`;
-
 function duplicates(lock: ComparedLock): Markup {
   if (lock.base.withLock.executed + lock.head.withLock.executed === 0) return html``;
-  const bars = SIDES.flatMap(({ side, label, series }): Bar[] => {
-    const { withLock, withoutLock } = lock[side];
-    const bar = (jobs: Duplicates) => ({ value: rateOf(jobs), text: describeDuplicates(jobs), series });
-    return [
-      { ...bar(withLock), label },
-      ...(withoutLock ? [{ ...bar(withoutLock), label: "without the lock", isBaseline: true }] : []),
-    ];
-  });
-  return valueBars({
-    title: "Jobs that ran twice",
-    bars,
-    leastEnd: 0.04,
-    formatTick: (share) => `${formatNumber(100 * share, 1)} %`,
-  });
+  return duplicateBars(
+    SIDES.flatMap(({ side, label, series }) => {
+      const { withLock, withoutLock } = lock[side];
+      const baseline = withoutLock ? [{ jobs: withoutLock, series, label: "without the lock", isBaseline: true }] : [];
+      return [{ jobs: withLock, series, label }, ...baseline];
+    }),
+  );
 }
 
 const acquireTitle = ({ base, head }: ComparedLock): string =>

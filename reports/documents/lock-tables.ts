@@ -1,11 +1,9 @@
-import { commandsPerJob, hasGrowingBacklog } from "../../harness/results/add-figures.ts";
+import { commandsPerJob } from "../../harness/results/add-figures.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
-import type { Cell, Table } from "../document.ts";
-import { formatChange, formatMs, formatNumber, formatPercentile, formatShare, nothing } from "../format.ts";
-import { armTitle, article, lockArms, mainControl, repeatsTheArticle, throughputChange } from "../summary/lock.ts";
-import { firstArms, listCauses, nameCause, nameColumn } from "../summary/lock-figures.ts";
+import type { Cell, Table, Tone } from "../document.ts";
+import { formatMs, formatNumber, formatPercentile, formatShare, nothing } from "../format.ts";
+import { armTitle, article, repeatsTheArticle } from "../summary/lock.ts";
 import { formatMultiple, inRoundTrips, type LockCall } from "../summary/reference.ts";
-import { formatJobsPerSecond } from "../summary/throughput.ts";
 
 interface Measure {
   label: string;
@@ -26,49 +24,11 @@ interface Measure {
 export const comparisonTable = (result: LockResult): Table =>
   tableOf(result.arms, measures(result), repeatsTheArticle(result));
 
-/** The few figures that a reader wants first, without and with the lock. Undefined: nothing was measured. */
-export function firstFigures(result: LockResult): Table | undefined {
-  const arms = firstArms(result);
-  const { plan, parts, fullLoad = [] } = result;
-  const row = (label: string, cell: (arm: ArmResult) => Cell): Cell[] => [label, ...arms.map(cell)];
-  const offered = Math.max(0, ...arms.map(({ jobs }) => jobs.offered));
-  const offeredPerMin = (offered * 60_000) / (plan.roundMs * plan.rounds * (parts?.done ?? 1));
-  const rate = result.status === "interrupted" ? "the load" : `${formatNumber(offeredPerMin)} jobs/min`;
-  // Older results have no backlog, and count the jobs that were done after the load, too.
-  const pace = arms.every(({ backlog }) => backlog !== undefined)
-    ? row(`Kept up with ${rate}`, keptUp)
-    : row("Jobs/min done in the end", (arm) => plain(formatNumber(arm.throughputPerMin)));
-  const atFullLoad = ({ name }: ArmResult) =>
-    plain(formatJobsPerSecond(fullLoad.find(({ arm }) => arm === name)?.jobsPerSecond));
-  const acquires = arms.some(
-    (arm) => ofLock(arm, arm.acquireOutsideFaults) && arm.acquireOutsideFaults.count < arm.acquire.count,
-  )
-    ? latencyRow("Acquire outside pauses", arms, (arm) => ofLock(arm, arm.acquireOutsideFaults))
-    : latencyRow("Acquire", arms, (arm) => ofLock(arm, arm.acquire));
-  const rows = [
-    offered > 0 && row("Jobs", ({ jobs }) => plain(formatNumber(jobs.offered))),
-    offered > 0 && row("Ran twice", ranTwice),
-    ...listCauses(arms).map((cause) =>
-      row(`\u00a0\u00a0${nameCause(cause)}`, ({ jobs }) => count(jobs.duplicatesByCause?.[cause] ?? 0, false)),
-    ),
-    offered > 0 && row("Lost", ({ jobs }) => count(jobs.lost, true)),
-    acquires,
-    latencyRow("Acquire in pause and burst", arms, (arm) => ofLock(arm, arm.acquireInBursts)),
-    arms.some(hasMultiples) && row("Acquire / release in round trips", multiples),
-    arms.some(hasRepeatedCalls) && jobLatencyRow("First call to grant", arms, (arm) => ofLock(arm, arm.grant)),
-    jobLatencyRow("Response", arms, ({ response }) => response),
-    offered > 0 && pace,
-    fullLoad.length > 0 && row("Jobs/s at full load", atFullLoad),
-  ].filter((one) => one !== false);
-  if (rows.length === 0) return undefined;
-  const table = { head: ["", ...arms.map(nameColumn)], align: `l${"r".repeat(arms.length)}`, rows };
-  return { ...table, narrow: { ...table, align: table.align.replace("l", "t") } };
-}
-
-const hasMultiples = (arm: ArmResult): boolean => arm.role === "lock" && inRoundTrips(arm, "acquire") !== undefined;
+export const hasMultiples = (arm: ArmResult): boolean =>
+  arm.role === "lock" && inRoundTrips(arm, "acquire") !== undefined;
 
 /** The P50 of acquire and of release, as multiples of a plain round trip. */
-function multiples(arm: ArmResult): Cell {
+export function multiples(arm: ArmResult): Cell {
   if (!hasMultiples(arm)) return quiet();
   const describe = (call: LockCall) => {
     const multiple = inRoundTrips(arm, call);
@@ -77,54 +37,15 @@ function multiples(arm: ArmResult): Cell {
   return plain(`${describe("acquire")} / ${describe("release")}`);
 }
 
-/** Jobs that still run when the load ends are no backlog. So the rate of done jobs is given only for workers that fell behind. */
-function keptUp(arm: ArmResult): Cell {
-  const { offered, executed, dropped } = arm.jobs;
-  if (!hasGrowingBacklog(arm) && executed + dropped >= offered) return { text: "yes", tone: "good" };
-  return { text: `no: ${formatNumber(arm.throughputPerMin)}/min`, tone: "strong" };
+export function toneOfDuplicates({ jobs, role }: ArmResult): Tone {
+  if (jobs.duplicated === 0) return "good";
+  return role === "lock" && jobs.duplicated > jobs.inherentDuplicates ? "bad" : "plain";
 }
 
-/** If 99 % of the jobs got the lock with their first call, the time to the grant only repeats that of acquire. */
-const hasRepeatedCalls = ({ role, jobs, grant, contention }: ArmResult): boolean =>
-  role === "lock" &&
-  grant !== undefined &&
-  (grant.count < jobs.offered || (contention?.waits.count ?? 0) > 0.01 * grant.count);
-
-type PickLatency = (arm: ArmResult) => Latency | undefined;
-
-const ofLock = ({ role }: ArmResult, latency: Latency | undefined) => (role === "lock" ? latency : undefined);
-
-/** The P50 and the P99 of a latency. With fewer than 100 values, the P99 would only be the maximum, and is called so. */
-function latencyRow(label: string, arms: readonly ArmResult[], pick: PickLatency): Cell[] | false {
-  const counts = arms.flatMap((arm) => pick(arm)?.count || []);
-  if (counts.length === 0) return false;
-  const hasP99 = Math.min(...counts) >= 100;
-  const cells = arms.map(pick).map((latency) => {
-    if (latency === undefined || latency.count === 0) return quiet();
-    const [middle, tail] = [formatMs(latency.p50Ms), formatMs(latency[hasP99 ? "p99Ms" : "maxMs"])];
-    const hasOneUnit = middle.split(" ")[1] === tail.split(" ")[1];
-    return plain(`${hasOneUnit ? middle.split(" ")[0] : middle} / ${tail}`);
-  });
-  return [`${label} P50 / ${hasP99 ? "P99" : "max"}`, ...cells];
-}
-
-/** A job that never got so far has no such time. These are the slowest jobs, so the label says if there are any. */
-function jobLatencyRow(label: string, arms: readonly ArmResult[], pick: PickLatency): Cell[] | false {
-  const missing = Math.max(0, ...arms.map((arm) => arm.jobs.offered - (pick(arm)?.count ?? arm.jobs.offered)));
-  return latencyRow(missing === 0 ? label : `${label} (${formatNumber(missing)} never)`, arms, pick);
-}
-
-function ranTwice({ jobs, role }: ArmResult): Cell {
-  if (jobs.duplicated === 0) return { text: "0", tone: "good" };
-  return {
-    text: `${formatNumber(jobs.duplicated)} (${formatShare(jobs.duplicateRate)})`,
-    tone: role === "lock" && jobs.duplicated > jobs.inherentDuplicates ? "bad" : "plain",
-  };
-}
-
-export function mainArms(result: LockResult): ArmResult[] {
-  const control = mainControl(result);
-  return [...(control === undefined ? [] : [control]), ...lockArms(result)];
+function ranTwice(arm: ArmResult): Cell {
+  const { duplicated, duplicateRate } = arm.jobs;
+  const text = duplicated === 0 ? "0" : `${formatNumber(duplicated)} (${formatShare(duplicateRate)})`;
+  return { text, tone: toneOfDuplicates(arm) };
 }
 
 function tableOf(arms: readonly ArmResult[], all: readonly Measure[], withArticle = false): Table {
@@ -196,8 +117,8 @@ function measures(result: LockResult): Measure[] {
       shown: ({ jobs, role }) => role === "lock" && jobs.skipped > 0,
     },
     {
-      label: "Stopped by the re-check",
-      hint: "the re-check saw that the job belonged to another worker by then",
+      label: "Stopped by the redelivery check",
+      hint: "before the job began, the queue had handed it to another worker",
       cell: (arm) => plain(formatNumber(arm.refusedDeliveries)),
       shown: (arm) => arm.refusedDeliveries > 0,
     },
@@ -234,10 +155,10 @@ function measures(result: LockResult): Measure[] {
       shown: (arm) => arm.response.count > 0,
     },
     {
-      label: "Throughput, jobs/min",
-      hint: "jobs that were completed during the load",
+      label: "Done before the load ended, jobs/min",
+      hint: "the given rate limits this, so it does not show what the lock costs",
       article: `${formatNumber(article.without.throughputPerMin)} → ${formatNumber(article.with.throughputPerMin)} (−1.7 %)`,
-      cell: (arm) => throughput(result, arm),
+      cell: (arm) => plain(formatNumber(arm.throughputPerMin)),
       shown: hadJobs,
     },
     {
@@ -323,26 +244,20 @@ function spread(latency: Latency | undefined): Cell {
   return plain(`${formatMs(latency.p50Ms)} / ${formatMs(latency.maxMs)}`);
 }
 
-function throughput(result: LockResult, arm: ArmResult): Cell {
-  const text = formatNumber(arm.throughputPerMin);
-  const change = throughputChange(result, arm);
-  return plain(change === undefined ? text : `${text} (${formatChange(change)})`);
-}
-
 function latency(arm: ArmResult, ms: number | null): Cell {
   return arm.role === "control" ? quiet() : plain(formatMs(ms));
 }
 
-function count(value: number, badIfAny: boolean): Cell {
+export function count(value: number, badIfAny: boolean): Cell {
   if (value === 0) return { text: "0", tone: badIfAny ? "good" : "plain" };
   return { text: formatNumber(value), tone: badIfAny ? "bad" : "plain" };
 }
 
-function plain(text: string): Cell {
+export function plain(text: string): Cell {
   return { text, tone: text === nothing ? "quiet" : "plain" };
 }
 
-function quiet(): Cell {
+export function quiet(): Cell {
   return { text: nothing, tone: "quiet" };
 }
 
@@ -358,7 +273,7 @@ export const roundsTable = ({ arms }: LockResult): Table => ({
     "Acquire P50",
     "P99",
     "Response P99",
-    "Jobs/min",
+    "Done in the load, jobs/min",
     "Starts late, P99",
   ],
   align: "lrrrrrrrrr",

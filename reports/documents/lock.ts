@@ -4,12 +4,12 @@ import type { Block, ReportDocument, Section, ShownCause } from "../document.ts"
 import { causesOf } from "../evidence/describe.ts";
 import { faultsNear } from "../evidence/lanes.ts";
 import { formatDuration, formatLength, formatNumber, plural, targetText, visible } from "../format.ts";
-import { duplicateBars } from "../html/charts/bars.ts";
 import { runOverTime, type TimedArm } from "../html/charts/over-time.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
 import { choice, sentences } from "../html/components.ts";
 import { html, type Markup } from "../html/markup.ts";
 import type { SeriesName } from "../html/style.ts";
+import { describeConditions } from "../summary/injected.ts";
 import {
   adviceSentences,
   armTitle,
@@ -21,7 +21,8 @@ import {
 } from "../summary/lock.ts";
 import { explainFigures } from "../summary/lock-figures.ts";
 import { closedLoopSection, closedLoopTable, explainClosedLoop, isClosedLoop } from "./closed-loop.ts";
-import { comparisonTable, firstFigures, mainArms, roundsTable } from "./lock-tables.ts";
+import { firstCharts, firstFigures } from "./lock-first-figures.ts";
+import { comparisonTable, roundsTable } from "./lock-tables.ts";
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function lockDocument(result: LockResult): ReportDocument {
@@ -29,19 +30,22 @@ export function lockDocument(result: LockResult): ReportDocument {
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const harm = status === "failed" ? "This alone does not fail the run." : "It did no harm in this run.";
   const { worst, others } = causeBlocks(status, causes);
-  const bars: Block = {
-    picture: () => duplicateBars(timedArms(result).filter(({ arm }) => mainArms(result).includes(arm))),
-  };
   const trials = result.trials?.length ? ` and ${plural(result.trials.length, "trial")}` : "";
   const faults = plan.profile === null ? "own faults" : `faults ${visible(plan.profile, 60)}`;
   return {
     kind: "lock report",
     setting: `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)}${trials}${describeHotKeys(result)}, ${faults}, seed ${seed}, ${formatLength(durationMs)}.${partsText(parts)}`,
-    figures: isClosedLoop(result) ? closedLoopTable(result) : firstFigures(result),
-    figureNotes: isClosedLoop(result) ? explainClosedLoop(result) : explainFigures(result),
+    ...(isClosedLoop(result)
+      ? { figures: closedLoopTable(result), figureNotes: explainClosedLoop(result) }
+      : {
+          conditions: describeConditions(result),
+          charts: firstCharts(result, timedArms(result)),
+          figures: firstFigures(result),
+          figureNotes: explainFigures(result),
+        }),
     causes,
     warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. ${harm}`),
-    evidence: worst.length > 0 ? worst : [bars],
+    evidence: worst,
     sections: [
       // The table of properties says in a line what these two sections say in full.
       { ...others, notInTerminal: true },
@@ -51,7 +55,6 @@ export function lockDocument(result: LockResult): ReportDocument {
         title: "Without and with the lock",
         notInTerminal: true,
         blocks: [
-          ...(worst.length > 0 ? [bars] : []),
           { list: trialSentences(result) },
           {
             details: "Every figure",
@@ -169,7 +172,7 @@ function timedArms({ arms }: LockResult): TimedArm<ArmResult>[] {
   return arms.slice(0, maxArms).map((arm) => {
     const series: SeriesName =
       arm.role === "lock" ? (`s${(locks++ % 6) + 1}` as SeriesName) : isLiteral(arm) ? "s-literal" : "s-control";
-    const control = isLiteral(arm) ? "No lock, no re-check" : "No lock";
+    const control = isLiteral(arm) ? "No lock, no redelivery check" : "No lock";
     return { arm, series, label: arm.role === "lock" ? armTitle(arm).name : control };
   });
 }

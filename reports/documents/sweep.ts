@@ -24,6 +24,8 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
     ...usual,
     kind: "sweep",
     setting: `${visible(describeSweep(result, sweep), 400)}, seed ${seed}, ${formatLength(durationMs)}.${stored}`,
+    conditions: undefined,
+    charts: undefined,
     figures: kneeTable(sweep),
     figureNotes: [
       ...(isClosedLoop(result) && !plan.hotKeys ? describeTerms(result) : retries),

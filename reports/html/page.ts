@@ -67,12 +67,14 @@ function renderDocument(result: Result, document: ReportDocument): string {
   });
 }
 
-/** The figures beside the properties, and the limits below both. */
+/** The conditions and the charts, then the figures beside the properties, and the limits below both. */
 function firstTables(result: Result, document: ReportDocument): Markup {
   const properties = propertyTableOf(result, document);
-  const { figures, figureNotes = [] } = document;
-  if (!properties && !figures) return html``;
-  return html`<div class="first-tables">${figures && html`<div class="figures">${renderTable("Figures", figures)}${figureNotes.map((note) => html`<p class="small">${note}</p>`)}</div>`}${properties && propertyRows(properties)}</div>${properties && limitLines(properties)}`;
+  const { conditions, charts, figureNotes = [] } = document;
+  const figures = charts ? charts.otherFigures : document.figures;
+  const top = html`${conditions !== undefined && html`<p class="conditions">${unbroken(conditions)}</p>`}${charts?.picture()}`;
+  if (!properties && !figures) return top;
+  return html`${top}<div class="first-tables">${figures && html`<div class="figures">${renderTable("Figures", figures)}${figureNotes.map((note) => html`<p class="small">${note}</p>`)}</div>`}${properties && propertyRows(properties)}</div>${properties && limitLines(properties)}`;
 }
 
 function renderSection({ id, title, lead, blocks }: Section, withLegend: boolean): PageSection {

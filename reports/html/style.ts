@@ -161,6 +161,8 @@ export const components = `
 .picture{padding:.9rem 1.5rem .5rem;border-top:1px solid var(--rule)}
 .verdict-do{padding:1rem 1.5rem;border-top:1px solid var(--rule)}
 .first-tables{display:flex;flex-wrap:wrap;gap:.5rem 2.5rem;align-items:flex-start}
+.verdict .conditions{margin:0 0 .9rem;max-width:none;color:var(--ink);font-weight:550}
+.cards+.first-tables{margin-top:.5rem}
 .figures{flex:0 1 36rem;min-width:0}
 .figures:has(thead th:nth-child(5)){flex-basis:100%}
 .figures>.scroll{margin:0 0 .5rem}
@@ -251,6 +253,8 @@ li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
 .wide{display:none}
 .narrow{display:block}
 .verdict-say{padding:1.1rem 1.1rem}
+.verdict-do{padding:1rem .9rem}
+.figures thead .num{white-space:normal}
 .grid-table tbody th{white-space:normal}
 .picture thead{display:none}
 .picture .scroll{width:auto}
@@ -298,7 +302,7 @@ ${seriesNames.map((series) => `.${series}{--c:var(--${series})}`).join("\n")}
 .label.strong{fill:var(--ink);font-weight:600}
 .label.on{fill:var(--c)}
 .halo{paint-order:stroke;stroke:var(--bg);stroke-width:4px;stroke-linejoin:round}
-.finding .halo,.picture .halo{stroke:var(--surface)}
+.finding .halo,.picture .halo,.cards .halo{stroke:var(--surface)}
 .threshold{fill:var(--ink-3);opacity:.14}
 .interval{fill:none;stroke:var(--m);stroke-width:2}
 .interval.open{stroke-dasharray:2 5;opacity:.6}

@@ -1,7 +1,14 @@
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import { capital } from "../../harness/results/causes.ts";
-import { type ArmResult, LONG_JOB, type LockResult, UNKNOWN_CAUSE } from "../../harness/results/lock-schema.ts";
-import { enumerate, formatNumber, visible } from "../format.ts";
+import {
+  type ArmResult,
+  type JobCounts,
+  LONG_JOB,
+  type LockResult,
+  UNKNOWN_CAUSE,
+} from "../../harness/results/lock-schema.ts";
+import { enumerate, formatNumber, formatShare, plural, visible } from "../format.ts";
+import { isPause, lengthOfFaultMs } from "./injected.ts";
 import { armTitle, isLiteral, lockArms, mainControl } from "./lock.ts";
 
 const causeNames = new Map([
@@ -25,27 +32,59 @@ export function listCauses(arms: readonly ArmResult[]): string[] {
   return [LONG_JOB, ...faults, UNKNOWN_CAUSE].filter((cause) => seen.has(cause));
 }
 
-/** The arms of the first screen. The baseline without the re-check is there if jobs ran twice in it, which shows what the re-check does. */
+/** The arms of the first screen: the baseline, and the locks. */
 export const firstArms = (result: LockResult): ArmResult[] =>
-  result.arms.filter((arm) => !isLiteral(arm) || arm.jobs.duplicated > 0 || arm === mainControl(result));
+  result.arms.filter((arm) => arm.role === "lock" || arm === mainControl(result));
 
-/** The name of an arm on the first screen. */
+/** The short name of an arm. */
 export const nameColumn = (arm: Pick<ArmResult, "name" | "role" | "lock">): string =>
-  arm.role === "lock" ? armTitle(arm).name : isLiteral(arm) ? "no re-check" : "no lock";
+  arm.role === "lock" ? armTitle(arm).name : armTitle(arm).role;
+
+export type Duplicates = Pick<JobCounts, "executed" | "duplicated">;
+
+export const shareOfDuplicates = ({ executed, duplicated }: Duplicates): number =>
+  executed === 0 ? 0 : duplicated / executed;
+
+/** "58 of 300 (19.3 %)". */
+export const describeDuplicates = (jobs: Duplicates): string =>
+  `${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.executed)}${jobs.duplicated > 0 ? ` (${formatShare(shareOfDuplicates(jobs))})` : ""}`;
+
+/**
+ * True: calls of acquire came in the burst after a pause, and none of them waited in the pause itself. A queue that pauses with Redis
+ * hands out no job, so only a call that is under way can be caught, and it then waits for the whole pause.
+ */
+export function hasOnlyBursts(result: LockResult): boolean {
+  const slowestMs = lockArms(result).flatMap(({ acquireInBursts }) => acquireInBursts?.maxMs ?? []);
+  const pausesMs = result.faults.filter(isPause).flatMap((fault) => lengthOfFaultMs(fault) ?? []);
+  if (result.config.queueOn !== "lock" || slowestMs.length === 0 || pausesMs.length === 0) return false;
+  return Math.max(...slowestMs) < Math.min(...pausesMs) / 2;
+}
 
 /** What a reader needs beside the first figures to understand them. */
 export function explainFigures(result: LockResult): string[] {
-  return [...explainRecheck(result), ...nameHarmlessFaults(result), ...nameBacklog(result)];
+  return [
+    ...explainBursts(result),
+    ...explainRedeliveryCheck(result),
+    ...nameHarmlessFaults(result),
+    ...nameBacklog(result),
+  ];
 }
 
-function explainRecheck(result: LockResult): string[] {
-  const [literal, control] = [firstArms(result).find(isLiteral), mainControl(result)];
-  if (!literal || !control || literal === control) return [];
+const explainBursts = (result: LockResult): string[] =>
+  hasOnlyBursts(result) && result.faults.some(({ name }) => name === "redis-pause")
+    ? ["No acquire met a pause: the queue pauses with Redis. With --queue-on own, calls meet it."]
+    : [];
+
+function explainRedeliveryCheck(result: LockResult): string[] {
+  const [literal, control] = [result.arms.find(isLiteral), mainControl(result)];
+  if (!literal || !control || literal === control || literal.jobs.duplicated === 0) return [];
   const stopped = listCauses([literal]).filter(
     (cause) => cause !== UNKNOWN_CAUSE && !listCauses([control]).includes(cause),
   );
-  const enough = stopped.length === 0 ? "" : ` That was enough against ${enumerate(stopped.map(nameCause))}.`;
-  return [`"no lock" re-checks that a job is still its own before it begins.${enough}`];
+  const also = stopped.length === 0 ? "" : `, also by ${enumerate(stopped.map(nameCause))}`;
+  return [
+    `Workers skip jobs that the queue has handed on. With neither this nor a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
+  ];
 }
 
 function nameHarmlessFaults(result: LockResult): string[] {

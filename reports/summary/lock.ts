@@ -38,16 +38,16 @@ export function headline(result: LockResult): string {
   if (control === undefined || result.power === null || control.jobs.offered === 0) {
     return `The cost of ${names || "the lock"} was measured.`;
   }
-  const share = `${formatNumber(control.jobs.duplicated)} of ${formatNumber(control.jobs.offered)}`;
-  if (isIncident(result)) {
-    return `No job ran twice with ${names}. Without a lock, one job ran ${formatNumber(control.jobs.maxExecutionsOfOneJob)} times, and ${share} more than once.`;
-  }
+  // The count says which jobs are meant. In a trial, other jobs may run twice on purpose.
+  const { offered, duplicated, maxExecutionsOfOneJob } = control.jobs;
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
   const held =
     twice === 0
-      ? `No job ran twice with ${names}`
-      : `${plural(twice, "job")} ran twice with ${names}, which no lock could prevent`;
-  return `${held}. Without a lock, ${share} did.`;
+      ? `None of ${plural(offered, "job")} ran twice with ${names}`
+      : `${formatNumber(twice)} of ${plural(offered * locks.length, "job")} ran twice with ${names}, which no lock could prevent`;
+  return isIncident(result)
+    ? `${held}. Without a lock, one job ran ${formatNumber(maxExecutionsOfOneJob)} times, and ${formatNumber(duplicated)} more than once.`
+    : `${held}. Without a lock, ${formatNumber(duplicated)} did.`;
 }
 
 /** With `--preset incident` several workers get the same job, and the headline says how often it ran. */
@@ -86,7 +86,7 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
   const isLease = worst.findings.some((finding) => tagOf(finding) === "exclusion: expired hold");
   const tooShort = isLease && plan.ttlMs !== undefined && plan.ttlMs < (advice.jobTimeP999Ms ?? 0);
   const why = tooShort
-    ? `The lease was ${formatDuration(plan.ttlMs)}, and jobs took up to ${formatDuration(advice.jobTimeP999Ms)}. ${worst.why}`
+    ? `The lease was ${formatDuration(plan.ttlMs)}, and jobs held the lock for up to ${formatDuration(advice.jobTimeP999Ms)}. ${worst.why}`
     : worst.why;
   const ttl =
     tooShort && advice.suggestedTtlMs !== null
@@ -167,7 +167,7 @@ function realTrialSentences(result: LockResult): string[] {
     const late =
       outlivedLeases === 0
         ? ""
-        : ` ${plural(outlivedLeases, "time")}, a worker paused for longer than its lease${twice(trial)}.`;
+        : ` ${plural(outlivedLeases, "time")}, a worker was paused for longer than its lease, as this trial intends${twice(trial)}.`;
     const lease =
       givenTtlMs === undefined
         ? ""
@@ -178,17 +178,17 @@ function realTrialSentences(result: LockResult): string[] {
 
 function twice({ ranTwice, fenced }: TrialResult): string {
   if (ranTwice === 0) return "";
-  return `, and so ${plural(ranTwice, "job")} ran twice${fenced ? "" : ". Only fencing tokens prevent this"}`;
+  return `. So ${plural(ranTwice, "job")} of the trial ran twice, which the figures do not count${fenced ? "" : ". Only fencing tokens prevent this"}`;
 }
 
-/** What the re-check removed and what the lock removed, in jobs. */
+/** What the redelivery check removed and what the lock removed, in jobs. */
 export function removedSentences(result: LockResult): string[] {
   const control = mainControl(result);
   const literal = result.arms.find(isLiteral);
   const sentences: string[] = [];
   if (result.removed.byLook !== null && literal !== undefined && control !== undefined && control !== literal) {
     sentences.push(
-      `The re-check ${changed(result.removed.byLook)} (${formatNumber(literal.jobs.duplicated)} → ${formatNumber(control.jobs.duplicated)}).`,
+      `The redelivery check ${changed(result.removed.byLook)} (${formatNumber(literal.jobs.duplicated)} → ${formatNumber(control.jobs.duplicated)}).`,
     );
   }
   for (const { arm, jobs } of result.removed.byLock) {
@@ -231,12 +231,8 @@ function boundsSentence({ arm, faultWindows, jobs, jobsInFlightDuringFaults }: B
 }
 
 /** The advice on TTL and on whether a lock is worth it, from what was measured. */
-export function adviceSentences({
-  advice,
-  arms,
-  faults,
-  config,
-}: Pick<LockResult, "advice" | "arms" | "faults" | "config">): { topic: string; text: string }[] {
+export function adviceSentences(result: LockResult): { topic: string; text: string }[] {
+  const { advice, arms, faults, config } = result;
   const sentences: { topic: string; text: string }[] = [];
   if (advice.jobTimeP999Ms !== null && !String(config.jobTime).startsWith("recorded")) {
     sentences.push({
@@ -247,22 +243,33 @@ export function adviceSentences({
   if (advice.suggestedTtlMs !== null && !advice.notes.some(({ topic }) => topic === "ttl")) {
     sentences.push({
       topic: "TTL",
-      text: `The P99.9 of this run's job times was ${formatMs(advice.jobTimeP999Ms)}. For such jobs, take a TTL of at least ${formatMs(advice.suggestedTtlMs)} (1.5 ×), or renew the lock.`,
+      text: `Jobs held the lock for up to ${formatMs(advice.jobTimeP999Ms)} (P99.9${faults.length > 0 ? ", with the time that faults added" : ""}). For such jobs, take a TTL of at least ${formatMs(advice.suggestedTtlMs)} (1.5 ×), or renew the lock.`,
     });
   }
-  const { product, productPerKey, threshold, worthIt } = advice.lockWorthIt;
-  if (product !== null) {
-    const perKey = productPerKey === null ? "" : `, and ${formatNumber(productPerKey, 4)} for each key`;
-    sentences.push({
-      topic: "Worth a lock",
-      text: `On average, ${formatNumber(product, 3)} jobs run at the same time${perKey}. As a rule of thumb, a lock is ${worthIt === false ? "not worth it, because this is below" : "worth it above"} ${threshold}. This counts jobs that meet by chance, and no jobs that a queue delivers again.`,
-    });
-  }
+  const worth = describeWorth(result);
+  if (worth !== "") sentences.push({ topic: "Worth a lock", text: worth });
   return [
     ...sentences,
     ...recoverySentences({ arms, faults }),
     ...advice.notes.map(({ topic, text }) => ({ topic: topicName(visible(topic, 60)), text: visible(text, 600) })),
   ];
+}
+
+/** Two things call for a lock: a job that is delivered again, and different jobs that meet. The rule of thumb knows only the second. */
+function describeWorth(result: LockResult): string {
+  const { product, productPerKey, threshold } = result.advice.lockWorthIt;
+  const duplicated = mainControl(result)?.jobs.duplicated ?? 0;
+  const rule = (jobs: number) =>
+    `As a rule of thumb, ${jobs < threshold ? "they need no lock, because this is below" : "they need a lock above"} ${threshold}.`;
+  const again =
+    duplicated > 0 &&
+    `Without a lock, the queue's redeliveries made ${plural(duplicated, "job")} run twice. Such jobs need a lock, or must be idempotent.`;
+  const meeting = productPerKey
+    ? `Different jobs share a key: on average, a job meets ${formatNumber(productPerKey, 4)} others on the busiest one. ${rule(productPerKey)}`
+    : !again &&
+      product !== null &&
+      `No two jobs shared a key. If all did, a job would meet ${formatNumber(product, 3)} others on average. ${rule(product)} This counts no jobs that a queue delivers again.`;
+  return [again, meeting].filter(Boolean).join(" ");
 }
 
 function topicName(topic: string): string {
@@ -296,7 +303,8 @@ const articleConfig = {
 /** Does the run have the settings of the article? With others, the figures cannot be compared. */
 export function repeatsTheArticle({ plan, topology, config }: LockResult): boolean {
   const hasItsSettings = Object.entries(articleConfig).every(([name, texts]) => texts.includes(String(config[name])));
-  return plan.profile === "article" && topology === "single" && hasItsSettings;
+  const hasOtherSizes = [config.jitter, config.pause, config.clockOffset].some((size) => size !== undefined);
+  return plan.profile === "article" && topology === "single" && hasItsSettings && !hasOtherSizes;
 }
 
 const articleSentence = `The article: the text on Redis locks in production whose experiment this run repeats (${article.setting}).`;
@@ -398,18 +406,6 @@ interface ArmTitle {
 }
 
 export function armTitle(arm: NamedArm): ArmTitle {
-  const role = arm.role === "lock" ? "with lock" : isLiteral(arm) ? "no lock, no re-check" : "no lock";
+  const role = arm.role === "lock" ? "with lock" : isLiteral(arm) ? "no lock, no redelivery check" : "no lock";
   return { role, name: visible(arm.name, 40) };
-}
-
-/** With fewer jobs than this, a single job changes the result by more than one per cent. */
-const JOBS_FOR_PERCENT = 100;
-
-/** The relative change of throughput against the control. Undefined if the run was too short or interrupted. */
-export function throughputChange(result: LockResult, arm: ArmResult): number | undefined {
-  const control = mainControl(result);
-  if (result.status === "interrupted" || arm.role !== "lock" || !control || control.throughputPerMin <= 0)
-    return undefined;
-  if (Math.min(arm.jobs.offered, control.jobs.offered) < JOBS_FOR_PERCENT) return undefined;
-  return arm.throughputPerMin / control.throughputPerMin - 1;
 }

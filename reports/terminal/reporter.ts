@@ -37,7 +37,7 @@ function renderDocument(
   document: ReportDocument,
   { paint, width, folder }: { paint: Paint; width: number; folder: string | undefined },
 ): string {
-  const { setting, sections, evidence, overview, figures, figureNotes = [], warnings = [] } = document;
+  const { setting, sections, evidence, overview, conditions, figures, figureNotes = [], warnings = [] } = document;
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
   const properties = propertyTableOf(result, document);
@@ -47,9 +47,11 @@ function renderDocument(
     [...result.warnings, ...warnings]
       .map((text) => paragraph(`Warning: ${visible(text, 600)}`, width, "  ", ""))
       .join("\n"),
-    [figures ? renderTable(figures, paint, width) : "", ...figureNotes.map((note) => paragraph(note, width))].join(
-      "\n",
-    ),
+    [
+      ...(conditions === undefined ? [] : [paint.strong(paragraph(conditions, width))]),
+      figures ? renderTable(figures, paint, width) : "",
+      ...figureNotes.map((note) => paragraph(note, width)),
+    ].join("\n"),
     ...evidence.map((block) => renderBlock(block, paint, width, verdictText)),
     overview ? renderTable(overview, paint, width) : "",
     properties ? renderProperties(properties, paint, width, verdictText) : "",

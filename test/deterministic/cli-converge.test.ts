@@ -160,21 +160,15 @@ test("Ctrl-C: what was found so far is stored as interrupted", async () => {
 });
 
 test("named regions tell the counterexample, also when it is replayed", async () => {
-  const run = await harness(
-    "converge",
-    "--crdt",
-    "row-lww",
-    "--regions",
-    "cairo,frankfurt",
-    "--schedules",
-    "50",
-    "--seed",
-    "1",
-  );
-  const again = await harness("replay", /harness replay (\S+)/.exec(run.stdout)![1]!);
-  for (const { exitCode, stdout } of [run, again]) {
-    expect(exitCode).toBe(1);
-    expect(stdout).toMatch(/cairo +frankfurt\n/);
-    expect(stdout).not.toMatch(/\b(fra|cai)\b/);
+  const options = "--crdt broken/transfer-applied-twice --regions cairo,frankfurt --schedules 300 --seed 1 --json";
+  const [found] = JSON.parse((await harness("converge", ...options.split(" "))).stdout).crdts;
+  const file = join("harness-results", "latest", found.failures[0].file);
+  const [again] = JSON.parse((await harness("replay", file, "--json")).stdout).crdts;
+  for (const { regionIds, failures } of [found, again]) {
+    const story = failures[0].steps.map(({ text }) => text).join("\n");
+    expect(regionIds).toEqual(["cairo", "frankfurt"]);
+    expect(story).toMatch(/gives rights .* to (cairo|frankfurt)/);
+    expect(story).not.toMatch(/\b(fra|cai)\b/);
   }
+  expect(again.failures[0].steps).toEqual(found.failures[0].steps);
 });

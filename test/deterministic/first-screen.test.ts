@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { firstFigures } from "../../reports/documents/lock-tables.ts";
+import { firstFigures } from "../../reports/documents/lock-first-figures.ts";
+import { describeConditions } from "../../reports/summary/injected.ts";
 import { runLock } from "../e2e/run-harness.ts";
 
 async function readScreen(...options) {
@@ -19,7 +20,7 @@ async function readScreen(...options) {
 
 test("the first screen has the jobs that were asked for, duplicates of each pause, and the burst apart", async () => {
   const { rows, arms } = await readScreen("--faults", "article");
-  expect(rows).toMatchObject({ Jobs: "100", "Kept up with 1,200 jobs/min": "yes" });
+  expect(rows).toMatchObject({ "Jobs that ran twice": "0 of 100", "Kept up with 1,200 jobs/min": "yes" });
   expect(Object.keys(rows).join()).not.toContain("First call");
   const [literal, none, lock] = arms;
   expect(literal.jobs.duplicatesByCause["redis-pause"]).toBeGreaterThan(0);
@@ -34,4 +35,24 @@ test("workers that wait for one key did not keep up, and the wait has its row", 
   const { rows } = await readScreen("--faults", "none", "--no-control", "--keys", "1", "--job-time", "100ms");
   expect(rows["Kept up with 1,200 jobs/min"]).toMatch(/^no: [1-5]\d\d\/min$/);
   expect(Object.keys(rows).join()).toContain("First call");
+});
+
+test("the first screen names the sizes that were asked for, and says whether a call met the pause", async () => {
+  const sizes = [
+    "--faults",
+    "article",
+    "--jitter",
+    "50ms",
+    "--pause",
+    "1250ms",
+    "--clock-offset",
+    "-5s",
+    "--ttl",
+    "9s",
+  ];
+  const screen = await readScreen(...sizes, "--queue-on", "own");
+  expect(describeConditions(screen)).toBe(
+    "Injected: jitter 50 ms (P99), Redis pause 1.25 s, worker pause 2.4 s, clock offset −5 s. TTL 9 s.",
+  );
+  expect(screen.rows["Acquire in and after pauses P50 / max"]).toMatch(/ [12][\d.]* s$/);
 });

@@ -119,6 +119,16 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
+  it("has the three charts of a lock on a laptop's first screen, and the lock's column in sight on a phone", async () => {
+    const result = exampleResults["lock-properties-passed"]?.() as Result;
+    const { page } = await open("first-screen", result, { viewport: { width: 1366, height: 768 } });
+    const boxes = await Promise.all((await page.locator(".cards > figure").all()).map((one) => one.boundingBox()));
+    expect(boxes.map((box) => box!.y + box!.height <= 768)).toEqual([true, true, true]);
+    await page.setViewportSize({ width: 400, height: 768 });
+    expect(await page.locator(".figures > .scroll").evaluate((one) => one.scrollWidth - one.clientWidth)).toBe(0);
+    await close(page);
+  });
+
   it("shows the other theme on request", async () => {
     const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
     const ground = "getComputedStyle(document.body).backgroundColor";

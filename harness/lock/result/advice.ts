@@ -49,7 +49,7 @@ function ttlNotes({ jobTimeP999Ms, suggestedTtlMs }: ReturnType<typeof ttlAdvice
     {
       topic: "ttl",
       text:
-        `The TTL of this run, ${duration(ttlMs * 1e6)}, is ${relation} the P99.9 of its ${kind} job times, ${duration(jobTimeP999Ms * 1e6)}. ` +
+        `The TTL of this run, ${duration(ttlMs * 1e6)}, is ${relation} the time for which its ${kind} jobs held the lock: ${duration(jobTimeP999Ms * 1e6)} (P99.9, with any pauses). ` +
         `For such jobs, use a TTL of ${duration(suggestedTtlMs * 1e6)} or more, or renew the lock while the job runs.`,
     },
   ];
@@ -169,7 +169,7 @@ export function lockWorthIt({
   return { product, productPerKey, threshold: WORTH_IT_THRESHOLD, meanJobMs, worthIt };
 }
 
-/** The suggested TTL: 1.5 times the P99.9 of the job time. */
+/** The suggested TTL: 1.5 times the P99.9 of the time for which jobs held the lock. */
 export function ttlAdvice(jobTimesMs: readonly number[]): {
   jobTimeP999Ms: number | null;
   suggestedTtlMs: number | null;

@@ -19,6 +19,7 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
     lock: arm.lock.name,
     role: arm.role,
     changedDefaults: arm.changedDefaults?.map((each) => ({ ...each })),
+    ttlMs: arm.ttlMs,
     ...addFigures(rounds),
     sendsTimeOfDay: sendsTimeOfDay(facts.map(({ index }) => index)),
     isWrapped: (plan.load.kind === "max" && facts.some(hasWrappedLock)) || undefined,

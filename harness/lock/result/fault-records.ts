@@ -47,7 +47,8 @@ type FaultFacts = Omit<FaultRecord, "arm" | "round" | "look">;
 
 function ofWindow(window: FaultWindow, startNs: number, planned: readonly PlannedFault[]): FaultFacts {
   const { id, name, target, params, plannedAtMs, startNs: injectedNs, healed, error } = window;
-  const unhealed = planned.some((fault) => fault.id === id && fault.forMs !== undefined) && !healed;
+  const plannedForMs = planned.find((fault) => fault.id === id)?.forMs;
+  const unhealed = plannedForMs !== undefined && !healed;
   const problem = error ?? (unhealed ? "was never undone" : undefined);
   return {
     id,
@@ -55,6 +56,7 @@ function ofWindow(window: FaultWindow, startNs: number, planned: readonly Planne
     target,
     params: { ...params },
     plannedAtMs,
+    plannedForMs,
     injectedAtMs: (injectedNs - startNs) / 1e6,
     healedAtMs: healed ? (healed.atNs - startNs) / 1e6 : null,
     error: problem,

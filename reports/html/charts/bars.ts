@@ -1,34 +1,25 @@
 import { scaleLinear } from "d3-scale";
 import type { Benchmark } from "../../../harness/results/bench-schema.ts";
-import type { ArmResult } from "../../../harness/results/lock-schema.ts";
-import { formatFigure, formatNumber, formatShare } from "../../format.ts";
+import { formatFigure, formatNumber } from "../../format.ts";
+import { type Duplicates, describeDuplicates, shareOfDuplicates } from "../../summary/lock-figures.ts";
 import { describeThroughputChange, formatJobsPerSecond, type Throughput } from "../../summary/throughput.ts";
 import { clip, html, type Markup, name } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import { drawing, figure, type Size } from "./figure.ts";
-import type { TimedArm } from "./over-time.ts";
 
-/** Which share of the jobs ran twice without the lock, and with it. Each bar has the range of its rounds. */
-export function duplicateBars(timed: readonly TimedArm<ArmResult>[]): Markup {
-  const arms = timed.filter(({ arm }) => arm.jobs.offered > 0);
-  if (arms.length < 2 || arms[0]?.arm.role !== "control") return html``;
-  const most = Math.max(0.01, ...arms.map(({ arm }) => rangeOfRounds(arm)[1]));
-  const bottom = arms.length * rowHeight;
-  const { at, ticks } = axisUpTo(most, bottom, formatShare);
-  const rows = arms.map(({ arm: whole, series }, index) => {
-    const { name: arm, role, jobs } = whole;
-    const y = index * rowHeight;
-    const [low, high] = rangeOfRounds(whole);
-    const who = role === "control" ? "Without the lock" : `With ${name(arm, 30)}`;
-    return html`<text class="label strong halo" x="0" y="${y + 13}">${who}<tspan class="label" dx="8">${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.offered)} jobs ran twice</tspan></text><rect class="bar ${series}" y="${y + 19}" width="${at(jobs.duplicateRate)}" height="12"/><line class="interval-line" x1="${at(low)}" x2="${at(high)}" y1="${y + 25}" y2="${y + 25}"/>`;
-  });
-  return html`<figure class="bars"><svg height="${bottom + 20}" role="img" aria-label="Jobs that ran twice, without and with the lock">${ticks}${rows}</svg><p class="small quiet">The thin lines go from the lowest round to the highest.</p></figure>`;
+interface DuplicateBar extends Pick<Bar, "label" | "series" | "isBaseline" | "range"> {
+  jobs: Duplicates;
 }
 
-/** A long run keeps only some of its rounds, so the rate of the whole run may lie outside of them. */
-function rangeOfRounds(arm: ArmResult): [low: number, high: number] {
-  const rates = [arm, ...arm.rounds].map(({ jobs }) => jobs.duplicateRate);
-  return [Math.min(...rates), Math.max(...rates)];
+/** Which share of the jobs ran twice. A range is that of the rounds. */
+export function duplicateBars(all: readonly DuplicateBar[]): Markup {
+  return valueBars({
+    title: "Jobs that ran twice",
+    note: all.some(({ range }) => range) ? "Line: from the lowest round to the highest." : undefined,
+    bars: all.map(({ jobs, ...bar }) => ({ ...bar, value: shareOfDuplicates(jobs), text: describeDuplicates(jobs) })),
+    leastEnd: 0.04,
+    formatTick: (share) => `${formatNumber(100 * share, 1)} %`,
+  });
 }
 
 export interface Bar {
@@ -54,7 +45,8 @@ interface Bars {
 /** A few labelled bars on one axis. They take the width that they get. */
 export function valueBars({ title, note, bars, leastEnd, formatTick }: Bars): Markup {
   const bottom = bars.length * rowHeight;
-  const { at, ticks } = axisUpTo(Math.max(leastEnd, ...bars.map(({ value }) => value)), bottom, formatTick);
+  const most = Math.max(leastEnd, ...bars.map(({ value, range }) => range?.[1] ?? value));
+  const { at, ticks } = axisUpTo(most, bottom, formatTick);
   const rows = bars.map(({ label, text, value, range, series, isBaseline }, index) => {
     const y = index * rowHeight;
     const line =
@@ -73,13 +65,18 @@ interface LockThroughput {
   throughput: Throughput | { withLock: number; withoutLock: number | undefined };
 }
 
-/** Jobs a second at full load, with each lock and without it. The line on a bar is the interval of what the lock changes. */
-export function throughputBars(locks: readonly LockThroughput[]): Markup {
+/**
+ * Jobs a second at full load, with each lock and without it. The line on a bar is the interval of what the lock changes.
+ * @param withoutLook how the bars without a lock look. Default: faint, in the colour of their lock
+ */
+export function throughputBars(
+  locks: readonly LockThroughput[],
+  withoutLook: Pick<Bar, "label"> & Partial<Bar> = { label: "without the lock", isBaseline: true },
+): Markup {
   const bars = locks.flatMap(({ label, series, throughput }): Bar[] => {
     const { withLock, withoutLock } = throughput;
     const bar = (value: number) => ({ value, text: formatJobsPerSecond(value), series });
-    const baseline =
-      withoutLock === undefined ? [] : [{ ...bar(withoutLock), label: "without the lock", isBaseline: true }];
+    const baseline = withoutLock === undefined ? [] : [{ ...bar(withoutLock), ...withoutLook }];
     if (!("change" in throughput)) return [{ ...bar(withLock), label }, ...baseline];
     const { interval } = throughput;
     const range =

@@ -19,7 +19,12 @@ interface HistogramSeries {
   label: string;
   series: SeriesName;
   latency: Latency;
+  /** Follows the P50 in the legend. */
+  more?: string;
 }
+
+/** The width of a chart that stands beside two others. */
+export const CARD_WIDTH = 320;
 
 const BINS = 28;
 const HEIGHT = 150;
@@ -36,7 +41,9 @@ export function latencyHistogram(
     BINS,
   );
   if (!bins) return html``;
-  const described = series.map(({ label, latency }) => `${label}: P50 ${formatMs(latency.p50Ms)}`);
+  const described = series.map(
+    ({ label, latency, more }) => `${label}: P50 ${formatMs(latency.p50Ms)}${more ? `, ${more}` : ""}`,
+  );
   return figure({
     id,
     title,

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { compareDocument } from "../../../../reports/documents/compare.ts";
-import { firstFigures } from "../../../../reports/documents/lock-tables.ts";
+import { firstFigures } from "../../../../reports/documents/lock-first-figures.ts";
 import { htmlReporter } from "../../../../reports/html/page.ts";
 import { binLatencies } from "../../../../reports/summary/histogram.ts";
 import { describeThroughputChange, summariseThroughput } from "../../../../reports/summary/throughput.ts";

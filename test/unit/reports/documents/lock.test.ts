@@ -17,7 +17,7 @@ describe("the table without / with lock", () => {
     expect(head.map(cellText)).toEqual(["Measure", "none-literal", "none", "set-nx", "without → with"]);
     expect(rows.every(({ length }) => length === 5)).toBe(true);
     expect(cellText(row("Ran twice or more")?.at(-1))).toBe("11.7 % → 0 in 72 h");
-    expect(cellText(row("Throughput, jobs/min")?.at(-1))).toBe("1,200 → 1,180 (−1.7 %)");
+    expect(cellText(row("Done before the load ended, jobs/min")?.at(-1))).toBe("1,200 → 1,180 (−1.7 %)");
   });
 
   it("marks duplicates of a lock arm as bad, those of a control not", () => {

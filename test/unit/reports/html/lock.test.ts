@@ -46,6 +46,7 @@ describe("the HTML report of a lock run", () => {
       expect(page).toContain(text);
     }
     expect(reported("html", { ...own, config: { ...own.config, ttl: "1s" } })).not.toContain("the article");
+    expect(reported("html", { ...own, config: { ...own.config, jitter: "50ms" } })).not.toContain("the article");
   });
 
   it("draws lanes and lists the evidence of a finding", () => {

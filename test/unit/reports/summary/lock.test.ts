@@ -1,11 +1,11 @@
 import { describe, expect, it } from "vitest";
 import type { LockResult, TrialResult } from "../../../../harness/results/lock-schema.ts";
-import { footnotes, headline, throughputChange, trialSentences } from "../../../../reports/summary/lock.ts";
+import { adviceSentences, footnotes, headline, trialSentences } from "../../../../reports/summary/lock.ts";
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 describe("the headline", () => {
   it("counts the jobs that ran twice or more", () => {
-    expect(headline(lockResult())).toMatch(/^No job ran twice with set-nx\. Without a lock, \d+ of \d+ did\.$/);
+    expect(headline(lockResult())).toMatch(/^None of \d+ jobs ran twice with set-nx\. Without a lock, \d+ did\.$/);
   });
 
   it("of the incident tells how often one job ran", () => {
@@ -45,6 +45,12 @@ describe("the trials", () => {
     return { ...result, plan: { ...result.plan, ttlMs: 15_000 }, trials: [{ ...trial, ...change }] };
   };
 
+  it("say that their duplicate was meant, and is no part of the figures", () => {
+    expect(trialSentences(tried())[0]).toContain(
+      "as this trial intends. So 1 job of the trial ran twice, which the figures do not count",
+    );
+  });
+
   it("do not say that nothing was found if nothing was played in virtual time", () => {
     const explored = [{ arm: "set-nx", schedules: 0, mistakes: [], command: "npx harness explore" }];
     expect(trialSentences({ ...lockResult(), explored })).toEqual([
@@ -63,17 +69,28 @@ describe("the trials", () => {
   });
 });
 
-it("a run that was cut short, or had few jobs, does not tell what the lock changed in throughput", () => {
-  const result = lockResult();
-  const lock = result.arms.find(({ role }) => role === "lock")!;
-  const ofJobs = (offered: number) => ({
-    ...result,
-    arms: result.arms.map((arm) => ({ ...arm, jobs: { ...arm.jobs, offered } })),
+describe("the advice", () => {
+  const advise = (topic: string, { duplicated = 45, productPerKey = 0 } = {}) => {
+    const result = lockResult();
+    result.arms.find(({ name }) => name === "none")!.jobs.duplicated = duplicated;
+    result.advice = {
+      ...result.advice,
+      notes: [],
+      lockWorthIt: { ...result.advice.lockWorthIt, product: 22, productPerKey },
+    };
+    return adviceSentences(result).find((one) => one.topic === topic)?.text;
+  };
+
+  it("argues from the duplicates of the run, and from shared keys only where there are some", () => {
+    expect(advise("Worth a lock")).toMatch(/^Without a lock, .* made 45 jobs run twice\. .* idempotent\.$/);
+    expect(advise("Worth a lock", { productPerKey: 0.5 })).toMatch(/45 jobs.* meets 0.5 others .* need a lock above/);
+    expect(advise("Worth a lock", { productPerKey: 0.001, duplicated: 0 })).toMatch(/^Different jobs .* need no lock/);
+    expect(advise("Worth a lock", { duplicated: 0 })).toMatch(/^No two jobs shared a key\. If all did, .* 22 others/);
   });
-  expect(throughputChange(result, lock)).toBeDefined();
-  expect(throughputChange({ ...result, status: "interrupted" }, lock)).toBeUndefined();
-  expect(throughputChange(ofJobs(100), ofJobs(100).arms.find(({ role }) => role === "lock")!)).toBeDefined();
-  expect(throughputChange(ofJobs(99), lock)).toBeUndefined();
+
+  it("does not call the time of a hold that of a job", () => {
+    expect(advise("TTL")).toContain("held the lock for up to 4.21 s (P99.9, with the time that faults added)");
+  });
 });
 
 describe("the footnotes", () => {

@@ -38,16 +38,14 @@ describe("the terminal report of a lock run", () => {
     expect(text).toContain("FAILED  Two workers held the same lock, because a lease had ended");
     expect(text).toContain("One worker went on working after its lease had ended");
     expect(text).toMatch(/Fix: +Renew the lock while the job runs[\s\S]+Report: .*report\.html\n$/);
-    expect(window(lockResult())).toMatch(/PASSED {2}No job ran twice with set-nx[\s\S]+Report: /);
+    expect(window(lockResult())).toMatch(/PASSED {2}None of \d+ jobs ran twice with set-nx[\s\S]+Report: /);
   });
 
   it("shows the whole first screen of a run that passed in a window of 100 by 32", () => {
     const lines = reported("terminal", passedLock(), { width: 100 }).split("\n");
     expect(lines.length).toBeLessThanOrEqual(32);
-    expect(lines).toContainEqual(
-      expect.stringMatching(/^Acquire outside pauses P50 \/ P99 +– +– +[\d.]+ \/ [\d.]+ ms$/),
-    );
-    expect(lines).toContainEqual(expect.stringMatching(/^Jobs\/s at full load +– +9,800 +7,100$/));
+    expect(lines).toContainEqual(expect.stringMatching(/^Acquire outside pauses P50 \/ P99 +– +[\d.]+ \/ [\d.]+ ms$/));
+    expect(lines).toContainEqual(expect.stringMatching(/^Jobs\/s at full load +9,800 +7,100$/));
     expect(lines.join("\n")).not.toMatch(/✗|Fix/);
   });
 

@@ -1,0 +1,76 @@
+// The conditions of a lock run in one line: the faults that happened, with their sizes, and the TTL.
+import { groupBy } from "../../harness/core/collections.ts";
+import type { FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
+import { enumerate, formatDuration, formatNumber, visible } from "../format.ts";
+import { lockArms } from "./lock.ts";
+
+const MOST_KINDS = 6;
+
+/** "Injected: jitter 1.5 ms (P99), Redis pause 2 s. TTL 15 s." */
+export function describeConditions(result: LockResult): string {
+  const described = listInjected(result).toSorted(byPlace).map(describeFault);
+  const kinds = groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
+  const named = [...kinds.values()].map((same) => {
+    const { kind, unit, write = writeMs } = same[0]!;
+    const sizes = [...new Set(same.flatMap(({ sizeMs }) => sizeMs ?? []))].sort((a, b) => a - b);
+    const size = sizes.length > 2 ? `${write(sizes[0]!)} to ${write(sizes.at(-1)!)}` : enumerate(sizes.map(write));
+    return [kind, size, unit].filter(Boolean).join(" ");
+  });
+  const more = named.length > MOST_KINDS ? ` and ${named.length - MOST_KINDS} more` : "";
+  const faults =
+    named.length === 0 ? "No fault was injected." : `Injected: ${named.slice(0, MOST_KINDS).join(", ")}${more}.`;
+  const ttlsMs = new Set(lockArms(result).flatMap(({ ttlMs = result.plan.ttlMs }) => ttlMs ?? []));
+  return ttlsMs.size === 0 ? faults : `${faults} TTL ${enumerate([...ttlsMs].map(writeMs))}.`;
+}
+
+/** The faults of the default run come first, so that they are always named, and in one order. */
+const LEADING = ["latency", "jitter", "redis-pause", "worker-stop", "worker-clock"];
+const placeOf = ({ name }: FaultRecord): number => (LEADING.includes(name) ? LEADING.indexOf(name) : LEADING.length);
+const byPlace = (a: FaultRecord, b: FaultRecord): number => placeOf(a) - placeOf(b);
+
+/** A failover that the sentinels began by themselves is recorded as a fault, but nobody injected it. */
+const listInjected = ({ faults }: LockResult): FaultRecord[] =>
+  faults.filter(({ name, injectedAtMs }) => injectedAtMs !== null && name !== "failover");
+
+/** Older results have only the measured length, which is a little off. */
+export function lengthOfFaultMs({ plannedForMs, injectedAtMs, healedAtMs }: FaultRecord): number | undefined {
+  if (plannedForMs !== undefined || injectedAtMs === null || healedAtMs === null) return plannedForMs;
+  return Number((healedAtMs - injectedAtMs).toPrecision(2));
+}
+
+interface DescribedFault {
+  kind: string;
+  sizeMs: number | undefined;
+  /** What the size measures. It stands after it. */
+  unit?: string;
+  write?(ms: number): string;
+}
+
+const pauseNames = new Map([
+  ["redis-pause", "Redis pause"],
+  ["worker-stop", "worker pause"],
+]);
+
+export const isPause = ({ name }: FaultRecord): boolean => pauseNames.has(name);
+
+function describeFault(fault: FaultRecord): DescribedFault {
+  const { name, params } = fault;
+  const { base, p99, jitter, offset } = params;
+  if (name === "latency" || name === "jitter") {
+    if (typeof p99 === "number") return { kind: "jitter", sizeMs: p99, unit: "(P99)" };
+    const unit = typeof jitter === "number" && jitter > 0 ? `with jitter ${writeMs(jitter)}` : "";
+    return { kind: "delay", sizeMs: typeof base === "number" ? base : undefined, unit };
+  }
+  if (typeof offset === "number" && (name === "worker-clock" || name === "redis-clock"))
+    return {
+      kind: name === "worker-clock" ? "clock offset" : "offset of Redis's clock",
+      sizeMs: offset,
+      write: writeOffset,
+    };
+  const sizeMs = lengthOfFaultMs(fault);
+  return { kind: pauseNames.get(name) ?? `${visible(name, 40)}${sizeMs === undefined ? "" : " for"}`, sizeMs };
+}
+
+const writeMs = (ms: number): string => (ms < 1_000 ? `${formatNumber(ms, 3)} ms` : formatDuration(ms));
+
+const writeOffset = (ms: number): string => `${ms < 0 ? "−" : "+"}${writeMs(Math.abs(ms))}`;
