@@ -144,6 +144,10 @@ const planWithoutTrials = z.object({
   timesReference: z.boolean().optional(),
   /** True: Holdfast chose this schedule, as in a search. What no lock can prevent in it is a limit, and no violation. */
   excusesLimits: z.boolean().optional(),
+  /** True: each worker has a host name of its own. Absent: all have that of their machine. */
+  hasOwnHosts: z.boolean().optional(),
+  /** The length of a timer of the lock that a search waits for, ms. Calls and jobs may take this much longer. */
+  ownTimerMs: z.number().positive().optional(),
   /** The modules with the user's own checks. */
   checks: z.array(z.string()).readonly().optional(),
   /** The name of the fault profile. Absent: the faults were given one by one. */

@@ -1,4 +1,5 @@
-import { join } from "node:path";
+import { readFileSync, realpathSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { expect, test } from "vitest";
 import { exploreResultSchema } from "../../harness/results/explore-schema.ts";
 import { folderForTest, latestRun, startHarness } from "../e2e/run-harness.ts";
@@ -15,4 +16,28 @@ test("the aimed schedules find a release that does not check its owner, and the 
   expect(result.defects[0].steps).toEqual(["Worker 1 sent its first DEL, and it reached Redis 1.3 s late."]);
   const again = await startHarness(["replay", join(latestRun(cwd), "defect-1.json"), "--virtual", "--json"], cwd);
   expect(violated(JSON.parse(again.stdout))).toContain("ownership");
+});
+
+const mendable = (mistake) => [
+  ...["--lock", resolve("test/fixtures/locks/mendable.mjs"), "--seed", "1"],
+  ...["--call", `withLock(name, ttlMs, work, { mistake: "${mistake}" })`],
+];
+
+test("a key with the name of the host fails on two hosts, and so does the replay, also on real processes", async () => {
+  const cwd = folderForTest();
+  const { stdout } = await startHarness(["explore", ...mendable("host in the key"), "--time", "1ms", "--json"], cwd);
+  const { defects, findings, margins } = exploreResultSchema.parse(JSON.parse(stdout));
+  expect([defects[0].steps, margins]).toEqual([["Each worker ran on a host of its own."], []]);
+  expect(findings[0].diagnosis.cause).toContain("two hosts use two keys");
+  const plan = join(realpathSync(latestRun(cwd)), "defect-1.json");
+  const again = await startHarness(["replay", plan, "--virtual", "--json"], cwd);
+  expect(violated(JSON.parse(again.stdout))).toEqual(["mutual exclusion"]);
+  // Whether the holds overlap depends on the machine. The name of the host does not.
+  await startHarness(["replay", plan, "--real"], cwd);
+  expect(readFileSync(join(latestRun(cwd), "history.ndjson"), "utf8")).toMatch(/worker-host-\d\/\w+/);
+});
+
+test("a lock that looks and then sets is told to use NX, also if its value is always the same", async () => {
+  const { stdout } = await startHarness(["explore", ...mendable("no NX, one value"), "--time", "1ms"], folderForTest());
+  expect(stdout.replace(/\s+/g, " ")).toMatch(/FAILED .* The SET lacks NX\. .* Fix: Take the key in one step/);
 });

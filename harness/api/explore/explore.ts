@@ -222,12 +222,17 @@ function statusOfSearch({ properties, tried }: Explored): Pick<ExploreResult, "s
   return { status, statusReason };
 }
 
-/** Defects with a known cause come first, and limits last. */
+/** A fault may only happen to be there when another mistake does harm. Then the advice that it suggests would not help. */
+const isUncertain = ({ needsExactTiming, schedule, findings }: Defect): boolean =>
+  needsExactTiming || (schedule.faults.length > 0 && findings[0]!.diagnosis?.certainty === "likely");
+
+/** Defects with a known cause come first, and limits last. In each group, the less certain ones come later. */
 export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
   const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
   const group = ({ inherent, findings }: Defect) =>
     inherent ? 2 : findings.some(({ diagnosis }) => diagnosis) ? 0 : 1;
-  const rank = (defect: Defect) => ranked.indexOf(defect.findings[0]!) + group(defect) * ranked.length;
+  const rank = (defect: Defect) =>
+    ranked.indexOf(defect.findings[0]!) + (2 * group(defect) + Number(isUncertain(defect))) * ranked.length;
   return defects.toSorted((a, b) => rank(a) - rank(b));
 }
 

@@ -64,7 +64,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
       ...tableOf({ ...explored, defects }),
       command: writeCommand(lock, seed, io),
     });
-    found.warnings.push(...explored.warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
+    found.warnings.push(...warningsOf(explored).map((warning) => `${lock.name} in virtual time: ${warning}`));
     if (explored.doubt) found.doubts.push(explored.doubt);
     // The replays need what the trials need.
     if (!plan.trials) return;
@@ -98,6 +98,13 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
       return { ...found, trials: replayed };
     },
   };
+}
+
+/** What the search could not test, and in one entry all that looked wrong. */
+function warningsOf({ warnings, suspicions }: Explored): string[] {
+  if (suspicions.length === 0) return warnings;
+  const titles = new Set(suspicions.map(({ findings }) => causeInSchedule(findings).title));
+  return [...warnings, `${[...titles].join(". ")}. This did no harm in any schedule.`];
 }
 
 const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo): string =>

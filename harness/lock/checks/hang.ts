@@ -10,7 +10,7 @@ const GRACE_MS = 5000;
 
 /** A call does not hang while another worker may have the key, or while a fault pauses the process. */
 export function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
-  const budgetNs = (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS) * 1e6;
+  const budgetNs = (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS + (round.plan.ownTimerMs ?? 0)) * 1e6;
   const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? goneNs(round, execution) };
   if (!invoke || pending.endNs - pending.startNs <= budgetNs) return undefined;
   const taken =

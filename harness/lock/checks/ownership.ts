@@ -17,7 +17,8 @@ import {
   worker,
 } from "./checker.ts";
 import type { Hold } from "./holds.ts";
-import { LONG_LEASE_FACTOR, type LockRound } from "./round.ts";
+import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
+import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
 import { clockBehind } from "./takeover.ts";
 import { askingDuring } from "./trace.ts";
 
@@ -25,6 +26,11 @@ export const ownership: Checker = {
   property: "ownership",
   violatedWhen: "A worker deletes, replaces or extends the lock of another",
   classes: {
+    "ownership: replaced": {
+      title: "A worker overwrote the lock of another worker",
+      why: "The key belonged to another holder, whose lease still ran.",
+      followsFrom: ["exclusion: worker's clock"],
+    },
     "ownership: deleted": {
       title: "A worker deleted the lock of another worker",
       why: "The key belonged to another holder, whose lease still ran.",
@@ -33,11 +39,6 @@ export const ownership: Checker = {
     "ownership: extended": {
       title: "A worker extended the lock of another worker",
       why: "The key belonged to another holder, whose lease still ran.",
-    },
-    "ownership: replaced": {
-      title: "A worker overwrote the lock of another worker",
-      why: "The key belonged to another holder, whose lease still ran.",
-      followsFrom: ["exclusion: worker's clock"],
     },
     "ownership: unguarded": {
       title: "A worker changed its lock without checking in the same step that it was still its own",
@@ -75,16 +76,19 @@ interface Touch {
 function changesOf(round: LockRound, hold: Hold, entry: Entry): Case[] {
   const { how, by } = entry.end ?? {};
   const touches: Touch[] = [
-    // A TTL for a key without one never makes a lease longer. So anybody may set it.
-    ...entry.changes
-      .filter(({ setsTtl }, at) => setsTtl && (entry.changes[at - 1] ?? entry.written).ttlMs !== null)
-      .map((change) => ({ hold, entry, change, verb: "extended" as const })),
+    ...entry.changes.flatMap((change, at): Touch[] => {
+      // With the same value, an acquire seems only to extend the key that it overwrites.
+      if (findRacedAcquire(round, entry, change)) return [{ hold, entry, change, verb: "replaced" }];
+      // A TTL for a key without one never makes a lease longer. So anybody may set it.
+      const hadTtl = (entry.changes[at - 1] ?? entry.written).ttlMs !== null;
+      return change.setsTtl && hadTtl ? [{ hold, entry, change, verb: "extended" }] : [];
+    }),
     ...(by ? [{ hold, entry, change: by, verb: how as Verb }] : []),
   ];
   return touches.flatMap((touch) => {
     const { change } = touch;
     if (change.event.detail.client === "fault") return [];
-    const thief = thiefOf(round, touch);
+    const thief = findRacedAcquire(round, entry, change)?.execution ?? thiefOf(round, touch);
     if (thief) return isTheft(round, touch) ? [theft(round, touch, thief)] : [];
     const isShared = entry.type === "set" || round.capabilities.holders > 1;
     // A script may write the key first, and then its TTL.
@@ -193,10 +197,17 @@ function diagnose(
 ): Diagnosis | undefined {
   const { command, client } = change.event.detail;
   const act = { deleted: "delete", extended: "extend", replaced: "write" }[verb];
+  const race = findRacedAcquire(round, entry, change);
+  if (race) return diagnoseRace(race, change);
   if (clockBehind(round, entry, change.event)) {
     const cause = "The lock keeps the end of a lease as a time of day, and the clocks of the two workers differed.";
     return proven(cause, "Let Redis end the lease (SET with PX), or take the time from Redis (TIME).");
   }
+  if (verb === "extended" && !change.isChecked && isSecondStep(round, entry, change))
+    return proven(
+      `The lock takes its key without a TTL, and sends ${command} as a separate command.`,
+      "Write the key and its TTL with one command: SET key token NX PX ttl.",
+    );
   if (!change.isChecked && read && client !== "lua") {
     const isBefore = round.timeOf(read) < entry.startNs;
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
@@ -221,6 +232,19 @@ function diagnose(
   return likely(
     "The lock keeps one token for each key or process, so the later acquire replaced that of the earlier one.",
     "Keep the token with each hold.",
+  );
+}
+
+/** True if an acquire sent the command, after it had written the key without a TTL. */
+function isSecondStep(round: LockRound, entry: Entry, { atNs, worker: sender, event }: Change): boolean {
+  const lackTtl = round
+    .entriesNamed(nameOf(entry))
+    .filter(({ written }) => written.worker === sender && written.ttlMs === null && written.atNs <= atNs);
+  return (
+    isRequest(event) &&
+    askingDuring(round.index)({ startNs: atNs, endNs: atNs }).some(
+      ({ execution, startNs }) => execution.worker === sender && lackTtl.some((own) => own.startNs >= startNs),
+    )
   );
 }
 

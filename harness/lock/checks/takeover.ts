@@ -4,8 +4,10 @@ import { keyChangeOf } from "../../history/key-changes.ts";
 import { type Entry, lastLeaseOf } from "../../history/keys.ts";
 import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
 import { readExpiry } from "../../redis/commands.ts";
-import { type Case, commandOf, likely, type Note, worker } from "./checker.ts";
+import { hostNameOf } from "../host-name.ts";
+import { type Case, commandOf, likely, type Note, proven, worker } from "./checker.ts";
 import type { Hold } from "./holds.ts";
+import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
 import { type LockRound, nameOf } from "./round.ts";
 
 /** What is known of an overlap beside the holds themselves. */
@@ -31,9 +33,14 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
   const given = round.keysOf(later)[0]?.written.event;
   const notes: Note[] = [[given, `this gives the key to ${worker(later.execution)}`]];
   const plain = { tag: "exclusion: broken promise", notes };
+  const race = overwrittenKey(round, overlap);
+  if (race) return { ...plain, ...race };
   const clock = trustedClock(round, overlap, gone);
   if (clock) return { ...clock, notes: [...clock.notes, ...notes] };
-  if (!gone) return sameHolder(round, overlap) ?? { ...plain, reason: "their leases still ran" };
+  if (!gone)
+    return (
+      sameHolder(round, overlap) ?? { ...plain, reason: "their leases still ran", ...separateKeys(round, overlap) }
+    );
   const { hold, key } = gone;
   const { how, by, event } = key.end!;
   const who = worker(hold.execution);
@@ -50,13 +57,70 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
     const sender = by.worker === undefined ? "" : ` of worker ${by.worker}`;
     return { ...plain, reason: `${commandOf(by.event)}${sender} had ${how} the key of ${who}` };
   }
+  const hasUnreleasedKey = (other: Hold) =>
+    other.execution.worker === hold.execution.worker &&
+    other.endNs < hold.startNs &&
+    round.decidingKeyOf(other)?.end?.how === "expired";
   const diagnosis = () =>
-    likely(
-      "The lock releases the key without waiting for the job.",
-      "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.",
-    );
+    !by.isChecked && round.holdsNamed(hold.key).some(hasUnreleasedKey)
+      ? likely(
+          `${by.event.detail.command} does not check whose key it is, and was meant for the key of an earlier job.`,
+          "Compare the token and delete the key in one Lua script.",
+        )
+      : likely(
+          "The lock releases the key without waiting for the job.",
+          "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.",
+        );
   const reason = `${who} had deleted its own key by ${commandOf(by.event)} while its job still ran`;
   return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
+}
+
+/** The acquire of one holder found the key free, and then wrote over that of another. */
+function overwrittenKey(round: LockRound, { holders }: Holders): Omit<Explanation, "tag"> | undefined {
+  for (const hold of holders) {
+    for (const entry of round.entriesOf(hold)) {
+      for (const change of [...entry.changes, ...(entry.end?.by ? [entry.end.by] : [])]) {
+        const race = findRacedAcquire(round, entry, change);
+        if (!race || !holders.some(({ execution }) => execution === race.execution)) continue;
+        const [who, whose] = [worker(race.execution), worker(hold.execution)];
+        return {
+          reason: `${commandOf(change.event)} of ${who} had replaced the key of ${whose}`,
+          diagnosis: () => diagnoseRace(race, change),
+          notes: [
+            [race.read, `${who} finds the key free`],
+            [entry.written.event, `this writes the key of ${whose}`],
+            [change.event, "this writes over it"],
+          ],
+        };
+      }
+    }
+  }
+  return undefined;
+}
+
+/** No command of one worker met a key of the other, although both asked for the same lock. */
+function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Explanation, "tag"> | undefined {
+  const [first, second] = [earlier, later].map((hold) => round.keysOf(hold)[0]);
+  if (!first || !second || round.capabilities.holders > 1) return undefined;
+  const sent = round.commandsOn(later.key, { startNs: 0, endNs: later.startNs + round.errorNs });
+  const keysOf = ({ execution }: Hold) =>
+    sent.flatMap(({ detail }) => (detail.worker === execution.worker ? [detail.physicalKey] : []));
+  const ofEarlier = new Set([first.physicalKey, ...keysOf(earlier)]);
+  if ([second.physicalKey, ...keysOf(later)].some((key) => ofEarlier.has(key))) return undefined;
+  const hasHostName = ({ physicalKey, written }: Entry) =>
+    physicalKey.includes(hostNameOf(round.plan, written.worker ?? 0) ?? "\n");
+  const fix = "Make the key from the name of the lock alone. What tells the holders apart belongs in its value.";
+  return {
+    reason: `they used two keys, ${first.physicalKey} and ${second.physicalKey}`,
+    diagnosis: () =>
+      hasHostName(first) && hasHostName(second)
+        ? proven("The key contains the name of the host, so two hosts use two keys for one lock.", fix)
+        : likely("The key contains something of the worker, so two workers use two keys for one lock.", fix),
+    notes: [
+      [first.written.event, `the key of ${worker(earlier.execution)}`],
+      [second.written.event, `${worker(later.execution)} writes another key`],
+    ],
+  };
 }
 
 /** An acquire wrote no entry of its own: it wrote again what another job of its process had written. */

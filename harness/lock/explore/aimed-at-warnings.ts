@@ -62,7 +62,8 @@ function abandoned(past: Schedule, { worker, atMs, leaseMs }: Target, key: strin
   ];
 }
 
-function withMore(past: Schedule, rivals: Schedule["jobs"], ...faults: Fault[]): Schedule {
+/** The schedule with rivals and further faults, in a round that is long enough for them. */
+export function withMore(past: Schedule, rivals: Schedule["jobs"], ...faults: Fault[]): Schedule {
   const neededMs = rivals.at(-1)!.atMs + WAITS_MS;
   return {
     ...past,

@@ -41,7 +41,7 @@ export interface DefectsOptions {
   cpuMs(): number;
   /** Called with all defects so far, when there is a new one, which is the last, or one gets a better schedule or a consequence. */
   onDefects?(defects: readonly Defect[]): void;
-  /** True: no examples of limits and warnings are wanted. */
+  /** True: no examples of limits are wanted, and those of warnings are not shrunk. */
   isBrief?: boolean | undefined;
   /** True: nothing is shrunk. */
   keepsSchedules?: boolean | undefined;
@@ -106,7 +106,8 @@ export class Defects {
   async collect(schedule: Schedule, outcome: Outcome, foundAfter: number): Promise<void> {
     const { isBrief, accepts, cpuMs } = this.options;
     for (const cause of causesOf(schedule, outcome)) {
-      if (cause.kind === "violation" ? accepts?.(cause.tag) === false : isBrief) continue;
+      const isWanted = { violation: accepts?.(cause.tag) !== false, limit: !isBrief, warning: !accepts }[cause.kind];
+      if (!isWanted) continue;
       const found = { ...cause, foundAfter, foundAfterMs: cpuMs() };
       if (cause.kind === "warning") this.warnings.set(cause.tag, this.warnings.get(cause.tag) ?? cause);
       else if (this.waiting && cause.kind === "violation" && mayHaveReason(cause)) this.waiting.push(found);
@@ -215,9 +216,8 @@ export class Defects {
     for (const seen of this.warnings.values()) {
       if (seen.findings.some(({ check }) => checks.includes(check))) continue;
       if (this.all.some((defect) => !defect.inherent && hasSameFix(seen, defect))) continue;
-      const { tag, schedule, findings } = this.options.keepsSchedules
-        ? seen
-        : await shrinkSchedule(seen, this.finderOf(seen));
+      const { tag, schedule, findings } =
+        this.options.keepsSchedules || this.options.isBrief ? seen : await shrinkSchedule(seen, this.finderOf(seen));
       examples.push({ tag, schedule, findings });
     }
     return examples;

@@ -115,7 +115,7 @@ async function searchAndMeasure(
     const { holders } = subject.lock.capabilities;
     const broken = searched.defects.map(({ schedule }) => schedule);
     const failsWithoutFault = searched.defects.some(
-      ({ inherent, schedule }) => !inherent && stepsOf(schedule).length === 0,
+      ({ inherent, schedule }) => !inherent && stepsOf({ ...schedule, hasOwnHosts: undefined }).length === 0,
     );
     const margins = [
       ...(await findMargins({ renewal, holder, holders, broken, failsWithoutFault }, breaks, isTimeOver)),

@@ -7,9 +7,11 @@ import { remembered } from "../../core/remembered.ts";
 import { planOfCell } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { jobOf } from "../../lock/worker/lock-worker.ts";
+import type { World } from "../../simulation/servers/world.ts";
 import type { Property } from "../../verdict/property.ts";
 import { callIn } from "../as-written/call.ts";
 import { type LockRound, lockRoundOf } from "../checks/round.ts";
+import { hostNameOf } from "../host-name.ts";
 import { judgeLock } from "../judge.ts";
 import { loadChecks } from "../own-checks.ts";
 import { type LoadWorkloads, loadCopies } from "../virtual/load-copies.ts";
@@ -17,6 +19,7 @@ import { simulateRounds } from "../virtual/simulate.ts";
 import type { StartProcess } from "../virtual/worker.ts";
 import { type Fault, written } from "./faults.ts";
 import type { FaultCall, LockCalls } from "./lock-calls.ts";
+import { type OwnTimer, TimerWatch } from "./own-timers.ts";
 import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
 
 /** What a search must know of the lock and of what surrounds it. */
@@ -41,6 +44,8 @@ export function planOf(schedule: Schedule, subject: Subject): LockPlan {
     proxied,
     slowsFloods: true,
     excusesLimits: true,
+    hasOwnHosts: schedule.hasOwnHosts,
+    ownTimerMs: schedule.ownTimerMs,
     checks: subject.checks,
   };
 }
@@ -85,6 +90,8 @@ export interface PlayedSchedule {
   leftOut: string[];
   /** Set if a check threw an error, as a sentence. Then the schedule may have a defect that nobody saw. */
   checkError: string | undefined;
+  /** The long timers that the lock set. Absent: they were not watched. */
+  timers?: OwnTimer[] | undefined;
   /** For each fault of the schedule. Absent: nobody took stacks. */
   faultCalls?: (FaultCall | undefined)[] | undefined;
 }
@@ -95,24 +102,32 @@ export type Player = (schedule: Schedule, calls?: LockCalls) => Promise<PlayedSc
 /** @param defect a tag that counts as a violation, also if it is a warning or a limit */
 export function createPlayer(subject: Subject, defect?: string): Player {
   let checks: ReturnType<typeof loadChecks> | undefined;
-  let copies: Promise<LoadWorkloads[]> | undefined;
-  const startersByJob = new Map<string, Promise<StartProcess>>();
+  // A package may read the name of its host while it loads, so workers on hosts of their own have other copies.
+  const copiesByHosts = new Map<boolean, Promise<LoadWorkloads[]>>();
+  const starters = new Map<string, Promise<StartProcess>>();
   // The jobs that ship have no state of their own, so all workers may share one.
-  async function starterFor(path: string): Promise<StartProcess> {
+  async function starterFor({ job: { path }, hasOwnHosts = false }: LockPlan): Promise<StartProcess> {
     const { module } = subject.lock;
-    copies ??= loadCopies({ lock: module.path, call: callIn(module.options), job: path, workers: MAX_WORKERS });
-    const loaded = await copies;
+    const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));
+    const loaded = await remembered(copiesByHosts, hasOwnHosts, () =>
+      loadCopies({ lock: module.path, call: callIn(module.options), job: path, workers: MAX_WORKERS }, hosts),
+    );
     const job = jobOf(await loadModule(path), path);
     return async (worker) => ({ ...(await loaded[worker - 1]!()), job });
   }
   return async (schedule, calls) => {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
-    const startProcess = await remembered(startersByJob, plan.job.path, starterFor);
+    const startProcess = await remembered(starters, `${plan.job.path} ${plan.hasOwnHosts}`, () => starterFor(plan));
     checks ??= loadChecks(plan);
     await checks;
     const { areTimersExact } = schedule;
-    const onWorld = calls?.watch.bind(calls);
+    // The code of a shipped lock is bundled with that of the workers, so its timers cannot be told from theirs.
+    const timers = subject.lock.family === "own" ? new TimerWatch() : undefined;
+    const onWorld = (world: World) => {
+      calls?.watch(world);
+      timers?.watch(world);
+    };
     const armRounds = await simulateRounds({ plan, startProcess, areTimersExact, onWorld }).finally(() =>
       calls?.stop(),
     );
@@ -133,6 +148,7 @@ export function createPlayer(subject: Subject, defect?: string): Player {
       leftOut,
       broke,
       checkError: checkErrors[0],
+      timers: timers?.timersIn(round),
       faultCalls: calls && schedule.faults.map((fault) => calls.findCall(planAlone(fault), events)),
     };
   };

@@ -44,6 +44,10 @@ const scheduleSchema = z.strictObject({
   roundMs: z.number().positive().optional(),
   /** After this time a refused job comes again. Default: soon after the longest job could have ended. */
   visibilityMs: z.number().positive().optional(),
+  /** Each worker has a host name of its own. Default: all are on one host. */
+  hasOwnHosts: z.literal(true).optional(),
+  /** The schedule waits for a timer of the lock that is this long. */
+  ownTimerMs: z.number().positive().optional(),
   /** Each job throws an error at its first try, after its work. */
   jobsThrow: z.literal(true).optional(),
   jobs: z
@@ -133,7 +137,16 @@ export const inOrder = (jobs: readonly ScenarioJob[]): ScenarioJob[] => jobs.toS
 export const outlivesLease = ({ forMs }: ScenarioJob): boolean => forMs >= TTL_MS;
 
 /** What goes wrong in the schedule: each as a sentence. */
-export const stepsOf = ({ ttlMs, commandTimeoutMs, concurrency, jobsThrow, jobs, faults }: Schedule): string[] => [
+export const stepsOf = ({
+  hasOwnHosts,
+  ttlMs,
+  commandTimeoutMs,
+  concurrency,
+  jobsThrow,
+  jobs,
+  faults,
+}: Schedule): string[] => [
+  ...(hasOwnHosts ? ["Each worker ran on a host of its own."] : []),
   ...(ttlMs ? [`The lease was ${secondsOfMs(ttlMs)} long.`] : []),
   ...(commandTimeoutMs ? [`Each command had a time limit of ${secondsOfMs(commandTimeoutMs)}.`] : []),
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),

@@ -10,6 +10,7 @@ import { type Defect, Defects, type DefectsOptions, type Example } from "./defec
 import type { Fault } from "./faults.ts";
 import type { Holder } from "./faults-at-commands.ts";
 import type { Outcome } from "./observe.ts";
+import { TimerFollower } from "./own-timers.ts";
 import { listUnawaited, type OwnTimes, withOwnTimes } from "./own-times.ts";
 import { drawSchedule, varySchedule } from "./random-schedules.ts";
 import type { Ran } from "./runner.ts";
@@ -117,7 +118,7 @@ const mistakeOf = (tag: string): string => (tag.startsWith("ownership: ") ? "own
 interface Planned {
   schedule: Schedule;
   role: "aimed" | "random" | "provocation" | "given";
-  /** True: this provocation decides whether a warning is harmless. */
+  /** True: this provocation decides whether a warning or a timer is harmless. */
   testsWarning?: boolean;
 }
 
@@ -131,6 +132,7 @@ class Search {
   private readonly options: SearchOptions;
   private readonly orders = new Set<string>();
   private readonly table = new SearchTable();
+  private readonly timers: TimerFollower;
   private readonly accepts: DefectsOptions["accepts"];
   /** How many aimed schedules had no plan. Random ones are drawn again. */
   private unplayed = 0;
@@ -139,6 +141,7 @@ class Search {
   constructor(options: SearchOptions, rules: Pick<DefectsOptions, "accepts" | "keepsSchedules">) {
     this.options = options;
     this.accepts = rules.accepts;
+    this.timers = new TimerFollower(options.lock.capabilities.nodes);
     const play = async (schedule: Schedule) => {
       const { outcome, cpuMs } = await (await options.runners[0]!)(schedule);
       this.cpuMs += cpuMs;
@@ -193,6 +196,7 @@ class Search {
     for (const command of outcome.commands) this.commands.add(command);
     await defects.collect(schedule, outcome, tried.schedules);
     defects.aimAtWarnings(schedule, outcome, role === "provocation");
+    defects.provocations.aimed.unshift(...this.timers.follow(schedule, outcome.timers ?? []).reverse());
     // A provocation adds many jobs. If it were provoked or varied again, schedules would keep growing.
     if (role === "provocation") return;
     // A schedule that waits for the lock's own times is too long to be played again with more jobs.
@@ -214,6 +218,7 @@ class Search {
     const { leftOut, ...judged } = table.result(defects.all);
     const { skipFaults = [], ownTimes } = this.options;
     if (ownTimes) leftOut.push(...listUnawaited(ownTimes));
+    leftOut.push(...this.timers.listUnfollowed());
     if (this.unplayed > 0) leftOut.push(`${count(this.unplayed, "aimed schedule")} whose faults exclude each other`);
     return {
       tried,

@@ -98,7 +98,14 @@ function* smallerThan(schedule: Schedule): Generator<Schedule> {
 function* withFewerSteps(schedule: Schedule): Generator<Schedule> {
   const { faults, jobs, concurrency } = schedule;
   for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
-  for (const name of ["commandTimeoutMs", "renewEveryMs", "jobsThrow", "concurrency", "ttlMs"] as const) {
+  for (const name of [
+    "hasOwnHosts",
+    "commandTimeoutMs",
+    "renewEveryMs",
+    "jobsThrow",
+    "concurrency",
+    "ttlMs",
+  ] as const) {
     const isNeeded = name === "renewEveryMs" && jobs.some(outlivesLease);
     if (schedule[name] !== undefined && !isNeeded) yield { ...schedule, [name]: undefined };
   }

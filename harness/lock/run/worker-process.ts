@@ -11,6 +11,7 @@ import { createFailureChannel, withinTime } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
+import { hostNameFlag, hostNameOf } from "../host-name.ts";
 import {
   endFromOutside,
   type OrchestratorFunctions,
@@ -92,7 +93,8 @@ const SELF_STOP_LIMIT_MS = 20_000;
 
 export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess {
   const { assignment, supervisor, onTrigger, onBreach, recycle } = options;
-  const connected = options.reused ?? connectProcess(startLocalProcess(supervisor));
+  const connected =
+    options.reused ?? connectProcess(startLocalProcess(supervisor, hostNameOf(assignment.plan, assignment.worker)));
   connected.onTrigger = onTrigger;
   connected.onBreach = onBreach;
   const { pid, channel } = connected;
@@ -184,12 +186,12 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
 }
 
 /** Starts a process of this machine in which a `LockWorker` runs. */
-export function startLocalProcess(supervisor: Supervisor): ProcessHandle {
+export function startLocalProcess(supervisor: Supervisor, hostName?: string): ProcessHandle {
   requireSignals();
   const { child, port } = startNodeChild("harness/lock/worker/entry.js", {
     name: "The worker",
     supervisor,
-    nodeFlags: ["--enable-source-maps"],
+    nodeFlags: ["--enable-source-maps", ...(hostName === undefined ? [] : [hostNameFlag(hostName)])],
     outputs: ["pipe", "pipe"],
   });
   const { pid } = child;

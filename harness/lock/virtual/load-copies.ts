@@ -13,11 +13,12 @@ import { Loader, type LoaderHost, prepareLoader, SLOW_TO_LOAD } from "../../simu
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
 import { SimulatedServer } from "../../simulation/servers/servers.ts";
 import { currentSimulation, setSimulation } from "../../simulation/time/current-simulation.ts";
-import { VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
+import { type VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 import { offerAddress } from "../as-written/own-address.ts";
 import { redirectInNetwork } from "../as-written/redirect-virtual.ts";
 import type { Workloads } from "../worker/connected-worker.ts";
 import { createLockOf, jobOf } from "../worker/lock-worker.ts";
+import { HostedProcess } from "./hosted-process.ts";
 
 // Real processes share no variables, so simulated ones get copies of their modules. Each copy takes time, so there are as few as possible:
 //
@@ -65,8 +66,11 @@ const realPaths = new Map<string, string>();
 const libraryLoaders = new WeakMap<VirtualProcess, Loader>();
 let copies = 0;
 
-/** Loads the lock, the job and the queue for each worker, with everything that they import. */
-export async function loadCopies({ workers, ...paths }: Paths & { workers: number }): Promise<LoadWorkloads[]> {
+/** Loads the lock, the job and the queue for each worker, with everything that they import. @param hosts their host names */
+export async function loadCopies(
+  { workers, ...paths }: Paths & { workers: number },
+  hosts: readonly (string | undefined)[] = [],
+): Promise<LoadWorkloads[]> {
   await prepareLoader();
   await copyLibrariesOfBuiltIns();
   const files = [paths.lock, paths.job, paths.queue].filter((file) => file !== undefined);
@@ -82,7 +86,8 @@ export async function loadCopies({ workers, ...paths }: Paths & { workers: numbe
   withoutEncryption();
   syncBuiltinESMExports();
   const loaded: LoadWorkloads[] = [];
-  while (loaded.length < workers) loaded.push(await loadForWorker(paths, ++copies));
+  while (loaded.length < workers)
+    loaded.push(await loadForWorker(paths, { number: ++copies, host: hosts[loaded.length] }));
   return loaded;
 }
 
@@ -97,8 +102,14 @@ export function requireInProcess(file: string): unknown {
   return remembered(libraryLoaders, currentSimulation().time.current, () => new Loader(host)).require(file, file);
 }
 
+interface Copy {
+  number: number;
+  /** The host name that its modules see while they load. */
+  host: string | undefined;
+}
+
 /** Loads a copy of everything for one worker. The returned function loads the user's own modules again. */
-async function loadForWorker(paths: Paths, copy: number): Promise<LoadWorkloads> {
+async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
   const first = new Loader(host);
   const timers = await countTimers(paths.lock, copy, () => load(paths, first));
   const packages = first.packages();
@@ -129,14 +140,14 @@ async function loadForWorker(paths: Paths, copy: number): Promise<LoadWorkloads>
 const LONGEST_LOAD_NS = 60e9;
 
 /** Loads in a simulation of its own, because a module may wait for a timer or for Redis. Returns how many timers still wait afterwards. */
-async function countTimers(path: string, copy: number, loadAll: LoadWorkloads): Promise<number> {
+async function countTimers(path: string, copy: Copy, loadAll: LoadWorkloads): Promise<number> {
   const before = currentSimulation();
   const time = new VirtualTime();
   // Packages make ids while they load, and no two workers may get the same one.
-  const random = randomStream(copy, "modules").float;
+  const random = randomStream(copy.number, "modules").float;
   const network = new VirtualNetwork(time, random);
   setSimulation({ time, random, network });
-  const loader = new VirtualProcess("loader", time);
+  const loader = new HostedProcess("loader", time, copy.host);
   redirectInNetwork(network, new SimulatedServer("node:1", time, network).port).set(loader, () => {});
   offerAddress();
   let isLoaded = false;
@@ -145,7 +156,12 @@ async function countTimers(path: string, copy: number, loadAll: LoadWorkloads): 
     isLoaded = true;
   };
   time.at(0, start, loader);
-  await time.run(() => isLoaded || time.nowNs > LONGEST_LOAD_NS).finally(() => setSimulation(before));
+  await time
+    .run(() => isLoaded || time.nowNs > LONGEST_LOAD_NS)
+    .finally(() => {
+      loader.leaveHost();
+      setSimulation(before);
+    });
   if (isLoaded) return time.pending;
   throw new UnavailableError(
     `${path}, or a module that runs with it, never finishes loading in a simulation. A top-level await may wait for a server that is not simulated. Connect in createLock or using.`,

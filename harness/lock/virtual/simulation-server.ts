@@ -10,6 +10,7 @@ import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
 import { callIn } from "../as-written/call.ts";
+import { hostNameOf } from "../host-name.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import type { CellOutcome } from "../matrix/cells.ts";
 import { judgeCell } from "../matrix/judge-cell.ts";
@@ -116,12 +117,17 @@ export class SimulationServer {
       job: job.path,
       queue: hasModel(plan) ? undefined : queue.path,
     };
-    const { loaded, startProcess } = remembered(this.copies, JSON.stringify([paths, lock.options]), () => {
-      const loaded: LoadWorkloads[] = [];
-      return { loaded, startProcess: (worker: number) => loaded[worker - 1]!() };
-    });
+    const { loaded, startProcess } = remembered(
+      this.copies,
+      JSON.stringify([paths, lock.options, plan.hasOwnHosts]),
+      () => {
+        const loaded: LoadWorkloads[] = [];
+        return { loaded, startProcess: (worker: number) => loaded[worker - 1]!() };
+      },
+    );
     const missing = workers - loaded.length;
-    if (missing > 0) loaded.push(...(await loadCopies({ ...paths, workers: missing })));
+    const hosts = Array.from({ length: missing }, (_, index) => hostNameOf(plan, loaded.length + index + 1));
+    if (missing > 0) loaded.push(...(await loadCopies({ ...paths, workers: missing }, hosts)));
     return startProcess;
   }
 }

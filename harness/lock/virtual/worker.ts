@@ -2,15 +2,17 @@ import { remembered } from "../../core/remembered.ts";
 import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
-import { VirtualProcess, type VirtualTime } from "../../simulation/time/virtual-time.ts";
+import type { VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 import { watchOwnAddresses } from "../as-written/own-address.ts";
 import type { RedirectedProcesses } from "../as-written/redirect-virtual.ts";
+import { hostNameOf } from "../host-name.ts";
 import type { WorkerExit } from "../messages.ts";
 import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../run/worker-process.ts";
 import { type KeyTemplate, templatesOf } from "../trace/key-templates.ts";
 import { runSaturation } from "../worker/closed-loop.ts";
 import { type ConnectedWorker, connectWorker, type Workloads } from "../worker/connected-worker.ts";
 import { lockFactsOf, tryLock } from "../worker/lock-worker.ts";
+import { HostedProcess } from "./hosted-process.ts";
 import type { SimulatedQueue } from "./queue.ts";
 import type { SimulatedWitness } from "./witness.ts";
 
@@ -45,7 +47,12 @@ export function startSimulatedWorker(
   const { time, network, queue, witness, startProcess } = world;
   const { worker, incarnation } = assignment;
   const orchestrator = time.current;
-  const process = new VirtualProcess(`worker:${worker}`, time, world.addressOf(worker));
+  const process = new HostedProcess(
+    `worker:${worker}`,
+    time,
+    hostNameOf(assignment.plan, worker),
+    world.addressOf(worker),
+  );
   process.originsToNote = 50;
   const breach = (message: string) => time.at(time.nowNs, () => onBreach(new WorkerRefusal(message)), orchestrator);
   world.redirected.set(

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
 import perfHooks from "node:perf_hooks";
 import { VirtualNetwork } from "../net/network.ts";
 import { replaceNet } from "../net/replace-net.ts";
@@ -8,7 +9,7 @@ import { loadLua } from "../redis/lua.ts";
 import { currentSimulation, setSimulation } from "../time/current-simulation.ts";
 import { replaceTimers } from "../time/replace-timers.ts";
 import { ORCHESTRATOR, VirtualTime } from "../time/virtual-time.ts";
-import { closeEscapes, type EscapeOptions } from "./escapes.ts";
+import { closeEscapes, type EscapeOptions, replace } from "./escapes.ts";
 import { speedUpNodeRedis } from "./node-redis.ts";
 
 const virtualTime = () => currentSimulation().time;
@@ -28,6 +29,7 @@ function replaceGlobals(escapes: EscapeOptions | undefined): void {
   trackAsyncStorages();
   Object.assign(process, { getActiveResourcesInfo: openResources });
   Object.defineProperty(process, "pid", { configurable: true, get: () => virtualTime().current.pid });
+  replace(os, "hostname", (_, real) => virtualTime().current.hostname ?? real());
   // Without this, `import { randomBytes } from "node:crypto"` would still give the original function.
   syncBuiltinESMExports();
 }

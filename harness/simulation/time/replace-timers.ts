@@ -1,7 +1,9 @@
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
+import type { Callee } from "../../traffic/places/caller.ts";
 import { replace } from "../node/escapes.ts";
+import { currentSimulation } from "./current-simulation.ts";
 import { type Callback, Immediate, Timeout, timersById } from "./timers.ts";
 
 /** Puts the timers of this thread on virtual time, in all their forms. */
@@ -16,7 +18,7 @@ export function replaceTimers(): void {
       const timer = new Timeout(callback, delayMs, args, repeats, startTimer);
       // With this function, `fetch` closes an idle connection.
       timer.isOfNode = callback.name === "onParserTimeout";
-      return timer;
+      return announced(timer, startTimer);
     };
   const clear = (timer: unknown) => {
     if (timer instanceof Timeout) timer.close();
@@ -52,6 +54,7 @@ export function replaceTimers(): void {
         [],
         false,
       );
+      announced(timer, sleep);
       if (!ref) timer.unref();
       if (signal?.aborted) abort();
       else signal?.addEventListener("abort", abort, { once: true });
@@ -109,9 +112,14 @@ export function replaceTimers(): void {
     if (delayMs >>> 0 !== delayMs) return realSignalTimeout(delayMs);
     const controller = new AbortController();
     const reason = () => new DOMException("The operation was aborted due to timeout", "TimeoutError");
-    new Timeout(() => controller.abort(reason()), delayMs, [], false).unref();
+    announced(new Timeout(() => controller.abort(reason()), delayMs, [], false), AbortSignal.timeout).unref();
     return controller.signal;
   };
+}
+
+function announced(timer: Timeout, starter: Callee): Timeout {
+  currentSimulation().time.onTimer?.(timer._idleTimeout, starter);
+  return timer;
 }
 
 /** An object that `timers.enroll` has made a timer. */

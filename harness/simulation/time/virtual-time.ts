@@ -1,7 +1,7 @@
 import type { AsyncLocalStorage } from "node:async_hooks";
 import TinyQueue from "tinyqueue";
 import type { ClockChange } from "../../faults/fault.ts";
-import type { Caller } from "../../traffic/places/caller.ts";
+import type { Callee, Caller } from "../../traffic/places/caller.ts";
 import { Opaque } from "./opaque.ts";
 
 /** The usual wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
@@ -52,6 +52,8 @@ export class VirtualTime {
   current: VirtualProcess;
   /** Called whenever an event is scheduled, with the stack of the code that does so. */
   onSchedule: (() => void) | undefined;
+  /** Called when code sets a timer, with the function that it has called for this. */
+  onTimer: ((ms: number, starter: Callee) => void) | undefined;
   /** How many events have begun. */
   eventsRun = 0;
   /** The storages that simulated code has used. They are disabled when `run` ends. */
@@ -273,6 +275,8 @@ export function useImmediates(wanted: boolean): void {
 export class VirtualProcess extends Opaque {
   readonly name: string;
   readonly pid: number;
+  /** What `os.hostname()` says. Undefined: the name of this machine. */
+  readonly hostname: string | undefined;
   /** The source address of its connections. */
   readonly address: string;
   readonly time: VirtualTime;

@@ -1,6 +1,5 @@
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
-import os from "node:os";
 import { parseEnv } from "node:util";
 import { replace } from "../node/escapes.ts";
 import { isTransportWriting } from "../scene/transports.ts";
@@ -76,7 +75,6 @@ export function separateProcesses(): void {
   });
   route(process, "disconnect", (program) => void program.listeners.removeAllListeners("message"));
   replace(process, "cwd", (_, real) => currentProgram()?.cwd ?? real());
-  route(os, "hostname", (program) => program.hostname);
   const print = (program: Program, text: unknown) => {
     if (program.state !== "ended" || isTransportWriting())
       program.events.printed(typeof text === "string" ? text : Buffer.from(text as Buffer).toString());

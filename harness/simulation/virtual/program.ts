@@ -18,7 +18,7 @@ export class Program extends VirtualProcess implements StagedProcess {
   readonly env: Record<string, string | undefined>;
   readonly argv: string[];
   readonly cwd: string | undefined;
-  readonly hostname: string;
+  override readonly hostname: string;
   /** The listeners of its `process`. */
   readonly listeners = new EventEmitter().setMaxListeners(0);
   /** What it has added to `globalThis`. */

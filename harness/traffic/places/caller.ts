@@ -1,3 +1,5 @@
+import { fileURLToPath } from "node:url";
+
 export type Callee = (...args: never[]) => unknown;
 
 /** A stack trace of one frame. */
@@ -12,6 +14,16 @@ export function callerOf(callee: Callee): Caller {
   Error.captureStackTrace(caller, callee);
   Error.stackTraceLimit = limit;
   return caller;
+}
+
+/** The file and the line that have called a function that is running now. No source map changes them. */
+export function placeOfCaller(callee: Callee): string | undefined {
+  const { prepareStackTrace } = Error;
+  Error.prepareStackTrace = (_, [site]) => site;
+  const site = callerOf(callee).stack as unknown as NodeJS.CallSite | undefined;
+  Object.assign(Error, { prepareStackTrace });
+  const file = site?.getFileName();
+  return file ? `${file.startsWith("file:") ? fileURLToPath(file) : file}:${site?.getLineNumber()}` : undefined;
 }
 
 /** The stack of the running code, deep enough to pass through a client library. */

@@ -59,11 +59,14 @@ test("a limit is shrunk, and needs no fresh process; a given schedule stays as i
   }
 });
 
-test("a brief search keeps violations, and no limits or warnings", async () => {
+test("a brief search keeps violations and warnings, and no limits", async () => {
   const findings = [twoHolders, { ...finding("liveness", "no grant"), inherent: true }];
   const { defects, see } = collection(() => ({ findings, warnings: [noKey] }), { isBrief: true });
   await see(scheduleWith(0));
-  expect([defects.all.map(({ tag }) => tag), await defects.suspicions()]).toEqual([["exclusion: broken promise"], []]);
+  expect([defects.all, await defects.suspicions()]).toMatchObject([
+    [{ tag: "exclusion: broken promise" }],
+    [{ tag: "validity: no key" }],
+  ]);
 });
 
 test.each([

@@ -192,6 +192,27 @@ describe("the cause of a theft", () => {
   });
 });
 
+describe("an acquire that looks and then writes", () => {
+  const racing = (readMs, value, number = 1) => [
+    victim(),
+    attempt(number, [1_900, 2_600]),
+    sent(number, readMs, "GET k1"),
+    sent(number, 2_500, `SET k1 ${value} PX 1000`),
+  ];
+  const lacksNx = (events) => found(events).map((one) => [one.class, one.diagnosis.cause.includes("lacks NX")]);
+  rule(
+    "lacks NX if it found the key free during its call, whatever it writes and whoever has the key",
+    lacksNx,
+    [racing(1_999, "t1"), [["replaced", true]]],
+    [racing(1_999, "t2"), [["replaced", true]]],
+    [racing(1_999, "t2", 2), [["replaced", true]]],
+    [racing(2_001, "t1"), [["replaced", false]]],
+    [racing(2_001, "t2"), [["extended", false]]],
+    [racing(1_899, "t2"), [["extended", false]]],
+    [[racing(1_950, "t1"), sent(3, 1_000, "SET k1 t3 PX 970")], [["replaced", false]]],
+  );
+});
+
 describe("a token", () => {
   const tokens = about(/token used again/);
   const AGAIN = "warning: token used again";

@@ -194,6 +194,7 @@ describe("a cause", () => {
   const overlap = [
     hold(1, 2_100, 2_900),
     hold(2, 2_300, 2_900, { nodes: [] }),
+    sent(2, 2_300, "GET k1"),
     sent(2, 2_300, "SET other t2 NX PX 1000"),
   ];
   const theft = (fromMs, key = "k1") => [

@@ -1,0 +1,49 @@
+import type { Diagnosis } from "../../contracts/check.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import type { Change, Entry } from "../../history/keys.ts";
+import type { Execution } from "../../history/round-index.ts";
+import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
+import { proven } from "./checker.ts";
+import { type LockRound, nameOf } from "./round.ts";
+import { askingDuring } from "./trace.ts";
+
+/** An acquire that found the key free, and wrote it without a condition after another job had taken it. */
+export interface RacedAcquire {
+  execution: Execution;
+  read: CommandEvent;
+}
+
+/** The acquire that made this change of an entry, if it raced. The value plays no part: it may be the same as that of the entry. */
+export function findRacedAcquire(round: LockRound, entry: Entry, change: Change): RacedAcquire | undefined {
+  const { event, atNs, worker, isChecked } = change;
+  if (isChecked || !isRequest(event) || keyChangeOf(event.detail).kind !== "write") return undefined;
+  const name = nameOf(entry);
+  const isOnKey = ({ node, physicalKey }: Pick<Entry, "node" | "physicalKey">) =>
+    node === entry.node && physicalKey === entry.physicalKey;
+  const wasFree = (readNs: number) =>
+    readNs <= entry.startNs &&
+    !round.entriesNamed(name).some((other) => isOnKey(other) && other.startNs < readNs && other.endNs > readNs);
+  for (const { execution, startNs } of askingDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs })) {
+    if (execution.worker !== worker || execution.key !== name || execution === round.holderOf(entry)?.execution)
+      continue;
+    const read = round
+      .commandsOn(name, { startNs, endNs: atNs })
+      .findLast(
+        (one) =>
+          isRequest(one) &&
+          one.detail.worker === worker &&
+          isOnKey(one.detail) &&
+          keyChangeOf(one.detail).kind === "read",
+      );
+    if (read && wasFree(round.timeOf(read))) return { execution, read };
+  }
+  return undefined;
+}
+
+export function diagnoseRace({ read }: RacedAcquire, { event: { detail } }: Change): Diagnosis {
+  const lacks = detail.command === "SET" ? "The SET lacks NX" : `${detail.command} writes without a condition`;
+  return proven(
+    `${lacks}. The lock found the key free with ${read.detail.command}, and another job took it before the ${detail.command}.`,
+    "Take the key in one step, with SET key token NX PX ttl. Grant the lock only if Redis answers OK.",
+  );
+}

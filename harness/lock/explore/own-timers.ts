@@ -1,0 +1,99 @@
+// A timer of a lock may outlast every fault and every round: a time limit of 30 s, or a second try after a minute.
+import { builtFile } from "../../core/folders.ts";
+import { duration } from "../../core/words.ts";
+import { loadStartNs } from "../../history/fault-windows.ts";
+import type { World } from "../../simulation/servers/world.ts";
+import { placeOfCaller } from "../../traffic/places/caller.ts";
+import type { LockRound } from "../checks/round.ts";
+import { withMore } from "./aimed-at-warnings.ts";
+import { at, type Fault, type Servers, WAITS_MS } from "./faults.ts";
+import { SAME_CALL_MS } from "./faults-at-commands.ts";
+import { jobAt, LONGEST_WAIT_MS, type Schedule } from "./schedule.ts";
+
+/** A timer that the lock's own code has set. */
+export interface OwnTimer {
+  /** The file and the line that set it. */
+  place: string;
+  worker: number;
+  /** From the start of the load. Negative for a timer that a module sets while it loads. */
+  atMs: number;
+  forMs: number;
+}
+
+/** The usual faults and rounds outlast a shorter timer. */
+const SHORTEST_MS = 2_000;
+/** Of each schedule, so many long timers are traced to their code. */
+const MAX_TRACED = 200;
+/** A search follows so many different timers. */
+const MAX_FOLLOWED = 12;
+
+/** A time limit of a Redis client ends in an error, and the faults at commands give each command one. */
+const NOT_THE_LOCK = /^node:|node_modules[/\\](holdfast|@redis|ioredis|iovalkey|redis\d*)[/\\]/;
+
+/** Notes the long timers that the lock sets in one schedule. */
+export class TimerWatch {
+  private readonly seen: (Omit<OwnTimer, "atMs"> & { atNs: number })[] = [];
+  private left = MAX_TRACED;
+
+  watch({ time }: World): void {
+    time.onTimer = (forMs, starter) => {
+      const worker = forMs < SHORTEST_MS ? undefined : /^worker:(\d+)$/.exec(time.current.name)?.[1];
+      if (worker === undefined || this.left-- <= 0) return;
+      const place = placeOfCaller(starter);
+      if (place === undefined || place.startsWith(builtFile("")) || NOT_THE_LOCK.test(place)) return;
+      this.seen.push({ place, worker: Number(worker), atNs: time.nowNs, forMs: Math.ceil(forMs) });
+    };
+  }
+
+  timersIn({ index }: LockRound): OwnTimer[] {
+    return this.seen.map(({ atNs, ...timer }) => ({ atMs: Math.floor((atNs - loadStartNs(index)) / 1e6), ...timer }));
+  }
+}
+
+/** Continues the first schedule that shows a timer until that timer fires. */
+export class TimerFollower {
+  private readonly known = new Set<string>();
+  private followed = 0;
+  private readonly unfollowedMs: number[] = [];
+  private readonly servers: Servers;
+
+  constructor(nodes: number) {
+    this.servers = { from: 1, to: nodes };
+  }
+
+  follow(schedule: Schedule, timers: readonly OwnTimer[]): Schedule[] {
+    // With another lease, the timers that count from the lease would all look new.
+    if (schedule.ttlMs !== undefined) return [];
+    return timers.flatMap((timer) => {
+      // One line may set timers of many lengths: with jitter, with a backoff, or in a helper such as `sleep`.
+      const name = `${timer.place} ${Math.round(Math.log2(timer.forMs))}`;
+      if (this.known.has(name)) return [];
+      this.known.add(name);
+      if (timer.forMs <= LONGEST_WAIT_MS && this.followed++ < MAX_FOLLOWED)
+        return untilItFires(schedule, timer, this.servers);
+      this.unfollowedMs.push(timer.forMs);
+      return [];
+    });
+  }
+
+  /** The timers that no schedule waited for, as an entry of `leftOut`. */
+  listUnfollowed(): string[] {
+    const lengths = new Set(this.unfollowedMs.toSorted((a, b) => a - b).map((ms) => duration(ms * 1e6)));
+    return lengths.size === 0 ? [] : [`the end of the lock's timers of ${[...lengths].join(", ")}`];
+  }
+}
+
+/** Rivals have the key when the timer fires. Until then Redis answers, or it does not, so that a time limit runs out. */
+function untilItFires(schedule: Schedule, { worker, atMs, forMs }: OwnTimer, servers: Servers): Schedule[] {
+  const jobs = schedule.jobs.filter((job, index) => index === 0 || job.atMs <= atMs);
+  const past = { ...schedule, jobs, ownTimerMs: Math.max(forMs, schedule.ownTimerMs ?? 0) };
+  const { key } = jobs[0]!;
+  const firesMs = atMs + forMs;
+  // One of the first two goes to another worker. The last one asks when a late command may have freed the key.
+  const rivals = [jobAt(firesMs - 100, 700, key), jobAt(firesMs - 80, 700, key), jobAt(firesMs + 400, 100, key)];
+  const fromMs = Math.max(0, atMs - SAME_CALL_MS);
+  const cut: Fault = { name: "partition", worker, servers, when: at(fromMs), forMs: firesMs + 300 - fromMs };
+  // If the queue gave the waiting job to another worker meanwhile, its first worker would drop it.
+  const visibilityMs = forMs + WAITS_MS;
+  return [withMore(past, rivals), withMore({ ...past, visibilityMs }, rivals, cut)];
+}
