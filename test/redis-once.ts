@@ -1,6 +1,17 @@
+import type { TestProject } from "vitest/node";
 import { findRedis } from "../harness/redis/find.ts";
 
+/** The projects of `npm test`. Their tests say whether they need a Redis: see `needs-redis.ts`. */
+const RUNS_WITHOUT_REDIS = ["unit", "unit-isolated", "e2e"];
+
 /** Finds a Redis before the first test, or fetches one, so that no test waits for a download or makes its own. */
-export async function setup(): Promise<void> {
-  await findRedis({ onProgress: (line) => console.error(line) });
+export async function setup(project: TestProject): Promise<void> {
+  try {
+    await findRedis({ onProgress: (line) => console.error(line) });
+    project.provide("hasRedis", true);
+  } catch (error) {
+    if (error.code !== "NO_REDIS" || !RUNS_WITHOUT_REDIS.includes(project.name)) throw error;
+    console.error(`No Redis was found, so the ${project.name} tests that need one are skipped: ↓ marks their files.`);
+    project.provide("hasRedis", false);
+  }
 }

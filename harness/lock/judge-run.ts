@@ -28,6 +28,7 @@ export interface LockRunMeta
   warnings?: readonly string[];
   /** True: the run was in virtual time. */
   simulated?: true | undefined;
+  lacksRedis?: LockResult["lacksRedis"];
   /** Why the run was interrupted. Undefined: it was not. */
   interrupted?: string | undefined;
   /** Other reasons why the run is unknown, as sentences. */
@@ -190,6 +191,7 @@ export function assembleLockResult(
     environment,
     topology: plan.topology,
     simulated: meta.simulated,
+    lacksRedis: meta.lacksRedis,
     plan: {
       ...meta.plan,
       profile: plan.profile ?? null,

@@ -356,6 +356,8 @@ export const lockResultSchema = z.object({
   topology: z.string(),
   /** True: carried out in virtual time, with a model of Redis and of the network. Absent: on real processes. */
   simulated: z.literal(true).optional(),
+  /** True: the run was in virtual time only because no Redis was found. */
+  lacksRedis: z.literal(true).optional(),
   /**
    * A long run in virtual time has parts. Figures and findings come from all parts that are done. Plan, history, rounds and
    * faults come from the part `shown`.

@@ -15,6 +15,12 @@ import { explainFailure, headline as lockHeadline, lockReason } from "./lock.ts"
 import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
 
 export function spokenVerdict(result: Result): SpokenVerdict {
+  const spoken = speakOfFindings(result);
+  if (result.kind !== "lock" || !result.lacksRedis) return spoken;
+  return { ...spoken, headline: `${spoken.headline} This run was in virtual time, because no Redis was found.` };
+}
+
+function speakOfFindings(result: Result): SpokenVerdict {
   const hasKnown = result.known?.some(({ outcome }) => outcome === "occurred");
   // The words of a search of a simulation are about its new finding anyway.
   if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);

@@ -2,41 +2,46 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "vitest";
 import { runApp as runFromCode } from "../../harness/api/runs.ts";
+import { hasRedis } from "../needs-redis.ts";
 import { enqueue, fixture, home, runApp, sent } from "./run-app.ts";
 
 const worker = ["node", fixture("worker.mjs")];
 
-test.concurrent("--env reaches the producer and the check, which finds the effects", async ({ expect }) => {
-  const start = `test "$WHO" = 0 && REDIS_URL=$QUEUE_REDIS ${enqueue} 9`;
-  const check = 'test "$WHO" = 0 && head -1 "$EFFECTS_FILE" && test "$(wc -l < "$EFFECTS_FILE")" -eq 8';
-  const env = ["--env", "QUEUE_REDIS={url}", "--env", "WHO={worker}", "--workers", "1", "--show-output"];
-  const { result, stderr, states } = await runApp(
-    [...sent, ...env, "--start", start, "--check", check, "--never", "invoice 7", "--faults", "none"],
-    worker,
-  );
-  expect(result?.jobs).toMatchObject({ done: 9, twice: 0 });
-  expect(stderr.match(/^worker 1 \| sent invoice \d$/gm)).toHaveLength(9);
-  expect(states).toMatchObject({ "exactly once": "held", check: "violated", never: "violated" });
-  const [line = ""] = result?.properties?.flatMap((one) => ("evidence" in one && one.evidence) || []) ?? [];
-  expect(JSON.parse(line)).toMatchObject({ job: "1", worker: 1, text: "sent invoice 1", timeMs: expect.any(Number) });
-});
+test
+  .runIf(hasRedis)
+  .concurrent("--env reaches the producer and the check, which finds the effects", async ({ expect }) => {
+    const start = `test "$WHO" = 0 && REDIS_URL=$QUEUE_REDIS ${enqueue} 9`;
+    const check = 'test "$WHO" = 0 && head -1 "$EFFECTS_FILE" && test "$(wc -l < "$EFFECTS_FILE")" -eq 8';
+    const env = ["--env", "QUEUE_REDIS={url}", "--env", "WHO={worker}", "--workers", "1", "--show-output"];
+    const { result, stderr, states } = await runApp(
+      [...sent, ...env, "--start", start, "--check", check, "--never", "invoice 7", "--faults", "none"],
+      worker,
+    );
+    expect(result?.jobs).toMatchObject({ done: 9, twice: 0 });
+    expect(stderr.match(/^worker 1 \| sent invoice \d$/gm)).toHaveLength(9);
+    expect(states).toMatchObject({ "exactly once": "held", check: "violated", never: "violated" });
+    const [line = ""] = result?.properties?.flatMap((one) => ("evidence" in one && one.evidence) || []) ?? [];
+    expect(JSON.parse(line)).toMatchObject({ job: "1", worker: 1, text: "sent invoice 1", timeMs: expect.any(Number) });
+  });
 
-test.concurrent("a producer of which nothing arrives is run for one job only", async ({ expect }) => {
+test.runIf(hasRedis).concurrent("a producer of which nothing arrives is run for one job only", async ({ expect }) => {
   const file = join(home, "elsewhere");
   const { exitCode, stderr } = await runApp([...sent, "--workers", "1", "--start", `echo {id} >> ${file}`], worker);
   expect({ exitCode, added: readFileSync(file, "utf8") }).toEqual({ exitCode: 64, added: "1\n" });
   expect(stderr).toContain("Neither the Redis of this run nor a worker received anything");
 });
 
-test.concurrent("a producer that fails without faults ends the run, and its output is kept", async ({ expect }) => {
-  const { exitCode, stderr } = await runApp(
-    [...sent, "--out", "refused", "--workers", "1", "--start", "echo no queue; exit 3"],
-    worker,
-  );
-  expect(exitCode).toBe(64);
-  expect(stderr).toMatch(/ended with code 3.*no queue.*failed-start/s);
-  expect(readFileSync(join(home, "refused", "failed-start", "calm-start.log"), "utf8")).toBe("no queue\n");
-});
+test
+  .runIf(hasRedis)
+  .concurrent("a producer that fails without faults ends the run, and its output is kept", async ({ expect }) => {
+    const { exitCode, stderr } = await runApp(
+      [...sent, "--out", "refused", "--workers", "1", "--start", "echo no queue; exit 3"],
+      worker,
+    );
+    expect(exitCode).toBe(64);
+    expect(stderr).toMatch(/ended with code 3.*no queue.*failed-start/s);
+    expect(readFileSync(join(home, "refused", "failed-start", "calm-start.log"), "utf8")).toBe("no queue\n");
+  });
 
 test.for([
   [{ check: "true", http: true }, "--http needs requests"],

@@ -2,7 +2,7 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Redis } from "ioredis";
-import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished } from "vitest";
 import type { TraceDetail } from "../../harness/contracts/history.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { serverFaults } from "../../harness/faults/registry.ts";
@@ -11,6 +11,7 @@ import { startTrace, type TraceRecorder } from "../../harness/lock/trace/node-tr
 import { findRedis } from "../../harness/redis/find.ts";
 import { startTopology } from "../../harness/redis/topologies/registry.ts";
 import type { RunningTopology } from "../../harness/redis/topologies/topology.ts";
+import { test } from "../needs-redis.ts";
 
 let supervisor: Supervisor;
 let single: RunningTopology;

@@ -2,22 +2,26 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
+import { hasRedis } from "../needs-redis.ts";
 import { armOf, folderForTest, latestRun, leftovers, runLock, startHarness, until } from "./run-harness.ts";
 
 // One short run of each kind. test/real-time has the others.
 
 const violated = ({ properties }) => properties.filter(({ state }) => state === "violated").map(({ name }) => name);
 
-test("on real processes, a job that outlasts its visibility timeout runs twice without the lock, and not with it", async () => {
-  const load = ["--workers", "2", "--duration", "500ms", "--rounds", "1", "--rate", "240", "--arrivals", "constant"];
-  const jobs = ["--job-time", "constant(900ms)", "--visibility", "200ms", "--faults", "none"];
-  const { result, exitCode } = await runLock([...load, ...jobs, "--seed", "1"]);
-  expect(armOf(result, "none-literal").jobs.duplicated).toBeGreaterThan(0);
-  expect(armOf(result, "set-nx").jobs).toMatchObject({ executed: 2, duplicated: 0, lost: 0 });
-  expect(exitCode).toBe(0);
-});
+test.runIf(hasRedis)(
+  "on real processes, a job that outlasts its visibility timeout runs twice without the lock, and not with it",
+  async () => {
+    const load = ["--workers", "2", "--duration", "500ms", "--rounds", "1", "--rate", "240", "--arrivals", "constant"];
+    const jobs = ["--job-time", "constant(900ms)", "--visibility", "200ms", "--faults", "none"];
+    const { result, exitCode } = await runLock([...load, ...jobs, "--seed", "1"]);
+    expect(armOf(result, "none-literal").jobs.duplicated).toBeGreaterThan(0);
+    expect(armOf(result, "set-nx").jobs).toMatchObject({ executed: 2, duplicated: 0, lost: 0 });
+    expect(exitCode).toBe(0);
+  },
+);
 
-test("after kill -9, no process of a run is left", async () => {
+test.runIf(hasRedis)("after kill -9, no process of a run is left", async () => {
   const harness = startHarness(["lock", "--workers", "1", "--faults", "none", "--no-control"], folderForTest());
   harness.stderr.on("data", (text) => text.includes("round 1 of 3") && harness.kill("SIGKILL"));
   expect((await harness).signal).toBe("SIGKILL");

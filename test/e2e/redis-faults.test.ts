@@ -1,5 +1,6 @@
 import { Redis } from "ioredis";
-import { describe, expect, test } from "vitest";
+import { describe, expect } from "vitest";
+import { test } from "../needs-redis.ts";
 import { client, connect, fate, hold, inject, place, reader, redis, single } from "./faulted-redis.ts";
 
 describe("each fault of a Redis server is seen from outside, and gone after its healing", () => {

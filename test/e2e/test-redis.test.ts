@@ -5,8 +5,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa, execaSync } from "execa";
 import { Redis } from "ioredis";
-import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { testRedis } from "../../harness/test-redis/test-redis.ts";
+import { hasRedis } from "../needs-redis.ts";
 import { isPending, until } from "./proxy/proxied-redis.ts";
 
 async function start(options) {
@@ -29,6 +30,8 @@ const isOpen = (port) => {
 };
 
 describe.each(["real", "simulated"])("a %s server", (server) => {
+  beforeEach(({ skip }) => skip(server === "real" && !hasRedis));
+
   test("says its kind, hangs in a black hole until it is healed, and is gone after close", async () => {
     const redis = await start({ server });
     expect(redis).toMatchObject({ kind: server, url: `redis://127.0.0.1:${redis.port}` });
@@ -209,7 +212,7 @@ test.each([
 describe("the test's process", () => {
   afterEach(() => vi.useRealTimers());
 
-  test("may have fake timers, and may block", async () => {
+  test.runIf(hasRedis)("may have fake timers, and may block", async () => {
     vi.useFakeTimers();
     const redis = await start({ server: "real" });
     await redis.fault("latency(base=5ms), refuse(for=10ms)");
@@ -225,7 +228,7 @@ describe("the test's process", () => {
     return { folder, child: execa(process.execPath, ["--input-type=commonjs", "-e", program], options) };
   }
 
-  test("leaves nothing behind when its group is killed while Redis is paused", async () => {
+  test.runIf(hasRedis)("leaves nothing behind when its group is killed while Redis is paused", async () => {
     const { folder, child } = inProcess(`
       const client = new (require("ioredis").Redis)(redis.url);
       const [, pid] = /process_id:(\\d+)/.exec(await client.info());

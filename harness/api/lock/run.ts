@@ -43,6 +43,8 @@ export interface LockRequest extends ResolvedRequest {
   plan: LockPlan;
   /** True: servers, network and workers are simulated in virtual time. */
   virtual: boolean;
+  /** True: the run is in virtual time only because no Redis was found. */
+  lacksRedis?: true | undefined;
   /** Only a long run in virtual time has parts. */
   parts?: PlannedParts | undefined;
   /** With `--sweep`. The plan is then that of its first step. */
@@ -301,10 +303,11 @@ function showSimulated(progress: Progress, phase: string, startedMs: number, sha
   progress.update({ phase, elapsedMs, totalMs: share > 0 ? elapsedMs / share : undefined });
 }
 
-function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: string; sha256: string }) {
+function metaOf({ plan, config, replay, lacksRedis }: LockRequest, storedPlan: { file: string; sha256: string }) {
   return {
     config,
     replay,
+    lacksRedis,
     plan: { ...storedPlan, faultsText: faultsText(plan, faultRegistry) },
     warnings: planNotes(plan),
   };

@@ -1,4 +1,6 @@
 import { lockTable, makeLockRequest } from "../../api/lock/request.ts";
+import { makeRequestWithoutRedis } from "../../api/lock/without-redis.ts";
+import { messageOf } from "../../core/errors.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
 import { serializePlan } from "../../results/store.ts";
@@ -24,7 +26,8 @@ export const command = defineCommand({
     },
   ],
   async run({ options, file }, io) {
-    const request = await makeLockRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    const context = { cwd: io.cwd, argv: io.argv, file };
+    const request = await makeLockRequest(options, context);
     if (options.values.dryRun) {
       io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
       if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
@@ -33,6 +36,11 @@ export const command = defineCommand({
     }
     const { recordLockRun } = await import("../../api/lock/run.ts");
     const { reportRun } = await import("../../api/run.ts");
-    return await reportRun(await recordLockRun(request, io), request, io);
+    const recorded = await recordLockRun(request, io).catch(async (error: unknown) => {
+      const simulated = await makeRequestWithoutRedis(error, options, context);
+      io.progress.note(`${messageOf(error)}\nThis run uses virtual time instead.`);
+      return await recordLockRun(simulated, io);
+    });
+    return await reportRun(recorded, request, io);
   },
 });

@@ -1,8 +1,9 @@
 import { once } from "node:events";
 import { connect } from "node:net";
-import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect } from "vitest";
 import { withSides } from "../../../harness/contracts/fault.ts";
 import { sourceAddress } from "../../../harness/faults/proxy/sources.ts";
+import { test as it } from "../../needs-redis.ts";
 import { isPending, type ProxiedRedis, startProxiedRedis, until } from "./proxied-redis.ts";
 
 let redis: ProxiedRedis;

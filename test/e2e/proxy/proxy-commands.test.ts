@@ -1,4 +1,5 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect } from "vitest";
+import { test as it } from "../../needs-redis.ts";
 import { isPending, type ProxiedRedis, startProxiedRedis, until } from "./proxied-redis.ts";
 
 let redis: ProxiedRedis;

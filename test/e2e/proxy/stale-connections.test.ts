@@ -1,5 +1,6 @@
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect } from "vitest";
 import { freePort } from "../../../harness/redis/server.ts";
+import { test as it } from "../../needs-redis.ts";
 import { isPending, type ProxiedRedis, startProxiedRedis, until } from "./proxied-redis.ts";
 
 let redis: ProxiedRedis;

@@ -1,9 +1,10 @@
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, expect, vi } from "vitest";
 import type { Lock, LockContext } from "../../../../harness/contracts/lock-adapter.ts";
 import broken from "../../../../workloads/locks/broken.ts";
 import { granted, lockContext, unaborted, until } from "../../../fixtures/workloads/lock-context.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
 import { type Relay, startRelay } from "../../../fixtures/workloads/relay.ts";
+import { test } from "../../../needs-redis.ts";
 
 // Each broken lock is broken in the one way that it says, and is so on a real server.
 

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect } from "vitest";
 import type {
   AcquireOutcome,
   Lock,
@@ -10,6 +10,7 @@ import { lockRegistry } from "../../../../workloads/locks/registry.ts";
 import { loadWorkload } from "../../../fixtures/workloads/load-workload.ts";
 import { granted, lockContext, unaborted, until } from "../../../fixtures/workloads/lock-context.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../needs-redis.ts";
 
 // Every lock on Redis that ships, held against the contract on real servers. What a broken lock is there to get wrong is
 // left out.

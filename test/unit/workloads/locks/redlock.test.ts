@@ -1,8 +1,9 @@
-import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, expect } from "vitest";
 import type { AcquireOutcome, Lock, LockContext } from "../../../../harness/contracts/lock-adapter.ts";
 import redlock from "../../../../workloads/locks/redlock.ts";
 import { granted, lockContext, unaborted, until } from "../../../fixtures/workloads/lock-context.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../needs-redis.ts";
 
 let servers: TestRedis[];
 const open: Lock[] = [];

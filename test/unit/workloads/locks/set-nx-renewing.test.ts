@@ -1,8 +1,9 @@
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect } from "vitest";
 import type { Lock } from "../../../../harness/contracts/lock-adapter.ts";
 import setNxRenewing from "../../../../workloads/locks/set-nx-renewing.ts";
 import { granted, lockContext, unaborted, until } from "../../../fixtures/workloads/lock-context.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../needs-redis.ts";
 
 let redis: TestRedis;
 let lock: Lock;

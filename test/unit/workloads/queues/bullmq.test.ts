@@ -1,8 +1,9 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect } from "vitest";
 import type { Delivery, QueueContext, QueueEvent, QueueModule } from "../../../../harness/contracts/queue.ts";
 import bullmqQueues, { bullmqSettings } from "../../../../workloads/queues/bullmq.ts";
 import { until } from "../../../fixtures/workloads/lock-context.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../needs-redis.ts";
 
 let redis: TestRedis;
 const closing: { close(): Promise<void> }[] = [];

@@ -1,9 +1,10 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect } from "vitest";
 import type { Delivery, QueueConsumer, QueueContext, QueueModule } from "../../../../harness/contracts/queue.ts";
 import { queueRegistry } from "../../../../workloads/queues/registry.ts";
 import { loadWorkload } from "../../../fixtures/workloads/load-workload.ts";
 import { until } from "../../../fixtures/workloads/lock-context.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../needs-redis.ts";
 
 // Every queue that ships, held against the contract on a real server.
 

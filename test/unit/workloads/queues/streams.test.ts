@@ -1,8 +1,9 @@
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, expect } from "vitest";
 import type { Delivery, QueueContext } from "../../../../harness/contracts/queue.ts";
 import streams from "../../../../workloads/queues/streams.ts";
 import { until } from "../../../fixtures/workloads/lock-context.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../needs-redis.ts";
 
 let redis: TestRedis;
 const closing: { close(): Promise<void> }[] = [];

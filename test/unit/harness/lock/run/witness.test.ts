@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, expect } from "vitest";
 import {
   connectWitness,
   readWitness,
@@ -6,6 +6,7 @@ import {
   type WitnessReader,
 } from "../../../../../harness/lock/run/witness.ts";
 import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../../needs-redis.ts";
 
 let redis: TestRedis;
 let reader: WitnessReader;

@@ -1,7 +1,8 @@
 import { Redis } from "ioredis";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect } from "vitest";
 import { batchWrites } from "../../../../../harness/lock/worker/batch-writes.ts";
 import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../../needs-redis.ts";
 
 let redis: TestRedis;
 let client: Redis;

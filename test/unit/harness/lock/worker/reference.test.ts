@@ -1,7 +1,8 @@
 import { Redis } from "ioredis";
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, vi } from "vitest";
 import { connectReference } from "../../../../../harness/lock/worker/reference.ts";
 import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../../needs-redis.ts";
 
 let redis: TestRedis;
 beforeAll(async () => {

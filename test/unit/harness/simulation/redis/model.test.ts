@@ -5,6 +5,7 @@ import { ownerScript } from "../../../../../harness/simulation/redis/lua.ts";
 import { RedisModel, type RedisModelOptions } from "../../../../../harness/simulation/redis/model.ts";
 import { commandsOfServer, compareModel, serverKind } from "../../../../fixtures/simulation/compare-model.ts";
 import { createDraw } from "../../../../fixtures/simulation/random-commands.ts";
+import { hasRedis } from "../../../../needs-redis.ts";
 
 interface Task {
   atMs: number;
@@ -74,7 +75,7 @@ test("a lock by SET NX PX is refused until its time is over", () => {
   expect(send("SET lock b PX 100 NX")).toBe("+OK");
 });
 
-test("random commands and scripts get the replies of a real Redis", async ({ skip }) => {
+test.runIf(hasRedis)("random commands and scripts get the replies of a real Redis", async ({ skip }) => {
   skip((await serverKind()) === undefined, "the model is not compared with this version of Redis");
   await expect(compareModel({ seed: 1, commands: 15_000 })).resolves.toEqual([]);
 });
@@ -405,7 +406,7 @@ test("commands may arrive byte by byte, and bytes that are not RESP close the co
   expect(got).toBe("$3\r\na\r\n\r\n+PONG\r\n+PONG\r\n-ERR Protocol error: invalid bulk length\r\nclosed");
 });
 
-test("the model has every command of a real server, or names it as a gap", async ({ skip }) => {
+test.runIf(hasRedis)("the model has every command of a real server, or names it as a gap", async ({ skip }) => {
   skip((await serverKind()) === undefined, "the model is not compared with this version of Redis");
   const send = (command: string) =>
     start({ onGap() {} })

@@ -1,0 +1,58 @@
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { expect, test } from "vitest";
+import { bin, folderForTest } from "../e2e/run-harness.ts";
+import { linkProgramsWithoutRedis } from "../fixtures/redis/programs-without-redis.ts";
+
+/** The variables of a machine that has no Redis, and no means to get one. */
+function hideRedis(folder) {
+  const PATH = join(folder, "programs");
+  linkProgramsWithoutRedis(PATH);
+  for (const name of ["apt-get", "docker", "podman"]) rmSync(join(PATH, name), { force: true });
+  return { PATH, HOLDFAST_CACHE: join(folder, "cache"), HARNESS_REDIS_BIN: "" };
+}
+
+function inBareFolder() {
+  const cwd = folderForTest();
+  const hidden = hideRedis(cwd);
+  return (args, env = {}) =>
+    execa(process.execPath, [bin, ...args], { cwd, env: { ...hidden, ...env }, reject: false });
+}
+
+const SAYS_SO =
+  /PASSED No job ran twice with set-nx\. [^:]* This run was in virtual time, because no Redis was found\./;
+
+test("the first command of the README runs in virtual time, and its verdict says so, also when it is checked again", async () => {
+  const harness = inBareFolder();
+  const { exitCode, stdout, stderr } = await harness(["lock", "--workers", "4", "--rate", "1200", "--seed", "1"]);
+  expect(exitCode, stderr).toBe(0);
+  expect(stderr).toContain("brew install redis");
+  const said = stdout.replace(/\s+/g, " ");
+  expect(said).toMatch(SAYS_SO);
+  expect(said).toMatch(/set-nx in virtual time: [^:]*An acquire took the key, but did not grant the lock/);
+  expect(said).toMatch(/Again: npx harness lock [^:]*--virtual/);
+  expect((await harness(["check"])).stdout.replace(/\s+/g, " ")).toContain("because no Redis was found");
+});
+
+test.each([
+  [["--no-virtual"], {}, 69, "No Redis was found"],
+  [["--rate", "max"], {}, 69, "No Redis was found"],
+  [["--runtime", "docker"], {}, 69, "--runtime docker"],
+  [["--redis", "redis+unix:///no/such/redis.sock"], {}, 69, "No Redis was found"],
+  [["--redis-bin", "/no/such/redis"], {}, 64, "is not an executable file"],
+  [[], { HARNESS_REDIS_BIN: "/no/such/redis" }, 64, "is not an executable file"],
+])("%j with %j stays an error", async (args, env, code, message) => {
+  const { exitCode, stdout, stderr } = await inBareFolder()(["lock", ...args], env);
+  expect([exitCode, stdout, stderr]).toEqual([code, "", expect.stringContaining(message)]);
+});
+
+test("npm test skips what needs Redis, and names it", async () => {
+  const files = ["test/unit/workloads/queues/streams.test.ts", "test/unit/workloads/locks/quorum.test.ts"];
+  const env = { ...hideRedis(folderForTest()), NO_COLOR: "1" };
+  const vitest = ["node_modules/vitest/vitest.mjs", "run", "--reporter", "default", "--project", "unit", ...files];
+  const { exitCode, all } = await execa(process.execPath, vitest, { env, reject: false, all: true });
+  expect(exitCode, all).toBe(0);
+  expect(all).toMatch(/↓ .*streams\.test\.ts/);
+  expect(all).toMatch(/✓ .*quorum\.test\.ts/);
+});
