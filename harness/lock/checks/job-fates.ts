@@ -78,9 +78,11 @@ function isNearTheEnd({ index, allowedWaitNs }: LockRound, atNs: number): boolea
 
 /** The executions that waited for a key whose lease still ran when the round had to end. */
 function listLeaseWaiters(round: LockRound): Execution[] {
+  // The lease may end while the workers close. That answer comes too late for the jobs in the queue.
+  const gaveUpNs = round.index.milestones.get("gave-up")?.atNs ?? Number.POSITIVE_INFINITY;
   return [...round.index.executions.values()].filter(
     (execution) =>
-      execution.acquires.some(({ end }) => !end) &&
+      execution.acquires.some(({ end }) => !end || end.atNs > gaveUpNs) &&
       isNearTheEnd(round, goneNs(round, execution)) &&
       takenTimesOf(round)(execution.key ?? "").some(
         (taken) => taken.execution !== execution && isNearTheEnd(round, taken.endNs),
