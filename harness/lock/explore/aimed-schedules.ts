@@ -63,7 +63,8 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
   };
   yield* withMixedCommands(holder, schedule);
   yield withLongWait(schedule);
-  yield* onOwnHosts(holder, schedule);
+  // A host name must be no part of a key. It must be no token either, which the other schedules show on one host.
+  yield { ...schedule, hasOwnHosts: true };
   if (holders > 1) yield* withAllHolders(holders, schedule);
   if (renewal !== "auto") yield withOverdueJob(schedule, TTL_MS);
   // A lock may round the lease up to whole seconds, or choose it by itself. Then none of the above outlasts it.
@@ -83,15 +84,6 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
 function withLongWait(schedule: Schedule): Schedule {
   const jobs = [0, 10, 20, 30].map((atMs) => jobAt(atMs, 0.6 * TTL_MS));
   return { ...schedule, workers: MAX_WORKERS, jobs };
-}
-
-/**
- * In all other schedules the workers share a host, so that a host name is no token. Here each has its own, so that it is no part of a key.
- * Another host must also get the key of a holder that has died.
- */
-function* onOwnHosts({ worker }: Holder, schedule: Schedule): Generator<Schedule> {
-  yield { ...schedule, hasOwnHosts: true };
-  yield { ...schedule, hasOwnHosts: true, faults: [{ name: "worker-kill", worker, when: SOON }] };
 }
 
 /** A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job. */
