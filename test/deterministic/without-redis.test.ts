@@ -21,7 +21,7 @@ function inBareFolder() {
 }
 
 const SAYS_SO =
-  /PASSED No job ran twice with set-nx\. [^:]* This run was in virtual time, because no Redis was found\./;
+  /PASSED None of \d+ jobs ran twice with set-nx\. [^:]* This run was in virtual time, because no Redis was found\./;
 
 test("the first command of the README runs in virtual time, and its verdict says so, also when it is checked again", async () => {
   const harness = inBareFolder();
