@@ -103,7 +103,9 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
     acquiresOutsideFaults: acquires.filter((call) => !metPause(call)).map(({ tookNs }) => tookNs),
     acquiresInBursts: acquires.filter(metPause).map(({ tookNs }) => tookNs),
     grantsNs: hotKeys ? timeGrants(round) : [...grants.values()].map(({ waitedNs }) => waitedNs),
-    releasesNs: releases.flatMap(({ invoke, end }) => (invoke && end ? end.atNs - invoke.atNs : [])),
+    releasesNs: releases.flatMap(({ invoke, end }) =>
+      invoke && end ? Number(end.detail?.tookNs ?? end.atNs - invoke.atNs) : [],
+    ),
     referencesNs: readReferences(index, metPause),
     responsesNs: responses(index, acks),
     servicesNs: executions.flatMap(serviceOf),
