@@ -1,6 +1,7 @@
 import { appendFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { describe, expect, test } from "vitest";
+import { hasRedis } from "../needs-redis.ts";
 import { findPythonWithRedis } from "./interpreters.ts";
 import { armOf, folderForTest, runLock, startHarness } from "./run-harness.ts";
 
@@ -25,7 +26,7 @@ test.each([
 });
 
 describe.skipIf(python === undefined)("with python3 and redis-py", () => {
-  test("redis-py's lock does every job, and the result names what was left out", async () => {
+  test.runIf(hasRedis)("redis-py's lock does every job, and the result names what was left out", async () => {
     const load = ["--faults", "none", "--duration", "1s", "--rounds", "1", "--workers", "1", "--no-control"];
     const lock = ["--lock", `${REDIS_PY}(interpreter=${python})`, "--job-time", "constant(20ms)"];
     const { result } = await runLock([...lock, ...load]);

@@ -1,11 +1,12 @@
 import { once } from "node:events";
 import { connect } from "node:net";
-import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../../../../harness/core/supervisor/parent.ts";
 import { startLoginRelay } from "../../../../../harness/lock/as-written/login-relay.ts";
 import { encodeRequest } from "../../../../../harness/redis/encode-request.ts";
 import { findRedis } from "../../../../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../../../../harness/redis/server.ts";
+import { test } from "../../../../needs-redis.ts";
 
 let supervisor: Supervisor;
 let server: RedisServer;
