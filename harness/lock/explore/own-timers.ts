@@ -1,4 +1,5 @@
 // A timer of a lock may outlast every fault and every round: a time limit of 30 s, or a second try after a minute.
+import { fileURLToPath } from "node:url";
 import { builtFile } from "../../core/folders.ts";
 import { duration } from "../../core/words.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
@@ -30,6 +31,9 @@ const MAX_FOLLOWED = 12;
 /** A time limit of a Redis client ends in an error, and the faults at commands give each command one. */
 const NOT_THE_LOCK = /^node:|node_modules[/\\](holdfast|@redis|ioredis|iovalkey|redis\d*)[/\\]/;
 
+/** A program that bundles the search has all of it in this file. */
+const OF_HOLDFAST = [builtFile(""), fileURLToPath(import.meta.url)];
+
 /** Notes the long timers that the lock sets in one schedule. */
 export class TimerWatch {
   private readonly seen: (Omit<OwnTimer, "atMs"> & { atNs: number })[] = [];
@@ -40,7 +44,7 @@ export class TimerWatch {
       const worker = forMs < SHORTEST_MS ? undefined : /^worker:(\d+)$/.exec(time.current.name)?.[1];
       if (worker === undefined || this.left-- <= 0) return;
       const place = placeOfCaller(starter);
-      if (place === undefined || place.startsWith(builtFile("")) || NOT_THE_LOCK.test(place)) return;
+      if (place === undefined || OF_HOLDFAST.some((path) => place.startsWith(path)) || NOT_THE_LOCK.test(place)) return;
       this.seen.push({ place, worker: Number(worker), atNs: time.nowNs, forMs: Math.ceil(forMs) });
     };
   }
