@@ -23,7 +23,9 @@ export function forwardHonoRequests({ baseUrl, cwd }: ForwardSettings): void {
   const { readFileSync } = fs;
   fs.readFileSync = ((...args: Parameters<typeof readFileSync>) => {
     const content = readFileSync(...args);
-    return typeof content === "string" && FILE.test(String(args[0])) ? content.split(CALL).join(replacement) : content;
+    if (!FILE.test(String(args[0]))) return content;
+    const changed = String(content).split(CALL).join(replacement);
+    return typeof content === "string" ? changed : Buffer.from(changed);
   }) as typeof readFileSync;
   const hooks = `export async function load(url, context, next) {
     const loaded = await next(url, context);
