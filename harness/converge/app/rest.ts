@@ -42,12 +42,12 @@ export async function judgeAtRest(scene: Scene): Promise<void> {
   const healedAtMs = devices.all[0]!.process.wallMs();
   const hadDiffered = !agree(devices.replicas);
   await exchange.runUntilRest();
-  for (const device of devices.replicas) {
-    const open = device.calls.find(({ role }) => role !== "sync");
-    if (open === undefined) continue;
-    if (!(await devices.complete(device, open))) devices.failByHang(device, open);
-    await exchange.runUntilRest();
-  }
+  for (const device of devices.replicas)
+    for (const open of device.calls.filter(({ role }) => role !== "sync")) {
+      if (!device.calls.includes(open)) continue;
+      if (!(await devices.complete(device, open))) devices.failByHang(device, open);
+      await exchange.runUntilRest();
+    }
   compareViews(scene, "DIVERGED");
   const { agreedAt = { rounds: 0, wallMs: healedAtMs } } = exchange;
   if (hadDiffered) world.coverage.noteAgreement(agreedAt.rounds, Math.max(0, agreedAt.wallMs - healedAtMs));
