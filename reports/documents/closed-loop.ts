@@ -49,7 +49,7 @@ export function describeTerms({ arms }: LockResult): string[] {
   const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(nameColumn);
   const wrapper = ` Holdfast calls ${enumerate(wrapped)} through a wrapper (--call or using), whose time is part of "Worker CPU".`;
   return [
-    `For every lock, the commands of one turn of the event loop leave in one write.${wrapped.length > 0 ? wrapper : ""}`,
+    `For every lock in JavaScript, the commands of one turn of the event loop leave in one write.${wrapped.length > 0 ? wrapper : ""}`,
   ];
 }
 
