@@ -224,7 +224,7 @@ export class TestsSource implements ActionSource {
     if (this.outlines.length === 0) for (const sentence of describeForwarding(notes)) this.tell(sentence);
     this.tell(
       failure
-        ? `The tests ${failure} after ${seconds} s, and sent ${sent}. ${counted ?? "Some"} failed, as a test does that patches its own process. --show-output prints their lines.`
+        ? `The tests ${failure} after ${seconds} s, and sent ${sent}. ${counted ?? "Some"} failed. One cause may be that a test patches its own process. --show-output prints their lines.`
         : `The tests passed in ${seconds} s, and sent ${sent}.`,
     );
   }
