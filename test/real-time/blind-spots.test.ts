@@ -62,10 +62,10 @@ test("a race that comes only once is no pass, however many routes hold", async (
   expect(exitCode).toBe(2);
 });
 
-test("a table that the tests drop for good is named, and not the service's memory", async () => {
+test("a race is found in a table that the tests drop for good", async () => {
   const { exitCode, routes } = await record("POST /late", "drop table members");
   expect([exitCode, routes]).toMatchObject([
-    2,
-    [{ grade: "left out", detail: expect.stringContaining("members could not be put back") }],
+    1,
+    [{ grade: "wrong data", detail: expect.stringContaining("members.fines") }],
   ]);
 });
