@@ -28,6 +28,11 @@ export async function readStoredHistory(folder: string): Promise<StoredHistory> 
       code: "NO_HISTORY",
     });
   }
+  return await readHistoryFiles(files, merged);
+}
+
+/** @param merged false: the files are journals */
+export async function readHistoryFiles(files: readonly string[], merged: boolean): Promise<StoredHistory> {
   const rounds = collectRounds();
   const torn: TornLine[] = [];
   let header: HistoryHeader | undefined;

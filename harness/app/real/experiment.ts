@@ -2,20 +2,16 @@ import { join } from "node:path";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
-import { readStoredHistory } from "../../history/read.ts";
 import { jobsOf } from "../../program/plan.ts";
 import { freePort } from "../../redis/server.ts";
 import type { AppResult } from "../../results/app-schema.ts";
-import { nameHarmKind } from "../../results/tested.ts";
-import { covers, type FindingKey } from "../../verdict/finding-key.ts";
+import type { FindingKey } from "../../verdict/finding-key.ts";
 import { createStudy, type Profile } from "../infer/profile.ts";
 import { scriptNames } from "../infer/script-names.ts";
-import { judgeApp } from "../judge/judge.ts";
-import { readRecord } from "../record/read-record.ts";
-import { parseRounds } from "../record/read-round.ts";
 import { baselineStep } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials, takesJob } from "./default-faults.ts";
 import { describeLongRun, FAILED_RUN_MS, forecastEnd } from "./forecast.ts";
+import { judgeRound } from "./judge-round.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
 import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
 import type { Step } from "./stage.ts";
@@ -158,25 +154,4 @@ function planSteps(
   tell(notice);
   const likeliestFirst = rounds.toSorted((a, b) => Number(b.some(takesJob)) - Number(a.some(takesJob)));
   return { steps: likeliestFirst.map(trialStep), leftOut, isLong: true };
-}
-
-/** Judges one round together with the baseline. A violation is new unless the file of known findings has it. */
-async function judgeRound({ plan, folder, known = [] }: ExperimentOptions, round: number) {
-  const { armRounds } = await readStoredHistory(folder);
-  const rounds = parseRounds(
-    plan,
-    armRounds.filter((stored) => stored.round === 1 || stored.round === round),
-  );
-  const { harms, hasBaselineFailed } = judgeApp(readRecord(plan, rounds));
-  const violations = harms.filter(({ excuse }) => !excuse);
-  const fresh = violations.filter(({ property, kind, trial: { fault } }) => {
-    const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
-    return !known.some((finding) => covers(finding, found));
-  });
-  return {
-    hasBaselineFailed,
-    violations: violations.length,
-    newViolations: fresh.length,
-    baselineEvents: rounds[0]?.events ?? [],
-  };
 }
