@@ -1,3 +1,15 @@
+/** A library's defect by which a worker connects again, and never asks for jobs. Each pattern matches a command with its first argument. */
+export interface ReconnectDefect {
+  /** The library has connected, and is about to ask for jobs. */
+  connects: RegExp;
+  /** The loop that should ask for jobs runs. So no code of the user blocks it. */
+  heartbeat: RegExp;
+  /** A sound worker sends one of these at once after it has connected, even if all its jobs hang. */
+  listens: RegExp;
+  /** The public report, the affected versions and the workaround, as sentences. */
+  advice: string;
+}
+
 /** What is known of a queue library: the meaning of its keys. Any other program is read by the types of its keys alone. */
 interface KnownQueue {
   name: string;
@@ -21,6 +33,7 @@ interface KnownQueue {
   deliversAgain?: RegExp;
   /** Where the npm package has its Lua scripts, by the name of the package. */
   scripts?: Readonly<Record<string, string>>;
+  reconnectDefect?: ReconnectDefect;
 }
 
 export const QUEUES: readonly KnownQueue[] = [
@@ -64,6 +77,13 @@ export const QUEUES: readonly KnownQueue[] = [
     running: /^unacked$/,
     owns: /^(unacked|_kombu\.|celery-task)/,
     deliversAgain: /^_kombu\.binding\./,
+    reconnectDefect: {
+      connects: /^PUBLISH .*celeryev\/worker\.online$/,
+      heartbeat: /^PUBLISH .*celeryev\/worker\.heartbeat$/,
+      listens: /^(BRPOP|PSUBSCRIBE) /,
+      advice:
+        "It came with kombu 5.2.3, and kombu 5.4.0 has a first fix: https://github.com/celery/celery/issues/8030. Upgrade Celery and kombu, or start the workers with --without-mingle --without-gossip --without-heartbeat.",
+    },
   },
   { name: "graphile-worker", owns: /^graphile_worker\./, deliversAgain: /^graphile_worker\./ },
   { name: "Dramatiq", owns: /^dramatiq(:|$)/, deliversAgain: /^dramatiq:/ },
@@ -71,7 +91,7 @@ export const QUEUES: readonly KnownQueue[] = [
   { name: "a queue with the usual names", open: /(^|:)(delayed|wip:[^:]+)$/, givenUp: /(^|:)failed(:[^:]+)?$/ },
 ];
 
-type Role = Exclude<keyof KnownQueue, "name" | "scripts">;
+type Role = Exclude<keyof KnownQueue, "name" | "scripts" | "reconnectDefect">;
 
 /** The queue that uses this key in this role. */
 export const queueWith = (role: Role, key: string): string | undefined =>

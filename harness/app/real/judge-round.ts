@@ -8,6 +8,7 @@ import { covers, type FindingKey } from "../../verdict/finding-key.ts";
 import { judgeApp } from "../judge/judge.ts";
 import { readRecord } from "../record/read-record.ts";
 import { parseRounds } from "../record/read-round.ts";
+import { findLibraryDefect } from "../result/library-defect.ts";
 
 interface JudgedRun {
   plan: AppPlan;
@@ -23,14 +24,15 @@ export interface JudgedRound {
   baselineEvents: readonly AppEvent[];
 }
 
-/** Judges one round together with the baseline. A violation is new unless the file of known findings has it. */
+/** Judges one round together with the baseline. A violation is new unless the file of known findings has it, or it is a known defect of the queue library. */
 export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round: number): Promise<JudgedRound> {
   const journals = [...new Set([1, round])].map((each) => journalPath(folder, each, 0, "app"));
   const rounds = parseRounds(plan, (await readHistoryFiles(journals, false)).armRounds);
   const record = readRecord(plan, rounds);
   const { harms, hasBaselineFailed } = judgeApp(record);
   const violations = harms.filter(({ excuse }) => !excuse);
-  const fresh = violations.filter(({ property, kind, trial: { fault } }) => {
+  const own = violations.filter((harm) => !findLibraryDefect(harm, record));
+  const fresh = own.filter(({ property, kind, trial: { fault } }) => {
     const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
     return !known.some((finding) => covers(finding, found));
   });

@@ -15,6 +15,7 @@ import type { Profile, Study } from "../infer/profile.ts";
 import { needsSharedKeys, SharedKeys } from "../infer/shared-keys.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
 import { createJobTrail } from "./job-trail.ts";
+import { watchListening } from "./listening.ts";
 import type { Moments } from "./moments.ts";
 import type { AppServers } from "./servers.ts";
 import { watchTraffic } from "./traffic.ts";
@@ -86,6 +87,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   const startNs = BigInt(observed.startedAtMonotonicNs);
   const trail = createJobTrail(observed.nameOfScript);
   const listeners = new Set<(request: Request) => void>();
+  const noteListening = watchListening(recorder);
   const idleKinds = new Set<string>();
   const periodicCommands = watchPeriodicCommands(plan, journal.now, incarnationOf);
   const sharedKeys = !profile && needsSharedKeys(plan) ? new SharedKeys() : undefined;
@@ -134,6 +136,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   function noteExchange(worker: number, { atNs, requests, texts, value, error }: Exchange): void {
     const commands = readCommands(requests, worker);
     if (error !== undefined) noteError(worker, requests[0]?.[0]?.toUpperCase() ?? "", error, commands.length > 0);
+    for (const words of requests) noteListening(worker, words);
     const [name, verb, field, library] = requests[0] ?? [];
     if (study && worker > 0 && `${name} ${verb} ${field}`.toUpperCase() === "CLIENT SETINFO LIB-NAME")
       sample(worker, "library", () => ({ name: library }));

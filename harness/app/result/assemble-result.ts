@@ -12,10 +12,12 @@ import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { isMissing, isRepeated, realEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
+import type { Harm } from "../judge/record.ts";
 import { type ReadRecord, type ReadTrial, readRecord } from "../record/read-record.ts";
 import { parseRounds, type ReadRound, readLocks } from "../record/read-round.ts";
 import { findAssumptions } from "./assumptions.ts";
 import { describeLimit, explain, findFix } from "./explain.ts";
+import { findLibraryDefect } from "./library-defect.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
 import { findWarnings } from "./warnings.ts";
 
@@ -38,7 +40,9 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
   const assumptions = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
   const { harms, refusals, ...judgement } = judgeApp(record);
-  const violations = harms.filter(({ excuse }) => !excuse);
+  // What the user can mend in their own code comes first.
+  const rank = (harm: Harm) => (findLibraryDefect(harm, record) ? 1 : 0);
+  const violations = harms.filter(({ excuse }) => !excuse).sort((a, b) => rank(a) - rank(b));
   const findings = violations.map((harm) => {
     const { suspects, evidence, ...explained } = explain(harm, record);
     return {

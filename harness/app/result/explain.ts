@@ -13,6 +13,7 @@ import { DIAGNOSED, type ReadRecord, type ReadTrial } from "../record/read-recor
 import type { ReadRound } from "../record/read-round.ts";
 import { type Diagnosis, diagnose } from "./diagnosis.ts";
 import { appFindingTexts } from "./finding-texts.ts";
+import { findLibraryDefect } from "./library-defect.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
 
@@ -82,7 +83,9 @@ export const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
   "keeps losing": "New workers lost jobs too.",
 };
 
-function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, trials }: ReadRecord) {
+function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
+  const { kind, units } = harm;
+  const { ledger, trials } = record;
   const { events: round } = trial;
   const healing = trial.healing as Healing;
   const { probe, waiting } = healing.attempts[0]!;
@@ -140,12 +143,13 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
       : endless
         ? ["locked for ever", `${capital(who(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`]
         : [kind, OF_NEW_WORKERS[kind]];
+  const defect = findLibraryDefect(harm, record);
   return {
-    class: name,
+    class: defect?.class ?? name,
     message: [
       `${after}. For ${bound} afterwards, ${facts.filter(Boolean).join(", and ")}.`,
       error && `The last error of Redis was "${error}".`,
-      why,
+      defect?.message ?? why,
     ]
       .filter(Boolean)
       .join(" "),
@@ -154,6 +158,7 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
       ...faults,
       ...holds.slice(0, 3).flatMap((hold) => eventsOfHold(hold).filter(({ op }) => op !== "trace")),
       ...lastSaid,
+      ...(defect?.evidence ?? []),
       ...round.events
         .filter((event) => isWork(event) && event.atNs < endNs)
         .slice(-1)

@@ -118,6 +118,11 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     title: "Work did not resume until the workers were restarted",
     why: "Redis had what new workers needed. The old processes did not use it.",
   },
+  "library defect": {
+    title: "A defect of the queue library stopped the workers",
+    why: "The library connected again, and never asked for a job. Your jobs did not cause this, but it stops them in production, too.",
+    fix: "Upgrade the library, or use the workaround that the finding names. Then run these trials again, because the defect may hide other findings.",
+  },
   "stays on the replica": {
     title: "Workers stayed connected to the old primary after a failover",
     why: "The address stays the same in such a failover. Open connections stay on the demoted server, which refuses writes with READONLY.",

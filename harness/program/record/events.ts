@@ -122,6 +122,10 @@ const WORKER_EVENTS = {
   "cross-slot": errorReplySchema,
   /** It has told Redis the name of its client library. */
   library: z.object({ name: z.string().optional() }),
+  /** Its queue library has connected at `connectedNs`, sends heartbeats, and does not ask for jobs. */
+  "not-listening": z.object({ queue: z.string(), connectedNs: z.number() }),
+  /** It asks for jobs after all. */
+  listening: nothing,
   warning: z.object({ text: z.string() }),
   /** The receiver has ignored the request for `job`, because that for `firstJob` had the same Idempotency-Key. */
   "shared-key": z.object({ job: z.string(), firstJob: z.string(), key: z.string(), text: z.string() }),

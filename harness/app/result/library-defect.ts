@@ -1,0 +1,40 @@
+// Tells a known defect of a queue library from a mistake in the user's program. The verdict is the same for both.
+import { QUEUES } from "../../program/queues.ts";
+import { listEffects, processOf, type WorkerEvent } from "../../program/record/events.ts";
+import type { Harm } from "../judge/record.ts";
+import type { ReadRecord } from "../record/read-record.ts";
+import type { ReadRound } from "../record/read-round.ts";
+import type { Diagnosis } from "./diagnosis.ts";
+
+/** Undefined: the harm may be the user's own. One stuck worker without the signs of the defect is enough for that, or one refused request. */
+export function findLibraryDefect({ kind, trial, units }: Harm, { trials }: ReadRecord): Diagnosis | undefined {
+  if (kind !== "stuck process" || units.some(({ accepted }) => accepted === false)) return undefined;
+  const round = trials[trial.id]!.events;
+  const signs = listNotListening(round);
+  const queue = QUEUES.find(({ name }) => name === signs[0]?.detail.queue);
+  if (!queue?.reconnectDefect) return undefined;
+
+  const affected = signs.map(({ worker }) => worker).sort((a, b) => a - b);
+  const silent = trial.healing?.attempts[0]?.probe?.silentWorkers ?? [];
+  // If the probe names no worker, each one that does jobs may be stuck.
+  const stuck = silent.length > 0 ? silent : listEffects(round.events).flatMap(({ worker }) => worker || []);
+  if (!stuck.every((worker) => affected.includes(worker))) return undefined;
+
+  const names = affected.map(round.nameWorker).join(" and ");
+  return {
+    class: "library defect",
+    message: `This is a known defect of ${queue.name}, and not of your code: ${names} connected again and sent heartbeats, but never asked for a job. ${queue.reconnectDefect.advice}`,
+    evidence: signs.map((sign) => ({ ...sign, note: "sends heartbeats, and asks for no job" })),
+  };
+}
+
+/** The processes that connected after a fault, and had not asked for a job when their time to recover was over. */
+function listNotListening({ faults, marks, ofWorkers, endOf }: ReadRound): WorkerEvent<"not-listening">[] {
+  const overNs = marks("attempt")[0]?.atNs ?? 0;
+  return ofWorkers("not-listening").filter((sign) => {
+    const process = processOf(sign);
+    const ends = [endOf(process), ...ofWorkers("listening").filter((event) => processOf(event) === process)];
+    const hasEnded = ends.some((end) => end && end.atNs > sign.atNs && end.atNs < overNs);
+    return sign.atNs < overNs && !hasEnded && faults.some(({ startNs }) => startNs < sign.detail.connectedNs);
+  });
+}
