@@ -168,8 +168,7 @@ export const appOptions = {
     group: work,
     type: text("WHEN"),
     examples: ["51 0 * * *", "10m", "CRON_TZ=Europe/Berlin 30 2 * * *"],
-    summary:
-      "The program runs a job by this cron expression or period, and each tick owes one effect. Without --virtual, ticks may be at most 10 s apart",
+    summary: "The program runs a job by this cron expression or period, and each tick owes one effect",
   }),
   bullmq: option({ group: work, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
   jobOptions: option({

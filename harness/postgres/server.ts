@@ -46,17 +46,25 @@ export interface ServerOptions {
   variant?: ServerVariant;
   /** The data folder of a stopped server of the same variant. Default: one empty database. */
   data?: string | undefined;
+  /** Further environment of the server, such as LD_PRELOAD for a moved clock. */
+  serverEnv?: Readonly<Record<string, string>> | undefined;
 }
 
 /** Starts a private server, which listens only on a socket in a folder of its own. It ends with this process at the latest. */
-export async function startPostgres({ programs, supervisor, variant, data }: ServerOptions): Promise<PostgresServer> {
+export async function startPostgres({
+  programs,
+  supervisor,
+  variant,
+  data,
+  serverEnv,
+}: ServerOptions): Promise<PostgresServer> {
   const folder = makeServerFolder(programs, supervisor);
   await copyData(programs, folder, variant, data);
   const settings = [...SETTINGS, ...(variant?.settings ?? [])].flatMap((setting) => ["-c", setting]);
   const { user, env, bin } = programs;
   const keeper = spawn("sh", ["-c", KEEPER, "sh", folder, `${bin}/postgres`, ...settings], {
     ...user,
-    env,
+    env: { ...env, ...serverEnv },
     cwd: "/",
     detached: true,
     stdio: ["pipe", "ignore", "pipe"],

@@ -3,7 +3,7 @@ import { makeRunnable } from "./data-folder.ts";
 import { findPostgres } from "./find.ts";
 import { PlainServer } from "./plain-server.ts";
 import { runSetup, type SetupPlace } from "./run-setup.ts";
-import { type PostgresServer, startPostgres } from "./server.ts";
+import { type PostgresServer, type ServerOptions, startPostgres } from "./server.ts";
 import type { PostgresSetup } from "./setup.ts";
 
 /** Starts the PostgreSQL of `replay --real`, and runs a setup that is no function. @param file that of the simulation */
@@ -21,10 +21,10 @@ export async function startAndSetUp(
   setup: PostgresSetup,
   file: string,
   supervisor: Supervisor,
-  { signal, cwd }: Pick<SetupPlace, "signal" | "cwd"> = {},
+  { signal, cwd, serverEnv }: Pick<SetupPlace, "signal" | "cwd"> & Pick<ServerOptions, "serverEnv"> = {},
 ): Promise<PostgresServer> {
   const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
-  const server = await startPostgres({ programs, supervisor });
+  const server = await startPostgres({ programs, supervisor, serverEnv });
   // Without its server, a setup of SQL files ends, too.
   signal?.addEventListener("abort", server.end);
   try {

@@ -127,6 +127,9 @@ export function listUnseenWork({ work, effects }: AppPlan): string[] {
 /** Whether the workers listen for requests, behind the balancer or at ports that the user chose. */
 export const servesHttp = ({ http, env }: AppPlan): boolean => http === true || "PORT" in env;
 
+/** Whether each worker gets a free PORT. A scheduled job often runs inside a web server. */
+export const getsPort = (plan: AppPlan): boolean => plan.http === true || findTimetable(plan) !== undefined;
+
 /** Whether the workers report their effects themselves, so that a report can be lost with its worker. */
 export const seesLines = ({ effects }: AppPlan): boolean => effects?.in === "output" || effects?.in === "file";
 

@@ -18,8 +18,7 @@ export interface FindFaketimeOptions {
 }
 
 /**
- * The environment in which a server's wall clock can be moved while it runs. libfaketime is preloaded before libc: the
- * plain way ends in a clash with jemalloc. Its file is named relative to the server's working folder.
+ * The environment in which a server's wall clock can be moved while it runs. Its file is named relative to the server's working folder.
  * @throws UnavailableError with how to get libfaketime
  */
 export async function faketimeEnvironment(
@@ -33,15 +32,10 @@ export async function faketimeEnvironment(
         "(Fedora: sudo dnf install libfaketime), or use redis-clock, which moves the keys of a server instead of its clock.",
       { code: "NO_FAKETIME" },
     );
-  if (system.platform !== "linux" || redis.container) {
-    throw unavailable("a server's clock can be moved only on Linux, and not in a container");
-  }
-  const libc = await libcOf(redis, system);
-  if (libc === undefined) throw unavailable(`${redis.server} does not use glibc`);
   try {
-    const library = installedFaketime() ?? (await privateCopy({ ...options, system }));
+    const preload = await preloadInRedis(redis, system);
     return {
-      LD_PRELOAD: `${library}:${libc}`,
+      LD_PRELOAD: preload(await findFaketime({ ...options, system })),
       FAKETIME_TIMESTAMP_FILE: CLOCK_FILE,
       FAKETIME_NO_CACHE: "1",
       FAKETIME_DONT_FAKE_MONOTONIC: "1",
@@ -49,6 +43,55 @@ export async function faketimeEnvironment(
   } catch (error) {
     throw unavailable(messageOf(error));
   }
+}
+
+/**
+ * Resolves with a function that makes the server's LD_PRELOAD. It names libc, too: the plain way ends in a clash with jemalloc.
+ * @throws Error with the reason why this server cannot load libfaketime
+ */
+export async function preloadInRedis(
+  redis: RedisInstallation,
+  system: FindSystem = thisMachine(),
+): Promise<(library: string) => string> {
+  if (system.platform !== "linux" || redis.container)
+    throw new Error("a server's clock can be moved only on Linux, and not in a container");
+  const libc = await libcOf(redis, system);
+  if (libc === undefined) throw new Error(`${redis.server} does not use glibc`);
+  return (library) => `${library}:${libc}`;
+}
+
+/** The path of libfaketime, which is fetched if need be. @throws Error with the reason */
+export const findFaketime = async (options: FindFaketimeOptions): Promise<string> =>
+  installedFaketime() ?? (await privateCopy({ system: thisMachine(options.supervisor), ...options }));
+
+/**
+ * With a faked monotonic clock, Python's timed waits never end. With libfaketime's "monotonic fix", those of Ruby spin.
+ * The times of files stay true, because it depends on the version of glibc whether libfaketime could change them.
+ */
+export const WALL_CLOCK_ONLY = {
+  FAKETIME_DONT_FAKE_MONOTONIC: "1",
+  FAKETIME_FORCE_MONOTONIC_FIX: "0",
+  NO_FAKE_STAT: "1",
+  FAKE_UTIME: "0",
+} as const;
+
+/** libfaketime 0.9.10 has no settings for these two defects. So a copy gets other names of the same length, which switch the parts off. */
+const RENAMED = {
+  // It also shifts deadlines of the monotonic clock, so `time.sleep` of Python 3.11 fails with EINVAL. Programs now get the function of libc.
+  "clock_nanosleep\0": "Clock_nanosleep\0",
+  // Each process that is killed would leave two files in /dev/shm. With an invalid name, the library does without shared memory.
+  "/faketime_sem_": "/faketime/sem_",
+};
+
+/** The bytes of a libfaketime that any program can run with. */
+export function mendFaketime(library: Buffer): Buffer {
+  const mended = Buffer.from(library);
+  for (const [name, other] of Object.entries(RENAMED)) {
+    // The table of dynamic symbols comes before any other use of a function's name.
+    const at = mended.indexOf(name);
+    if (at >= 0) mended.write(other, at);
+  }
+  return mended;
 }
 
 async function libcOf({ server, env }: RedisInstallation, system: FindSystem): Promise<string | undefined> {

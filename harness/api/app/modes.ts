@@ -23,7 +23,8 @@ export interface RefusedOptions {
 
 /** What a mode may need of the program, in the words of the docs. `obstacles.ts` checks each. */
 export const NEEDS = {
-  shortTicks: "ticks of `--due` at most 10 s apart",
+  reachableTicks:
+    "for ticks of `--due` more than 10 s apart: Linux, no `--redis`, and a program that is neither Go nor static",
   nodeCommands: "commands that are one Node process each",
   visibleWork: "an effect option, requests, or jobs that the run adds one by one",
 } as const;
@@ -93,7 +94,7 @@ export const MODES: readonly Mode[] = [
     summary: "A job that comes twice, and trials in rounds, in any language",
     refuses: [ONLY_FOR_SEARCHES],
     ignores: [],
-    needs: ["shortTicks"],
+    needs: ["reachableTicks"],
     defaults: { network: "host" },
     faults: DEFAULT_FAULTS,
     ignoredFaults: [],

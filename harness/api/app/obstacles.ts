@@ -1,12 +1,14 @@
 // Finds what keeps a mode from running a program, and advises only what would then be accepted.
+
+import { resolve } from "node:path";
 import { type DefaultFaultName, listFaultsWith } from "../../app/default-faults.ts";
 import { appOptions } from "../../app/options.ts";
-import { findLongGap, LONGEST_GAP_MS } from "../../app/real/ticks.ts";
+import { describeFixedClock, findLongGap, SHORT_TICKS_REMEDY } from "../../app/real/ticks.ts";
 import { flagName } from "../../core/config/option.ts";
-import { formatDurationMs } from "../../core/config/units.ts";
 import { UsageError } from "../../core/errors.ts";
-import { duration } from "../../core/words.ts";
+import { explainFixedClock } from "../../program/fixed-clock.ts";
 import { type AppPlan, listRoles } from "../../program/plan.ts";
+import { onPath, thisMachine } from "../../redis/find-system.ts";
 import { findTwin, type GivenOptions, HARMLESS_VALUES, type Mode, type NEEDS, type RefusedOptions } from "./modes.ts";
 
 export interface Obstacle {
@@ -53,14 +55,25 @@ export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
   });
 }
 
-function findLongTicks({ plan }: Wish): Obstacle | undefined {
-  const gapMs = findLongGap(plan);
-  if (gapMs === undefined) return undefined;
-  return {
-    problem: `--due: a real run would wait ${duration(gapMs * 1e6)} for a tick.`,
-    remedy: `let the job run every ${formatDurationMs(LONGEST_GAP_MS)} or more often in the test`,
+function findFixedClock({ plan, given, cwd }: Wish): Obstacle | undefined {
+  if (findLongGap(plan) === undefined) return undefined;
+  const refuse = (why: string, remedy = SHORT_TICKS_REMEDY) => ({
+    problem: describeFixedClock(why),
+    remedy,
     code: "IMPOSSIBLE",
-  };
+  });
+  const system = thisMachine();
+  if (system.platform !== "linux")
+    return refuse(`that needs Linux, and this is ${system.platform === "darwin" ? "macOS" : system.platform}`);
+  for (const { command } of listRoles(plan)) {
+    const [name = ""] = command.length === 1 ? command[0]!.split(" ") : command;
+    const file = name.includes("/") ? resolve(cwd, name) : onPath(system, name);
+    // Other tools on the PATH, such as uv or direnv, may only start the program. The baseline looks at what they start.
+    const why = file && (name.includes("/") || name === "go") && explainFixedClock(file);
+    if (why) return refuse(why);
+  }
+  if (!given.redis?.length) return undefined;
+  return refuse("the server of --redis keeps the true time", `leave out --redis, or ${SHORT_TICKS_REMEDY}`);
 }
 
 async function findOtherCommand({ plan, cwd }: Wish): Promise<Obstacle | undefined> {
@@ -84,7 +97,7 @@ export function findHiddenWork({ plan }: Pick<Wish, "plan">): Obstacle | undefin
 }
 
 const CHECKS: Record<keyof typeof NEEDS, (wish: Wish) => Obstacle | undefined | Promise<Obstacle | undefined>> = {
-  shortTicks: findLongTicks,
+  reachableTicks: findFixedClock,
   nodeCommands: findOtherCommand,
   visibleWork: findHiddenWork,
 };

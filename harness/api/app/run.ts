@@ -91,6 +91,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         environment: surroundings.environment,
         database: surroundings.database,
         gateway: surroundings.gateway,
+        clock: surroundings.clock,
         onListen: guard.allow,
         signal: AbortSignal.any([io.signal, stopped]),
         afterBaseline: requireDatabaseUse,

@@ -13,17 +13,22 @@ import { readPostgresSetup } from "./postgres.ts";
  * there gets a new server and the folder of the nearest package.json, because command lines for 0.4 rely on that folder.
  * @param written the value of `--postgres`
  */
-export async function setUpDatabase(written: string, supervisor: Supervisor, io: CommandIo): Promise<PostgresServer> {
+export async function setUpDatabase(
+  written: string,
+  supervisor: Supervisor,
+  io: CommandIo,
+  serverEnv: Record<string, string> = {},
+): Promise<PostgresServer> {
   const { cwd, signal, progress } = io;
   const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));
   const file = join(cwd, "package.json");
   try {
-    return await startAndSetUp(setup, file, supervisor, { signal, cwd });
+    return await startAndSetUp(setup, file, supervisor, { signal, cwd, serverEnv });
   } catch (error) {
     const project = findProject(file);
     const hasFailed = error instanceof UsageError && error.code === "BAD_SIMULATION";
     if (!hasFailed || !("command" in setup) || project === cwd) throw error;
     progress.note(`The setup of PostgreSQL failed in ${cwd}, so it runs again in ${project}.`);
-    return await startAndSetUp(setup, file, supervisor, { signal }).catch(() => Promise.reject(error));
+    return await startAndSetUp(setup, file, supervisor, { signal, serverEnv }).catch(() => Promise.reject(error));
   }
 }

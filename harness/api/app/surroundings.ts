@@ -1,4 +1,6 @@
 // What the commands of a real run find around them: a private PostgreSQL, and variables that lead away from the user's own servers.
+
+import { openMovedClock } from "../../app/real/ticks.ts";
 import { learnProjectSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { nameAddress } from "../../core/host-names.ts";
@@ -20,6 +22,7 @@ import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../
 import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/gateway.ts";
 import { hasPolicies } from "../../postgres/logins.ts";
 import type { Database } from "../../program/effect-lists.ts";
+import type { MovedClock } from "../../program/moved-clock.ts";
 import { type AppPlan, listCommands } from "../../program/plan.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
@@ -45,6 +48,8 @@ export interface Surroundings {
   database: Database | undefined;
   /** The way of the programs to it. */
   gateway: Gateway | undefined;
+  /** The wall clock of these servers and their workers. Undefined: the true one. */
+  clock: MovedClock | undefined;
   /** It must be told of each port at which the run serves Redis. */
   guard: Pick<Guard, "allow" | "check">;
   /** Aborts with a UsageError when the run must stop, because the programs use another server. */
@@ -76,6 +81,7 @@ export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo
     run.breakOff(error);
   };
   const supervisor = await run.supervisor();
+  const clock = await openMovedClock(plan, supervisor, (line) => progress.note(line));
   const guard = openGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
   const database =
     postgres === undefined
@@ -85,6 +91,7 @@ export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo
           { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) },
           run,
           io,
+          clock,
         ).catch((error: unknown) => {
           guard.close();
           throw error;
@@ -98,6 +105,7 @@ export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo
     environment: database?.gateway.environment ?? io.environment,
     database: database && { address: { ...database.socket, user: SUPERUSER, database: MAIN_DATABASE, ssl: false } },
     gateway: database?.gateway,
+    clock,
     guard,
     stopped: stop.signal,
     requireDatabaseUse() {
@@ -142,9 +150,10 @@ async function startDatabase(
   hooks: Pick<GatewayOptions, "fail" | "onListen" | "scheme">,
   run: Owner,
   io: CommandIo,
+  clock: MovedClock | undefined,
 ) {
   const { environment, progress } = io;
-  const server = await setUpDatabase(written, await run.supervisor(), io);
+  const server = await setUpDatabase(written, await run.supervisor(), io, clock?.serverEnvironment);
   const gateway = await openGateway(server.folder, { isParallel: true, ...hooks }, environment);
   keepSecret(gateway.password);
   if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(PASSES_POLICIES);

@@ -17,6 +17,7 @@ import { type EarlyWrite, earlyWritesIn, type Write } from "./early-writes.ts";
 import { beforeSecondBatch, type JobNames, learnJobNames } from "./job-names.ts";
 import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
+import type { TickHabits } from "./tick-habits.ts";
 import { guessHeartbeat, readTimeoutMs } from "./timeouts.ts";
 
 /** What the baseline shows about a program. The default faults, and the time that the run waits, follow from it. */
@@ -76,6 +77,8 @@ export interface BaselineFacts {
   eager: readonly number[];
   listeners: readonly number[];
   producerUsesRedis: boolean;
+  /** Only a run that moves its clocks to the ticks of `--due` has them. */
+  ticks?: TickHabits | undefined;
   /** True: no worker connected to Redis. */
   usesOnlyPostgres: boolean;
   /** True: the producer reaches Redis through the proxy, so faults must name the workers. */
@@ -89,7 +92,8 @@ const OFTEN = 3;
 
 /** Counts what the history does not keep of the baseline's commands. */
 export interface Study {
-  noteRequest(request: Request, hasLock: boolean): void;
+  /** @param nowMs the wall clock of the program, if it is not the true one */
+  noteRequest(request: Request, hasLock: boolean, nowMs?: number): void;
   noteEffect(worker: number): void;
   profileOf(plan: AppPlan, events: readonly AppEvent[], facts: BaselineFacts): Profile;
 }
@@ -123,12 +127,12 @@ export function createStudy(): Study {
   let heartbeat: Allowance | undefined;
   const withoutTtl = new Set<string>();
   return {
-    noteRequest(request, hasLock) {
+    noteRequest(request, hasLock, nowMs) {
       const { worker, commands, value } = request;
       if (value === "error") return;
       for (const command of commands) {
-        timeoutsMs.add(Math.ceil(readTimeoutMs(command) / 1000) * 1000);
-        const guessed = guessHeartbeat(command);
+        timeoutsMs.add(Math.ceil(readTimeoutMs(command, nowMs) / 1000) * 1000);
+        const guessed = guessHeartbeat(command, nowMs);
         if (guessed && guessed.ms > (heartbeat?.ms ?? 0)) heartbeat = guessed;
       }
       const places = commands.flatMap(({ keys }) => keys.map((key) => `${worker} ${key}`));
@@ -196,6 +200,8 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     ...readTimeouts(jobLocks, allHolds, notes),
     ...measurePace(events, holds, taken),
     periodicCommands: dropLockCommands(facts.periodicCommands, jobLocks),
+    // With moved clocks, the time between two effects or two commands is that of the run's own restart.
+    ...(facts.ticks && { paceMs: facts.ticks.runMs, jobMs: facts.ticks.runMs, periodicCommands: new Map() }),
     names: learnJobNames(plan, all),
     batchMs: measureBatchMs(events),
     jobLocks,

@@ -38,25 +38,25 @@ export function guessLease(ttlsMs: Iterable<number>, longestMs = LONGEST_LEASE_M
 }
 
 /** The TTL of a key whose name says that it shows a living worker. */
-export function guessHeartbeat({ name, args }: Command): Allowance | undefined {
+export function guessHeartbeat({ name, args }: Command, nowMs = Date.now()): Allowance | undefined {
   const [key = ""] = args;
-  const ms = /alive|heartbeat/i.test(key) ? Math.ceil((readTtlMs(name, args, Date.now()) ?? 0) / 1000) * 1000 : 0;
+  const ms = /alive|heartbeat/i.test(key) ? Math.ceil((readTtlMs(name, args, nowMs) ?? 0) / 1000) * 1000 : 0;
   if (ms <= 0) return undefined;
   const evidence = `By its name, the key ${key} was taken for a heartbeat, for whose TTL of ${duration(ms * 1e6)} a job may wait.`;
   return { name: "heartbeat", ms, evidence };
 }
 
 /** How long a command itself says that a job or a worker may be silent, in ms. 0: it does not say. */
-export function readTimeoutMs({ name, args }: Command): number {
+export function readTimeoutMs({ name, args }: Command, nowMs = Date.now()): number {
   if (name === "XCLAIM" || name === "XAUTOCLAIM") return Number(args[3]) || 0;
   if (name === "XPENDING") return (args[2]?.toUpperCase() === "IDLE" && Number(args[3])) || 0;
-  if (/^Z(REV|REM)?RANGEBYSCORE$/.test(name)) return Math.max(0, -msFromNow(args[name.includes("REV") ? 1 : 2]));
-  return name === "ZADD" ? Math.max(0, msFromNow(args.at(-2))) : 0;
+  if (/^Z(REV|REM)?RANGEBYSCORE$/.test(name)) return Math.max(0, -msFromNow(nowMs, args[name.includes("REV") ? 1 : 2]));
+  return name === "ZADD" ? Math.max(0, msFromNow(nowMs, args.at(-2))) : 0;
 }
 
 /** @param score a time in seconds or ms since the epoch. Any other number gives 0 */
-function msFromNow(score = ""): number {
+function msFromNow(nowMs: number, score = ""): number {
   const time = Number(score.replace("(", ""));
-  const ms = (time < 1e11 ? time * 1000 : time) - Date.now();
+  const ms = (time < 1e11 ? time * 1000 : time) - nowMs;
   return Math.abs(ms) < DAY_MS ? ms : 0;
 }

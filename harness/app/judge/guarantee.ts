@@ -99,6 +99,12 @@ function findPatternMistake(units: readonly Unit[]): string | undefined {
   const [unit] = done;
   if (!unit || !done.every(isRepeated)) return undefined;
   const [first, second] = unit.effects as [Effect, Effect];
+  // One command may fork several schedulers, as gunicorn does. The same line twice is then no mistake of the pattern.
+  if (
+    unit.tick &&
+    (first.text.replace(/\d+/g, "") === second.text.replace(/\d+/g, "") || first.worker !== second.worker)
+  )
+    return undefined;
   const texts = `"${first.text}" and "${second.text}"`;
   if (done.length > 1) {
     const isOneWorker = ({ effects }: Unit) =>

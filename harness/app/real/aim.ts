@@ -27,6 +27,8 @@ export interface Aim {
    * An early write: Redis has executed it, and the job has not had its effect.
    */
   at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | EarlyWrite;
+  /** Tells the request at which the job begins. Absent: the profile does. */
+  isMoment?(request: Request): boolean;
   /** The pattern of the lock that the job must have. Absent: any. */
   lock?: string;
   /** True: the fault ends as soon as other workers have done the jobs of this one. */
@@ -109,7 +111,13 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
       .heldLocks()
       .filter((hold) => hold.worker === worker && hold.incarnation === stage.recorder.incarnationOf(worker));
 
-  function fits({ at, lock }: Aim, held: readonly Request[], holds: readonly HeldLock[], sinceNs: number): boolean {
+  function fits(
+    { at, lock, isMoment }: Aim,
+    held: readonly Request[],
+    holds: readonly HeldLock[],
+    sinceNs: number,
+  ): boolean {
+    if (isMoment) return held.some(isMoment);
     if (at === "any command") return held.length > 0 || journal.now() - startedNs > IDLE_MS * 1e6;
     if (held.length === 0 && profile.usesKeys) return false;
     // A worker that does not wait for the reply may have had its effect by now. Then the next job is tried.

@@ -5,11 +5,13 @@ import { listRoles, servesHttp } from "../../program/plan.ts";
 import { listAnswers } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { capital } from "../../results/causes.ts";
-import { isUndone } from "../judge/guarantee.ts";
+import { isRepeated, isUndone } from "../judge/guarantee.ts";
 import { who } from "../record/evidence.ts";
 import { refuseOtherTimetable } from "../trial/other-timetable.ts";
 import { isAtWork, isQuiet, readOpenWork, sum } from "../trial/progress.ts";
 import { type RealTestbed, type Step, until } from "./stage.ts";
+import { describeOtherRedis, hasConnected } from "./start.ts";
+import { playBaselineTicks } from "./tick-baseline.ts";
 
 /** If nothing happens for this time, in ms, the round ends, even if work is left. */
 const PATIENCE_MS = 15_000;
@@ -34,12 +36,15 @@ export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
     // If the producer has another Redis, only one job goes there.
     if ("command" in plan.work) await firstJobArrives(stage, plan.work.command);
     if (plan.work.from !== "command") await load.add(jobs - load.calls);
-    if (await untilDone(stage)) await servers.stored.noteAllDone();
-    if (stage.ticker) {
+    if (stage.movedTicks) await playBaselineTicks(stage, stage.movedTicks);
+    else if (await untilDone(stage)) await servers.stored.noteAllDone();
+    if (stage.ticker && !stage.movedTicks) {
       await until(stage.signal, () => stage.ledger().length > LEAST_TICKS, Number.POSITIVE_INFINITY);
       await stage.catchUp();
       refuseOtherTimetable(plan, stage.ticker, stage.recorder.events);
     }
+    // A job that runs once without the servers of the run has its lock elsewhere, where no fault would meet it.
+    if (stage.ticker && !hasConnected(stage) && !stage.ledger().some(isRepeated)) throw describeOtherRedis(stage);
     return { isWell: true };
   },
   /** Probes need fresh work. A second run of the command shows whether it has any. */

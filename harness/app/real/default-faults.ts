@@ -1,4 +1,4 @@
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import type { TopologyName } from "../../contracts/fault.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
@@ -6,7 +6,7 @@ import { impossible } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../../program/plan.ts";
 import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
-import { installedFaketime } from "../../redis/faketime.ts";
+import { installedFaketime, mendFaketime, WALL_CLOCK_ONLY } from "../../redis/faketime.ts";
 import { lookUpFault } from "../default-faults.ts";
 import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
@@ -14,6 +14,7 @@ import type { Aim } from "./aim.ts";
 import { announcesAddresses } from "./servers.ts";
 import { LATE_MS, RECEIVER_HANG } from "./stage.ts";
 import type { PlannedTrial } from "./steps.ts";
+import { listLeftOutOfTicks, listTickTrials } from "./tick-trials.ts";
 
 interface Circumstances {
   plan: AppPlan;
@@ -47,13 +48,16 @@ const time = (ms: number) => formatDurationMs(Math.ceil(ms));
 export function planDefaultTrials(circumstances: Circumstances): { rounds: PlannedTrial[][]; leftOut: string[] } {
   const { plan, profile, skipped, only } = circumstances;
   const roles = listRoles(plan);
-  const clocks = roles.map((role) => withWrongClock(role, circumstances));
-  const all = [
-    ...faultsOfConnections(circumstances),
-    ...clocks.filter((clock) => typeof clock === "object"),
-    ...roles.flatMap((role) => faultsOfWorkers(role, circumstances)),
-    ...faultsOfServers(circumstances),
-  ].filter(({ fault }) => !(profile.usesOnlyPostgres && lookUpFault(fault).isOfRedis));
+  const clocks = profile.ticks ? [] : roles.map((role) => withWrongClock(role, circumstances));
+  const trials = profile.ticks
+    ? listTickTrials(plan, profile, circumstances.hasPostgres)
+    : [
+        ...faultsOfConnections(circumstances),
+        ...clocks.filter((clock) => typeof clock === "object"),
+        ...roles.flatMap((role) => faultsOfWorkers(role, circumstances)),
+        ...faultsOfServers(circumstances),
+      ];
+  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && lookUpFault(fault).isOfRedis));
   const isWanted = (fault: string) =>
     (only.length === 0 || only.includes(fault)) && !skipped.includes(fault) && !skipped.includes(fault.split("(")[0]!);
   const wanted = all
@@ -66,8 +70,9 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
   }
   const reasons = new Set(clocks.filter((clock) => typeof clock === "string"));
   return {
-    rounds: groupIntoRounds(wanted, circumstances),
+    rounds: profile.ticks ? wanted.map((trial) => [trial]) : groupIntoRounds(wanted, circumstances),
     leftOut: [
+      ...(profile.ticks ? listLeftOutOfTicks(profile) : []),
       ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
       ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
       ...(profile.usesOnlyPostgres ? ["the faults of Redis (no worker connected to the Redis of this run)"] : []),
@@ -230,9 +235,11 @@ function withWrongClock(
     const options = plan.env.NODE_OPTIONS ?? environment.NODE_OPTIONS ?? "";
     return trialWith({ NODE_OPTIONS: `${options} --require ${JSON.stringify(file)}` });
   }
-  const library = installedFaketime();
-  if (library === undefined) return "install libfaketime, or start the program with node";
-  return trialWith({ LD_PRELOAD: library, FAKETIME: `+${offsetMs / 1000}`, FAKETIME_DONT_FAKE_MONOTONIC: "1" });
+  const installed = installedFaketime();
+  if (installed === undefined) return "install libfaketime, or start the program with node";
+  const library = join(temporaryFolder, "libfaketime.so.1");
+  writeFileSync(library, mendFaketime(readFileSync(installed)));
+  return trialWith({ ...WALL_CLOCK_ONLY, LD_PRELOAD: library, FAKETIME: `+${offsetMs / 1000}` });
 }
 
 const writeWrongDate = (offsetMs: number): string => `const trueNow = Date.now;

@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
-import { jobsOf } from "../../program/plan.ts";
+import { getsPort, jobsOf } from "../../program/plan.ts";
 import { freePort } from "../../redis/server.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { FindingKey } from "../../verdict/finding-key.ts";
@@ -63,7 +63,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
     if (options.listen === undefined || (isInPrivateNetwork() && options.listen !== USUAL_PORT))
       await servers.serveUsualPort();
     const freePorts = new Set<number>();
-    while (plan.http && freePorts.size < plan.workers) freePorts.add(await freePort("127.0.0.1"));
+    while (getsPort(plan) && freePorts.size < plan.workers) freePorts.add(await freePort("127.0.0.1"));
     let lastId = options.usedIds ?? 0;
     let scripts: ReadonlyMap<string, string> | undefined;
     const common: Common = {

@@ -157,7 +157,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       });
     hasWarned ||= refusable !== undefined;
     trail.note(request);
-    study?.noteRequest(request, activity.workInHand(worker) !== "none");
+    study?.noteRequest(request, activity.workInHand(worker) !== "none", servers.clock?.nowMs());
     for (const listener of listeners) listener(request);
     if (value === "error") return;
     noteAccepted(request);

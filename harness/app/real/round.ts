@@ -13,7 +13,7 @@ import { makeEnvironment } from "../../program/environment.ts";
 import { type Balancer, connectTo, startBalancer } from "../../program/http.ts";
 import { chooseJobOptions } from "../../program/job-options.ts";
 import { createLoad, type Load } from "../../program/load.ts";
-import { findTimetable, listWorkers, roleOf, servesHttp } from "../../program/plan.ts";
+import { findTimetable, getsPort, listWorkers, roleOf, servesHttp } from "../../program/plan.ts";
 import { Activity } from "../../program/record/activity.ts";
 import { ARM, Recorder } from "../../program/record/recorder.ts";
 import { type Environment, outputFile, quotedLines, runCommand, type Shell } from "../../program/shell.ts";
@@ -28,6 +28,7 @@ import { RESTART_GRACE_MS } from "../trial/testbed.ts";
 import { makeExpectations } from "./expectations.ts";
 import { watchMachine } from "./machine.ts";
 import { createMoments } from "./moments.ts";
+import { MovedTicks, moveToFirstTick } from "./moved-ticks.ts";
 import { type Observation, type Observed, observeRound } from "./observe-round.ts";
 import { makeRealTime, type RealTestbed, type Step } from "./stage.ts";
 import { hasConnected, untilStarted, watchConnections } from "./start.ts";
@@ -114,11 +115,17 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
   const variablesOf = (worker: number) => ({
     ...servers.variablesOf(worker),
     ...(observation?.effects.urlOf(worker) && { EFFECTS_URL: observation.effects.urlOf(worker) }),
-    ...(plan.http && (worker === 0 ? { APP_URL: balancer?.url } : { PORT: String(options.freePorts[worker - 1]) })),
+    ...(plan.http && worker === 0 && { APP_URL: balancer?.url }),
+    ...(getsPort(plan) && worker > 0 && { PORT: String(options.freePorts[worker - 1]) }),
   });
   const programOf = (worker: number) => {
     const { env, fill } = makeEnvironment(plan, worker, variablesOf(worker), options.environment);
-    return { command: roleOf(plan, worker).command.map(fill), env: { ...env, ...step.environmentOf?.(worker) }, fill };
+    const timed = servers.clock?.applyTo(env, step.clockBehindS?.(worker)) ?? env;
+    return {
+      command: roleOf(plan, worker).command.map(fill),
+      env: { ...timed, ...step.environmentOf?.(worker) },
+      fill,
+    };
   };
   const shell: Shell = {
     supervisor,
@@ -149,7 +156,8 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     );
     const seen = await observeRound({ ...options, shell, journal, recorder, activity, moments });
     observation = seen;
-    await sleepUnlessAborted(findStartDelayMs(plan), signal);
+    const leadMs = servers.clock ? moveToFirstTick(plan, servers.clock, profile?.ticks) : 0;
+    if (!servers.clock) await sleepUnlessAborted(findStartDelayMs(plan), signal);
     const running = startWorkers({
       supervisor,
       recorder,
@@ -218,11 +226,12 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     let baselineUndone: string[] = [];
     const play = async () => {
       const startedMs = performance.now();
-      started = await untilStarted(stage, ports);
+      if (servers.clock) stage.movedTicks = new MovedTicks(stage, servers.clock, { ...profile?.ticks, leadMs });
+      else started = await untilStarted(stage, ports);
       expected.startupMs = performance.now() - startedMs;
       seen.startAdding();
       const timetable = findTimetable(plan);
-      stage.ticker = timetable && new Ticker(timetable, recorder);
+      stage.ticker = stage.movedTicks?.ticker ?? (timetable && new Ticker(timetable, recorder));
       // Its sleep rejects when the round is over.
       stage.ticker?.run(stage.clock.sleep).catch(() => {});
       stage.loadStartNs = journal.now();
@@ -253,6 +262,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       idleKinds: seen.idleKinds,
       periodicCommands: seen.periodicCommands.measurePeriods(),
       producerUsesRedis,
+      ticks: stage.movedTicks?.habits,
       usesOnlyPostgres: servers.connected.size === 0 && servers.isPostgresUsed,
       isProducerProxied: servers.connected.has(0),
     };

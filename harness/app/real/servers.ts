@@ -11,6 +11,7 @@ import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
 import { commandsOfFaults } from "../../faults/redis/needed-commands.ts";
 import { namePostgresNode } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
+import type { MovedClock } from "../../program/moved-clock.ts";
 import { adminClient, roleOf } from "../../redis/admin-client.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { NodeNetwork, RedisNodeHandle } from "../../redis/node-handle.ts";
@@ -20,6 +21,7 @@ import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
 import { type StoredWork, storedWork } from "../infer/stored-work.ts";
 import { type ProxiedPostgres, proxyPostgres } from "./postgres.ts";
+import { makeRedisFollow } from "./ticks.ts";
 
 export interface AppServerOptions {
   /** Undefined: the run uses the server of `externalServer`. */
@@ -32,6 +34,8 @@ export interface AppServerOptions {
   primaryName: string;
   /** The way to the private PostgreSQL, if the run has one. */
   gateway: Gateway | undefined;
+  /** The wall clock of these servers and their workers. Undefined: the true one. */
+  clock: MovedClock | undefined;
   /** Is told of each address at which the programs may reach Redis. */
   onListen(address: { host: string; port: number }): void;
   supervisor: Supervisor;
@@ -50,6 +54,8 @@ export interface AppServers {
   watched: readonly RedisNodeHandle[];
   proxy: FaultProxy;
   postgres: ProxiedPostgres | undefined;
+  /** The wall clock of these servers and their workers. Undefined: the true one. */
+  clock: MovedClock | undefined;
   stored: StoredWork;
   /** The variables that lead a worker to the servers. Worker 0, the producer and the check, goes around the proxy if the topology allows it. */
   variablesOf(worker: number): Record<string, string>;
@@ -148,6 +154,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     proxy,
     postgres,
     connected,
+    clock: options.clock,
     stored: storedWork(() => primariesOf(watched)),
     variablesOf(worker) {
       // A process that starts after a failover in a cluster gets a node that is left.
@@ -224,8 +231,9 @@ async function openTopology(options: AppServerOptions, proxy: FaultProxy): Promi
     addNode: (node) => proxy.addNode({ ...node, ...shared }),
     ...(topology !== "single" && (await canComeFrom([sourceAddress("node:1")])) && { sourceAddress }),
   };
+  const env = redis && options.clock ? await makeRedisFollow(options.clock, redis) : {};
   if (redis && topology !== "external")
-    return await startTopology[topology]({ redis, supervisor, folder: temporaryFolder, network, primaryName });
+    return await startTopology[topology]({ redis, supervisor, folder: temporaryFolder, network, primaryName, env });
   return await connectExternal({
     addresses: externalServer ? [externalServer] : [],
     keyPrefix: `${runId}:`,

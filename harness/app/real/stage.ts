@@ -13,6 +13,7 @@ import type { Profile } from "../infer/profile.ts";
 import type { Testbed } from "../trial/testbed.ts";
 import { expandAppFaults, makeFaultContext } from "./fault-language.ts";
 import type { Moments } from "./moments.ts";
+import type { MovedTicks } from "./moved-ticks.ts";
 import type { Observation } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
 
@@ -27,6 +28,7 @@ export interface RealTestbed extends Testbed {
   workers: Workers;
   observation: Observation;
   moments: Moments;
+  movedTicks?: MovedTicks | undefined;
   /** Faults write their own events to it. */
   journal: Journal;
   startedAtMonotonicNs: string;
@@ -46,6 +48,8 @@ export interface Step {
   name: string;
   /** About how long it takes, in ms. */
   lastsMs: number;
+  /** By how many seconds the moved clock of a worker is behind. */
+  clockBehindS?: ((worker: number) => number) | undefined;
   /** Further environment of a worker. */
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
   /** `again`: the faults that missed their jobs, which are worth another round. */

@@ -3,7 +3,7 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { duration } from "../../core/words.ts";
 import { measureSlowdown } from "../../program/clock.ts";
 import { connectTo } from "../../program/http.ts";
-import { listRoles, servesHttp } from "../../program/plan.ts";
+import { findTimetable, listRoles, servesHttp } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
 import { type RealTestbed, until } from "./stage.ts";
@@ -50,6 +50,8 @@ export async function untilStarted(
   const areConnected = () =>
     servers.connected.has(0) || (profile?.eager ?? roles.flat()).every((one) => servers.connected.has(one));
   await until(signal, areConnected, profile ? limitMs(stage) : plan.http && !plan.roles ? SOON_MS : soonMs);
+  // Only its first run shows that a scheduler has started. No tick is owed before that.
+  if (findTimetable(plan)) await until(signal, observation.hadEffects, limitMs(stage));
   for (let kinds = -1, tries = 0; kinds < observation.idleKinds.size && tries < 10; tries++) {
     kinds = observation.idleKinds.size;
     await sleepUnlessAborted(STARTED_MS * measureSlowdown(), signal);
@@ -66,9 +68,20 @@ const ONLY_POSTGRES = "If it uses only PostgreSQL: --postgres.";
 export const hasConnected = ({ plan, servers }: Pick<RealTestbed, "plan" | "servers">): boolean =>
   servers.connected.size > 0 || (servers.isPostgresUsed && plan.work.from !== "bullmq");
 
+const adviseOnAddress = ({ servers }: RealTestbed): string =>
+  servers.postgres ? WHERE_REDIS_IS : `${WHERE_REDIS_IS} ${ONLY_POSTGRES}`;
+
+export const describeOtherRedis = (stage: RealTestbed): UsageError =>
+  new UsageError(
+    `${nameOf(stage)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${adviseOnAddress(stage)}${quotedLines(stage.workers.lastLines())}`,
+    { code: "OTHER_REDIS" },
+  );
+
 /** Rejects if the program uses no server of the run. Never resolves. */
 export async function watchConnections(stage: RealTestbed): Promise<never> {
   const { servers, signal, workers, observation } = stage;
+  // A scheduled job without a lock needs no server to run twice. The baseline decides when its ticks are over.
+  if (findTimetable(stage.plan)) return await new Promise(() => {});
   // A program that serves HTTP may connect only at its first request.
   const waitMs = limitMs(stage) + (stage.plan.http ? SOON_MS * measureSlowdown() + START_LIMIT_MS : 0);
   const isConnected = () => hasConnected(stage);
@@ -76,13 +89,8 @@ export async function watchConnections(stage: RealTestbed): Promise<never> {
   if (await until(signal, isConnected, isInTime ? PROXY_DELAY_MS * measureSlowdown() : 0))
     return await new Promise(() => {});
   const lines = quotedLines(workers.lastLines());
-  const advice = servers.postgres ? WHERE_REDIS_IS : `${WHERE_REDIS_IS} ${ONLY_POSTGRES}`;
-  if (isInTime) {
-    throw new UsageError(
-      `${nameOf(stage)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${advice}${lines}`,
-      { code: "OTHER_REDIS" },
-    );
-  }
+  const advice = adviseOnAddress(stage);
+  if (isInTime) throw describeOtherRedis(stage);
   throw new UsageError(
     `${nameOf(stage)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +
       `${servers.isUsualPortTaken ? "Another program listens at port 6379. If yours always uses this port, end the other one. " : ""}` +

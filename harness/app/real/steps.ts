@@ -11,6 +11,7 @@ import { isQuiet, readOpenWork, UNSEEN_MS } from "../trial/progress.ts";
 import { playTrial } from "../trial/trial.ts";
 import { type Aim, aimFaults } from "./aim.ts";
 import { measureWorkers } from "./machine.ts";
+import type { MovedTicks } from "./moved-ticks.ts";
 import { driverOf, type Injected, inject, planned, type Step, type TrialStage, until } from "./stage.ts";
 
 /** A default fault, and how it is brought about. It has either aims, or a text in the fault language. */
@@ -27,6 +28,8 @@ export interface PlannedTrial extends TrialKind {
   timing?: "idle" | "after" | "amid" | "until replaced";
   /** The workers run for at least this long after the fault, in ms, so that their timers meet what it has left. */
   watchMs?: number;
+  /** By how many seconds the moved clock of a worker is behind. */
+  clockBehindS?: ((worker: number) => number) | undefined;
   /** Further environment of a worker. */
   environmentOf?(worker: number): Record<string, string>;
 }
@@ -55,13 +58,15 @@ async function playTrials(
   const isTolerated = trials.some(({ tolerated }) => tolerated);
   let before: Usage[] = [];
   let watchedNs = 0;
+  // A tick before the fault would cost a restart. It is needed only where rows of an earlier round may block the job.
+  const skipsTick = stage.movedTicks && !stage.servers.postgres;
   const outcome = await playTrial(stage, {
     // A batch that can be added only once is kept for the fault.
-    usualMs: warms && profile.canRepeat ? undefined : profile.paceMs + 1_000,
+    usualMs: warms && !skipsTick && profile.canRepeat ? undefined : profile.paceMs + 1_000,
     isTolerated,
     async inject() {
       before = await measureWorkers(stage);
-      await injectFaults();
+      await (stage.movedTicks ? injectAtTick(stage, stage.movedTicks, injectFaults) : injectFaults());
       watchedNs = recorder.now() + Math.max(0, ...trials.map(({ watchMs = 0 }) => watchMs)) * 1e6;
     },
     async afterFirstAttempt(healedNs, isWell) {
@@ -78,6 +83,14 @@ async function playTrials(
   if (outcome === "well") await until(stage.signal, () => recorder.now() >= watchedNs, Number.POSITIVE_INFINITY);
   recorder.mark("usage", { before, after: await measureWorkers(stage) });
   return outcome === "well";
+}
+
+/** The faults begin just before a tick, and their planned times count from then. */
+async function injectAtTick(stage: TrialStage, ticks: MovedTicks, injectFaults: () => Promise<void>): Promise<void> {
+  const tick = await ticks.approach();
+  stage.loadStartNs = stage.recorder.now();
+  await injectFaults();
+  await ticks.finish(tick);
 }
 
 function pickKind({ fault, role, aimed, graceful, tolerated, losesWrites }: TrialKind): TrialKind {
@@ -207,6 +220,7 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
     name: trials.length > 1 ? "crash" : `${first.fault}${first.role ? `-${first.role}` : ""}`,
     lastsMs: Math.max(...trials.map(({ lastsMs }) => lastsMs)) + PARTS_MS,
     environmentOf: first.environmentOf,
+    clockBehindS: first.clockBehindS,
     async play(round) {
       const stage = round as TrialStage;
       const again: PlannedTrial[] = [];

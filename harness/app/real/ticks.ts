@@ -1,8 +1,21 @@
-// `--due` in a real run, which must wait for each tick.
-import { type AppPlan, findTimetable } from "../../program/plan.ts";
-import { findNextTick, listGapsMs } from "../../program/timetable.ts";
+// `--due` in a real run. It waits for ticks that are close together, and moves the clocks to all others.
+import { messageOf, UnavailableError } from "../../core/errors.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { MovedClock } from "../../program/moved-clock.ts";
+import { type AppPlan, findTimetable, type Timetable } from "../../program/plan.ts";
+import { findNextTick, findPreviousTick, listGapsMs } from "../../program/timetable.ts";
+import { findFaketime, preloadInRedis } from "../../redis/faketime.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
 
-export const LONGEST_GAP_MS = 10_000;
+const LONGEST_GAP_MS = 10_000;
+/** How far back a moved clock begins. A whole run needs about 30 ticks. */
+const PAST = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
+
+/** This remedy works with every program, server and system, because it needs no moved clock. */
+export const SHORT_TICKS_REMEDY = "let the job run every 10s or more often in the test, and give that period to --due";
+
+export const describeFixedClock = (why: string): string =>
+  `--due: a real run cannot move the clocks to the next tick, because ${why}.`;
 
 /** The longest wait for a tick, in milliseconds. Undefined: a real run can wait for each tick. */
 export function findLongGap(plan: AppPlan): number | undefined {
@@ -12,6 +25,41 @@ export function findLongGap(plan: AppPlan): number | undefined {
   const gapMs = Math.max(findNextTick(timetable, nowMs) - nowMs, ...listGapsMs(timetable, nowMs));
   return gapMs > LONGEST_GAP_MS ? gapMs : undefined;
 }
+
+/** The clock of one set of servers. Undefined: the true clock will do. @throws UnavailableError without libfaketime */
+export async function openMovedClock(
+  plan: AppPlan,
+  supervisor: Supervisor,
+  onProgress: (line: string) => void,
+): Promise<MovedClock | undefined> {
+  if (findLongGap(plan) === undefined) return undefined;
+  const library = await findFaketime({ supervisor, onProgress }).catch((error: unknown) => {
+    throw makeUnavailable(`libfaketime is missing: ${messageOf(error)}`, "Install the package libfaketime");
+  });
+  return new MovedClock(library, chooseClockStartMs(findTimetable(plan)!, Date.now()), supervisor);
+}
+
+/**
+ * The run plays ticks of the past, because files keep their true times. To a clock that is ahead, a new file looks old, and gunicorn
+ * kills each worker for a stale heartbeat.
+ */
+export function chooseClockStartMs(timetable: Timetable, nowMs: number): number {
+  let startMs = nowMs;
+  for (let ticks = 0; ticks < PAST.ticks && nowMs - startMs < PAST.longestMs; ticks++)
+    startMs = findPreviousTick(timetable, startMs);
+  return startMs;
+}
+
+/** The environment in which Redis follows the clock. @throws UnavailableError if it cannot */
+export async function makeRedisFollow(clock: MovedClock, redis: RedisInstallation): Promise<Record<string, string>> {
+  const preload = await preloadInRedis(redis).catch((error: unknown) => {
+    throw makeUnavailable(messageOf(error), "Name another Redis with --redis-bin");
+  });
+  return { ...clock.serverEnvironment, LD_PRELOAD: preload(clock.library) };
+}
+
+const makeUnavailable = (why: string, remedy: string): UnavailableError =>
+  new UnavailableError(`${describeFixedClock(why)} ${remedy}, or ${SHORT_TICKS_REMEDY}.`, { code: "NO_FAKETIME" });
 
 /** How long to wait with the start of the workers. A period begins with them, so that `setInterval` and cron both follow it. */
 export function findStartDelayMs(plan: AppPlan): number {

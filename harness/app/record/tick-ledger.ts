@@ -14,7 +14,8 @@ export interface Downtime {
 
 /**
  * An effect belongs to the latest tick. If that has one already, it makes up for the latest tick that has none, and otherwise it is a repeat.
- * Effects before the first tick belong to none: a program may catch up when it starts.
+ * Effects before the first tick belong to none: a program may catch up when it starts. For the same reason, an effect between
+ * a move of the clock and the next tick is never a repeat.
  */
 export function readTickLedger(
   plan: AppPlan,
@@ -25,8 +26,11 @@ export function readTickLedger(
   const endNs = listMarks(events, "drained")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   const ticks = listMarks(events, "tick").filter(({ atNs }) => atNs <= endNs);
   const probedNs = listMarks(events, "attempt")[0]?.detail.probe?.endNs;
+  const counts = new Map(listMarks(events, "tick-over").map(({ detail }) => [detail.dueNs, detail.counts]));
+  const isCounted = ({ tick }: Unit) => counts.get(tick!.dueNs) !== false;
+  const moves = listMarks(events, "clock-moved");
   const units = ticks.map(({ detail: { name, dueNs, opensNs } }, index): Unit => {
-    const wasAwaited = probedNs === undefined ? index < ticks.length - 1 : opensNs <= probedNs;
+    const wasAwaited = probedNs === undefined ? index < ticks.length - 1 || counts.has(dueNs) : opensNs <= probedNs;
     const tick = { dueNs, wasAwaited, couldRun: couldRunAt(plan, dueNs, downtimes) };
     return { name, trial, offeredNs: opensNs, accepted: true, owesEffect: true, effects: [], tick };
   });
@@ -35,10 +39,13 @@ export function readTickLedger(
   for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
     const latest = units.findLast(({ offeredNs }) => offeredNs <= atNs);
     if (!latest || atNs > endNs) continue;
+    const isAtStart = moves.some((move) => latest.offeredNs < move.atNs && move.atNs < atNs);
+    if (!isCounted(latest)) continue;
     const harmless = outcome === "fenced";
     // Where each run has had a name of its own, a known name tells a repeat from a late run.
     const named = harmless || (areNamesOfRuns && byName.size > 1) ? byName.get(job) : undefined;
-    const open = units.findLast(({ offeredNs, effects }) => offeredNs <= atNs && effects.length === 0);
+    const open = units.findLast((one) => one.offeredNs <= atNs && one.effects.length === 0 && isCounted(one));
+    if (isAtStart && !open) continue;
     const unit: Unit = open === latest && !harmless ? latest : (named ?? open ?? latest);
     if (unit.effects.length === 0) {
       areNamesOfRuns &&= !byName.has(job);
@@ -46,7 +53,7 @@ export function readTickLedger(
     }
     unit.effects.push({ atNs, worker, incarnation, text: detail.text, harmless });
   }
-  return units;
+  return units.filter(isCounted);
 }
 
 function couldRunAt(plan: AppPlan, dueNs: number, downtimes: readonly Downtime[]): boolean {

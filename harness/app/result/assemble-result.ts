@@ -32,6 +32,9 @@ interface AppRun {
   };
 }
 
+const BETWEEN_TICKS =
+  "the time between two ticks, and a process that is stuck at its next tick (the run moved the clocks, and started new workers for each tick)";
+
 /** Makes the result of `harness app` from the plan and the history. A pure function. */
 export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult {
   const { interrupted, ...envelope } = meta;
@@ -73,6 +76,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const locks = readLocks(plan, record.rounds);
   const jobs = countJobs(record);
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
+  const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
   const doubts = [...new Set(untested), ...(refusals ? quoteRefusals(record.rounds[0]!) : [])];
@@ -82,6 +86,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     schema: "harness.result/1",
     kind: "app",
     ...envelope,
+    ...(hasMovedClocks && { leftOut: [...(meta.leftOut ?? []), BETWEEN_TICKS] }),
     status: interrupted === undefined ? verdictOf(properties) : "interrupted",
     statusReason: interrupted === undefined ? reason : sentence(interrupted),
     seed: plan.seed,

@@ -2,7 +2,7 @@
 
 import { waitUntil } from "../../program/clock.ts";
 import { listRoles, servesHttp } from "../../program/plan.ts";
-import type { Ticker } from "../../program/ticker.ts";
+import type { Tick, Ticker } from "../../program/ticker.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
@@ -44,27 +44,40 @@ async function offerProbe(
   };
 }
 
-/** The probe of scheduled work is its next tick. Ticks may be missed until the bound, and the first one after it must run. */
-async function probeTicks(bed: Testbed, ticker: Ticker, { sinceNs, boundMs }: ProbeTime): Promise<Probe> {
+/** Resolves with the next tick, when it has had its effect or its time. */
+async function awaitTick(bed: Testbed, ticker: Ticker): Promise<{ tick: Tick; lastNs: number }> {
   const { clock, recorder, activity } = bed;
+  if (bed.movedTicks) return { tick: (await bed.movedTicks.play()).tick, lastNs: recorder.now() };
   const passUntil =
     bed.passUntil ??
     ((endNs: number, isOver = (): boolean => false) => waitUntil(clock, isOver, nsToMs(endNs - recorder.now())));
+  const tick = ticker.next;
+  await passUntil(tick.dueNs);
+  await waitUntil(clock, () => ticker.next.dueNs > tick.dueNs);
+  const lastNs = ticker.next.opensNs - msToNs(2);
+  await passUntil(lastNs, () => activity.workedNs() >= tick.opensNs);
+  await bed.catchUp();
+  return { tick, lastNs };
+}
+
+/** The probe of scheduled work is its next tick. Ticks may be missed until the bound, and the first one after it must run. */
+async function probeTicks(bed: Testbed, ticker: Ticker, { sinceNs, boundMs }: ProbeTime): Promise<Probe> {
+  const { recorder, activity } = bed;
+  const skippedBeforeMs = ticker.skippedMs;
+  /** The time that a moved clock has skipped until the last missed tick. For the program, it has passed. */
+  let skippedMs = 0;
   // One missed tick does not show that processes are stuck, so they get a second one.
   for (let ticksAfterBound = 0; ; ) {
-    const { opensNs: offeredNs, dueNs } = ticker.next;
-    await passUntil(dueNs);
-    await waitUntil(clock, () => ticker.next.dueNs > dueNs);
-    const lastNs = ticker.next.opensNs - msToNs(2);
-    await passUntil(lastNs, () => activity.workedNs() >= offeredNs);
-    await bed.catchUp();
+    const { tick, lastNs } = await awaitTick(bed, ticker);
+    const { opensNs: offeredNs, dueNs } = tick;
     const resumedNs = activity.firstWorkNs(offeredNs);
     // The program took until its last missed tick to recover. The rest of the time it only waited for a tick.
     const missed = bed.ledger().findLast((unit) => isUndone(unit) && unit.offeredNs < offeredNs);
-    const excusedMs = nsToMs((resumedNs ?? dueNs) - Math.max(sinceNs, missed?.tick?.dueNs ?? 0));
+    const excusedMs = nsToMs((resumedNs ?? dueNs) - Math.max(sinceNs, missed?.tick?.dueNs ?? 0)) - skippedMs;
     const endNs = Math.min(recorder.now(), lastNs);
     const probe = { offeredNs, endNs, resumedNs, excusedMs, silentWorkers: [], silentLocks: [] };
-    if (nsToMs(dueNs - sinceNs) > boundMs) ticksAfterBound += 1;
+    skippedMs = ticker.skippedMs - skippedBeforeMs;
+    if (nsToMs(dueNs - sinceNs) + skippedMs > boundMs) ticksAfterBound += 1;
     if (isServed(probe, bed.ledger()) || ticksAfterBound === 2) return probe;
   }
 }

@@ -6,7 +6,7 @@ import type { AppPlan } from "../../program/plan.ts";
 import type { Activity } from "../../program/record/activity.ts";
 import type { Allowance } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
-import type { Ticker } from "../../program/ticker.ts";
+import type { Tick, Ticker } from "../../program/ticker.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
 import type { Unit } from "../judge/record.ts";
 
@@ -51,6 +51,8 @@ export interface Testbed {
   readonly stored: Pick<StoredWork, "open" | "keptUntilLater" | "letAnHourPass">;
   /** Only a run with `--due` has it, once its workers have started. */
   ticker?: Ticker | undefined;
+  /** Only a real run that moves its clocks has it. `play` resolves when the next tick is over. */
+  movedTicks?: { play(): Promise<{ tick: Tick }> } | undefined;
   /** Waits until a moment that may be days away, or until `isOver`. Absent: the clock does that well enough. */
   readonly passUntil?: ((endNs: number, isOver?: () => boolean) => Promise<void>) | undefined;
   /** The work of this trial until now. */

@@ -54,6 +54,10 @@ const MARKS = {
   producer: z.object({ command: z.string(), failure: z.string(), lines: texts }),
   /** Work of `--due` is owed at `dueNs`. Effects from `opensNs` on belong to it. */
   tick: z.object({ name: z.string(), dueNs: z.number(), opensNs: z.number() }),
+  /** The run has stopped waiting for this tick. It does not count if the workers may have started too late for it. */
+  "tick-over": z.object({ dueNs: z.number(), counts: z.boolean() }),
+  /** The workers have ended, and the wall clock has moved to shortly before the next tick. */
+  "clock-moved": z.object({ byMs: z.number() }),
   /** The trial is over, and the run only waits for jobs that seem lost. */
   "runs-on": nothing,
   /** The faults are over. `knownBoundMs` is the bound without the guesses in `allowances`. */
@@ -97,6 +101,7 @@ const exitSchema = z.object({
   code: z.number().nullish(),
   signal: z.string().nullish(),
   lastError: z.string().nullish(),
+  lastLines: z.array(z.string()).readonly().optional(),
 });
 const errorReplySchema = z.object({ command: z.string(), text: z.string() });
 

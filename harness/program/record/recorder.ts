@@ -82,7 +82,9 @@ export class Recorder {
   /** Every end that the run has not asked for is a crash: by an error, by a signal, and also with code 0, which violates nothing. */
   noteEnd(worker: number, incarnation: number, { code, signal, error, wasAsked, lastLines }: ProcessEnd): void {
     const lastError = wasAsked ? undefined : error ? quotable(error) : findLastError(lastLines);
-    this.noteWorker(worker, wasAsked ? "exited" : "crashed", { code, signal, lastError }, incarnation);
+    // Virtual time knows the error itself, and its reports show the output.
+    const quoted = wasAsked || error ? {} : { lastLines: lastLines.map(quotable) };
+    this.noteWorker(worker, wasAsked ? "exited" : "crashed", { code, signal, lastError, ...quoted }, incarnation);
   }
 
   /** @param job undefined: the command of `--start` adds a batch */

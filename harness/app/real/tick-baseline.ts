@@ -1,0 +1,98 @@
+// The baseline of a run that moves its clocks. It finds out how early the workers must start, and then plays two ticks in a row.
+import { readlinkSync } from "node:fs";
+import { UsageError } from "../../core/errors.ts";
+import { duration } from "../../core/words.ts";
+import { explainFixedClock } from "../../program/fixed-clock.ts";
+import { listRoles } from "../../program/plan.ts";
+import { quotedLines } from "../../program/shell.ts";
+import { formatTime } from "../../program/timetable.ts";
+import { capital } from "../../results/causes.ts";
+import { findClaims } from "../infer/tick-habits.ts";
+import { nsToMs } from "../trial/testbed.ts";
+import type { MovedTicks, PlayedTick } from "./moved-ticks.ts";
+import type { RealTestbed } from "./stage.ts";
+import { describeFixedClock, SHORT_TICKS_REMEDY } from "./ticks.ts";
+
+/** The first ticks wait at least this long for their effect. */
+const FIRST_EFFECT_MS = 15_000;
+/** A lead that was just enough once may not be enough the next time. */
+const LEAD_MARGIN = 1.5;
+
+/** @throws UsageError if the program does not follow the moved clock */
+export async function playBaselineTicks(stage: RealTestbed, ticks: MovedTicks): Promise<void> {
+  const { habits } = ticks;
+  const first = await findLead(stage, ticks);
+  habits.claims = findClaims(first.requests, first.tick.opensNs, first.effects[0]!);
+  habits.leadMs *= LEAD_MARGIN;
+  let [before, last] = [first, await ticks.play()];
+  // A tick that did not count must not hide a job that runs only at every second one.
+  while (last.effects.length > 0 && last.tick.wallMs - last.tick.gapMs !== before.tick.wallMs)
+    [before, last] = [last, await ticks.play()];
+  habits.endMs = last.tick.wallMs;
+  const [effect] = last.effects;
+  if (!effect) {
+    const hasTried = last.requests.some(({ atNs }) => atNs >= last.tick.opensNs);
+    if (hasTried || stage.servers.isPostgresUsed) return;
+    throw describeSilence(stage, ticks, last);
+  }
+  habits.runMs = Math.max(habits.runMs, measureRunMs(last));
+  const again = findClaims(last.requests, last.tick.opensNs, effect);
+  habits.claims = habits.claims.filter(({ kind }) => again.some((claim) => claim.kind === kind));
+}
+
+const measureRunMs = ({ tick, effects }: PlayedTick): number =>
+  Math.max(0, ...effects.map(({ atNs }) => nsToMs(atNs - tick.dueNs)));
+
+/** Plays ticks with longer and longer leads, and resolves with the first that counts. */
+async function findLead(stage: RealTestbed, ticks: MovedTicks): Promise<PlayedTick> {
+  const { habits } = ticks;
+  for (;;) {
+    const tick = await ticks.approach();
+    const played = await ticks.finish(tick, Math.max(FIRST_EFFECT_MS, habits.leadMs, stage.plan.recoverWithinMs ?? 0));
+    const isSilent = played.effects.length === 0;
+    if (isSilent) refuseFixedClock(ticks);
+    habits.runMs = measureRunMs(played);
+    // A late effect may be one that the program has whenever it starts. With a longer lead, that one comes before the tick.
+    const mayBeStarting = isSilent || habits.runMs > habits.leadMs / 2 || hasStraggler(stage, played);
+    const counts = !mayBeStarting || !ticks.lengthenLead();
+    ticks.close(tick, counts);
+    if (counts && isSilent) throw describeSilence(stage, ticks, played);
+    if (counts) return played;
+  }
+}
+
+/** Whether a worker has shown no sign of life while another of its role has. Had it been there, it might have done the job again. */
+function hasStraggler({ plan, servers }: RealTestbed, { effects }: PlayedTick): boolean {
+  // The run does not know which workers are behind these connections.
+  if (effects.length > 1 || servers.connected.has(0) || servers.isPostgresUsed) return false;
+  const isThere = (worker: number) => servers.connected.has(worker) || effects[0]?.worker === worker;
+  return listRoles(plan).some(({ workers }) => workers.some(isThere) && !workers.every(isThere));
+}
+
+/** Behind a script, only the running processes show what the program is. One that has only a helper in Go, such as esbuild, is not refused. */
+function refuseFixedClock(ticks: MovedTicks): void {
+  const files = ticks.listProcesses().flatMap((pid) => findExecutable(pid) ?? []);
+  const reasons = files.filter((file) => !/\/((ba|da|z)?sh|make)$/.test(file)).map(explainFixedClock);
+  if (reasons.length === 0 || reasons.includes(undefined)) return;
+  throw new UsageError(`${describeFixedClock(reasons[0]!)} ${capital(SHORT_TICKS_REMEDY)}.`, { code: "IMPOSSIBLE" });
+}
+
+function findExecutable(pid: number): string | undefined {
+  try {
+    return readlinkSync(`/proc/${pid}/exe`);
+  } catch {
+    // The process has ended.
+    return undefined;
+  }
+}
+
+function describeSilence({ workers }: RealTestbed, { ticker, habits }: MovedTicks, { tick }: PlayedTick): UsageError {
+  const lines = [
+    `Work was due at ${formatTime(ticker.timetable, tick.wallMs)}, and no effect came. The workers had started ${duration(habits.leadMs * 1e6)} before, with moved clocks.`,
+    "Check --due, its zone and the effect. If the start takes longer: --start-within. If the job does: --recover-within.",
+    "If the scheduler keeps its last run in a file, as Celery beat does, remove that file.",
+    `A timer that counts from the start, such as setInterval, does not follow a moved clock. Nor does Go, a static binary or a container. For these, ${SHORT_TICKS_REMEDY}.`,
+    `The program was ended.${quotedLines(workers.lastLines())}`,
+  ];
+  return new UsageError(lines.join("\n"), { code: "NO_EFFECTS" });
+}
