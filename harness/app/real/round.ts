@@ -99,7 +99,14 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
   // Every fault and every command that adds a job listens, and Node warns of a leak from the eleventh listener on.
   setMaxListeners(0, signal);
   const activity = new Activity(journal.now, profile && new Set(profile.jobLocks.map(({ name }) => name)));
-  const recorder = new Recorder({ plan, round, activity, now: journal.now, store: journal.record });
+  const recorder = new Recorder({
+    plan,
+    round,
+    activity,
+    now: journal.now,
+    store: journal.record,
+    quotesCrashes: true,
+  });
   mkdirSync(join(folder, "output"), { recursive: true });
   const logOf = (who: string) => join("output", `${step.name.replace(/\W+/g, "-").replace(/-$/, "")}-${who}.log`);
   const nameOf = (worker: number) => `${roleOf(plan, worker).name ?? "worker"}-${worker}`;

@@ -182,8 +182,12 @@ function watchCrashes(rounds: Rounds): Watch {
       // A worker may end with code 0, for example after a number of jobs.
       .filter(({ detail }) => detail.code !== 0)
       .map((event) => {
-        const { lastError } = event.detail;
-        return { event, text: `${howEnded(event, nameWorker(event.worker))}${lastError ? `: "${lastError}"` : ""}` };
+        const { lastError, lastLines: lines = [] } = event.detail;
+        return {
+          event,
+          lines,
+          text: `${howEnded(event, nameWorker(event.worker))}${lastError ? `: "${lastError}"` : ""}`,
+        };
       }),
   );
   return { name: "no crash", check: "crashes", class: "worker crashed", found };

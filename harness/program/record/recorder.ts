@@ -25,6 +25,8 @@ export interface RecorderOptions {
   activity: Activity;
   /** Nanoseconds since the start of the run. */
   now(): number;
+  /** True: a crash keeps the last lines of its process. Virtual time has the error and its place instead. */
+  quotesCrashes?: boolean;
   /** Stores an event. Absent: the events are only kept in memory. */
   store?(event: HistoryEvent): void;
 }
@@ -82,8 +84,7 @@ export class Recorder {
   /** Every end that the run has not asked for is a crash: by an error, by a signal, and also with code 0, which violates nothing. */
   noteEnd(worker: number, incarnation: number, { code, signal, error, wasAsked, lastLines }: ProcessEnd): void {
     const lastError = wasAsked ? undefined : error ? quotable(error) : findLastError(lastLines);
-    // Virtual time knows the error itself, and its reports show the output.
-    const quoted = wasAsked || error ? {} : { lastLines: lastLines.map(quotable) };
+    const quoted = wasAsked || !this.options.quotesCrashes ? {} : { lastLines: lastLines.map(quotable) };
     this.noteWorker(worker, wasAsked ? "exited" : "crashed", { code, signal, lastError, ...quoted }, incarnation);
   }
 

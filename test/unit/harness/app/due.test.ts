@@ -38,7 +38,7 @@ describe("a timetable", () => {
     expect(listClockChanges("UTC", Date.UTC(2026, 0))).toEqual([]);
   });
 
-  test("a real run takes only short periods", () => {
+  test("a real run waits only for short periods", () => {
     const check = (written) => findLongGap({ work: { from: "program", due: parseTimetable(written, "UTC") } });
     expect(check("10s")).toBeUndefined();
     expect(check("11s")).toBe(11_000);

@@ -184,16 +184,25 @@ test("warm processes have four faults, and virtual time has small defaults", asy
   expect(await dryRun({ effect, bullmq: "q" })).toMatchObject({ workers: 3, work: { jobs: 100 } });
 });
 
-test("a nightly job is sent to virtual time only if it is written for Node", async () => {
+test("where the clocks cannot be moved to a nightly job, the advice leads to a run that is accepted", async ({
+  onTestFinished,
+}) => {
   const nightly = { due: "0 3 * * *", effect: "sent" };
+  const { platform } = process;
+  const runOn = (value) => void Object.defineProperty(process, "platform", { value });
+  onTestFinished(() => runOn(platform));
+  runOn("linux");
+  expect(await findRefusal(nightly, python)).toBe("");
+  expect(await findRefusal({ ...nightly, virtual }, python)).toContain("Leave out --virtual");
+  expect(await findRefusal({ ...nightly, redis: "redis://127.0.0.1:1" }, python)).toContain("Leave out --redis");
+  runOn("darwin");
   expect(await findRefusal(nightly, node)).toContain("Add --virtual");
   for (const options of [nightly, { ...nightly, virtual }]) {
     const refusal = await findRefusal(options, python);
     expect(refusal).not.toContain("--virtual");
-    expect(refusal).toMatch(/every 10s or more often/);
-    expect(refusal).toContain("starts python3 in place of node");
+    expect(refusal).toMatch(/macOS.*every 10s or more often/);
   }
-  expect(await findRefusal({ ...nightly, virtual, due: "5s" }, python)).toContain("Leave out --virtual");
+  expect(await findRefusal({ ...nightly, due: "5s" }, python)).toBe("");
 });
 
 test.each([
@@ -229,7 +238,7 @@ test.each([
   [{ effect, virtual }, node, ["virtual", "virtual", "real"]],
   [{ effect }, python, ["real", "real"], "starts python3"],
   [{ effectCommand: "cat rows" }, node, ["real", "real"], "--effect-command"],
-  [{ effect, virtual, due: "0 3 * * *" }, node, ["virtual", "virtual"], "would wait"],
+  [{ effect, virtual, due: "5s" }, node, ["virtual", "virtual", "real"]],
   [{ scenario }, node, ["real", "real"]],
   [{ scenario, virtual: "false" }, node, ["real", "real"]],
   [{ scenario, virtual }, node, ["virtual", "virtual"]],

@@ -1,0 +1,107 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { findClaims } from "../../../../harness/app/infer/tick-habits.ts";
+import { isMissing, judgeGuarantee } from "../../../../harness/app/judge/guarantee.ts";
+import { chooseClockStartMs } from "../../../../harness/app/real/ticks.ts";
+import { readCommands } from "../../../../harness/app/record/redis-commands.ts";
+import { readTickLedger } from "../../../../harness/app/record/tick-ledger.ts";
+import { explainFixedClock } from "../../../../harness/program/fixed-clock.ts";
+import { MovedClock } from "../../../../harness/program/moved-clock.ts";
+import { parseTimetable } from "../../../../harness/program/timetable.ts";
+
+const ownFolder = (folder) => onTestFinished(() => rmSync(folder, { recursive: true }));
+
+function writeFile(content) {
+  const folder = mkdtempSync(join(tmpdir(), "clock-test-"));
+  ownFolder(folder);
+  writeFileSync(join(folder, "job"), content);
+  return join(folder, "job");
+}
+
+test("a clock moves only forward, and only for its own servers and workers", () => {
+  const [moved, other] = [1, 2].map(() => new MovedClock(writeFile(""), 0, { ownFolder }));
+  const read = (clock) => Number(readFileSync(clock.serverEnvironment.FAKETIME_TIMESTAMP_FILE, "utf8"));
+  const before = [moved, other].map(read);
+  expect([moved.advance(60_900), moved.advance(-5_000)]).toEqual([60_000, 0]);
+  expect([moved, other].map(read)).toEqual([before[0] + 60, before[1]]);
+  expect(moved.applyTo({ LD_PRELOAD: "own.so" }, 2)).toMatchObject({
+    FAKETIME: String(before[0] + 58),
+    LD_PRELOAD: `${moved.library}:own.so`,
+  });
+});
+
+test("a moved clock begins in the past, and after 1970", () => {
+  const start = (due) => chooseClockStartMs(parseTimetable(due, "UTC"), Date.UTC(2026, 0));
+  expect(start("0 * * * *")).toBe(Date.UTC(2026, 0, 1, -100));
+  expect(start("@yearly")).toBe(Date.UTC(1986, 0));
+});
+
+test.each([
+  [3, "/lib64/ld-linux-x86-64.so.2", /^none$/],
+  [3, "/lib/ld-musl-x86_64.so.1", /musl/],
+  [3, "\x04\0\0\0Go\0\0", /Go program/],
+  [1, "", /static binary/],
+])("a binary with the header %i and the text %j has the obstacle %s", (type, text, reason) => {
+  const elf = Buffer.alloc(256);
+  elf.write("\x7fELF\x02\x01");
+  Object.assign(elf, { 32: 64, 54: 56, 56: 1, 64: type });
+  elf.write(text, 128);
+  expect(explainFixedClock(writeFile(elf)) ?? "none").toMatch(reason);
+});
+
+const mark = (outcome, atNs, detail) => ({ op: "round", outcome, atNs, detail });
+
+/** Ticks at 100 and 200, with a move of the clock at 150. */
+function readUnits(effectsNs, firstCounts = true) {
+  const events = [
+    ...[100, 200].flatMap((dueNs) => [
+      mark("tick", dueNs, { name: `${dueNs}`, dueNs, opensNs: dueNs }),
+      mark("tick-over", dueNs + 40, { dueNs, counts: firstCounts || dueNs > 100 }),
+    ]),
+    mark("clock-moved", 150, { byMs: 1 }),
+    ...effectsNs.map((atNs) => ({ op: "effect", atNs, job: "x", worker: 1, detail: { text: `sent at ${atNs}` } })),
+  ];
+  return readTickLedger({ workers: 1, command: [] }, events, 0, []);
+}
+
+test.each([
+  ["a second effect before the move is a repeat", [100, 149, 200], true, [2, 1]],
+  ["an effect of starting workers is none", [100, 151, 200], true, [1, 1]],
+  ["but it makes up for a missed tick", [151, 200], true, [1, 1]],
+  ["a tick that does not count is not judged", [100, 101, 200], false, [1]],
+  ["and hides no later repeat", [200, 201], false, [2]],
+])("%s", (_, effectsNs, firstCounts, expected) => {
+  expect(readUnits(effectsNs, firstCounts).map(({ effects }) => effects.length)).toEqual(expected);
+});
+
+test("the last tick is missed once it is over", () => {
+  expect(readUnits([100]).map(isMissing)).toEqual([false, true]);
+});
+
+test("the same line twice from one command is a repeat, and two different lines are a doubt", () => {
+  const record = { ledger: readUnits([100, 101, 200, 201]), trials: [{ id: 0, fault: null, stalls: [] }] };
+  expect(judgeGuarantee(record, "at-most-once").harms).toMatchObject([{ kind: "twice" }]);
+  for (const { effects } of record.ledger) effects[0].text = "sending";
+  expect(judgeGuarantee(record, "at-most-once").harms).toEqual([]);
+});
+
+test("a claim is the winner's write between the tick and the effect, and no heartbeat", () => {
+  const send = (atNs, worker, line, value) => ({
+    atNs,
+    worker,
+    value,
+    commands: readCommands([line.split(" ")], worker),
+  });
+  const requests = [
+    send(90, 1, "SET alive x"),
+    send(101, 1, "SETNX report x", 0),
+    send(102, 2, "SETNX report x", 1),
+    send(103, 2, "SET alive x"),
+    send(120, 2, "DEL report", 1),
+  ];
+  expect(findClaims(requests, 100, { atNs: 110, worker: 2 })).toEqual([
+    { worker: 2, kind: "SETNX report", isEmpty: false },
+  ]);
+});
