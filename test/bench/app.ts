@@ -45,7 +45,7 @@ const compare = (status: string, virtualS: number, realS: number, atLeast: numbe
 export const redelivery: Benchmark = {
   name: "redeliver",
   method:
-    "By the clock, with the start. A BullMQ job that checks and then writes rows under a lock, which passes. The peer is the whole real run of that job. Memory is the sum of the resident sizes, without the workers and the servers",
+    "By the clock, with the start. A BullMQ job that checks and then writes rows under a lock, which passes. The peer is the whole real run of that job, with one trial at a time. Memory is the sum of the resident sizes, without the workers and the servers",
   async run() {
     const job = [
       "--listen",
@@ -66,7 +66,7 @@ export const redelivery: Benchmark = {
     const whole = await start(
       "--effect-sql",
       "select parcel from labels",
-      ...(isShort ? ["--faults", "none", "--jobs", "4"] : []),
+      ...(isShort ? ["--faults", "none", "--jobs", "4"] : ["--assume", "no-separate-trials"]),
     );
     return [
       compareTimes("its verdict", alone.seconds, "the whole real run", whole.seconds, "s", 0.05),

@@ -17,6 +17,7 @@ import { modelScripts } from "./model.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
+import { realRun } from "./real-run.ts";
 import { recording, scenarioRows } from "./scenarios.ts";
 import { simulation } from "./simulation.ts";
 import { simulations } from "./simulations.ts";
@@ -39,6 +40,7 @@ export const benchmarks: readonly Benchmark[] = [
   simulations,
   postgres,
   app,
+  realRun,
   redelivery,
   due,
   largeService,

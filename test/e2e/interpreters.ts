@@ -6,6 +6,7 @@ const findInterpreter = (name: string, ...args: string[]): string | undefined =>
 
 export const findPython = () => findInterpreter("python3", "--version");
 export const findPythonWithRedis = () => findInterpreter("python3", "-c", "import redis");
+export const findPythonWithCelery = () => findInterpreter("python3", "-c", "import celery, redis");
 export const findRubyWithRedis = () => findInterpreter("ruby", "-e", 'require "redis"');
 export const findPhpWithSymfonyLock = () =>
   findInterpreter("php", "-r", 'require "Symfony/Component/Lock/autoload.php"; new Redis();');

@@ -81,10 +81,11 @@ test.concurrent("a subscriber that does not subscribe again is stuck, and `harne
 }) => {
   const program = ["node", fixture("listener.mjs")];
   const work = ["--effect", "heard (\\S+)", "--start", `${program.join(" ")} publish`, "--guarantee", "at-most-once"];
-  const faults = ["--only-faults", "reset-handshake,worker-terminate", "--bail", "--recover-within", "5s"];
+  const faults = ["--only-faults", "reset-handshake,drop-idle", "--bail", "--recover-within", "5s"];
+  faults.push("--assume", "no-separate-trials");
   const deaf = await runApp([...work, ...faults, "--workers", "1", "--env", "DEAF=1", ...blamesProgram], program);
   expect(deaf.classes, deaf.why).toEqual(["stuck process"]);
-  expect(deaf.result?.leftOut).toContain("worker-terminate (--bail)");
+  expect(deaf.result?.leftOut).toContain("drop-idle (--bail)");
   const again = await startHarness(["replay", `harness-results/${deaf.result?.id}`, "--json", "--quiet"], home);
   expect(JSON.parse(again.stdout)).toMatchObject({ seed: deaf.result?.seed, findings: [{ fault: "reset-handshake" }] });
 });

@@ -81,7 +81,7 @@ function readStatement(written: string): [string, boolean] {
   throw badValue(
     "assume",
     written,
-    "write job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits or machine-stalls, or one of them after no-",
+    "write job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls or separate-trials, or one of them after no-",
   );
 }
 

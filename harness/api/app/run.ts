@@ -1,7 +1,6 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { type ExperimentOptions, runAppExperiment } from "../../app/real/experiment.ts";
-import type { RoundPhase } from "../../app/real/round.ts";
+import { type ExperimentOptions, type ExperimentProgress, runAppExperiment } from "../../app/real/experiment.ts";
 import { assembleAppResult } from "../../app/result/assemble-result.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
@@ -92,6 +91,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         database: surroundings.database,
         gateway: surroundings.gateway,
         clock: surroundings.clock,
+        openForLane: surroundings.openForLane,
         onListen: guard.allow,
         signal: AbortSignal.any([io.signal, stopped]),
         afterBaseline: requireDatabaseUse,
@@ -103,7 +103,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
           ? (worker, line) => io.progress.note(`${roleOf(plan, worker).name ?? "worker"} ${worker} | ${line}`)
           : undefined,
         tell: (sentence) => io.progress.note(sentence),
-        onPhase: shown.at,
+        onProgress: shown.follow,
       });
       guard.check();
       stopped.throwIfAborted();
@@ -140,24 +140,27 @@ const EVERY_MS = 500;
 /** Shows the progress of a run. */
 function showProgress({ progress }: CommandIo) {
   const startedMs = performance.now();
-  let latest: { phase: RoundPhase; endsAtMs: (() => number) | undefined; violations: number } | undefined;
+  let readProgress: (() => ExperimentProgress) | undefined;
   const draw = () => {
-    if (!latest) return;
-    const { phase, endsAtMs, violations } = latest;
+    if (!readProgress) return;
+    const { phases, leftMs, violations } = readProgress();
+    const [oldest, ...others] = phases;
+    if (!oldest) return;
     const elapsedMs = performance.now() - startedMs;
+    const beside = others.length > 0 ? `${others.length} more beside it` : undefined;
     progress.update({
-      phase: `${phase.step.name}: ${phase.activity}`,
-      done: endsAtMs === undefined ? count(phase.effects(), "effect") : undefined,
+      phase: `${oldest.step.name}: ${oldest.activity}`,
+      done: leftMs === undefined ? count(oldest.effects(), "effect") : beside,
       elapsedMs,
-      totalMs: endsAtMs === undefined ? undefined : endsAtMs() - startedMs,
+      totalMs: leftMs === undefined ? undefined : elapsedMs + leftMs,
       violations,
-      faults: phase.activeFaults(),
+      faults: oldest.activeFaults(),
     });
   };
   const timer = setInterval(draw, EVERY_MS);
   return {
-    at(phase: RoundPhase, endsAtMs: (() => number) | undefined, violations: number): void {
-      latest = { phase, endsAtMs, violations };
+    follow(read: () => ExperimentProgress): void {
+      readProgress = read;
       draw();
     },
     end(): void {

@@ -1,5 +1,5 @@
 // What the commands of a real run find around them: a private PostgreSQL, and variables that lead away from the user's own servers.
-
+import type { LaneOptions } from "../../app/real/lanes.ts";
 import { openMovedClock } from "../../app/real/ticks.ts";
 import { learnProjectSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -18,6 +18,7 @@ import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { describeUnguarded } from "../../core/own-servers/unguarded.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { keepSecret } from "../../core/secrets.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
 import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/gateway.ts";
 import { hasPolicies } from "../../postgres/logins.ts";
@@ -50,6 +51,8 @@ export interface Surroundings {
   gateway: Gateway | undefined;
   /** The wall clock of these servers and their workers. Undefined: the true one. */
   clock: MovedClock | undefined;
+  /** Sets up one more private PostgreSQL and one more clock, as far as the run has them. The guard stays the same. */
+  openForLane: LaneOptions["openForLane"];
   /** It must be told of each port at which the run serves Redis. */
   guard: Pick<Guard, "allow" | "check">;
   /** Aborts with a UsageError when the run must stop, because the programs use another server. */
@@ -64,6 +67,8 @@ const REDIS_PLACES = { url: "{url}", host: "{host}", port: "{port}", nodes: "{no
 /** And its own port of PostgreSQL. */
 const POSTGRES_PORT_PLACE = "{pgport}";
 const USUAL_REDIS_PORT = 6_379;
+/** A run may open its surroundings several times, and warns only at the first. */
+const warned = new WeakSet<CommandIo["progress"]>();
 
 /** @throws UsageError before any command of the user has run, if one of them would reach a server of the user */
 export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo): Promise<Surroundings> {
@@ -73,7 +78,8 @@ export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo
   const project = { cwd, environment, commands: listCommands(plan), given: plan.env, allowed };
   const addresses = listProtectedAddresses(wanted, project, io);
   const unguarded = describeUnguarded(project);
-  if (unguarded) progress.note(unguarded);
+  if (unguarded && !warned.has(progress)) progress.note(unguarded);
+  warned.add(progress);
   const stop = new AbortController();
   const kinds = postgres === undefined ? (["redis"] as const) : (["redis", "postgres"] as const);
   const fail = (error: Error) => {
@@ -81,41 +87,42 @@ export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo
     run.breakOff(error);
   };
   const supervisor = await run.supervisor();
-  const clock = await openMovedClock(plan, supervisor, (line) => progress.note(line));
   const guard = openGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
-  const database =
-    postgres === undefined
-      ? undefined
-      : await startDatabase(
-          postgres,
-          { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) },
-          run,
-          io,
-          clock,
-        ).catch((error: unknown) => {
-          guard.close();
-          throw error;
-        });
+  const hooks = { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) };
   const redis: PrivateServer = { ...REDIS_PLACES, password: externalServer?.password };
-  const redirected = redirectAddresses(addresses, { postgres: database?.address, redis });
-  // With several servers, the run has a better value for it.
-  if (/^(cluster|redlock)$/.test(wanted.topology)) delete redirected.REDIS_URLS;
+  async function openForLane(owner: Supervisor, shown: CommandIo) {
+    const clock = await openMovedClock(plan, owner, (line) => shown.progress.note(line));
+    const database = postgres === undefined ? undefined : await startDatabase(postgres, hooks, owner, shown, clock);
+    const redirected = redirectAddresses(addresses, { postgres: database?.address, redis });
+    // With several servers, the run has a better value for it.
+    if (/^(cluster|redlock)$/.test(wanted.topology)) delete redirected.REDIS_URLS;
+    return {
+      plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env, ...guard.variables } },
+      environment: database?.gateway.environment ?? io.environment,
+      database: database && { address: { ...database.socket, user: SUPERUSER, database: MAIN_DATABASE, ssl: false } },
+      gateway: database?.gateway,
+      clock,
+      close: async () => await database?.close(),
+    };
+  }
+  const first = await openForLane(supervisor, io).catch((error: unknown) => {
+    guard.close();
+    throw error;
+  });
   return {
-    plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env, ...guard.variables } },
-    environment: database?.gateway.environment ?? io.environment,
-    database: database && { address: { ...database.socket, user: SUPERUSER, database: MAIN_DATABASE, ssl: false } },
-    gateway: database?.gateway,
-    clock,
+    ...first,
+    // The notes of the setup would be those of the first again.
+    openForLane: (owner) => openForLane(owner, { ...io, progress: { ...progress, note() {} } }),
     guard,
     stopped: stop.signal,
     requireDatabaseUse() {
       guard.check();
-      if (database?.gateway.wasUsed() === false) stop.abort(new UsageError(NEVER_REACHED, { code: "OTHER_POSTGRES" }));
+      if (first.gateway?.wasUsed() === false) stop.abort(new UsageError(NEVER_REACHED, { code: "OTHER_POSTGRES" }));
     },
     async close() {
       guard.check();
       guard.close();
-      await database?.close();
+      await first.close();
     },
   };
 }
@@ -144,16 +151,15 @@ function listProtectedAddresses(wanted: Wanted, project: Project, { progress }: 
   return addresses;
 }
 
-/** One private PostgreSQL serves all trials. */
 async function startDatabase(
   written: string,
   hooks: Pick<GatewayOptions, "fail" | "onListen" | "scheme">,
-  run: Owner,
+  supervisor: Supervisor,
   io: CommandIo,
   clock: MovedClock | undefined,
 ) {
   const { environment, progress } = io;
-  const server = await setUpDatabase(written, await run.supervisor(), io, clock?.serverEnvironment);
+  const server = await setUpDatabase(written, supervisor, io, clock?.serverEnvironment);
   const gateway = await openGateway(server.folder, { isParallel: true, ...hooks }, environment);
   keepSecret(gateway.password);
   if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(PASSES_POLICIES);

@@ -8,7 +8,14 @@ export interface Guess {
 }
 
 /** The guesses that `--assume` overrides. Those that end in `=` take a key, or its pattern. */
-export const GUESS_NAMES = ["job-names", "job-lock=", "periodic-lock=", "idle-waits", "machine-stalls"] as const;
+export const GUESS_NAMES = [
+  "job-names",
+  "job-lock=",
+  "periodic-lock=",
+  "idle-waits",
+  "machine-stalls",
+  "separate-trials",
+] as const;
 
 /** What the user has stated with `--assume`, by the name of the guess. */
 export type Stated = Readonly<Record<string, boolean>> | undefined;

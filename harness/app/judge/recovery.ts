@@ -2,6 +2,15 @@ import { duration } from "../../core/words.ts";
 import { isUndone } from "./guarantee.ts";
 import type { AppRecord, Attempt, Harm, Healing, Probe, Ruling, Trial, Unit } from "./record.ts";
 
+/** The ledger of a trial's round. Rounds run side by side, so the time of a probe tells its work only within this part. */
+export function ledgerOfRound(
+  { ledger, trials }: Pick<AppRecord, "ledger" | "trials">,
+  { round }: Pick<Trial, "round">,
+): Unit[] {
+  const ids = trials.filter((trial) => trial.round === round).map(({ id }) => id);
+  return ledger.filter(({ trial }) => ids.includes(trial));
+}
+
 export const unitsOfProbe = ({ offeredNs, endNs }: Probe, ledger: readonly Unit[]): Unit[] =>
   ledger.filter((unit) => unit.offeredNs >= offeredNs && unit.offeredNs <= endNs);
 
@@ -63,7 +72,9 @@ function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly Un
 }
 
 /** The harm of a trial, or a doubt. */
-function judgeHealing({ ledger, hasOwnBound }: AppRecord, trial: Trial, healing: Healing): Harm | string | undefined {
+function judgeHealing(record: AppRecord, trial: Trial, healing: Healing): Harm | string | undefined {
+  const { hasOwnBound } = record;
+  const ledger = ledgerOfRound(record, trial);
   const [first, ...later] = healing.attempts;
   if (!first) return undefined;
   const { probe } = first;

@@ -82,7 +82,7 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
 }
 
 /** Whether the fault of this trial takes a job from its worker. The job then comes again only after the program's timeouts. */
-export const takesJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
+const takesJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
 
 /** Each trial has its own round. But if the program's timeouts are long, the trials that wait for them do so side by side, in one round. */
 function groupIntoRounds(trials: readonly PlannedTrial[], circumstances: Circumstances): PlannedTrial[][] {
@@ -155,7 +155,8 @@ function faultsOfServers({ plan, profile, topology, hasPostgres }: Circumstances
     isManaged && makeTrial("managed-failover", target, GRACE_MS, "idle"),
     topology === "cluster" && makeTrial("redis-reshard", "slots=16", 2_000, "amid"),
     !isManaged && { ...makeTrial("redis-failover", "for=5s", 5_000, "amid"), losesWrites: true },
-    topology !== "external" && makeTrial("redis-kill", "for=500ms, target=node:1", 6_000, "amid"),
+    // Clients may wait for a while until they connect again, and jobs until their lease has ended.
+    topology !== "external" && makeTrial("redis-kill", "for=500ms, target=node:1", 6_000 + awayMs, "amid"),
   ].filter((trial) => trial !== false);
 }
 

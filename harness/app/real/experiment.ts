@@ -1,28 +1,28 @@
+import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
-import { JOURNALS_FOLDER } from "../../history/journal.ts";
-import { getsPort, jobsOf } from "../../program/plan.ts";
-import { freePort } from "../../redis/server.ts";
+import { JOURNALS_FOLDER, journalPath } from "../../history/journal.ts";
+import { jobsOf, listWorkers } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { FindingKey } from "../../verdict/finding-key.ts";
 import { createStudy, type Profile } from "../infer/profile.ts";
 import { scriptNames } from "../infer/script-names.ts";
 import { baselineStep } from "./baseline.ts";
-import { describeTimeouts, planDefaultTrials, takesJob } from "./default-faults.ts";
-import { describeLongRun, FAILED_RUN_MS, forecastEnd } from "./forecast.ts";
+import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
+import { type Footprint, watchFootprint } from "./footprint.ts";
+import { describeLongRun, FAILED_RUN_MS, forecastMs, orderRounds } from "./forecast.ts";
 import { judgeRound } from "./judge-round.ts";
+import { countLanes, type LaneCount } from "./lane-count.ts";
+import { type Lane, type LaneOptions, Lanes } from "./lanes.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
-import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
+import { describeDisturbance, RoundQueue } from "./round-queue.ts";
+import { USUAL_PORT } from "./servers.ts";
 import type { Step } from "./stage.ts";
 import { givenStep, trialStep } from "./steps.ts";
 
 export interface ExperimentOptions
-  extends Omit<AppServerOptions, "workers" | "seed">,
-    Pick<
-      RoundOptions,
-      "plan" | "folder" | "cwd" | "environment" | "database" | "startedAtMonotonicNs" | "onLine" | "signal"
-    > {
+  extends LaneOptions,
+    Pick<RoundOptions, "folder" | "cwd" | "startedAtMonotonicNs" | "onLine" | "signal"> {
   /** The default faults that are left out. */
   skipped: readonly string[];
   /** The only default faults that run. Empty: all. */
@@ -33,70 +33,83 @@ export interface ExperimentOptions
   usedIds?: number | undefined;
   /** The run goes on past these. */
   known?: readonly FindingKey[] | undefined;
-  /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
-  listen: number | undefined;
   /** Is called after the round without faults. It may abort `signal`. */
   afterBaseline?(): void;
   /** Prints a sentence that stays on the screen. */
   tell(sentence: string): void;
-  /** @param endsAtMs when the run will probably end, by `performance.now()`. Undefined: not known yet. */
-  onPhase(phase: RoundPhase, endsAtMs: (() => number) | undefined, violations: number): void;
+  /** Gets the function that tells the progress from now on. */
+  onProgress(read: () => ExperimentProgress): void;
+}
+
+export interface ExperimentProgress {
+  /** One for each round that is under way. */
+  phases: readonly RoundPhase[];
+  /** About how long the rest of the run takes. Undefined: not known yet. */
+  leftMs: number | undefined;
+  violations: number;
 }
 
 /** How many jobs the baseline has, if the run adds them one by one. */
 const BASELINE_JOBS = 20;
-/** A step whose faults missed their jobs is played at most this often. */
-const MAX_TRIES = 3;
 
 /** What the rounds of a run have in common. */
-type Common = Omit<RoundOptions, "round" | "study" | "profile" | "onPhase">;
+type Common = ExperimentOptions & Pick<RoundOptions, "nextId" | "nameOfScript">;
 type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
+
+/** What the baseline shows of the program. */
+interface Studied {
+  profile: Profile;
+  footprint: Footprint;
+}
 
 /** Plays a round without faults, which shows how the program works, and then rounds with faults. The journals have what happened. */
 export async function runAppExperiment(options: ExperimentOptions): Promise<Outcome> {
-  const { plan, folder } = options;
+  const { folder } = options;
   const startedMs = performance.now();
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
-  const servers = await openAppServers({ ...options, workers: plan.workers, seed: plan.seed });
+  let lastId = options.usedIds ?? 0;
+  let scripts: ReadonlyMap<string, string> | undefined;
+  const common: Common = {
+    ...options,
+    nextId: () => ++lastId,
+    nameOfScript(hash) {
+      scripts ??= scriptNames(options.cwd);
+      return scripts.get(hash);
+    },
+  };
+  const lanes = new Lanes(options);
   try {
-    if (options.listen) await servers.serveAt(options.listen);
-    if (options.listen === undefined || (isInPrivateNetwork() && options.listen !== USUAL_PORT))
-      await servers.serveUsualPort();
-    const freePorts = new Set<number>();
-    while (getsPort(plan) && freePorts.size < plan.workers) freePorts.add(await freePort("127.0.0.1"));
-    let lastId = options.usedIds ?? 0;
-    let scripts: ReadonlyMap<string, string> | undefined;
-    const common: Common = {
-      ...options,
-      servers,
-      freePorts: [...freePorts],
-      nextId: () => ++lastId,
-      nameOfScript(hash) {
-        scripts ??= scriptNames(options.cwd);
-        return scripts.get(hash);
-      },
-    };
-    const baseline = await playBaseline(options, common);
+    const baseline = await lanes.use((lane) => playBaseline(common, lane));
     if ("leftOut" in baseline) return { faultsReason: null, leftOut: baseline.leftOut };
-    return await playFaults(options, common, baseline.profile, startedMs);
+    return await playFaults(common, lanes, baseline, startedMs);
   } finally {
-    await servers.close();
+    await lanes.close();
   }
 }
 
 /** Resolves with what the baseline shows of the program, or with the reason why no faults follow. */
-async function playBaseline(
-  options: ExperimentOptions,
-  common: Common,
-): Promise<{ profile: Profile } | { leftOut: string[] }> {
+async function playBaseline(options: Common, lane: Lane): Promise<Studied | { leftOut: string[] }> {
   const { plan, given, signal } = options;
   const isLastRound = given?.faults.length === 0;
   const jobs = isLastRound ? jobsOf(plan.work) : Math.min(jobsOf(plan.work), BASELINE_JOBS);
   const study = createStudy();
-  const onPhase = (phase: RoundPhase) => options.onPhase(phase, undefined, 0);
+  const onPhase = (phase: RoundPhase) =>
+    options.onProgress(() => ({ phases: [phase], leftMs: undefined, violations: 0 }));
+  const step = baselineStep(jobs, !isLastRound);
+  let footprint!: Footprint;
+  const playWatched: Step["play"] = async (stage) => {
+    const endWatch = await watchFootprint({
+      listWorkerPids: () => listWorkers(plan).flatMap((worker) => stage.workers.pidOf(worker) ?? []),
+      givenPorts: lane.freePorts,
+      fixedPorts: [USUAL_PORT, options.listen ?? USUAL_PORT],
+    });
+    return await step.play(stage).finally(async () => {
+      footprint = await endWatch();
+    });
+  };
   const { facts } = await playRound(
-    { ...common, round: 1, study, profile: undefined, onPhase },
-    baselineStep(jobs, !isLastRound),
+    { ...options, ...lane, round: 1, study, profile: undefined, onPhase },
+    isLastRound ? step : { ...step, play: playWatched },
   );
   if (!signal.aborted) options.afterBaseline?.();
   if (isLastRound) return { leftOut: ["recovery (--faults none)"] };
@@ -104,54 +117,61 @@ async function playBaseline(
   const { hasBaselineFailed, violations, newViolations, baselineEvents } = await judgeRound(options, 1);
   const isAllKnown = violations > 0 && newViolations === 0;
   if (hasBaselineFailed && !isAllKnown) return { leftOut: ["all faults, as it went wrong without them"] };
-  return { profile: study.profileOf(plan, baselineEvents, facts) };
+  return { profile: study.profileOf(plan, baselineEvents, facts), footprint };
 }
 
-async function playFaults(
-  options: ExperimentOptions,
-  common: Common,
-  profile: Profile,
-  startedMs: number,
-): Promise<Outcome> {
-  const { plan, bail, tell, signal } = options;
-  const faultsReason = describeTimeouts(plan, profile);
-  tell(`Nothing went wrong without faults. ${faultsReason}`);
-  const { steps, leftOut, isLong } = planSteps(options, profile, common.servers.postgres !== undefined);
-  let violations = 0;
-  let tries = 1;
-  const isOverdue = () => isLong && performance.now() - startedMs > FAILED_RUN_MS;
-  const endsEarly = () => violations > 0 && (bail || isOverdue());
-  for (let round = 2; steps.length > 0 && !signal.aborted && !endsEarly(); round++) {
-    const endsAtMs = forecastEnd(steps, profile.batchMs);
-    const onPhase = (phase: RoundPhase) => options.onPhase(phase, endsAtMs, violations);
-    const { again } = await playRound({ ...common, round, study: undefined, profile, onPhase }, steps.shift()!);
-    violations += (await judgeRound(options, round)).newViolations;
-    if (again !== undefined && tries < MAX_TRIES) {
-      tell("Some faults need a job that is under way, and found none. So they are tried again.");
-      steps.unshift(again);
-      tries += 1;
-    } else tries = 1;
-  }
-  if (steps.length > 0 && !signal.aborted) {
+async function playFaults(options: Common, lanes: Lanes, studied: Studied, startedMs: number): Promise<Outcome> {
+  const { plan, folder, bail, tell, signal } = options;
+  const { profile } = studied;
+  const timeouts = describeTimeouts(plan, profile);
+  tell(`Nothing went wrong without faults. ${timeouts}`);
+  const { steps, leftOut, ...width } = planSteps(options, studied);
+  const pace = { lanes: width.lanes, batchMs: profile.batchMs };
+  const longRun = describeLongRun(steps, pace);
+  for (const sentence of [width.reason, longRun]) if (sentence) tell(sentence);
+
+  const running = new Map<number, RoundPhase & { beganMs: number }>();
+  const queue = new RoundQueue(steps, {
+    bail,
+    tell,
+    signal,
+    isOverdue: () => longRun !== undefined && performance.now() - startedMs > FAILED_RUN_MS,
+    discard: (round) => rmSync(journalPath(folder, round, 0, "app"), { force: true }),
+    async play({ round, step }, signal, onStarted) {
+      const beganMs = performance.now();
+      const onPhase = (phase: RoundPhase) => running.set(round, { ...phase, beganMs });
+      const play: Step["play"] = (stage) => {
+        onStarted();
+        return step.play(stage);
+      };
+      const own = { round, study: undefined, profile, onPhase, signal };
+      const { again } = await lanes
+        .use((lane) => playRound({ ...options, ...lane, ...own }, { ...step, play }))
+        .finally(() => running.delete(round));
+      return { ...(await judgeRound(options, round)), again };
+    },
+  });
+  options.onProgress(() => {
+    const phases = [...running.values()];
+    const leftMs = forecastMs([...phases, ...queue.waiting], queue.disturbed ? { ...pace, lanes: 1 } : pace);
+    return { phases, leftMs, violations: queue.violations };
+  });
+  await queue.playAll(width.lanes);
+
+  if (queue.waiting.length > 0 && !signal.aborted) {
     const why = bail ? "--bail" : "the run was long and had failed; --only-faults runs them";
-    leftOut.push(`${steps.map(({ name }) => name).join(", ")} (${why})`);
+    leftOut.push(`${queue.waiting.map(({ step }) => step.name).join(", ")} (${why})`);
   }
-  return { faultsReason, leftOut };
+  const howPlayed = queue.disturbed ? describeDisturbance(queue.disturbed) : width.reason;
+  return { faultsReason: howPlayed ? `${timeouts} ${howPlayed}` : timeouts, leftOut };
 }
 
-/** The steps with faults, in their order. A long run is announced, and begins with the trials that most often fail. */
-function planSteps(
-  options: ExperimentOptions,
-  profile: Profile,
-  hasPostgres: boolean,
-): { steps: Step[]; leftOut: string[]; isLong: boolean } {
-  const { given, tell } = options;
-  if (given) return { steps: [givenStep(given.faults, given.lastsMs)], leftOut: [], isLong: false };
-  const { rounds, leftOut } = planDefaultTrials({ ...options, profile, hasPostgres });
-  const steps = rounds.map(trialStep);
-  const notice = describeLongRun(steps, profile.batchMs);
-  if (notice === undefined) return { steps, leftOut, isLong: false };
-  tell(notice);
-  const likeliestFirst = rounds.toSorted((a, b) => Number(b.some(takesJob)) - Number(a.some(takesJob)));
-  return { steps: likeliestFirst.map(trialStep), leftOut, isLong: true };
+/** The steps with faults in their order, and how many of them may run at once. */
+function planSteps(options: ExperimentOptions, studied: Studied): LaneCount & { steps: Step[]; leftOut: string[] } {
+  const { given } = options;
+  if (given) return { steps: [givenStep(given.faults, given.lastsMs)], leftOut: [], lanes: 1 };
+  const circumstances = { ...options, ...studied, hasPostgres: options.gateway !== undefined };
+  const { rounds, leftOut } = planDefaultTrials(circumstances);
+  const count = countLanes({ ...circumstances, rounds: rounds.length });
+  return { ...count, leftOut, steps: orderRounds(rounds, count.lanes).map(trialStep) };
 }

@@ -1,35 +1,57 @@
-// How long a real run will take: for its progress line, and to warn of a long one.
+// The order of the rounds of a real run, and how long they will take: for its progress line, and to warn of a long run.
 import { duration } from "../../core/words.ts";
 import type { Step } from "./stage.ts";
+import type { PlannedTrial } from "./steps.ts";
 
 /** About how long new workers take to start. */
 const START_MS = 2_000;
 /** A trial adds a batch before its fault, with it, as its probe, and to confirm the probe. */
 const BATCHES_PER_TRIAL = 4;
-/** A run that will take longer says so, and begins with the trials that most often fail. */
+/** A run that will take longer says so. */
 const LONG_RUN_MS = 600_000;
 /** If such a run has a violation after this time, it starts no further trial. */
 export const FAILED_RUN_MS = 210_000;
 
-/** @param batchMs how long the command of `--start` takes to add a batch */
-function estimateMs(steps: readonly Step[], batchMs: number): number {
-  const overheadMs = START_MS + BATCHES_PER_TRIAL * batchMs;
-  return steps.reduce((totalMs, { lastsMs }) => totalMs + lastsMs + overheadMs, 0);
+/** These find the most bugs, so they come first. */
+const LIKELIEST_FIRST = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];
+
+/** With several lanes, the longest of the other rounds come next, so that none of them is left to run alone at the end. */
+export function orderRounds(rounds: readonly PlannedTrial[][], lanes: number): PlannedTrial[][] {
+  function rank(trials: readonly PlannedTrial[]): number {
+    const faults = trials.map(({ fault }) => fault);
+    const place = LIKELIEST_FIRST.findIndex((name) => faults.includes(name));
+    return place < 0 ? LIKELIEST_FIRST.length : place;
+  }
+  return rounds.toSorted((a, b) => rank(a) - rank(b) || (lanes > 1 ? b[0]!.lastsMs - a[0]!.lastsMs : 0));
+}
+
+interface Pace {
+  lanes: number;
+  /** How long the command of `--start` takes to add a batch. */
+  batchMs: number;
 }
 
 /**
- * Call it when the first of these steps begins. Returns a function that says when the last will probably end, by `performance.now()`.
- * A step that is overdue moves the end.
+ * About how long these rounds still take, if each goes to the lane that is free first.
+ * @param rounds `beganMs` is by `performance.now()`, and absent if a round has not begun
  */
-export function forecastEnd(steps: readonly Step[], batchMs: number): () => number {
-  const stepEndsAtMs = performance.now() + estimateMs(steps.slice(0, 1), batchMs);
-  const laterMs = estimateMs(steps.slice(1), batchMs);
-  return () => Math.max(stepEndsAtMs, performance.now() + START_MS) + laterMs;
+export function forecastMs(rounds: readonly { step: Step; beganMs?: number }[], { lanes, batchMs }: Pace): number {
+  const nowMs = performance.now();
+  const busyMs = Array.from({ length: lanes }, () => 0);
+  for (const { step, beganMs = nowMs } of rounds) {
+    const leftMs = step.lastsMs + BATCHES_PER_TRIAL * batchMs - (nowMs - beganMs);
+    busyMs[busyMs.indexOf(Math.min(...busyMs))]! += START_MS + Math.max(0, leftMs);
+  }
+  return Math.max(...busyMs);
 }
 
 /** Says how long these steps will take, and how to shorten that. Undefined: they are not long, or there is only one. */
-export function describeLongRun(steps: readonly Step[], batchMs: number): string | undefined {
-  const totalMs = estimateMs(steps, batchMs);
+export function describeLongRun(steps: readonly Step[], pace: Pace): string | undefined {
+  const { batchMs } = pace;
+  const totalMs = forecastMs(
+    steps.map((step) => ({ step })),
+    pace,
+  );
   if (steps.length <= 1 || totalMs <= LONG_RUN_MS) return undefined;
   const isOfBatch = BATCHES_PER_TRIAL * batchMs > 10 * START_MS;
   const cause = isOfBatch

@@ -5,10 +5,13 @@ import type { AppPlan } from "../../program/plan.ts";
 import type { AppEvent } from "../../program/record/events.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import { covers, type FindingKey } from "../../verdict/finding-key.ts";
-import { judgeApp } from "../judge/judge.ts";
-import { readRecord } from "../record/read-record.ts";
+import { type JudgedHarm, judgeApp } from "../judge/judge.ts";
+import type { SeenIncident } from "../record/incidents.ts";
+import { type ReadRecord, readRecord } from "../record/read-record.ts";
 import { parseRounds } from "../record/read-round.ts";
+import { findAssumptions } from "../result/assumptions.ts";
 import { findLibraryDefect } from "../result/library-defect.ts";
+import { FAILED_BEFORE } from "./steps.ts";
 
 interface JudgedRun {
   plan: AppPlan;
@@ -21,8 +24,14 @@ export interface JudgedRound {
   violations: number;
   /** The violations that end a run with `--bail`. */
   newViolations: number;
+  /** True: the round went wrong as one does whose workers share something with those of another. */
+  showsSharing: boolean;
+  /** True: on an idle machine, the round might have had another verdict. */
+  dependsOnLoad: boolean;
   baselineEvents: readonly AppEvent[];
 }
+
+const GUESSES_OF_LOAD = ["machine-stalls", "busy-machine"];
 
 /** Judges one round together with the baseline. A violation is new unless the file of known findings has it, or it is a known defect of the queue library. */
 export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round: number): Promise<JudgedRound> {
@@ -36,10 +45,29 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
     const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
     return !known.some((finding) => covers(finding, found));
   });
+  const eventsOf = (trial: number) => record.trials[trial]!.events.events;
+  const assumed = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
   return {
+    showsSharing: showsSharing(record),
+    dependsOnLoad:
+      assumed.some(({ name }) => GUESSES_OF_LOAD.includes(name)) || violations.some((harm) => isLateness(harm, record)),
     hasBaselineFailed,
     violations: violations.length,
     newViolations: fresh.length,
     baselineEvents: rounds[0]?.events ?? [],
   };
+}
+
+/** The default bound of recovery grows on a busy machine. The user's bounds do not, and may be tight. */
+const isLateness = ({ kind, property, incidents }: JudgedHarm<SeenIncident>, { hasOwnBound }: ReadRecord): boolean =>
+  kind === "slow" || (property === "recovery" && hasOwnBound) || incidents?.[0]?.check === "answers";
+
+/** Unlike in the baseline, work failed or a worker crashed before any fault, or a job was done that this round had not offered. */
+function showsSharing({ rounds: [, round], incidents, ledger }: ReadRecord): boolean {
+  if (!round) return false;
+  const faultNs = round.faults[0]?.startNs ?? Number.POSITIVE_INFINITY;
+  const crashes = incidents.filter(({ check, atNs }) => check === "crashes" && atNs < faultNs);
+  const strangers = ledger.filter(({ isSurplus, name = "" }) => isSurplus && /\d/.test(name));
+  const isNew = (found: readonly { trial: number }[]) => found.length > 0 && found.every(({ trial }) => trial > 0);
+  return round.marks("missed").some(({ detail }) => detail.why === FAILED_BEFORE) || isNew(crashes) || isNew(strangers);
 }

@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs";
+import { readProcFile } from "../../core/open-files.ts";
 import { waitedForProcessorMs } from "../../core/process-state.ts";
 import { descendantsOf } from "../../core/supervisor/process-identity.ts";
 import type { Journal } from "../../history/journal.ts";
@@ -55,16 +55,11 @@ export async function measureWorkers(stage: {
 }
 
 /** A process and all that it has started. */
-function listFamily(pid: number): number[] {
+export function listFamily(pid: number): number[] {
   const descendants = descendantsOf([{ pid, startTime: "" }]);
   return [...new Set([pid, ...descendants.map((descendant) => descendant.pid)])];
 }
 
-function readResidentKb(pid: number): number {
-  try {
-    return Number(/^VmRSS:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1] ?? 0);
-  } catch {
-    // The process has ended, or the system is not Linux.
-    return 0;
-  }
-}
+/** 0: the process has ended, or the system is not Linux. */
+export const readResidentKb = (pid: number): number =>
+  Number(/^VmRSS:\s*(\d+)/m.exec(readProcFile(`${pid}/status`))?.[1] ?? 0);

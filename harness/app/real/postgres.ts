@@ -13,6 +13,7 @@ import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { definePostgresRestart, refuseLogin } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
+import { freePort } from "../../redis/server.ts";
 
 export interface ProxiedPostgres {
   /** Its name in the fault language. */
@@ -38,7 +39,8 @@ export async function proxyPostgres(
   const upstream = { host: address.host, port: exitPort };
   const entrances = await Promise.all(
     workers.map(async (source): Promise<Accept> => {
-      const entrance = await proxy.addNode({ name: node, upstream, source });
+      const listen = { host: address.host, port: await freePort(address.host) };
+      const entrance = await proxy.addNode({ name: node, upstream, listen, source });
       return (client) => enterTunnel(client, source, dial(entrance));
     }),
   );

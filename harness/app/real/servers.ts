@@ -15,6 +15,7 @@ import type { MovedClock } from "../../program/moved-clock.ts";
 import { adminClient, roleOf } from "../../redis/admin-client.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { NodeNetwork, RedisNodeHandle } from "../../redis/node-handle.ts";
+import { freePort } from "../../redis/server.ts";
 import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
@@ -103,7 +104,15 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
         clientNodes.map(async ({ name, address, direct }) => {
           if (isShared) return address;
           if (worker === 0) return direct;
-          const own = await proxy.addNode({ name, upstream: upstreamOf(direct), source, reportsCommands: true });
+          // An outage closes this port. If the system had chosen it, it could give it to another lane meanwhile.
+          const listen = { host: "127.0.0.1", port: await freePort() };
+          const own = await proxy.addNode({
+            name,
+            upstream: upstreamOf(direct),
+            listen,
+            source,
+            reportsCommands: true,
+          });
           return { ...address, ...own };
         }),
       ),

@@ -39,6 +39,9 @@ const PARTS_MS = 3_000;
 /** After this time in one fault, work comes only twice a second, in ms. */
 const FULL_RATE_MS = 12_000;
 
+/** Why a trial has no fault if its first work was not done. */
+export const FAILED_BEFORE = "was left out, as work failed before it";
+
 /** So many periodic commands that have stopped are recorded. */
 const MAX_STOPPED = 20;
 
@@ -75,8 +78,7 @@ async function playTrials(
     },
   });
   if (outcome === "failed before") {
-    for (const trial of trials.keys())
-      recorder.mark("missed", { trial, why: "was left out, as work failed before it" });
+    for (const trial of trials.keys()) recorder.mark("missed", { trial, why: FAILED_BEFORE });
     return false;
   }
   await refuseKnownJobs(stage);

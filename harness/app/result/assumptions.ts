@@ -8,7 +8,7 @@ import type { Assumption } from "../../verdict/property.ts";
 import type { Guess } from "../infer/guess.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
-import { measureRecovery } from "../judge/recovery.ts";
+import { ledgerOfRound, measureRecovery } from "../judge/recovery.ts";
 
 /** A record with the guesses that went into it, and the events of each trial that has a healing. */
 export interface GuessedRecord<Seen extends Incident = Incident> extends AppRecord<Seen> {
@@ -51,8 +51,8 @@ function listChanges(record: AppRecord, opposite: AppRecord): string[] {
 /** The guesses without which a trial would have been over before the program recovered. */
 function findUsedAllowances({ trials, ledger, eventsOf }: GuessedRecord): Assumption[] {
   const used = new Map<string, Assumption>();
-  for (const { id, healing, tolerated } of trials) {
-    const recoveryMs = healing && measureRecovery(healing, ledger);
+  for (const { id, round, healing, tolerated } of trials) {
+    const recoveryMs = healing && measureRecovery(healing, ledgerOfRound({ ledger, trials }, { round }));
     if (!healing || tolerated || typeof recoveryMs !== "number" || recoveryMs > healing.boundMs) continue;
     const { knownBoundMs = Infinity, allowances, backlogAllowance } = listMarks(eventsOf(id), "healing")[0]!.detail;
     const neededMs = Math.max(recoveryMs, listMarks(eventsOf(id), "attempt")[0]?.detail.standstillMs ?? 0);

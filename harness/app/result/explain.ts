@@ -6,7 +6,7 @@ import { capital } from "../../results/causes.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { JudgedHarm } from "../judge/judge.ts";
 import type { Healing } from "../judge/record.ts";
-import { measureRecovery, unitsOfProbe } from "../judge/recovery.ts";
+import { ledgerOfRound, measureRecovery, unitsOfProbe } from "../judge/recovery.ts";
 import { eventsOfFault, eventsOfHold, whatHappenedIn, whichJobs, who } from "../record/evidence.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { DIAGNOSED, type ReadRecord, type ReadTrial } from "../record/read-record.ts";
@@ -85,7 +85,7 @@ export const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
 
 function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
   const { kind, units } = harm;
-  const { ledger, trials } = record;
+  const ledger = ledgerOfRound(record, trial);
   const { events: round } = trial;
   const healing = trial.healing as Healing;
   const { probe, waiting } = healing.attempts[0]!;
@@ -101,7 +101,7 @@ function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
     const resumed = round.events.filter((event) => isWork(event) && event.atNs >= probe!.offeredNs).slice(0, 1);
     return { class: "slow recovery", message, evidence: [...faults, ...resumed] };
   }
-  const stuck = ledger.filter((unit) => isUndone(unit) && trials[unit.trial]!.round === trial.round);
+  const stuck = ledger.filter(isUndone);
   const refused = units.filter(({ accepted }) => accepted === false).length;
   const ofProbe = (wrong: number, what: string) =>
     wrong > 0 &&
@@ -191,7 +191,7 @@ export function describeLimit(harms: readonly Harm[], record: ReadRecord): strin
   if (excuse === "long timeout")
     return describeLongWait(trial.healing!.boundMs * 1e6, record.trials[trial.id]!.events.events);
   const explained = explain(harm, record);
-  const wentOn = typeof measureRecovery(trial.healing ?? NO_HEALING, record.ledger) === "number";
+  const wentOn = typeof measureRecovery(trial.healing ?? NO_HEALING, ledgerOfRound(record, trial)) === "number";
   const what =
     kind === "lost" && wentOn ? `${jobs}: only stored work was lost, and the program went on.` : explained.message;
   const fix = property === "recovery" || kind === "incident" ? findFix(explained.class, record.rounds) : undefined;

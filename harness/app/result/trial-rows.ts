@@ -4,7 +4,7 @@ import { isWork, listAnswers, listWorkerEvents, sentNs } from "../../program/rec
 import type { FaultOutcome, TrialRow } from "../../results/app-schema.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
 import type { Harm } from "../judge/record.ts";
-import { measureRecovery } from "../judge/recovery.ts";
+import { ledgerOfRound, measureRecovery } from "../judge/recovery.ts";
 import type { ReadRecord, ReadTrial } from "../record/read-record.ts";
 
 /** The row of a trial in the reports. */
@@ -12,7 +12,7 @@ export function makeTrialRow(trial: ReadTrial, { ledger, trials }: ReadRecord, h
   const { id, round, fault, role, missed, sharesWith } = trial;
   const lead = trials[sharesWith ?? id]!;
   const units = ledger.filter((unit) => unit.trial === id);
-  const ofRound = ledger.filter((unit) => trials[unit.trial]!.round === round);
+  const ofRound = ledgerOfRound({ ledger, trials }, trial);
   const own = harms.filter((harm) => harm.trial.id === id);
   const isStuck = harms.some((harm) => harm.trial.id === lead.id && harm.kind === "stuck process");
   return {
@@ -28,7 +28,7 @@ export function makeTrialRow(trial: ReadTrial, { ledger, trials }: ReadRecord, h
     lost: trial.isComplete ? units.filter(isUndone).length : 0,
     twice: units.filter(isRepeated).length,
     // The others may serve the probe while one process stays stuck.
-    recoveredAfterMs: isStuck ? null : lead.healing && measureRecovery(lead.healing, ledger),
+    recoveredAfterMs: isStuck ? null : lead.healing && measureRecovery(lead.healing, ofRound),
     harm: own.some(({ excuse }) => !excuse) ? "violation" : own.length > 0 ? "limit" : undefined,
   };
 }

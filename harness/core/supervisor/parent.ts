@@ -17,6 +17,8 @@ import { foreignProcesses, identify, marked, RUN_ID_VARIABLE, signalProcess } fr
 export interface Supervisor {
   readonly runId: string;
   readonly pid: number;
+  /** A copy of the supervisor with another group starts programs that `endForeign` ends apart from the others. Default: 0. */
+  readonly group?: number;
   /** Every child must have these variables. On Linux, the supervisor then also finds a child that was not registered yet. */
   readonly childEnv: Readonly<Record<string, string>>;
   /** Registers a running process. If the process has ended, a later process with the same id is never killed. */
@@ -158,11 +160,11 @@ export function spawnOwned(
 
 /** Starts a program of the user in the same way. It ends with the run together with everything that it starts, even daemons. */
 export const spawnForeign: typeof spawnOwned = (supervisor, ...program) =>
-  marked(supervisor.runId, () => spawnOwned(supervisor, ...program));
+  marked(supervisor.runId, () => spawnOwned(supervisor, ...program), supervisor.group);
 
 /** Ends all programs of the user that still run, with everything that they started. */
-export function endForeign({ runId }: Supervisor): void {
-  for (const identity of foreignProcesses(runId)) signalProcess(identity, "SIGKILL");
+export function endForeign({ runId, group }: Supervisor): void {
+  for (const identity of foreignProcesses(runId, group)) signalProcess(identity, "SIGKILL");
 }
 
 /**

@@ -91,11 +91,11 @@ export const RUN_ID_VARIABLE = "HOLDFAST_RUN_ID";
  * other systems than Linux, the list is empty.
  */
 export const markedProcesses = (runId: string): ProcessIdentity[] =>
-  processesThat((pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || fileLocksOf(pid) === lockLimitOf(runId));
+  processesThat((pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || groupOf(pid, runId) !== undefined);
 
-/** The processes that `marked` started, and their descendants. */
-export const foreignProcesses = (runId: string): ProcessIdentity[] =>
-  processesThat((pid) => fileLocksOf(pid) === lockLimitOf(runId));
+/** The processes that `marked` started in this group, and their descendants. */
+export const foreignProcesses = (runId: string, group = 0): ProcessIdentity[] =>
+  processesThat((pid) => groupOf(pid, runId) === group);
 
 function processesThat(belong: (pid: string) => boolean): ProcessIdentity[] {
   if (process.platform !== "linux") return [];
@@ -116,16 +116,24 @@ const hasVariable = (pid: string, variable: string): boolean =>
 const fileLocksOf = (pid: number | string): string =>
   /^Max file locks +(\S+)/m.exec(readFileSync(`/proc/${pid}/limits`, "latin1"))?.[1] ?? "";
 
-const lockLimitOf = (runId: string): string =>
-  String(Number.parseInt(createHash("sha256").update(runId).digest("hex").slice(0, 12), 16));
+const lockLimitOf = (runId: string): number =>
+  Number.parseInt(createHash("sha256").update(runId).digest("hex").slice(0, 12), 16);
+
+const MAX_GROUPS = 64;
+
+/** Undefined: the process has no mark of this run. */
+function groupOf(pid: string, runId: string): number | undefined {
+  const group = Number(fileLocksOf(pid)) - lockLimitOf(runId);
+  return group >= 0 && group < MAX_GROUPS ? group : undefined;
+}
 
 /**
- * Marks the processes that `start` starts: their limit of file locks is a hash of the run id. All descendants inherit
+ * Marks the processes that `start` starts: their limit of file locks is a hash of the run id, plus their group. All descendants inherit
  * the limit, even daemons and programs with an empty environment. Linux no longer enforces this limit, so it does no
  * harm. Without `prlimit`, nothing is marked.
  */
-export function marked<Result>(runId: string, start: () => Result): Result {
-  const stopMarking = startMarking(runId);
+export function marked<Result>(runId: string, start: () => Result, group = 0): Result {
+  const stopMarking = startMarking(runId, group);
   try {
     return start();
   } finally {
@@ -134,12 +142,12 @@ export function marked<Result>(runId: string, start: () => Result): Result {
 }
 
 /** Like `marked`, for the processes that any thread of this process starts, until the returned function is called. */
-export function startMarking(runId: string): () => void {
+export function startMarking(runId: string, group = 0): () => void {
   if (process.platform !== "linux") return () => {};
   const limit = (value: string) =>
     spawnSync("prlimit", ["--pid", String(process.pid), `--locks=${value}:`], { stdio: "ignore" });
   const usual = fileLocksOf(process.pid);
-  limit(lockLimitOf(runId));
+  limit(String(lockLimitOf(runId) + group));
   return () => void limit(usual);
 }
 

@@ -1,5 +1,6 @@
 // Where the programs of a run share a port, the proxy tells them apart by the process at the other end. Linux shows this in /proc.
-import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { readdirSync } from "node:fs";
+import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
 
 const VARIABLE = "HOLDFAST_SOURCE";
 
@@ -22,7 +23,7 @@ interface Ports {
  */
 export class ConnectionOwners {
   private readonly run: string;
-  /** The inode of each socket, by its ports. */
+  /** The name of each socket, by its ports. */
   private sockets = new Map<string, string>();
   /** The ids of the processes of the run. */
   private processes: readonly string[] = [];
@@ -46,24 +47,16 @@ export class ConnectionOwners {
   }
 
   private findOwner(ports: string): string | undefined {
-    const inode = this.sockets.get(ports);
-    if (inode === undefined) return undefined;
-    const pid = this.processes.find((one) => hasOpen(one, `socket:[${inode}]`));
+    const socket = this.sockets.get(ports);
+    if (socket === undefined) return undefined;
+    const pid = this.processes.find((one) => listOpenFiles(one).some(({ name }) => name === socket));
     // Another process may have this id by now.
     return pid === undefined ? undefined : readSource(pid, this.run);
   }
 }
 
-function readSockets(protocol: "tcp" | "tcp6"): Map<string, string> {
-  const sockets = new Map<string, string>();
-  const portOf = (address = "") => Number.parseInt(address.slice(-4), 16);
-  for (const line of unlessGone(() => readFileSync(`/proc/net/${protocol}`, "utf8"))?.split("\n") ?? []) {
-    const [, local, remote, , , , , , , inode] = line.trim().split(/\s+/);
-    // A socket that is closed has no inode.
-    if (inode !== undefined && inode !== "0") sockets.set(`${portOf(local)} ${portOf(remote)}`, inode);
-  }
-  return sockets;
-}
+const readSockets = (protocol: "tcp" | "tcp6"): Map<string, string> =>
+  new Map(listTcpSockets(protocol).map(({ name, localPort, remotePort }) => [`${localPort} ${remotePort}`, name]));
 
 function readProcesses(run: string): string[] {
   return readdirSync("/proc").filter((name) => /^\d+$/.test(name) && readSource(name, run) !== undefined);
@@ -71,22 +64,8 @@ function readProcesses(run: string): string[] {
 
 function readSource(pid: string, run: string): string | undefined {
   const start = `${VARIABLE}=${run} `;
-  return unlessGone(() => readFileSync(`/proc/${pid}/environ`, "utf8"))
-    ?.split("\0")
+  return readProcFile(`${pid}/environ`)
+    .split("\0")
     .find((one) => one.startsWith(start))
     ?.slice(start.length);
-}
-
-const hasOpen = (pid: string, socket: string): boolean =>
-  (unlessGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some(
-    (file) => unlessGone(() => readlinkSync(`/proc/${pid}/fd/${file}`)) === socket,
-  );
-
-/** A process may end at any time, and processes of other users cannot be read. */
-function unlessGone<Value>(read: () => Value): Value | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }

@@ -474,3 +474,12 @@ describe("the other properties", () => {
     expect(judgeApp(record).harms.map(({ trial }) => trial.id)).toEqual([2, 1]);
   });
 });
+
+test("a job that is lost during a probe fails it only if it is of the probe's round", () => {
+  const withLossIn = (round: number) =>
+    judge({
+      units: [unit(310, [350]), unit(320, [], { trial: 2 })],
+      trials: [calm, kill, { ...kill, id: 2, round, healing: undefined }],
+    }).recovery.state;
+  expect([withLossIn(2), withLossIn(3)]).toEqual(["violated", "held"]);
+});

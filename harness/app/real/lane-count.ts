@@ -1,0 +1,63 @@
+// Decides how many rounds may run side by side.
+import { availableParallelism } from "node:os";
+import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { hasProc } from "../../core/process-state.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import type { Profile } from "../infer/profile.ts";
+import type { Footprint } from "./footprint.ts";
+
+interface LaneNeeds {
+  plan: AppPlan;
+  profile: Pick<Profile, "skipsKnownJobs" | "isProducerProxied">;
+  footprint: Footprint;
+  topology: string;
+  hasPostgres: boolean;
+  rounds: number;
+}
+
+/** With Holdfast itself and the commands that add jobs, a run then stays under 2 GB. */
+const MEMORY_OF_LANES_MB = 1_600;
+const MAX_LANES = 8;
+const GUESS = "separate-trials";
+
+export interface LaneCount {
+  lanes: number;
+  /** Tells the user why, as a sentence. */
+  reason?: string;
+}
+
+export function countLanes(
+  needs: LaneNeeds,
+  machine = { cores: availableParallelism(), freeMb: process.availableMemory() / 2 ** 20 },
+): LaneCount {
+  const { plan, footprint, rounds } = needs;
+  const stated = plan.assume?.[GUESS];
+  if (rounds <= 1 || stated === false) return { lanes: 1 };
+  const inRow = (why: string) => ({ lanes: 1, reason: `Trials run one at a time, because ${why}.` });
+  const certain = findCertainSharing(needs);
+  if (certain) return inRow(certain);
+  const likely = stated ? undefined : findLikelySharing(needs);
+  if (likely) return inRow(`${likely}. If copies of it cannot disturb each other, add --assume ${GUESS}`);
+
+  const byMemory = Math.min(MEMORY_OF_LANES_MB, machine.freeMb / 2) / footprint.memoryMb;
+  const byCores = machine.cores / footprint.cores;
+  const lanes = Math.floor(Math.min(byMemory, byCores, rounds, hasProc() ? MAX_LANES : 2));
+  if (lanes <= 1)
+    return inRow(byMemory < 2 ? `each needs ${Math.round(footprint.memoryMb)} MB` : "one keeps the processors busy");
+  const guess = stated ? "" : `, because the program was seen to use nothing else (--assume no-${GUESS})`;
+  return { lanes, reason: `Up to ${lanes} trials run side by side on servers of their own${guess}.` };
+}
+
+function findCertainSharing({ plan, profile, topology, hasPostgres }: LaneNeeds): string | undefined {
+  if (topology === "external") return "they share the server of --redis";
+  if (plan.effects?.in === "file") return "they share the file of --effect-file";
+  if (hasPostgres && isInPrivateNetwork()) return "they share PostgreSQL's usual port in the private network";
+  return topology === "single" && profile.isProducerProxied ? "a command uses a fixed port of Redis" : undefined;
+}
+
+function findLikelySharing({ plan, profile, footprint }: LaneNeeds): string | undefined {
+  if (!hasProc()) return "only Linux shows which files and servers the program uses";
+  if (footprint.shared) return `the program ${footprint.shared}`;
+  if (plan.effects?.in === "command") return "the run cannot see where the program keeps what --effect-command reads";
+  return profile.skipsKnownJobs ? "the program remembers jobs whose names are the same in each trial" : undefined;
+}

@@ -1,0 +1,71 @@
+// A lane is one set of servers, on which rounds are played in a row. Rounds in different lanes run side by side.
+import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { freePort } from "../../redis/server.ts";
+import type { RoundOptions } from "./round.ts";
+import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
+
+/** The private PostgreSQL and the clock of a lane, as far as the run has them, and the variables that lead there. */
+export type LaneSurroundings = Pick<RoundOptions, "plan" | "environment" | "database"> &
+  Pick<AppServerOptions, "gateway" | "clock">;
+
+/** Its surroundings and its supervisor are those of the first lane. */
+export interface LaneOptions extends Omit<AppServerOptions, "workers" | "seed">, LaneSurroundings {
+  /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
+  listen: number | undefined;
+  openForLane(supervisor: Supervisor): Promise<LaneSurroundings & { close(): Promise<void> }>;
+}
+
+export type Lane = LaneSurroundings & Pick<RoundOptions, "servers" | "supervisor" | "temporaryFolder" | "freePorts">;
+
+export class Lanes {
+  private readonly options: LaneOptions;
+  private readonly all: Lane[] = [];
+  private readonly busy = new Set<Lane>();
+  /** For each lane, what closes its parts. */
+  private readonly closers: (() => Promise<unknown>)[][] = [];
+
+  constructor(options: LaneOptions) {
+    this.options = options;
+  }
+
+  /** Lends the first free lane, or a new one. So a round that runs alone has the first lane, which alone serves the fixed ports. */
+  async use<Result>(work: (lane: Lane) => Promise<Result>): Promise<Result> {
+    const lane = this.all.find((one) => !this.busy.has(one)) ?? (await this.open());
+    this.busy.add(lane);
+    return await work(lane).finally(() => this.busy.delete(lane));
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(
+      this.closers.map(async (ofLane) => {
+        for (const close of ofLane.reverse()) await close();
+      }),
+    );
+  }
+
+  private async open(): Promise<Lane> {
+    const closers: (() => Promise<unknown>)[] = [];
+    const number = this.closers.push(closers);
+    const own = { ...this.options };
+    if (number > 1) {
+      // The end of a round kills all programs of its group.
+      const supervisor = { ...own.supervisor, group: number };
+      const { close, ...surroundings } = await own.openForLane(supervisor);
+      closers.push(close);
+      Object.assign(own, surroundings, { supervisor, runId: `${own.runId}-${number}` });
+      own.temporaryFolder = makeOwnedFolder(supervisor);
+    }
+    const { plan, listen } = own;
+    const servers = await openAppServers({ ...own, workers: plan.workers, seed: plan.seed });
+    closers.push(servers.close);
+    if (number === 1) {
+      if (listen) await servers.serveAt(listen);
+      if (listen === undefined || (isInPrivateNetwork() && listen !== USUAL_PORT)) await servers.serveUsualPort();
+    }
+    const freePorts = await Promise.all(Array.from({ length: plan.workers }, () => freePort()));
+    const lane = { ...own, servers, freePorts };
+    this.all.push(lane);
+    return lane;
+  }
+}

@@ -1,0 +1,133 @@
+// Decides when each round with faults is played, and whether it must be played again alone.
+import { HarnessError } from "../../core/errors.ts";
+import type { JudgedRound } from "./judge-round.ts";
+import type { Step } from "./stage.ts";
+
+export interface PlannedRound {
+  /** From 2. A round that is played again alone keeps its number. */
+  round: number;
+  step: Step;
+  /** From 1. It counts the rounds whose faults missed their jobs. */
+  tries: number;
+}
+
+export type RoundOutcome = Pick<JudgedRound, "newViolations" | "showsSharing" | "dependsOnLoad"> & {
+  again: Step | undefined;
+};
+
+export interface RoundQueueOptions {
+  /** Plays a round in a free lane, and judges it. It calls `onStarted` when the workers are ready. */
+  play(planned: PlannedRound, signal: AbortSignal, onStarted: () => void): Promise<RoundOutcome>;
+  /** Removes a round from the history. */
+  discard(round: number): void;
+  /** True: the first violation also ends the rounds that are under way. */
+  bail: boolean;
+  /** True: after a violation, no further round begins. */
+  isOverdue(): boolean;
+  tell(sentence: string): void;
+  signal: AbortSignal;
+}
+
+/** A step whose faults missed their jobs is played at most this often. */
+const MAX_TRIES = 3;
+
+export class RoundQueue {
+  /** The rounds that have not begun, in their order. */
+  waiting: PlannedRound[];
+  violations = 0;
+  /** The name of a round that went wrong beside others in a way that its fault does not explain. */
+  disturbed: string | undefined;
+  private readonly options: RoundQueueOptions;
+  private lastRound = 1;
+  /** The rounds that wait until all others are over. */
+  private alone: PlannedRound[] = [];
+
+  constructor(steps: readonly Step[], options: RoundQueueOptions) {
+    this.options = options;
+    this.waiting = steps.map((step) => ({ round: ++this.lastRound, step, tries: 1 }));
+  }
+
+  /** What is in `waiting` afterwards was left out. */
+  async playAll(lanes: number): Promise<void> {
+    const { play, signal } = this.options;
+    if (lanes > 1) await this.playSideBySide(lanes);
+    while (this.mayBegin()) {
+      const planned = this.waiting.shift()!;
+      this.waiting.unshift(...this.keep(planned, await play(planned, signal, () => {})));
+    }
+  }
+
+  private mayBegin(): boolean {
+    const { signal, bail, isOverdue } = this.options;
+    return this.waiting.length > 0 && !signal.aborted && !(this.violations > 0 && (bail || isOverdue()));
+  }
+
+  /** Counts the violations of a round. Returns its next try, if it needs one. */
+  private keep({ tries }: PlannedRound, { newViolations, again }: RoundOutcome): PlannedRound[] {
+    this.violations += newViolations;
+    if (again === undefined || tries === MAX_TRIES) return [];
+    this.options.tell("Some faults need a job that is under way, and found none. So they are tried again.");
+    return [{ round: ++this.lastRound, step: again, tries: tries + 1 }];
+  }
+
+  private async playSideBySide(lanes: number): Promise<void> {
+    const all = [...this.waiting];
+    const running = new Set<Promise<void>>();
+    const ending = new AbortController();
+    const errors: unknown[] = [];
+    const mayBegin = () => this.mayBegin() && this.disturbed === undefined && !ending.signal.aborted;
+    while (running.size > 0 || mayBegin()) {
+      if (running.size === lanes || !mayBegin()) {
+        await Promise.race(running);
+        continue;
+      }
+      // The start of workers costs most of a round's processor time, so only one round starts at a time.
+      await new Promise<void>((onStarted) => {
+        const playing = this.playBeside(this.waiting.shift()!, ending, onStarted)
+          .catch((error: unknown) => {
+            errors.push(error);
+            ending.abort();
+          })
+          .finally(() => {
+            running.delete(playing);
+            onStarted();
+          });
+        running.add(playing);
+      });
+    }
+    if (errors.length > 0) throw errors[0];
+    this.waiting.unshift(...this.alone.sort((a, b) => a.round - b.round));
+    if (this.disturbed === undefined || this.options.signal.aborted) return;
+
+    // Shared state can also hide a bug, so the rounds that went well do not count either.
+    this.options.tell(describeDisturbance(this.disturbed));
+    for (let round = 2; round <= this.lastRound; round++) this.options.discard(round);
+    this.waiting = all;
+    this.violations = 0;
+  }
+
+  private async playBeside(planned: PlannedRound, ending: AbortController, onStarted: () => void): Promise<void> {
+    const { play, discard, tell, bail, signal } = this.options;
+    const { name } = planned.step;
+    // A refusal that is not due to the other rounds will come again when this one is alone.
+    const outcome = await play(planned, AbortSignal.any([signal, ending.signal]), onStarted).catch((error: unknown) =>
+      error instanceof HarnessError ? undefined : Promise.reject(error),
+    );
+    if (signal.aborted) return;
+    if (!outcome || outcome.showsSharing) {
+      this.disturbed ??= name;
+    } else if (ending.signal.aborted || outcome.dependsOnLoad) {
+      if (!ending.signal.aborted)
+        tell(`The load of other trials may have decided ${name}, so it will run again alone.`);
+      discard(planned.round);
+      this.alone.push(planned);
+    } else {
+      for (const next of this.keep(planned, outcome))
+        (next.tries < MAX_TRIES ? this.waiting : this.alone).unshift(next);
+      if (bail && this.violations > 0 && this.disturbed === undefined) ending.abort();
+    }
+  }
+}
+
+export const describeDisturbance = (name: string): string =>
+  `Beside other trials, ${name} went wrong in a way that its fault does not explain. Copies of the program may share something, so all trials run again, one at a time.`;

@@ -1,0 +1,46 @@
+import { deepStrictEqual } from "node:assert";
+import { resolve } from "node:path";
+import { findPythonWithCelery } from "../e2e/interpreters.ts";
+import type { Benchmark, Figure } from "./figure.ts";
+import { BASE } from "./large-service.ts";
+import { compare } from "./scenarios.ts";
+import { harness } from "./simulation.ts";
+
+const PROGRAMS = resolve("test/bench/programs");
+
+/** How long the default run of a queue worker takes, against another release. */
+export const realRun: Benchmark = {
+  name: "real run",
+  method:
+    "The whole default run of three workers, by the clock, with `redeliver`. The peer is the clone that HOLDFAST_BENCH_BASE names, here 763a7a41. Its two runs mostly wait, and run side by side. The trials of both must violate the same properties. Memory is the peak of the summed resident sizes, with workers and servers",
+  findMissing: () => (BASE && findPythonWithCelery() ? undefined : "HOLDFAST_BENCH_BASE, and python3 with Celery"),
+  async run() {
+    const python = `${findPythonWithCelery()} -B`;
+    const celery = `${python} -m celery -A receipts worker --concurrency 1`.split(" ");
+    const workers = [
+      { name: "Celery", args: ["--start", `${python} receipts.py {id}`, "--", ...celery] },
+      { name: "BullMQ", args: ["--bullmq", "mail", "--", "node", "simulations/worker.mjs"] },
+    ];
+    const start = (args: string[], clone?: string) =>
+      harness(PROGRAMS, ["app", "--listen", "0", "--effect", "sent (\\S+)", ...args], 0, clone);
+    const peers = await Promise.all(workers.map(({ args }) => start(args, BASE)));
+    const figures: Figure[] = [];
+    for (const [index, { name, args }] of workers.entries()) {
+      const [own, peer] = [await start(args), peers[index]!];
+      deepStrictEqual(listFindings(own.result, "property"), listFindings(peer.result, "property"));
+      const [measured, ofPeer] = [own, peer].map(({ result }) => {
+        const classes = listFindings(result, "class");
+        return `${classes.length} (${classes.join(", ")})`;
+      });
+      figures.push(
+        compare(`a ${name} worker`, own.seconds, "the base", peer.seconds, "s", 0.33),
+        { name: "its memory", measured: `${Math.max(...own.memoryMb).toFixed(0)} MB` },
+        { name: "its kinds of findings", measured: measured!, peer: `the base: ${ofPeer}`, detail: true },
+      );
+    }
+    return figures;
+  },
+};
+
+const listFindings = ({ findings }: { findings: Record<string, string>[] }, field: string) =>
+  [...new Set(findings.map((finding) => finding[field]))].sort();

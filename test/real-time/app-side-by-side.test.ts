@@ -1,0 +1,51 @@
+// Which programs have their trials side by side. The rules of the queue are in unit/harness/app/side-by-side.test.ts.
+import { once } from "node:events";
+import net from "node:net";
+import { join } from "node:path";
+import { describe, test } from "vitest";
+import { readStoredHistory } from "../../harness/history/read.ts";
+import { freePort } from "../../harness/redis/server.ts";
+import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
+
+async function run(uses: string, place: string | number = "") {
+  const work = [...sent, "--start", `${enqueue} 10`, "--workers", "1", "--guarantee", "at-most-once"];
+  const options = [
+    "--only-faults",
+    "redis-restart,reset-handshake",
+    "--env",
+    `USES=${uses}`,
+    "--env",
+    `PLACE=${place}`,
+  ];
+  const { result, exitCode, why } = await runApp([...work, ...options], ["node", fixture("shares.mjs")]);
+  if (exitCode !== 0) throw new Error(why);
+  const [, first, second] = (await readStoredHistory(join(home, "harness-results", result.id))).armRounds;
+  return { reason: result.faultsReason, overlap: second.events[0].atNs < first.events.at(-1).atNs };
+}
+
+describe.runIf(process.platform === "linux").concurrent("the trials of a worker", () => {
+  test("that uses only Redis run side by side", async ({ expect }) => {
+    expect(await run("nothing")).toEqual({
+      overlap: true,
+      reason: expect.stringContaining("2 trials run side by side"),
+    });
+  });
+
+  test.for([
+    ["an open file", /writes or locks .*an open file/],
+    ["a file for a moment", /the program writes/],
+    ["a fixed port", /listens at port \d+/],
+    ["a server", /connects to port \d+/],
+    ["a Unix socket", /uses the socket .*a Unix socket/],
+    ["a lock folder", /all trials run again, one at a time/],
+  ])("that uses %s run in a row, and pass", async ([uses, reason], { expect, onTestFinished }) => {
+    const port = /port|server/.test(uses) ? await freePort() : undefined;
+    const path = join(home, uses);
+    if (/server|socket/.test(uses)) {
+      const server = net.createServer((socket) => socket.on("error", () => {}));
+      await once(server.listen(port ? { port, host: "127.0.0.1" } : { path }), "listening");
+      onTestFinished(() => void server.close());
+    }
+    expect(await run(uses, port ?? path)).toEqual({ overlap: false, reason: expect.stringMatching(reason) });
+  });
+});

@@ -1,0 +1,123 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { describe, expect, test } from "vitest";
+import { forecastMs, orderRounds } from "../../../../harness/app/real/forecast.ts";
+import { countLanes } from "../../../../harness/app/real/lane-count.ts";
+import { RoundQueue } from "../../../../harness/app/real/round-queue.ts";
+import { UsageError } from "../../../../harness/core/errors.ts";
+
+/** Each step is a function of whether another round ran beside it. Later rounds last for more turns of the event loop. */
+async function playAll(steps, { lanes = 3, bail = false, isOverdue = false } = {}) {
+  const running = new Set<{ isBeside: boolean }>();
+  const history = new Map<number, string>();
+  let most = 0;
+  const queue = new RoundQueue(
+    Object.keys(steps).map((name) => ({ name })),
+    {
+      bail,
+      isOverdue: () => isOverdue,
+      tell() {},
+      signal: new AbortController().signal,
+      discard: (round) => history.delete(round),
+      async play({ round, step: { name } }, signal, onStarted) {
+        const own = { isBeside: false };
+        most = Math.max(most, running.add(own).size);
+        for (const one of running) one.isBeside ||= running.size > 1;
+        onStarted();
+        for (let turn = 0; turn < 3 * round && !signal.aborted; turn++) await nextTurn();
+        running.delete(own);
+        // A journal is appended to, so a round that was not discarded would stand twice.
+        history.set(round, `${history.get(round) ?? ""}${name}${own.isBeside ? "" : " alone"}`);
+        return { newViolations: 0, ...steps[name](own.isBeside) };
+      },
+    },
+  );
+  await queue.playAll(lanes);
+  const kept = [...history].sort(([a], [b]) => a - b).map(([, name]) => name);
+  return { kept, most, violations: queue.violations, leftOut: queue.waiting.map(({ step }) => step.name) };
+}
+
+const well = () => ({});
+const fails = () => ({ newViolations: 1 });
+
+describe("the queue of rounds", () => {
+  test("plays each round once, and no more at a time than there are lanes", async () => {
+    const played = await playAll({ a: fails, b: well, c: well, d: fails }, { lanes: 2 });
+    expect(played).toEqual({ kept: ["a", "b", "c", "d"], most: 2, violations: 2, leftOut: [] });
+  });
+
+  test("takes the verdict that a round has alone, if load may have decided it", async () => {
+    const late = (isBeside) => ({ dependsOnLoad: true, newViolations: Number(isBeside) });
+    expect(await playAll({ a: late, b: well }, { bail: true })).toMatchObject({
+      kept: ["a alone", "b"],
+      violations: 0,
+    });
+  });
+
+  test("plays all rounds again alone after a sign of sharing, also those that had ended", async () => {
+    const steps = {
+      a: (isBeside) => ({ newViolations: Number(isBeside) }),
+      b: () => ({ showsSharing: true }),
+      c: well,
+    };
+    for (const bail of [false, true])
+      expect(await playAll(steps, { bail })).toMatchObject({ kept: ["a alone", "b alone", "c alone"], violations: 0 });
+  });
+
+  test("refuses a program only for what it does alone, and hides no other error", async () => {
+    const throwing = (error, always) => (isBeside) => {
+      if (isBeside || always) throw error;
+    };
+    const refusal = new UsageError("did not listen");
+    expect((await playAll({ a: well, b: throwing(refusal, false) })).kept).toEqual(["a alone", "b alone"]);
+    await expect(playAll({ a: well, b: throwing(refusal, true) })).rejects.toBe(refusal);
+    await expect(playAll({ a: well, b: throwing(new TypeError("a bug"), false) })).rejects.toThrow("a bug");
+  });
+
+  test("ends the other rounds with --bail, and lets them finish in an overdue run", async () => {
+    const steps = { a: fails, b: well, c: well, d: well };
+    expect(await playAll(steps, { bail: true })).toMatchObject({ kept: ["a"], leftOut: ["b", "c", "d"] });
+    expect(await playAll(steps, { isOverdue: true })).toMatchObject({ kept: ["a", "b", "c"], leftOut: ["d"] });
+  });
+
+  test("gives a fault that misses three tries, and the last one alone", async () => {
+    const played = await playAll({ a: () => ({ again: { name: "a" } }), b: well, c: well, d: well, e: well });
+    expect(played.kept).toEqual(["a", "b", "c", "d", "e", "a", "a alone"]);
+  });
+});
+
+describe.runIf(process.platform === "linux")("the number of lanes", () => {
+  const stated = (isAssumed) => ({ assume: { "separate-trials": isAssumed } });
+  test.for([
+    [5, "side by side", {}],
+    [3, "side by side", { rounds: 3 }],
+    [2, "side by side", { freeMb: 1_200 }],
+    [1, "each needs 3000 MB", { footprint: { memoryMb: 3_000 } }],
+    [1, "processors busy", { footprint: { cores: 1.5 } }],
+    [1, "writes to files", { footprint: { shared: "writes to files" } }],
+    [5, "side by side", { footprint: { shared: "writes to files" }, plan: stated(true) }],
+    [1, "", { plan: stated(false) }],
+    [1, "--redis", { topology: "external", plan: stated(true) }],
+    [1, "--effect-file", { plan: { ...stated(true), effects: { in: "file" } } }],
+    [1, "--effect-command", { plan: { effects: { in: "command" } } }],
+    [1, "fixed port", { profile: { isProducerProxied: true } }],
+    [1, "remembers jobs", { profile: { skipsKnownJobs: true } }],
+  ])("is %i (%s) with %j", ([expected, why, { footprint, freeMb = 16_000, ...needs }]) => {
+    const usual = { plan: {}, profile: {}, topology: "single", rounds: 12 };
+    const measured = { memoryMb: 300, cores: 0.1, ...footprint };
+    const { lanes, reason = "" } = countLanes({ ...usual, ...needs, footprint: measured }, { cores: 2, freeMb });
+    expect([lanes, reason]).toEqual([expected, expect.stringContaining(why)]);
+  });
+});
+
+test("kills and stops come first, then the outage, and side by side then the longest", () => {
+  const lastsMs = { refuse: 30, "drop-idle": 2, "worker-stop": 1, "worker-kill": 1, "redis-pause": 40 };
+  const rounds = Object.entries(lastsMs).map(([fault, ms]) => [{ fault, lastsMs: ms }]);
+  const order = (lanes) => orderRounds(rounds, lanes).map(([{ fault }]) => fault);
+  expect(order(1)).toEqual(["worker-kill", "worker-stop", "refuse", "drop-idle", "redis-pause"]);
+  expect(order(2)).toEqual(["worker-kill", "worker-stop", "refuse", "redis-pause", "drop-idle"]);
+});
+
+test("no number of lanes makes the forecast shorter than the longest round", () => {
+  const rounds = [58_000, 8_000, 8_000].map((lastsMs) => ({ step: { lastsMs } }));
+  expect([1, 8].map((lanes) => forecastMs(rounds, { lanes, batchMs: 0 }))).toEqual([80_000, 60_000]);
+});
