@@ -176,6 +176,7 @@ export function appHeadline(result: AppResult): string {
   };
   const [undone, repeated] = [share("lost work", lost), share("duplicates", twice)];
   const isStuck = findings.some((one) => one.check === "recovery" && !(undone && one.class === "keeps losing"));
+  const ofLocks = findings.flatMap((finding) => (finding.check === "locks" ? finding.class : []));
   const wrong = [
     (isStuck || (has("lost work") && !undone)) && "work did not resume",
     undone && `${undone} never done`,
@@ -185,7 +186,8 @@ export function appHeadline(result: AppResult): string {
     has("check") && "the check failed",
     has("never") && "a worker printed a forbidden line",
     has("answers") && "requests waited too long",
-    has("locks") && "a worker deleted the lock of another",
+    ofLocks.includes("lock too short") && "a lock ended while its holder worked",
+    ofLocks.some((name) => name !== "lock too short") && "a worker deleted the lock of another",
     has("crashes") && "a worker crashed",
     has("producer") && "the producer failed",
   ].filter((text) => typeof text === "string");

@@ -5,6 +5,7 @@ import type { CommandEvent } from "../../history/trace-events.ts";
 import { hasRole } from "../../program/queues.ts";
 import type { LockStep } from "../../program/record/activity.ts";
 import { findKeys } from "../../redis/commands.ts";
+import { LateReleases } from "./late-releases.ts";
 import { isNamedLock } from "./locks.ts";
 
 /** A command that a Redis server executed. */
@@ -26,13 +27,15 @@ export interface SeenCommand {
  */
 export function createLockReader(): (command: SeenCommand) => LockStep[] {
   const replay = new ServerReplay(1);
+  const lateReleases = new LateReleases();
   return ({ words: [name = "", ...args], ...seen }) => {
     const command = name.toUpperCase();
     const keys = findKeys(command, args);
-    return (keys.length > 0 ? keys : [""]).flatMap(
-      (physicalKey) =>
-        readStep(replay, { kind: "command", node: 1, timeErrorNs: 0, command, args, physicalKey, ...seen }) ?? [],
-    );
+    return (keys.length > 0 ? keys : [""]).flatMap((physicalKey) => {
+      const detail: CommandDetail = { kind: "command", node: 1, timeErrorNs: 0, command, args, physicalKey, ...seen };
+      const step = readStep(replay, detail);
+      return [step, lateReleases.read(detail, step)].filter((one) => one !== undefined);
+    });
   };
 }
 

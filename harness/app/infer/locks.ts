@@ -65,7 +65,7 @@ export function seenLocks(events: readonly AppEvent[], stated?: Stated): SeenLoc
       effects += 1;
       for (const lock of locks.values()) if (worker === 0 || lock.holders.has(holder)) lock.covered += 1;
     }
-    if (!isLockEvent(event)) continue;
+    if (!isLockEvent(event) || (op === "release" && phase !== "ok")) continue;
     const { key, detail } = event;
     const name = keyPattern(key);
     const lock = locks.get(name) ?? nothingCounted(name);
@@ -107,7 +107,7 @@ export function seenLocks(events: readonly AppEvent[], stated?: Stated): SeenLoc
     .sort((a, b) => b.granted - a.granted);
 }
 
-const nameLockGuess = ({ name }: Pick<SeenLock, "name">): string => `job-lock=${name}`;
+export const nameLockGuess = ({ name }: Pick<SeenLock, "name">): string => `job-lock=${name}`;
 
 /** Ownership is tested only for the locks of jobs. */
 export function describeLockGuess(lock: SeenLock): Guess {
@@ -139,6 +139,9 @@ export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, 
     ({ job }) => job,
   );
 
+/** The output of a worker and its commands are read separately, so that their times differ by up to this much, ns. */
+export const READ_LATE_NS = 500e6;
+
 /** The time in which one process had a lock. */
 export interface SeenHold {
   key: string;
@@ -150,6 +153,10 @@ export interface SeenHold {
   /** When the lease ends, with all renewals, in ns. */
   leaseEndNs: number;
   release?: LockEvent;
+  /** The holder tried to release the lock after its lease had ended. */
+  lateRelease?: LockEvent;
+  /** The holder's first read of the key after its lease had ended. */
+  lateLook?: LockEvent;
   /** True: another worker deleted the lock, and did not know whose it was. */
   isStolen?: boolean;
   /** The next hold of the key. */
@@ -160,11 +167,15 @@ export function seenHolds(events: readonly AppEvent[]): SeenHold[] {
   const latest = new Map<string, SeenHold>();
   /** The last token with which each process tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();
+  const byToken = new Map<string, SeenHold>();
   const holds: SeenHold[] = [];
   for (const event of events.filter(isLockEvent)) {
     const { op, phase, key, worker, incarnation = 1, atNs, detail } = event;
     const byProcess = `${processOf(event)} ${key}`;
     if (op === "acquire") tried.set(byProcess, event.token);
+    const own = op === "release" && byToken.get(`${byProcess} ${event.token}`);
+    if (own && phase === "fail") own.lateRelease ??= event;
+    if (own && phase === "info") own.lateLook ??= event;
     if (phase !== "ok") continue;
     const current = latest.get(key);
     const leaseEndNs = typeof detail.leaseMs === "number" ? atNs + detail.leaseMs * 1e6 : Number.POSITIVE_INFINITY;
@@ -172,6 +183,7 @@ export function seenHolds(events: readonly AppEvent[]): SeenHold[] {
       const hold: SeenHold = { key, worker, incarnation, grant: event, leaseEndNs };
       if (current) current.next = hold;
       latest.set(key, hold);
+      byToken.set(`${byProcess} ${event.token}`, hold);
       holds.push(hold);
     } else if (current && op === "extend") {
       current.leaseEndNs = leaseEndNs;

@@ -39,6 +39,30 @@ export function findStalls(
   };
 }
 
+/** A wait for a processor that is shorter than this is not recorded. */
+const UNRECORDED_MS = WAITS_EVERY_MS / 10;
+
+/**
+ * Undefined: the holder would have outlasted its lease on an idle machine, too. A job waits for its own processes, and for that of the run,
+ * through which its commands and statements pass.
+ */
+export function guessStalledHolder(
+  events: readonly AppEvent[],
+  { worker, grant, renewal = grant, leaseEndNs }: SeenHold,
+  doneNs: number,
+  stated: Stated,
+): Guess | undefined {
+  if (stated?.[GUESS] === false) return undefined;
+  const stalls = events.filter((event) => readStallMs(event) > 0);
+  const sumDelaysNs = (fromNs: number, toNs: number) =>
+    1e6 * stalls.reduce((totalMs, stall) => totalMs + measureOverlapMs(stall, fromNs, toNs, worker), 0);
+  const delayNs = sumDelaysNs(grant.atNs, doneNs) + UNRECORDED_MS * 1e6;
+  const mayMissRenewal = sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * PART_OF_LEASE;
+  if (doneNs - delayNs > leaseEndNs && !mayMissRenewal) return undefined;
+  const evidence = `This machine may have kept the holder of a lock waiting for ${duration(delayNs)}, which was taken to be why its lease ended.`;
+  return { name: GUESS, isAssumed: true, evidence };
+}
+
 /** Undefined: from the healing to the end of their probe, the old processes were in time, or had enough processor time. */
 export function guessStarvedRecovery(events: readonly AppEvent[], stated: Stated): Guess | undefined {
   const [healing] = listMarks(events, "healing");
@@ -88,14 +112,17 @@ function findBusyPeriods(answers: readonly AnswerEvent[]): Map<AnswerEvent, numb
 }
 
 /** How much of a stall may lie between two moments. Of a wait for a processor, it is only known that it came since the last look. */
-function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number): number {
-  const stallMs = readStallMs(stall);
+function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number, worker?: number): number {
+  const stallMs = readStallMs(stall, worker);
   const windowMs = stall.op === "sample" ? stallMs : Math.max(stallMs, WAITS_EVERY_MS);
   const overlapNs = Math.min(stall.atNs, toNs) - Math.max(stall.atNs - windowMs * 1e6, fromNs);
   return Math.min(stallMs, Math.max(0, overlapNs / 1e6));
 }
 
-function readStallMs(event: AppEvent): number {
+/** @param worker only the waits of this worker and of the run count */
+function readStallMs(event: AppEvent, worker?: number): number {
   if (event.op === "sample") return event.detail.loopDelayMaxMs;
-  return event.op === "round" && event.outcome === "waited" ? event.detail.waitedMs : 0;
+  if (event.op !== "round" || event.outcome !== "waited") return 0;
+  const { waitedMs, byWorkerMs } = event.detail;
+  return worker && byWorkerMs ? Math.max(byWorkerMs[0] ?? 0, byWorkerMs[worker] ?? 0) : waitedMs;
 }

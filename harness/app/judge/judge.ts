@@ -89,7 +89,7 @@ function judgeIncidents<Seen extends Incident>(
 ): JudgedHarm<Seen>[] {
   return trials.flatMap((trial) => {
     const own = incidents.filter((one) => one.property === property && one.trial === trial.id);
-    return [...groupBy(own, (one) => `${excuseIncident(one, trial)}`).values()].map((same) => ({
+    return [...groupBy(own, (one) => `${one.class} ${excuseIncident(one, trial)}`).values()].map((same) => ({
       property,
       trial,
       kind: "incident",

@@ -107,6 +107,8 @@ export interface Trial extends TrialKind {
 /** Something that a property forbids, such as a failed check or the exit of a process with an error. */
 export interface Incident {
   property: string;
+  /** Incidents of different classes are different harms. */
+  class?: string;
   trial: number;
   atNs: number;
   /** True: the test itself had paused or killed the worker that should have answered. */

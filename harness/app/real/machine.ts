@@ -13,7 +13,11 @@ const STALL_MS = 250;
 /**
  * Records when the machine gives this process no time, and for how long the processes of the run wait for a processor. Both cast doubt on what is late.
  */
-export function watchMachine(journal: Journal, recorder: Recorder): { stalledMs(): number; stop(): void } {
+export function watchMachine(
+  journal: Journal,
+  recorder: Recorder,
+  listWorkerPids: () => (number | undefined)[],
+): { stalledMs(): number; stop(): void } {
   let stalledMs = 0;
   let lastNs = journal.now();
   const stalls = setInterval(() => {
@@ -28,9 +32,14 @@ export function watchMachine(journal: Journal, recorder: Recorder): { stalledMs(
   let before = process.platform === "linux" ? readWaits() : new Map<number, number>();
   const noteWaits = () => {
     const now = readWaits();
-    const waitedMs = Math.round(Math.max(0, ...[...now].map(([pid, ms]) => ms - (before.get(pid) ?? 0))));
+    const findLongestMs = (pids: readonly number[]) =>
+      Math.round(Math.max(0, ...pids.map((pid) => (now.get(pid) ?? 0) - (before.get(pid) ?? 0))));
+    const waitedMs = findLongestMs([...now.keys()]);
+    if (waitedMs > WAITS_EVERY_MS / 10) {
+      const families = listWorkerPids().map((pid) => (pid ? listFamily(pid) : []));
+      recorder.mark("waited", { waitedMs, byWorkerMs: [[process.pid], ...families].map(findLongestMs) });
+    }
     before = now;
-    if (waitedMs > WAITS_EVERY_MS / 10) recorder.mark("waited", { waitedMs });
   };
   const waits = process.platform === "linux" ? setInterval(noteWaits, WAITS_EVERY_MS) : undefined;
   return { stalledMs: () => stalledMs, stop: () => [stalls, waits].forEach(clearInterval) };

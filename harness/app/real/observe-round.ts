@@ -288,6 +288,8 @@ function recordStep(journal: Journal, step: LockStep, incarnation: number, atNs:
     refused: { op: "acquire", phase: "fail" },
     extended: { op: "extend", phase: "ok" },
     released: { op: "release", phase: "ok" },
+    "too late": { op: "release", phase: "fail" },
+    "found expired": { op: "release", phase: "info" },
   } as const;
   journal.record({
     ...words[step.step],

@@ -69,6 +69,7 @@ async function playTrials(
     isTolerated,
     async inject() {
       before = await measureWorkers(stage);
+      recorder.mark("faults-begin", {});
       await (stage.movedTicks ? injectAtTick(stage, stage.movedTicks, injectFaults) : injectFaults());
       watchedNs = recorder.now() + Math.max(0, ...trials.map(({ watchMs = 0 }) => watchMs)) * 1e6;
     },

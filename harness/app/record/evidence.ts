@@ -4,7 +4,7 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
 import { type CommandEvent, type EffectEvent, processOf, type WorkerEvent } from "../../program/record/events.ts";
-import { partsOf, type SeenHold } from "../infer/locks.ts";
+import { partsOf, READ_LATE_NS, type SeenHold } from "../infer/locks.ts";
 import type { AppFault, ReadRound } from "./read-round.ts";
 import { wordsOf } from "./redis-commands.ts";
 
@@ -55,9 +55,6 @@ export function howEnded(end: WorkerEvent<"killed" | "stopping" | "crashed">, na
   if (end.outcome === "stopping") return `the test told ${name} to end`;
   return `${name} ended by itself (${end.detail.signal ?? `exit code ${end.detail.code}`})`;
 }
-
-/** The output of a worker and its commands are read separately, so that their times differ by up to this much, ns. */
-const READ_LATE_NS = 500e6;
 
 /**
  * The holds of a job's locks, by whichever worker. A lock belongs to the job if its key has the job's name, or an id that came with the job. Any other

@@ -11,10 +11,12 @@ import {
   listWorkerEvents,
   sentNs,
 } from "../../program/record/events.ts";
+import { capital } from "../../results/causes.ts";
 import type { Support } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
 import { describeDelayGuess, measureDelayByStalls } from "../infer/stalls.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
+import { readEndedLeases } from "./ended-leases.ts";
 import { eventsOfHold, howEnded } from "./evidence.ts";
 import type { WatchedRound } from "./read-round.ts";
 
@@ -30,7 +32,7 @@ export interface SeenIncident extends Incident {
 }
 
 type Found = Pick<SeenIncident, "text" | "isUnavoidable"> &
-  Partial<Pick<SeenIncident, "evidence" | "lines">> & { event: AppEvent };
+  Partial<Pick<SeenIncident, "evidence" | "lines" | "class">> & { event: AppEvent };
 
 interface Watch {
   /** The name of the property. */
@@ -41,7 +43,7 @@ interface Watch {
   /** Absent: it needs only that the program did some work. */
   support?: Support;
   doubt?: string | undefined;
-  guess?: Guess;
+  guesses?: Guess[];
 }
 
 type Rounds = readonly WatchedRound[];
@@ -56,7 +58,7 @@ export function readIncidents(
     watchCheck(plan, rounds),
     watchLines(plan, rounds),
     watchAnswers(plan, rounds),
-    watchOwnership(rounds),
+    watchOwnership(plan, rounds),
     watchCrashes(rounds),
   ].filter((watch) => watch !== undefined);
   const incidents = watches.flatMap((watch) =>
@@ -64,7 +66,7 @@ export function readIncidents(
       ...found,
       property: watch.name,
       check: watch.check,
-      class: watch.class,
+      class: found.class ?? watch.class,
       trial: trialAt(event),
       atNs: event.atNs,
       evidence,
@@ -80,7 +82,7 @@ export function readIncidents(
       doubt,
     })),
     incidents,
-    guesses: watches.flatMap(({ guess }) => guess ?? []),
+    guesses: watches.flatMap(({ guesses }) => guesses ?? []),
   };
 }
 
@@ -153,13 +155,14 @@ function watchAnswers({ answerWithinMs, assume }: AppPlan, rounds: Rounds): Watc
   const doubtful = late.find(({ isDoubtful }) => isDoubtful);
   if (!doubtful) return watch;
   const doubt = `${doubtful.found.text}, while this machine was overloaded. Run it on a quieter machine.`;
-  return { ...watch, doubt, guess: describeDelayGuess(doubtful.delayMs) };
+  return { ...watch, doubt, guesses: [describeDelayGuess(doubtful.delayMs)] };
 }
 
-function watchOwnership(rounds: Rounds): Watch | undefined {
-  const locks = rounds.flatMap(({ holds }) => holds).length;
+function watchOwnership({ assume }: AppPlan, rounds: Rounds): Watch | undefined {
+  const ended = rounds.flatMap((round) => readEndedLeases(round, assume)).filter(({ cause }) => cause !== "aftermath");
+  const locks = rounds.flatMap(({ holds }) => holds).length || ended.length;
   if (locks === 0) return undefined;
-  const found = rounds.flatMap(({ holds, nameWorker }) =>
+  const stolen = rounds.flatMap(({ holds, nameWorker }) =>
     holds.flatMap((hold) => {
       const { isStolen, release: event, key, worker } = hold;
       if (!isStolen || !event) return [];
@@ -167,11 +170,18 @@ function watchOwnership(rounds: Rounds): Watch | undefined {
       return { event, text, evidence: eventsOfHold(hold) };
     }),
   );
+  const tooShort = ended
+    .filter(({ cause }) => cause === "program")
+    .map(({ event, text, evidence }) => ({ event, text, evidence, class: "lock too short" }));
+  const doubtful = ended.find(({ cause }) => cause === "machine");
   return {
     name: "ownership",
     check: "locks",
     class: "lock deleted",
-    found,
+    found: [...tooShort, ...stolen],
+    doubt:
+      doubtful && `${capital(doubtful.text)}. This machine may have delayed the holder. Run it on a quieter machine.`,
+    guesses: ended.map(({ guess }) => guess),
     support: { claim: "app: ownership", evidence: { locks } },
   };
 }

@@ -19,7 +19,7 @@ import { findAssumptions } from "./assumptions.ts";
 import { describeLimit, explain, findFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
-import { findWarnings } from "./warnings.ts";
+import { findWarnings, warnOfEndedLease } from "./warnings.ts";
 
 type Envelope = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
 
@@ -110,6 +110,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],
     warnings: [
       ...missed.map(({ name, target, error }) => sentence(`The fault ${name} on ${target} ${error}`)),
+      ...warnOfEndedLease(record.rounds, plan.assume),
       ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
     ],
   };

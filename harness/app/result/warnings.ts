@@ -1,8 +1,10 @@
 import { duration } from "../../core/words.ts";
 import { listWorkerEvents } from "../../program/record/events.ts";
+import type { Stated } from "../infer/guess.ts";
 import type { SeenLock } from "../infer/locks.ts";
+import { readEndedLeases } from "../record/ended-leases.ts";
 import type { ReadTrial } from "../record/read-record.ts";
-import type { ParsedRound } from "../record/read-round.ts";
+import type { ParsedRound, ReadRound } from "../record/read-round.ts";
 
 /** What did no harm in this run, and may in production. */
 export function findWarnings(
@@ -21,6 +23,15 @@ export function findWarnings(
     unguarded.length > 0 &&
       `The program deletes the lock ${unguarded.join(", ")} without looking whose it is. If the lock has run out, this deletes the lock of another worker. Compare the token and delete the key in one script.`,
   ].filter((warning) => warning !== false);
+}
+
+/** The first lease that ended too early after the faults had healed. The baseline may have had no job that is so long. */
+export function warnOfEndedLease(rounds: readonly ReadRound[], stated: Stated): string[] {
+  const ended = rounds.flatMap((round) => readEndedLeases(round, stated)).find(({ cause }) => cause === "aftermath");
+  if (!ended) return [];
+  return [
+    `After the faults had healed, ${ended.text}. To see whether this needs a fault, run more jobs with --faults none.`,
+  ];
 }
 
 /** The first trial after which a process no longer sent what it had sent regularly. One that was served comes before one that failed anyway. */

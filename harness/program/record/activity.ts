@@ -2,7 +2,8 @@ import { keyPattern } from "../../redis/commands.ts";
 
 /** What a command did to a lock. */
 export interface LockStep {
-  step: "granted" | "refused" | "extended" | "released";
+  /** After its lease has ended, a worker tries to release the lock (`too late`), or reads its key (`found expired`). */
+  step: "granted" | "refused" | "extended" | "released" | "too late" | "found expired";
   key: string;
   token: string;
   /** The worker that sent the command. */

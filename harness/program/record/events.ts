@@ -42,6 +42,8 @@ const MARKS = {
   step: z.object({ name: z.string() }),
   /** The trials of the round. Other marks name one by its index in this list. */
   trials: z.object({ trials: z.array(trialKindSchema) }),
+  /** The work without faults is over. From now on, the run may hold replies back to aim a fault. */
+  "faults-begin": nothing,
   /** A fault is injected. `fault` is its id. */
   strike: z.object({ trial: z.number(), fault: z.string() }),
   /** The worker that this fault hit got no reply from `heldSinceNs` on, and had the locks `keys`. */
@@ -85,7 +87,11 @@ const MARKS = {
   stopped: z.object({ habits: z.array(z.object({ worker: z.number(), kind: z.string() })), silentMs: z.number() }),
   usage: z.object({ before: z.array(usageSchema), after: z.array(usageSchema) }),
   /** A process of the run had to wait for a processor, since the last look `WAITS_EVERY_MS` ago. */
-  waited: z.object({ waitedMs: z.number() }),
+  waited: z.object({
+    waitedMs: z.number(),
+    /** The longest wait among the processes of each worker, by its number. At 0 is that of the run's own process. */
+    byWorkerMs: z.array(z.number()).optional(),
+  }),
   healed: nothing,
   /** The round is complete. `givenUp` has the keys with jobs that the queue has given up. */
   drained: z.object({ givenUp: texts }),

@@ -1,0 +1,60 @@
+// Says of each lease that ended before its holder was done whether the program, a fault or the machine is to blame.
+import type { Evidence } from "../../contracts/check.ts";
+import { duration } from "../../core/words.ts";
+import { type AppEvent, listEffects, listMarks, processOf } from "../../program/record/events.ts";
+import type { Guess, Stated } from "../infer/guess.ts";
+import { READ_LATE_NS } from "../infer/locks.ts";
+import { findOverruns, type Overrun } from "../infer/overruns.ts";
+import { guessStalledHolder } from "../infer/stalls.ts";
+import { eventsOfHold } from "./evidence.ts";
+import type { WatchedRound } from "./read-round.ts";
+
+export interface EndedLease {
+  event: AppEvent;
+  /** As a part of a sentence. */
+  text: string;
+  evidence: Evidence[];
+  /** `aftermath`: the lock was acquired after the faults had healed, but a client may still have waited to reconnect. */
+  cause: "program" | "machine" | "aftermath";
+  guess: Guess;
+}
+
+/** Leaves out the leases that a fault may have ended, and those that a worker gives back as it shuts down. */
+export function readEndedLeases(round: WatchedRound, stated: Stated): EndedLease[] {
+  const { events } = round;
+  const calmUntilNs = findEndOfCalmNs(events);
+  const healedNs = listMarks(events, "healing")[0]?.atNs ?? Number.POSITIVE_INFINITY;
+  const overNs = (listMarks(events, "attempt")[0] ?? listMarks(events, "healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
+  return findOverruns(events, stated).flatMap((overrun): EndedLease | [] => {
+    const { hold, sign } = overrun;
+    const isCalm = sign.atNs < calmUntilNs;
+    if (sign.atNs > overNs || !(isCalm || hold.grant.atNs > healedNs)) return [];
+    const stall = guessStalledHolder(events, hold, sign.atNs, stated);
+    if (stall && !isCalm) return [];
+    const cause = stall ? "machine" : isCalm ? "program" : "aftermath";
+    return { event: sign, ...describeOverrun(overrun, round), cause, guess: stall ?? overrun.guess };
+  });
+}
+
+/** The run holds replies back to aim a fault, before the fault is recorded. Older histories do not say since when. */
+function findEndOfCalmNs(events: readonly AppEvent[]): number {
+  if (events[0]?.round === 1) return Number.POSITIVE_INFINITY;
+  return listMarks(events, "faults-begin")[0]?.atNs ?? 0;
+}
+
+function describeOverrun({ hold, sign }: Overrun, round: WatchedRound): Pick<EndedLease, "text" | "evidence"> {
+  const { key, worker, grant, leaseEndNs, next } = hold;
+  const rival = next && next.grant.atNs < sign.atNs ? next.grant : undefined;
+  const did = sign.op === "effect" ? `did job ${sign.job}` : "tried to release it";
+  const text = [
+    `the lock ${key} ran out after ${duration(leaseEndNs - grant.atNs)}, while ${round.nameWorker(worker)} still worked`,
+    `It ${did} ${duration(sign.atNs - leaseEndNs)} later`,
+    ...(rival ? [`Meanwhile, ${round.nameWorker(rival.worker)} had got the lock`] : []),
+  ].join(". ");
+  const effects = listEffects(round.events).filter(({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + READ_LATE_NS);
+  const acts = [grant, ...(rival ? [rival] : [])].flatMap(
+    (holder) => effects.find((effect) => processOf(effect) === processOf(holder)) ?? [],
+  );
+  const late = { ...sign, note: "its lease has ended" };
+  return { text, evidence: [...eventsOfHold(hold), ...(rival ? [rival] : []), ...acts, late] };
+}
