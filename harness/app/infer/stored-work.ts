@@ -16,6 +16,8 @@ export interface StoredWork {
    * Returns those of them in which a known queue keeps jobs for later.
    */
   noteAllDone(): Promise<string[]>;
+  /** Those of these keys that exist, and have no TTL. */
+  withoutTtl(keys: readonly string[]): Promise<string[]>;
   /** The keys where queues put jobs that they have given up. */
   givenUp(): Promise<string[]>;
   /** The sorted sets where queues keep jobs until a certain time, such as an hour after a worker took them. `left` has the keys with work. */
@@ -47,6 +49,12 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
       usual = new Set(keys.map((key) => keyPattern(key)));
       return keys.filter((key) => hasRole("open", key));
     },
+    withoutTtl: (keys) =>
+      onEach(async (admin) => {
+        // A node of a cluster refuses the keys of the others.
+        const ttlsMs = await Promise.all(keys.map((key) => admin.pttl(key).catch(() => undefined)));
+        return keys.filter((_, index) => ttlsMs[index] === -1);
+      }),
     givenUp: () =>
       onEach(async (admin) => (await keysIn(admin, "list", "set", "zset")).filter((key) => hasRole("givenUp", key))),
     keptUntilLater: (left) =>

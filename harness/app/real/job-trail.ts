@@ -70,7 +70,7 @@ export function createJobTrail(nameOfScript: (hash: string) => string | undefine
 }
 
 /** A request that names no job and got none, such as a pop from an empty list. */
-const isIdlePoll = ({ commands, value }: Request): boolean =>
+export const isIdlePoll = ({ commands, value }: Request): boolean =>
   value === "null" &&
   commands.every(({ keys, values }) => !/\d/.test(keys.join()) && values.every((each) => keys.includes(each)));
 
@@ -191,6 +191,16 @@ const isAbout = (request: Request, job: string, names: ReadonlySet<string>): boo
 const LONGEST_ARGUMENT = 60;
 const MAX_ARGUMENTS = 12;
 
+/** The name of the script or function that a command calls, or the beginning of its hash. */
+export function nameScript(
+  command: string,
+  [source = ""]: readonly string[],
+  nameOfScript: (hash: string) => string | undefined,
+): string {
+  const hash = /^EVAL(_RO)?$/.test(command) ? sha1(source) : source;
+  return nameOfScript(hash) ?? (/^EVAL/.test(command) ? hash.slice(0, 8) : source);
+}
+
 function eventOf(
   followed: Followed,
   request: Request,
@@ -201,9 +211,7 @@ function eventOf(
   const main = commands.find(({ does }) => does === "moves") ?? commands.find(({ does }) => does === "removes");
   const { name = "", args = [], does = "reads" } = main ?? commands[0] ?? {};
   const keys = [...new Set(commands.flatMap((command) => command.keys))];
-  const [source = ""] = args;
-  const hash = /^EVAL(_RO)?$/.test(name) ? sha1(source) : source;
-  const script = isScript(name) ? (nameOfScript(hash) ?? (/^EVAL/.test(name) ? hash.slice(0, 8) : source)) : undefined;
+  const script = isScript(name) ? nameScript(name, args, nameOfScript) : undefined;
   const shown = script === undefined ? args.slice(0, MAX_ARGUMENTS) : [script, ...keys.slice(0, 1)];
   const reply = isGotten
     ? "the job"

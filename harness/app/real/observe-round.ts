@@ -10,11 +10,13 @@ import { listAnswers, listEffects, type WorkerDetail, type WorkerEventName } fro
 import { ARM, type Recorder } from "../../program/record/recorder.ts";
 import { quotable, type Shell } from "../../program/shell.ts";
 import { crossSlot } from "../../redis/cluster-slots.ts";
+import { LastingKeys } from "../infer/lasting-keys.ts";
 import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
 import type { Profile, Study } from "../infer/profile.ts";
 import { needsSharedKeys, SharedKeys } from "../infer/shared-keys.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
 import { createJobTrail } from "./job-trail.ts";
+import { watchLastCommands } from "./last-commands.ts";
 import { watchListening } from "./listening.ts";
 import type { Moments } from "./moments.ts";
 import type { AppServers } from "./servers.ts";
@@ -24,6 +26,7 @@ import { watchTraffic } from "./traffic.ts";
 const MAX_FOREIGN_COMMANDS = 100_000;
 /** Commands are recorded for this many jobs of the baseline. */
 const FOLLOWED = 50;
+const MAX_LASTING_KEYS = 500;
 const SAMPLE_NS = 500e6;
 /** A line that reports an error. Indented lines are the rest of one. */
 const ERROR = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READONLY|NOSCRIPT)/;
@@ -58,6 +61,8 @@ export interface Observation {
   undone(): string[];
   /** Records the commands of these jobs, which were done twice or never. */
   recordJobs(wrong: readonly string[]): void;
+  /** Records the last commands of the workers that died, and the keys that are left without a TTL. */
+  recordRemains(): Promise<void>;
   /** Rejects if the program wants another topology. */
   readonly broken: Promise<never>;
   close(): Promise<void>;
@@ -86,7 +91,9 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   const { incarnationOf } = recorder;
   const startNs = BigInt(observed.startedAtMonotonicNs);
   const trail = createJobTrail(observed.nameOfScript);
-  const listeners = new Set<(request: Request) => void>();
+  const lastCommands = watchLastCommands(recorder, observed.nameOfScript);
+  const lastingKeys = new LastingKeys();
+  const listeners = new Set<(request: Request) => void>([lastCommands.note]);
   const noteListening = watchListening(recorder);
   const idleKinds = new Set<string>();
   const periodicCommands = watchPeriodicCommands(plan, journal.now, incarnationOf);
@@ -203,6 +210,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       recordStep(journal, step, incarnation, atNs);
       if (step.step === "granted" && activity.isJobLock(step.key)) moments.come(step.worker, "grant");
     },
+    onExecuted: (command, atNs) => lastingKeys.note(command, incarnationOf(command.worker), atNs),
     onCommand(words, { worker, client, atNs }) {
       // The proxy reports a command with its reply. A blocking command may never get one.
       if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
@@ -271,6 +279,13 @@ export async function observeRound(observed: Observed): Promise<Observation> {
         seen,
       ))
         journal.record(event);
+    },
+    async recordRemains() {
+      lastCommands.record();
+      const listed = lastingKeys.list().slice(0, MAX_LASTING_KEYS);
+      const confirmed = await servers.stored.withoutTtl(listed.map(({ key }) => key)).catch((): string[] => []);
+      const keys = listed.filter(({ key }) => confirmed.includes(key));
+      recorder.mark("lasting-keys", { keys, temporary: [...lastingKeys.temporary].slice(0, MAX_LASTING_KEYS) });
     },
     async close() {
       clearTimeout(otherTopology);

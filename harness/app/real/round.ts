@@ -249,6 +249,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       played = await step.play(stage);
       recorder.mark("healed", {});
       await seen.effects.caughtUp();
+      await seen.recordRemains();
       recorder.mark("drained", { givenUp: await servers.stored.givenUp().catch(() => []) });
       if (plan.check !== undefined) await check(plan.check, stage, { ...options, shell, log: logOf("check") });
       if (!profile && plan.work.from === "command") baselineUndone = seen.undone();

@@ -3,12 +3,14 @@ import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { LockStep } from "../../program/record/activity.ts";
 import { watchServer } from "../../redis/monitor.ts";
 import { parseMonitorLine } from "../../redis/monitor-line.ts";
-import { createLockReader } from "../infer/lock-traffic.ts";
+import { createLockReader, type SeenCommand } from "../infer/lock-traffic.ts";
 import type { AppServers } from "./servers.ts";
 
 interface TrafficListeners {
   /** @param atNs when the server executed the command. No two commands have the same time, so that their order is kept. */
   onStep(step: LockStep, atNs: number): void;
+  /** Every command of the program that a server executed, also those of scripts. */
+  onExecuted(command: SeenCommand, atNs: number): void;
   /**
    * A command that a client sent. Worker 0: an unknown client. It may still be a worker, because the proxy can report a connection after its
    * first command.
@@ -61,9 +63,11 @@ export async function watchTraffic(
         const inScript = client === "lua";
         if (words[0]?.toLowerCase() === "echo") markers.get(words[1] ?? "")?.();
         if (!inScript) worker = workerAt(client);
-        if (!inScript && !client.endsWith(`:${admin.stream?.localPort}`))
-          listeners.onCommand(words, { worker, client, atNs });
-        for (const step of readLocks({ serverMs, db, client, words, worker })) listeners.onStep(step, atNs);
+        const isOfRun = client.endsWith(`:${admin.stream?.localPort}`);
+        if (!inScript && !isOfRun) listeners.onCommand(words, { worker, client, atNs });
+        const command = { serverMs, db, client, words, worker };
+        if (!isOfRun) listeners.onExecuted(command, atNs);
+        for (const step of readLocks(command)) listeners.onStep(step, atNs);
       },
       onGap() {},
     });

@@ -3,7 +3,14 @@ import type { Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
-import { type CommandEvent, type EffectEvent, processOf, type WorkerEvent } from "../../program/record/events.ts";
+import {
+  type AppEvent,
+  type CommandEvent,
+  type EffectEvent,
+  listWorkerEvents,
+  processOf,
+  type WorkerEvent,
+} from "../../program/record/events.ts";
 import { partsOf, READ_LATE_NS, type SeenHold } from "../infer/locks.ts";
 import type { AppFault, ReadRound } from "./read-round.ts";
 import { wordsOf } from "./redis-commands.ts";
@@ -48,6 +55,10 @@ export const whatHappenedIn = (faults: readonly AppFault[]): string =>
   faults.length === 1 && faults[0]
     ? whatHappened(faults[0])
     : `the test injected ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
+
+/** The command after which a process died. Undefined: it sent none, or the history does not have it. */
+export const findLastCommand = (events: readonly AppEvent[], death: AppEvent): string | undefined =>
+  listWorkerEvents(events, "last-command").find((event) => processOf(event) === processOf(death))?.detail.command;
 
 /** The end of a process as a part of a sentence. */
 export function howEnded(end: WorkerEvent<"killed" | "stopping" | "crashed">, name = who(end)): string {

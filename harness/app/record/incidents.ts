@@ -17,7 +17,7 @@ import type { Guess } from "../infer/guess.ts";
 import { describeDelayGuess, measureDelayByStalls } from "../infer/stalls.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
 import { readEndedLeases } from "./ended-leases.ts";
-import { eventsOfHold, howEnded } from "./evidence.ts";
+import { eventsOfHold, findLastCommand, howEnded } from "./evidence.ts";
 import type { WatchedRound } from "./read-round.ts";
 
 /** An incident with its words and events, which the judge does not read. */
@@ -192,11 +192,13 @@ function watchCrashes(rounds: Rounds): Watch {
       // A worker may end with code 0, for example after a number of jobs.
       .filter(({ detail }) => detail.code !== 0)
       .map((event) => {
+        const command = findLastCommand(events, event);
+        const after = command === undefined ? "" : ` after ${command}`;
         const { lastError, lastLines: lines = [] } = event.detail;
         return {
           event,
           lines,
-          text: `${howEnded(event, nameWorker(event.worker))}${lastError ? `: "${lastError}"` : ""}`,
+          text: `${howEnded(event, nameWorker(event.worker))}${after}${lastError ? `: "${lastError}"` : ""}`,
         };
       }),
   );

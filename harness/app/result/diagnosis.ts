@@ -24,6 +24,8 @@ export interface Diagnosis {
   evidence: readonly Evidence[];
   /** The fault that took the job from its worker. */
   fault?: AppFault | undefined;
+  /** The process that ended while it had the job. */
+  process?: string;
 }
 
 type Cause = Omit<Diagnosis, "evidence">;
@@ -141,6 +143,7 @@ function lostLock({ faults, endOf, ofWorkers }: ReadRound, lost: SeenHold): Caus
       class: "worker ended",
       message: `${capital(howEnded(ended))} while it had the job. ${handOver}`,
       fault,
+      process: processOf(lost),
     };
   if (!fault) return { class: "lock too short", message: handOver };
   return { class: classOf(fault), message: `${capital(whatHappened(fault))}. ${handOver}`, fault };
@@ -251,7 +254,13 @@ function diagnoseLoss(round: ReadRound, job: string): Diagnosis {
       round.seesLines && knewOfIt && (later !== undefined || !gets)
         ? " If the line that shows the effect follows this command, the job may be done, and only its line is lost. --effect-http, --effect-sql and --effect-command see effects where they arrive."
         : "";
-    return { class: !later && isForgotten ? "never done" : "no effect", message: message + unseen, evidence, fault };
+    return {
+      class: !later && isForgotten ? "never done" : "no effect",
+      message: message + unseen,
+      evidence,
+      fault,
+      process,
+    };
   }
   const last = ofWorkers.at(-1);
   const message = last

@@ -11,6 +11,7 @@ import { eventsOfFault, eventsOfHold, whatHappenedIn, whichJobs, who } from "../
 import type { SeenIncident } from "../record/incidents.ts";
 import { DIAGNOSED, type ReadRecord, type ReadTrial } from "../record/read-record.ts";
 import type { ReadRound } from "../record/read-round.ts";
+import { describeBlockers, describeDeaths, findBlockingKeys } from "./blockers.ts";
 import { type Diagnosis, diagnose } from "./diagnosis.ts";
 import { appFindingTexts } from "./finding-texts.ts";
 import { findLibraryDefect } from "./library-defect.ts";
@@ -43,16 +44,20 @@ export function explain(harm: Harm, record: ReadRecord): Explanation {
     .sort((a, b) => Number(hasCause(b)) - Number(hasCause(a)) || length(a) - length(b)) as [Diagnosis];
   const names = units.flatMap(({ name }) => name ?? []);
   const givenUp = trial.events.marks("drained")[0]?.detail.givenUp ?? [];
+  const keys = kind === "lost" ? findBlockingKeys(trial.events, record.rounds[0]!, units) : [];
+  const process = best.process ?? best.fault?.process;
+  const death = process && describeDeaths(trial.events, { process });
   const loss = [
     `${capital(whichJobs(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
     best.message,
+    keys.length === 0 && death !== undefined ? death : describeBlockers(trial.events, keys),
     givenUp.length > 0 && `Jobs that the queue has given up are in ${givenUp.join(", ")}.`,
   ];
   return {
     check: kind === "lost" ? "lost work" : "duplicates",
     class: best.class,
     count: units.length,
-    message: kind === "lost" ? loss.filter(Boolean).join(" ") : best.message,
+    message: (kind === "lost" ? loss : [best.message, death]).filter(Boolean).join(" "),
     evidence: best.evidence.length > 0 ? best.evidence : trial.faults.flatMap(eventsOfFault),
     suspects: best.fault && trial.faults.includes(best.fault) ? [trial] : together,
   };
@@ -67,11 +72,13 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: ReadTr
   const [first] = incidents as [SeenIncident];
   const faults = events.faults.filter(({ startNs }) => startNs <= first.atNs).slice(-6);
   const when = faults.length === 0 ? "There was no fault." : `Before that, ${whatHappenedIn(faults)}.`;
+  // A crash names its own command.
+  const deaths = first.check === "crashes" ? "" : describeDeaths(events, { untilNs: first.atNs });
   return {
     check: first.check,
     class: first.class,
     count: incidents.length,
-    message: `${capital(first.text)}. ${when}`,
+    message: `${capital(first.text)}. ${when}${deaths && ` ${deaths}`}`,
     evidence: inOrder([...faults.flatMap(eventsOfFault), ...incidents.slice(0, 4).flatMap((one) => one.evidence)]),
   };
 }
@@ -137,19 +144,24 @@ function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
   const endless = holds.find(({ leaseEndNs }) => leaseEndNs === Number.POSITIVE_INFINITY);
   const ofProcess = stillHangs ? "stays on the hung primary" : classifyErrors(errors);
   const error = round.ofWorkers("refused").findLast((one) => said.includes(one))?.detail.text;
-  const [name, why] =
-    kind === "stuck process"
-      ? [ofProcess, OF_NEW_WORKERS[kind]]
-      : endless
-        ? ["locked for ever", `${capital(who(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`]
-        : [kind, OF_NEW_WORKERS[kind]];
   const defect = findLibraryDefect(harm, record);
+  function findCause(): [name: string, ...sentences: (string | undefined)[]] {
+    if (defect) return [defect.class, defect.message];
+    if (kind === "stuck process") return [ofProcess, OF_NEW_WORKERS[kind], describeDeaths(round)];
+    if (endless) {
+      const lock = `${capital(who(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`;
+      return ["locked for ever", describeDeaths(round, { process: processOf(endless) }), lock];
+    }
+    const keys = findBlockingKeys(round, record.rounds[0]!, stuck);
+    return [keys.length > 0 ? "key without a TTL" : kind, OF_NEW_WORKERS[kind], describeBlockers(round, keys)];
+  }
+  const [name, ...why] = findCause();
   return {
-    class: defect?.class ?? name,
+    class: name,
     message: [
       `${after}. For ${bound} afterwards, ${facts.filter(Boolean).join(", and ")}.`,
       error && `The last error of Redis was "${error}".`,
-      defect?.message ?? why,
+      ...why,
     ]
       .filter(Boolean)
       .join(" "),

@@ -96,6 +96,11 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "The lock has no TTL. If its holder ends, nobody can release it.",
     fix: "Set the lock and its TTL in one command: SET key token NX PX 30000.",
   },
+  "key without a TTL": {
+    title: "Work was stuck, and a key was left without a TTL",
+    why: "The program went on asking for this key, and nothing removes it. It is the likely cause.",
+    fix: "Write a flag or a counter and its TTL in one command, transaction or script. Do not count on a later command of the same process.",
+  },
   "renewal stopped": {
     title: "A worker stopped renewing its lock while it shut down",
     why: "After SIGTERM it finished its job, but the lock ran out meanwhile, and the queue gave the job to another worker.",

@@ -32,6 +32,19 @@ export type Allowance = z.infer<typeof allowanceSchema>;
 const usageSchema = z.object({ incarnation: z.number(), connections: z.number(), memoryMb: z.number() });
 export type Usage = z.infer<typeof usageSchema>;
 
+/** A key without a TTL, with the write that nobody has undone, and the last command that asked for it. */
+const lastingKeySchema = z.object({
+  key: z.string(),
+  command: z.string(),
+  worker: z.number(),
+  incarnation: z.number(),
+  writtenNs: z.number(),
+  askedNs: z.number(),
+  /** True: a later SETNX or SET NX found it. */
+  wasRefused: z.boolean(),
+});
+export type LastingKey = z.infer<typeof lastingKeySchema>;
+
 /** How often a real run asks the scheduler about its processes. */
 export const WAITS_EVERY_MS = 500;
 
@@ -93,6 +106,8 @@ const MARKS = {
     byWorkerMs: z.array(z.number()).optional(),
   }),
   healed: nothing,
+  /** The flags and counters that have no TTL at the end. `temporary` has the patterns of those that the program removes or lets expire. */
+  "lasting-keys": z.object({ keys: z.array(lastingKeySchema), temporary: texts }),
   /** The round is complete. `givenUp` has the keys with jobs that the queue has given up. */
   drained: z.object({ givenUp: texts }),
   /** The command of `--check` has ended. `wasEnded`: not by itself. */
@@ -122,6 +137,8 @@ const WORKER_EVENTS = {
   exited: exitSchema,
   /** It has ended by itself. */
   crashed: exitSchema,
+  /** The last command that a server executed for a process that has died. It is recorded at the end of the round. */
+  "last-command": z.object({ command: z.string() }),
   /** It has written to Redis. Only a run that sees neither effects nor answers records this. */
   works: nothing,
   /** It has printed a line that matches a pattern of `--never`. */

@@ -1,0 +1,88 @@
+// Follows the flags and counters that are written without a TTL. If a dead worker leaves one behind, it can block work for ever.
+import { type KeyChange, keyChangeOf } from "../../history/key-changes.ts";
+import { hasRole } from "../../program/queues.ts";
+import type { LastingKey } from "../../program/record/events.ts";
+import { findKeys, keyPattern } from "../../redis/commands.ts";
+import type { SeenCommand } from "./lock-traffic.ts";
+
+type KeyWrite = Pick<LastingKey, "command" | "worker" | "incarnation" | "writtenNs">;
+
+interface KeyState {
+  /** The writes that nobody has undone, the oldest first. A counter has one for each step up. */
+  writes: KeyWrite[];
+  /** Until this time the key has a TTL, so no write of it lasts. */
+  expiresNs: number;
+  askedNs?: number;
+  wasRefused?: boolean;
+}
+
+const MAX_KEYS = 10_000;
+const MAX_WRITES = 100;
+
+/** The commands do not show a restart or a refused write. So Redis must confirm that a listed key is there, and has no TTL. */
+export class LastingKeys {
+  /** The patterns of the written keys that the program also deletes, counts down, or gives a TTL. */
+  readonly temporary = new Set<string>();
+  private readonly states = new Map<string, KeyState>();
+
+  note({ words: [name = "", ...args], worker, serverMs }: SeenCommand, incarnation: number, atNs: number): void {
+    const command = name.toUpperCase();
+    const change = keyChangeOf({ command, args, serverMs });
+    if (change.kind === "none" || change.kind === "unknown") return;
+    const countsDown = change.kind === "count" && command.startsWith("DECR") !== Number(args[1]) < 0;
+    for (const key of findKeys(command, args).filter((one) => !hasRole("owns", one))) {
+      const write = { command, worker, incarnation, writtenNs: atNs };
+      if (countsDown) this.countDown(key, write);
+      else this.apply(key, change, write);
+    }
+  }
+
+  /** The keys that somebody asked for after the write that lasts, the latest request first. */
+  list(): LastingKey[] {
+    return [...this.states]
+      .flatMap(([key, { writes, askedNs = 0, wasRefused = false }]) =>
+        writes[0] && askedNs > writes[0].writtenNs ? { key, ...writes[0], askedNs, wasRefused } : [],
+      )
+      .sort((a, b) => b.askedNs - a.askedNs);
+  }
+
+  private apply(key: string, change: KeyChange, write: KeyWrite): void {
+    const atNs = write.writtenNs;
+    const state = this.states.get(key);
+    const hasTtl = state !== undefined && state.expiresNs > atNs;
+    if (state) state.askedNs = atNs;
+    if (change.kind === "delete" && state) this.end(key, 0);
+    else if (change.kind === "expire" && state && change.ttlMs !== null) this.end(key, atNs + change.ttlMs * 1e6);
+    else if (change.kind === "count" && !hasTtl) {
+      if (!state) this.store(key, { writes: [write], expiresNs: 0 });
+      else if (state.writes.length < MAX_WRITES) state.writes.push(write);
+    } else if (change.kind === "write" && change.type === "string") {
+      if (change.onlyIf === "absent" && state && (hasTtl || state.writes.length > 0)) state.wasRefused = true;
+      else if (typeof change.ttlMs === "number") this.end(key, atNs + change.ttlMs * 1e6);
+      else this.store(key, { writes: [write], expiresNs: 0 });
+    }
+  }
+
+  /** A process undoes its own step if it has one. So the step of a dead process is the one that stays. */
+  private countDown(key: string, { worker, incarnation }: KeyWrite): void {
+    const writes = this.states.get(key)?.writes ?? [];
+    const own = writes.findLastIndex((write) => write.worker === worker && write.incarnation === incarnation);
+    writes.splice(own, 1);
+    this.noteTemporary(key);
+  }
+
+  private end(key: string, expiresNs: number): void {
+    if (expiresNs === 0) this.states.delete(key);
+    else this.store(key, { writes: [], expiresNs });
+    this.noteTemporary(key);
+  }
+
+  private noteTemporary(key: string): void {
+    if (this.temporary.size < MAX_KEYS) this.temporary.add(keyPattern(key));
+  }
+
+  private store(key: string, state: KeyState): void {
+    this.states.set(key, state);
+    if (this.states.size > MAX_KEYS) this.states.delete(this.states.keys().next().value!);
+  }
+}

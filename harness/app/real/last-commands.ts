@@ -1,0 +1,40 @@
+// Remembers the last command of each process, so that a finding can say after which one a worker died.
+import { cut } from "../../core/secrets.ts";
+import { listWorkerEvents, processOf } from "../../program/record/events.ts";
+import type { Recorder } from "../../program/record/recorder.ts";
+import { isScript } from "../../redis/commands.ts";
+import type { Command, Request } from "../record/redis-commands.ts";
+import { isIdlePoll, nameScript } from "./job-trail.ts";
+
+interface LastCommands {
+  note(request: Request): void;
+  /** Records the last command of each process that was killed or has crashed. */
+  record(): void;
+}
+
+const LONGEST_TEXT = 160;
+
+export function watchLastCommands(
+  recorder: Pick<Recorder, "events" | "noteWorker">,
+  nameOfScript: (hash: string) => string | undefined,
+): LastCommands {
+  const latest = new Map<string, Request>();
+  // The values are left out, because they may be the user's data.
+  const showCommand = ({ name, args, keys }: Command) =>
+    [name, ...(isScript(name) ? [nameScript(name, args, nameOfScript)] : []), ...keys.slice(0, 1)].join(" ");
+  return {
+    note(request) {
+      // Many workers poll for the next job while they do one.
+      if (!isIdlePoll(request) || request.commands[0]?.name === "GET") latest.set(processOf(request), request);
+    },
+    record() {
+      const deaths = [...listWorkerEvents(recorder.events, "killed"), ...listWorkerEvents(recorder.events, "crashed")];
+      for (const process of new Set(deaths.map(processOf))) {
+        const request = latest.get(process);
+        if (!request) continue;
+        const command = cut(request.commands.map(showCommand).join("; "), LONGEST_TEXT);
+        recorder.noteWorker(request.worker, "last-command", { command }, request.incarnation);
+      }
+    },
+  };
+}

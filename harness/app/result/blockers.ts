@@ -1,0 +1,75 @@
+// Names what a fault has left in the way of the work: the command after which a worker died, and a key without a TTL.
+import { type LastingKey, processOf } from "../../program/record/events.ts";
+import { keyPattern } from "../../redis/commands.ts";
+import { capital } from "../../results/causes.ts";
+import { partsOf } from "../infer/locks.ts";
+import type { Unit } from "../judge/record.ts";
+import { findLastCommand } from "../record/evidence.ts";
+import type { ReadRound } from "../record/read-round.ts";
+
+const MAX_NAMED = 3;
+
+/** The workers that the run ends after the first attempt, to try new ones, are no cause. */
+const findEndOfTrialNs = ({ marks }: ReadRound): number =>
+  (marks("attempt")[0] ?? marks("healed")[0])?.atNs ?? Infinity;
+
+function listDeaths(round: ReadRound, untilNs = Infinity) {
+  const crashes = round.ofWorkers("crashed").filter(({ detail }) => detail.code !== 0);
+  const endNs = Math.min(untilNs, findEndOfTrialNs(round));
+  return [...round.ofWorkers("killed"), ...crashes].filter(({ atNs }) => atNs < endNs);
+}
+
+/**
+ * Example: "Worker 2 was killed after SETNX lock:report." Empty: nobody died, or the history lacks the commands.
+ * @param process names only this one
+ */
+export function describeDeaths(
+  round: ReadRound,
+  { process, untilNs }: { process?: string; untilNs?: number } = {},
+): string {
+  const deaths = listDeaths(round, untilNs).filter((death) => process === undefined || processOf(death) === process);
+  const sentences = deaths.flatMap((death) => {
+    const command = findLastCommand(round.events, death);
+    const died = death.outcome === "killed" ? "was killed" : "crashed";
+    return command === undefined ? [] : `${capital(round.nameWorker(death.worker))} ${died} after ${command}.`;
+  });
+  return [...new Set(sentences)].slice(0, MAX_NAMED).join(" ");
+}
+
+/**
+ * The keys without a TTL that the failed work has met, the likeliest cause first. Most keys without a TTL are plain data. So a key must have
+ * the name of a failed job, or be of a kind that the program otherwise removes.
+ */
+export function findBlockingKeys(round: ReadRound, baseline: ReadRound, failed: readonly Unit[]): LastingKey[] {
+  const temporary = new Set([baseline, round].flatMap(({ marks }) => marks("lasting-keys")[0]?.detail.temporary ?? []));
+  const jobs = new Set(failed.map(({ name }) => name));
+  const deaths = listDeaths(round);
+  const healedNs = round.marks("healing")[0]?.atNs ?? 0;
+  const hasDeadWriter = (key: LastingKey) =>
+    deaths.some((death) => processOf(death) === processOf(key) && death.atNs < key.askedNs);
+  function blocks(lasting: LastingKey): boolean {
+    const { key, command, writtenNs, askedNs, wasRefused } = lasting;
+    const isCounter = /^(INCR|DECR)/.test(command);
+    if (!isCounter && partsOf(key).some((part) => jobs.has(part))) return wasRefused || hasDeadWriter(lasting);
+    if (!temporary.has(keyPattern(key)) || askedNs < healedNs) return false;
+    return hasDeadWriter(lasting) || (writtenNs < healedNs && (wasRefused || isCounter));
+  }
+  const rank = (key: LastingKey) => Number(key.wasRefused) + Number(hasDeadWriter(key));
+  return (round.marks("lasting-keys")[0]?.detail.keys ?? []).filter(blocks).sort((a, b) => rank(b) - rank(a));
+}
+
+/** Names the keys and the death of the first one's writer. Without such a writer, it names the deaths of the round. */
+export function describeBlockers(round: ReadRound, [first, ...others]: readonly LastingKey[]): string {
+  if (!first) return describeDeaths(round);
+  const { key, command, worker, wasRefused } = first;
+  const writer = worker === 0 ? "the producer" : round.nameWorker(worker);
+  const later = wasRefused ? "later tries to set it were refused" : "later commands still found it";
+  const more = others.slice(0, MAX_NAMED).map((other) => other.key);
+  return [
+    describeDeaths(round, { process: processOf(first) }) || describeDeaths(round),
+    `The key ${key} was left without a TTL: ${writer} wrote it with ${command}, and ${later}.`,
+    more.length > 0 && `Further keys without a TTL: ${more.join(", ")}.`,
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
