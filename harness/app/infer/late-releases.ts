@@ -7,6 +7,9 @@ import { isNamedLock } from "./locks.ts";
 import { sha1 } from "./script-names.ts";
 
 interface Lease {
+  /** 0: another client, or a connection that was too new to be known. Then only `client` tells whose lease it is. */
+  worker: number;
+  client: string;
   token: string;
   /** By the clock of the server. */
   endMs: number;
@@ -22,11 +25,13 @@ const MAX_LEASES_OF_KEY = 100;
 const isRandomToken = (token: string): boolean => /^(?=.*\d)(?=.*[a-f])[\w:.+/=-]{8,}$/.test(token);
 
 export class LateReleases {
-  /** The leases that each worker has not given back, for each key. A worker with several jobs at once may have several. */
+  /** The leases of each key that nobody has given back, the oldest first. */
   private readonly open = new Map<string, Lease[]>();
   private readonly deletingScripts = new Set<string>();
   /** The hash or name of the script that the server runs now. */
   private script: string | undefined;
+  /** The connection that sent the present command, or its script. */
+  private client = "";
 
   /**
    * Must be given each command in the server's order.
@@ -34,52 +39,51 @@ export class LateReleases {
    */
   read(command: CommandDetail, step: LockStep | undefined): LockStep | undefined {
     const { physicalKey: key, worker = 0, db, serverMs, client } = command;
-    if (client !== "lua") this.noteScript(command);
-    const ended = this.open.get(`${worker} ${db} ${key}`)?.filter(({ endMs }) => endMs < serverMs) ?? [];
-    if (step) this.noteStep(command, step);
+    if (client !== "lua") this.noteRequest(command);
+    const id = `${db} ${key}`;
+    if (step) this.noteStep(id, step, serverMs);
+    const leases = this.open.get(id);
+    if (!leases) return undefined;
+    // A counter has no holder.
+    if (keyChangeOf(command).kind === "count") this.open.delete(id);
     // A worker that deletes a newer lock of its own may mean that one.
     if (worker === 0 || client === "lua" || step?.holder === worker) return undefined;
 
+    const ended = leases.filter((one) => one.endMs < serverMs && (one.worker === worker || one.client === client));
     const lease = ended.findLast((one) => this.givesBack(command, one));
     if (lease) {
-      this.forget(`${worker} ${db} ${key}`, lease.token);
-      return { step: "too late", key, token: lease.token, worker, checked: command.args.includes(lease.token) };
+      leases.splice(leases.indexOf(lease), 1);
+      const { token, worker: holder } = lease;
+      return { step: "too late", key, token, worker, holder, checked: command.args.includes(token) };
     }
     // A client that compares the token itself sends no DEL after this.
-    const token = ended.at(-1)?.token ?? "";
-    const looks = command.command === "GET" && isNamedLock(key) && isRandomToken(token);
-    return looks ? { step: "found expired", key, token, worker } : undefined;
+    const last = ended.at(-1);
+    const looks = last && command.command === "GET" && isNamedLock(key) && isRandomToken(last.token);
+    return looks ? { step: "found expired", key, token: last.token, worker, holder: last.worker } : undefined;
   }
 
-  private noteScript({ command, args: [first = "", second = ""] }: CommandDetail): void {
+  private noteRequest({ client, command, args: [first = "", second = ""] }: CommandDetail): void {
     const isLoad = command === "SCRIPT" && first.toUpperCase() === "LOAD";
     const source = command === "EVAL" ? first : isLoad ? second : undefined;
     const name = source === undefined ? first.toLowerCase() : sha1(source);
     if (source && /["'](del|unlink)["']/i.test(source)) this.deletingScripts.add(name);
     this.script = isScript(command) ? name : undefined;
+    this.client = client;
   }
 
-  private noteStep({ db, serverMs }: CommandDetail, { step, key, token, worker, holder, leaseMs }: LockStep): void {
-    const id = `${step === "granted" ? worker : holder} ${db} ${key}`;
+  private noteStep(id: string, { step, token, worker, holder, leaseMs }: LockStep, serverMs: number): void {
+    const leases = this.open.get(id) ?? [];
     const endMs = serverMs + (leaseMs ?? Number.POSITIVE_INFINITY);
+    const isOverwritten = step === "granted" && holder !== undefined;
+    if (step === "released" || isOverwritten) leases.pop();
+    if (step === "released" && this.script) this.deletingScripts.add(this.script);
+    if (step === "extended" && leases.length > 0) leases.at(-1)!.endMs = endMs;
     if (step === "granted") {
-      this.forget(id, token);
-      const earlier = this.open.get(id)?.slice(-MAX_LEASES_OF_KEY) ?? [];
-      this.open.set(id, [...earlier, { token, endMs, script: this.script }]);
+      // Nothing tells two leases of one worker apart if they have the same token.
+      const others = leases.filter((one) => one.worker !== worker || one.token !== token).slice(-MAX_LEASES_OF_KEY);
+      this.open.set(id, [...others, { worker, client: this.client, token, endMs, script: this.script }]);
       if (this.open.size > MAX_KEYS) this.open.delete(this.open.keys().next().value!);
-    } else if (step === "extended") {
-      const lease = this.open.get(id)?.at(-1);
-      if (lease) lease.endMs = endMs;
-    } else if (step === "released") {
-      this.forget(id, token);
-      if (this.script) this.deletingScripts.add(this.script);
-    }
-  }
-
-  private forget(id: string, token: string): void {
-    const rest = this.open.get(id)?.filter((lease) => lease.token !== token) ?? [];
-    if (rest.length > 0) this.open.set(id, rest);
-    else this.open.delete(id);
+    } else if (leases.length === 0) this.open.delete(id);
   }
 
   private givesBack(command: CommandDetail, { token, script }: Lease): boolean {

@@ -173,7 +173,8 @@ export function seenHolds(events: readonly AppEvent[]): SeenHold[] {
     const { op, phase, key, worker, incarnation = 1, atNs, detail } = event;
     const byProcess = `${processOf(event)} ${key}`;
     if (op === "acquire") tried.set(byProcess, event.token);
-    const own = op === "release" && byToken.get(`${byProcess} ${event.token}`);
+    const holder = processOf(detail.holder === 0 ? { worker: 0 } : event);
+    const own = op === "release" && byToken.get(`${holder} ${key} ${event.token}`);
     if (own && phase === "fail") own.lateRelease ??= event;
     if (own && phase === "info") own.lateLook ??= event;
     if (phase !== "ok") continue;

@@ -3,7 +3,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { count } from "../../core/words.ts";
 import { hasRole } from "../../program/queues.ts";
-import { type AppEvent, isLockEvent, listEffects, processOf } from "../../program/record/events.ts";
+import { type AppEvent, isLockEvent, listEffects, listMarks, processOf } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import type { Guess, Stated } from "./guess.ts";
 import { isNamedLock, nameLockGuess, READ_LATE_NS, type SeenHold, seenHolds } from "./locks.ts";
@@ -17,34 +17,48 @@ export interface Overrun {
 }
 
 /**
- * A guess: the holders of a lock come back for this share of its grants. Without a token or a telling name the share must be higher, because
- * the writer of a cache entry also deletes it now and then. A wrong guess fails a sound program, so the report prints it.
+ * A guess: the holders of a lock come back so often to release it. A key without a token or a telling name needs more, because the writer
+ * of a cache entry also deletes it now and then. A wrong guess fails a sound program, so the report prints it.
  */
-const MIN_RETURNED_SHARE = { lock: 0.5, otherKey: 0.9 };
+const MIN_RETURNS = { lock: { share: 0.5, times: 1 }, otherKey: { share: 0.9, times: 3 } };
+/** A key that other workers release more often than this belongs to a waiting job, and not to its writer. */
+const MAX_HANDED_ON_SHARE = 0.1;
 
 /** The locks of a known queue are left out. If one of those ends too early, its job runs twice, which is a finding of its own. */
 export function findOverruns(events: readonly AppEvent[], stated: Stated): Overrun[] {
-  const holds = seenHolds(events).filter(({ key, worker }) => worker > 0 && !hasRole("owns", key));
+  const holds = seenHolds(events).filter(({ key }) => !hasRole("owns", key));
   const effects = listEffects(events).length;
+  const overNs = listMarks(events, "healed")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return [...groupBy(holds, ({ key }) => keyPattern(key))].flatMap(([name, same]) => {
-    if (!same.some((hold) => hold.release || hold.lateRelease || hold.lateLook) && !stated?.[nameLockGuess({ name })])
-      return [];
     // An effect tells of a lock only if each job takes that lock.
-    const nextEffects = same.length >= effects ? indexNextEffects(events, name) : new Map<AppEvent, AppEvent>();
+    const isOfEachJob = effects > 0 && same.length >= effects;
+    const nextEffects = isOfEachJob ? indexNextEffects(events, name) : undefined;
     const findLateEffect = ({ grant, release, leaseEndNs }: SeenHold) => {
-      const effect = nextEffects.get(grant);
-      return !release && effect && effect.atNs > leaseEndNs ? effect : undefined;
+      const effect = nextEffects?.get(grant);
+      return !release && effect && effect.worker > 0 && effect.atNs > leaseEndNs ? effect : undefined;
     };
-    const returned = same.filter((hold) => hasReturned(hold, findLateEffect(hold))).length;
-    const hasToken = same.some(({ lateRelease, release }) => (lateRelease ?? release)?.detail.checked);
-    const minShare = MIN_RETURNED_SHARE[hasToken || isNamedLock(name) ? "lock" : "otherKey"];
-    const guess = describeGuess(name, same.length, returned);
-    if (!(stated?.[guess.name] ?? returned >= minShare * same.length)) return [];
-    return same.flatMap((hold) => {
+    const late = same.flatMap((hold) => {
       const sign = hold.lateRelease ?? findLateEffect(hold);
-      return sign && sign.atNs > hold.leaseEndNs ? { hold, sign, guess } : [];
+      return sign && sign.atNs > hold.leaseEndNs ? { hold, sign } : [];
     });
+    if (!late[0]) return [];
+
+    const returned = new Set(same.filter((hold) => hasReturned(hold, findLateEffect(hold))));
+    // The last holders may still work when the round is over.
+    const lastGrantNs = overNs - (late[0].sign.atNs - late[0].hold.grant.atNs);
+    const known = same.filter((hold) => returned.has(hold) || (hold.worker > 0 && hold.grant.atNs < lastGrantNs));
+    const guess = describeGuess(name, known.length, returned.size);
+    const isLock = stated?.[guess.name] ?? looksLikeLock(name, known, returned);
+    return isLock ? late.map((one) => ({ ...one, guess })) : [];
   });
+}
+
+function looksLikeLock(name: string, holds: readonly SeenHold[], returned: ReadonlySet<SeenHold>): boolean {
+  const handedOn = holds.filter((hold) => hold.release && !returned.has(hold));
+  if (handedOn.length > MAX_HANDED_ON_SHARE * holds.length) return false;
+  const hasToken = holds.some(({ lateRelease, release }) => (lateRelease ?? release)?.detail.checked);
+  const { share, times } = MIN_RETURNS[hasToken || isNamedLock(name) ? "lock" : "otherKey"];
+  return returned.size >= Math.max(times, share * holds.length);
 }
 
 /** A mere look at the key counts as a release only if it comes with the effect, at the end of the job. */
@@ -70,5 +84,5 @@ function indexNextEffects(events: readonly AppEvent[], pattern: string): Map<App
 const describeGuess = (name: string, granted: number, returned: number): Guess => ({
   name: nameLockGuess({ name }),
   isAssumed: true,
-  evidence: `${name} was taken for a lock that must last until its holder is done. It was acquired ${count(granted, "time")}, and its holder came back to release it ${count(returned, "time")}.`,
+  evidence: `${name} was taken for a lock that must last until its holder is done. Its holder came back to release it for ${returned} of ${count(granted, "grant")}.`,
 });

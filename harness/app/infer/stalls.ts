@@ -48,8 +48,8 @@ const UNRECORDED_MS = WAITS_EVERY_MS / 10;
  */
 export function guessStalledHolder(
   events: readonly AppEvent[],
-  { worker, grant, renewal = grant, leaseEndNs }: SeenHold,
-  doneNs: number,
+  { grant, renewal = grant, leaseEndNs }: SeenHold,
+  { worker, atNs: doneNs }: AppEvent,
   stated: Stated,
 ): Guess | undefined {
   if (stated?.[GUESS] === false) return undefined;

@@ -29,7 +29,7 @@ export function readEndedLeases(round: WatchedRound, stated: Stated): EndedLease
     const { hold, sign } = overrun;
     const isCalm = sign.atNs < calmUntilNs;
     if (sign.atNs > overNs || !(isCalm || hold.grant.atNs > healedNs)) return [];
-    const stall = guessStalledHolder(events, hold, sign.atNs, stated);
+    const stall = guessStalledHolder(events, hold, sign, stated);
     if (stall && !isCalm) return [];
     const cause = stall ? "machine" : isCalm ? "program" : "aftermath";
     return { event: sign, ...describeOverrun(overrun, round), cause, guess: stall ?? overrun.guess };
@@ -43,16 +43,16 @@ function findEndOfCalmNs(events: readonly AppEvent[]): number {
 }
 
 function describeOverrun({ hold, sign }: Overrun, round: WatchedRound): Pick<EndedLease, "text" | "evidence"> {
-  const { key, worker, grant, leaseEndNs, next } = hold;
+  const { key, grant, leaseEndNs, next } = hold;
   const rival = next && next.grant.atNs < sign.atNs ? next.grant : undefined;
   const did = sign.op === "effect" ? `did job ${sign.job}` : "tried to release it";
   const text = [
-    `the lock ${key} ran out after ${duration(leaseEndNs - grant.atNs)}, while ${round.nameWorker(worker)} still worked`,
+    `the lock ${key} ran out after ${duration(leaseEndNs - grant.atNs)}, while ${round.nameWorker(sign.worker)} still worked`,
     `It ${did} ${duration(sign.atNs - leaseEndNs)} later`,
     ...(rival ? [`Meanwhile, ${round.nameWorker(rival.worker)} had got the lock`] : []),
   ].join(". ");
   const effects = listEffects(round.events).filter(({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + READ_LATE_NS);
-  const acts = [grant, ...(rival ? [rival] : [])].flatMap(
+  const acts = [sign, ...(rival ? [rival] : [])].flatMap(
     (holder) => effects.find((effect) => processOf(effect) === processOf(holder)) ?? [],
   );
   const late = { ...sign, note: "its lease has ended" };

@@ -5,6 +5,7 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
 /**
  * A round of a history, written as lines `ms process what`. A process is `2`, or `2.3` for the third process of worker 2. What it does:
  * `does JOB [KEY]`, `locks KEY MS`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS [BODY]`, or
+ * after the lease `unlocks-late KEY`, `deletes-late KEY` and `looks-late KEY`, or
  * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
  */
 export function roundOf(round: number, story: string, { study } = {}) {
@@ -36,6 +37,9 @@ export function roundOf(round: number, story: string, { study } = {}) {
       events.push({ ...lock, op: verb === "locks" ? "acquire" : "extend" });
     else if (verb === "unlocks" || verb === "deletes")
       events.push({ ...lock, op: "release", detail: { checked: verb === "unlocks" } });
+    else if (verb === "unlocks-late" || verb === "deletes-late")
+      events.push({ ...lock, op: "release", phase: "fail", detail: { checked: verb === "unlocks-late" } });
+    else if (verb === "looks-late") events.push({ ...lock, op: "release", phase: "info" });
     else if (verb === "is" || verb === "mark")
       events.push({ ...at, op: verb === "is" ? "worker" : "round", outcome: first, detail: detail() });
     else if (verb === "stalls") events.push({ ...at, op: "sample", detail: { loopDelayMaxMs: Number(first) } });

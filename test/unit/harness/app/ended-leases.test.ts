@@ -1,0 +1,109 @@
+import { describe, expect, test } from "vitest";
+import { createLockReader } from "../../../../harness/app/infer/lock-traffic.ts";
+import { sha1 } from "../../../../harness/app/infer/script-names.ts";
+import { CALM, judgeStories, mark, trialOf } from "./judge-stories.ts";
+
+describe("a command after the lease", () => {
+  const RELEASE = "call('del')";
+  const grant = "0 1 a SET lock 7f3a9c2e NX PX 500";
+
+  /** Each line is `ms worker connection command`. */
+  function readLateSteps(...lines: string[]): string[] {
+    const read = createLockReader();
+    const steps = lines.flatMap((line) => {
+      const [ms, worker, client = "", ...words] = line.split(" ");
+      return read({ serverMs: Number(ms), db: 0, worker: Number(worker), client, words });
+    });
+    return steps.map(({ step }) => step).filter((step) => step === "too late" || step === "found expired");
+  }
+
+  test.each([
+    [grant, "600 1 a DEL lock", "601 1 a DEL lock"],
+    [grant, "550 2 b SET lock b NX PX 500", "600 1 a DEL lock"],
+    [grant, "550 1 c SET lock b NX PX 500", `600 1 a EVAL ${RELEASE} 1 lock 7f3a9c2e`],
+    [grant, `1 2 b SCRIPT LOAD ${RELEASE}`, `5000 1 a EVALSHA ${sha1(RELEASE)} 1 lock 7f3a9c2e`],
+    ["0 0 a SET lock t NX PX 500", "600 1 a DEL lock"],
+  ])("is a late release: %s, %s", (...lines) => {
+    expect(readLateSteps(...lines)).toEqual(["too late"]);
+  });
+
+  test.each([
+    ["a release in time", [grant, "400 1 a DEL lock", "600 1 a DEL lock"]],
+    ["a renewed lock", [grant, "400 1 a PEXPIRE lock 500", "600 1 a DEL lock"]],
+    ["another worker", [grant, "600 2 b DEL lock"]],
+    ["a key of the producer", ["0 0 p SET lock t NX PX 500", "600 1 a DEL lock"]],
+    ["a leader that tries to renew", [grant, "600 1 a EVAL call('pexpire') 1 lock 7f3a9c2e"]],
+    ["a counter", [grant, "1 1 a INCR lock", "600 1 a DEL lock"]],
+    ["a look at a plain claim", ["0 1 a SET lock 1 NX PX 500", "600 1 a GET lock"]],
+    [
+      "the script that acquires",
+      [`0 1 a EVAL ${RELEASE} 1 lock t`, "0 1 lua SET lock t NX PX 500", `600 1 a EVAL ${RELEASE} 1 lock t`],
+    ],
+  ])("is none: %s", (_, lines) => {
+    expect(readLateSteps(...lines)).toEqual([]);
+  });
+
+  test("may be the client's own look at its token", () => {
+    expect(readLateSteps(grant, "600 1 a GET lock")).toEqual(["found expired"]);
+  });
+});
+
+/** Job `n` begins at `n` times 10 s, under a lease of 1 s. */
+function job(n: number, key: string, end?: string, tookMs = 2_000, ender = 1): string {
+  const [startMs, endMs] = [n * 10_000, n * 10_000 + tookMs];
+  return `${startMs} 0 adds ${n};; ${startMs} 1 locks ${key} 1000;; ${endMs} 1 does ${n};; ${end ? `${endMs} ${ender} ${end} ${key}` : ""};;`;
+}
+const overrun = job(1, "index", "unlocks-late");
+const thrice = (key: string, end?: string) => [1, 2, 3].map((n) => job(n, key, end)).join("");
+
+test("a lease that ends in a job fails without faults, and the report says what it assumed", () => {
+  const { status, findings, assumptions } = judgeStories([
+    `${overrun} 11100 2 locks index 1000;; 11200 2 unlocks index`,
+  ]);
+  expect(status).toBe("failed");
+  expect(findings).toMatchObject([{ property: "ownership", class: "lock too short", fault: null }]);
+  expect(findings[0]?.message).toBe(
+    "The lock index ran out after 1 s, while worker 1 still worked. It tried to release it 1 s later. Meanwhile, worker 2 had got the lock. There was no fault.",
+  );
+  expect(assumptions).toMatchObject([{ override: "--assume no-job-lock=index" }]);
+  expect(judgeStories([overrun], { assume: { "job-lock=index": false } }).status).toBe("passed");
+});
+
+test.each([
+  ["it always expires", thrice("index", "unlocks-late")],
+  ["it has neither a token nor a telling name", thrice("busy", "deletes-late")],
+  ["its client compares the token", thrice("lock", "looks-late")],
+  ["its holder knows the time, and leaves it alone", job(1, "lock", "deletes", 10) + job(2, "lock")],
+  ["the job takes ten times the lease", job(1, "index", "unlocks-late", 10_000)],
+])("a lock is too short although %s", (_, story) => {
+  expect(judgeStories([story]).classes).toEqual(["lock too short"]);
+});
+
+test.each([
+  ["the claim of a tick, a rate limit or a dedupe key", thrice("cron:lock")],
+  ["a claim that is given back after a rare error", thrice("lock") + job(4, "lock", "deletes-late")],
+  ["a cache entry that is invalidated", job(1, "price", "deletes-late")],
+  ["the key of a waiting job", job(1, "lock", "deletes", 10, 2) + job(2, "lock", "deletes-late")],
+  ["a claim that is given back at the shutdown", `${job(1, "lock", undefined, 10)} 90500 1 unlocks-late lock`],
+  ["a claim that is read at the next tick", `${job(1, "lock")} 20000 1 looks-late lock`],
+  ["a lock of the queue", job(1, "unacked_mutex", "unlocks-late")],
+])("%s may expire", (_, story) => {
+  expect(judgeStories([story]).status).toBe("passed");
+});
+
+test.each([
+  ["unknown", "12000 0 stalls 990"],
+  ["failed", "12000 0 stalls 900"],
+  ["unknown", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [0, 400, 0] })],
+  ["unknown", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [400, 0, 0] })],
+  ["failed", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [0, 300, 400] })],
+])("the verdict is %s with %s", (status, stall) => {
+  expect(judgeStories([overrun + stall]).status).toBe(status);
+});
+
+test("in a trial, a lease fails before the fault, is excused during it, and is a warning after it", () => {
+  const judge = (story: string) => judgeStories([CALM, `${trialOf("redis-restart", "node:1")};; ${story}`]);
+  expect(judge("10 1 locks index 100;; 800 1 unlocks-late index").classes).toEqual(["lock too short"]);
+  expect(judge("10 1 locks index 100;; 950 1 unlocks-late index")).toMatchObject({ classes: [], warnings: [] });
+  expect(judge(overrun)).toMatchObject({ classes: [], warnings: [expect.stringContaining("index ran out")] });
+});
