@@ -1,7 +1,7 @@
 // Says of each lease that ended before its holder was done whether the program, a fault or the machine is to blame.
 import type { Evidence } from "../../contracts/check.ts";
 import { duration } from "../../core/words.ts";
-import { type AppEvent, listEffects, listMarks, processOf } from "../../program/record/events.ts";
+import { type AppEvent, listEffects, listMarks, listWorkerEvents, processOf } from "../../program/record/events.ts";
 import type { Guess, Stated } from "../infer/guess.ts";
 import { READ_LATE_NS } from "../infer/locks.ts";
 import { findOverruns, type Overrun } from "../infer/overruns.ts";
@@ -25,10 +25,12 @@ export function readEndedLeases(round: WatchedRound, stated: Stated): EndedLease
   const calmUntilNs = findEndOfCalmNs(events);
   const healedNs = listMarks(events, "healing")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   const overNs = (listMarks(events, "attempt")[0] ?? listMarks(events, "healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
+  const stops = listWorkerEvents(events, "stopping");
   return findOverruns(events, stated).flatMap((overrun): EndedLease | [] => {
     const { hold, sign } = overrun;
     const isCalm = sign.atNs < calmUntilNs;
     if (sign.atNs > overNs || !(isCalm || hold.grant.atNs > healedNs)) return [];
+    if (stops.some((stop) => processOf(stop) === processOf(sign) && stop.atNs < sign.atNs)) return [];
     const stall = guessStalledHolder(events, hold, sign, stated);
     if (stall && !isCalm) return [];
     const cause = stall ? "machine" : isCalm ? "program" : "aftermath";

@@ -20,7 +20,7 @@ export function findLibraryDefect({ kind, trial, units }: Harm, { trials }: Read
   const stuck = silent.length > 0 ? silent : listEffects(round.events).flatMap(({ worker }) => worker || []);
   if (!stuck.every((worker) => affected.includes(worker))) return undefined;
 
-  const names = affected.map(round.nameWorker).join(" and ");
+  const names = new Intl.ListFormat("en-GB").format(affected.map(round.nameWorker));
   return {
     class: "library defect",
     message: `This is a known defect of ${queue.name}, and not of your code: ${names} connected again and sent heartbeats, but never asked for a job. ${queue.reconnectDefect.advice}`,

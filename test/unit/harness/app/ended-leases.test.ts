@@ -84,7 +84,10 @@ test.each([
   ["a claim that is given back after a rare error", thrice("lock") + job(4, "lock", "deletes-late")],
   ["a cache entry that is invalidated", job(1, "price", "deletes-late")],
   ["the key of a waiting job", job(1, "lock", "deletes", 10, 2) + job(2, "lock", "deletes-late")],
-  ["a claim that is given back at the shutdown", `${job(1, "lock", undefined, 10)} 90500 1 unlocks-late lock`],
+  [
+    "a claim that is given back at the shutdown",
+    `${job(1, "lock", undefined, 10)} 20000 1 is stopping;; 20001 1 unlocks-late lock`,
+  ],
   ["a claim that is read at the next tick", `${job(1, "lock")} 20000 1 looks-late lock`],
   ["a lock of the queue", job(1, "unacked_mutex", "unlocks-late")],
 ])("%s may expire", (_, story) => {
