@@ -1,6 +1,6 @@
 import type { Timetable } from "./plan.ts";
 import type { Recorder } from "./record/recorder.ts";
-import { findEarlyMs, findNextTick, formatTime } from "./timetable.ts";
+import { findEarlyMs, findNextTick, findPreviousTick, formatTime } from "./timetable.ts";
 
 export interface Tick {
   /** By the wall clock, ms since the Unix epoch. */
@@ -56,6 +56,7 @@ export class Ticker {
       while (this.moved && this.next.opensNs - this.recorder.now() > LOOK_EVERY_MS * 1e6) await sleep(LOOK_EVERY_MS);
       const tick = this.next;
       await sleep(Math.max(0, (tick.opensNs - this.recorder.now()) / 1e6));
+      if (tick !== this.next) continue;
       const { dueNs, opensNs } = tick;
       this.recorder.mark("tick", { name: formatTime(this.timetable, tick.wallMs), dueNs, opensNs });
       this.advance();
@@ -69,6 +70,11 @@ export class Ticker {
     this.skippedMs += byMs;
     this.next = this.makeTick(this.next.wallMs, this.next.gapMs);
     this.recorder.mark("clock-moved", { byMs });
+  }
+
+  /** Makes a later tick the next one. Those before it are not owed. */
+  omitUntil(wallMs: number): void {
+    this.next = this.makeTick(wallMs, wallMs - findPreviousTick(this.timetable, wallMs));
   }
 
   /** A time of the run, as the program's clock shows it. */

@@ -6,6 +6,7 @@ import { type FaultWorker, nowNs } from "../faults/fault.ts";
 import { type Program, type ProgramExit, type ProgramOptions, startProgram } from "./program.ts";
 import type { Recorder } from "./record/recorder.ts";
 import { keepLine, outputFile, quotedLines } from "./shell.ts";
+import { STOP_GRACE_MS } from "./stops.ts";
 
 interface WorkersOptions {
   supervisor: Supervisor;
@@ -30,9 +31,11 @@ export interface Workers {
   /** The last lines of the worker that has written last. */
   lastLines(): readonly string[];
   /** Ends all workers, and starts them again. `meanwhile` runs in between, while no worker has a job. */
-  restart(graceMs: number, meanwhile?: () => Promise<void>): Promise<void>;
-  /** Ends all workers. Returns the numbers of those that did not end in time, and were killed. */
-  end(graceMs: number): Promise<number[]>;
+  restart(meanwhile?: () => Promise<void>): Promise<void>;
+  /** Stops all workers for good, as a deployment does. Resolves with false if one outlasted its grace. */
+  stop(): Promise<boolean>;
+  /** Clears the workers away when nothing is judged any more. One that needs longer than this is killed, and not blamed. */
+  end(withinMs: number): Promise<void>;
   /** Kills what is left, and closes the files with the output. */
   close(): Promise<void>;
   /** Rejects if the program cannot be started, or ends before it has done any work. */
@@ -43,9 +46,6 @@ const RESTART_AFTER_MS = 300;
 /** If a worker ends sooner than this, in ms, the next start waits twice as long as the last one. For example, Redis may not answer. */
 const SOON_MS = 3_000;
 const LONGEST_RESTART_MS = 5_000;
-
-/** The event for SIGTERM, or that for SIGKILL. */
-type Signal = "stopping" | "killed";
 
 interface Process {
   worker: number;
@@ -113,18 +113,26 @@ export function startWorkers(options: WorkersOptions): Workers {
     return found;
   };
 
-  /** Ends a process on purpose. */
-  async function endOne(one: Process, signal: Signal, end: (program: Program) => unknown): Promise<void> {
+  async function kill(one: Process): Promise<void> {
     one.isMeantToEnd = true;
-    recorder.noteWorker(one.worker, signal, {}, one.incarnation);
-    await end(one.program);
+    recorder.noteWorker(one.worker, "killed", {}, one.incarnation);
+    one.program.kill();
     await one.program.exited;
   }
 
-  async function replace(worker: number, signal: Signal, end: (program: Program) => unknown): Promise<bigint> {
+  /** Resolves with false if the process outlasted its grace, and was killed. */
+  async function terminate(one: Process, graceMs: number): Promise<boolean> {
+    one.isMeantToEnd = true;
+    recorder.noteWorker(one.worker, "stopping", {}, one.incarnation);
+    const isInTime = await one.program.end(graceMs);
+    if (!isInTime) recorder.noteWorker(one.worker, "killed", { ignoredSigterm: true }, one.incarnation);
+    return isInTime;
+  }
+
+  async function replace(worker: number, end: (one: Process) => Promise<unknown>): Promise<bigint> {
     const one = processOf(worker);
     const atNs = nowNs();
-    await endOne(one, signal, end);
+    await end(one);
     startAfter(one);
     return atNs;
   }
@@ -136,8 +144,8 @@ export function startWorkers(options: WorkersOptions): Workers {
       name: `worker:${worker}`,
       stop: () => processOf(worker).program.stop(),
       resume: async () => processOf(worker).program.resume(),
-      kill: () => replace(worker, "killed", (program) => program.kill()),
-      terminate: (graceMs) => replace(worker, "stopping", (program) => program.end(graceMs)),
+      kill: () => replace(worker, kill),
+      terminate: (graceMs) => replace(worker, (one) => terminate(one, graceMs)),
       // The wrong clock is in the environment with which the process starts.
       async setClock() {},
       setCpuLoad: refuseInside,
@@ -146,16 +154,22 @@ export function startWorkers(options: WorkersOptions): Workers {
     pidOf: (worker) => processOf(worker).program.pid,
     isEnding: (worker) => processOf(worker).isMeantToEnd,
     lastLines: () => linesOf.get(lastWriter) ?? [],
-    async restart(graceMs, meanwhile) {
+    async restart(meanwhile) {
       const all = [...processes.values()];
-      await Promise.all(all.map((one) => endOne(one, "stopping", (program) => program.end(graceMs))));
+      await Promise.all(all.map((one) => terminate(one, STOP_GRACE_MS)));
       await meanwhile?.();
       for (const one of all) startAfter(one);
     },
-    async end(graceMs) {
+    async stop() {
       isOver = true;
-      const ends = await Promise.all([...processes.values()].map(({ program }) => program.end(graceMs)));
-      return [...processes.keys()].filter((_, index) => !ends[index]);
+      const ends = await Promise.all([...processes.values()].map((one) => terminate(one, STOP_GRACE_MS)));
+      return ends.every((isInTime) => isInTime);
+    },
+    async end(withinMs) {
+      isOver = true;
+      for (const { worker, incarnation } of processes.values())
+        recorder.noteWorker(worker, "stopping", {}, incarnation);
+      await Promise.all([...processes.values()].map(({ program }) => program.end(withinMs)));
     },
     async close() {
       isOver = true;

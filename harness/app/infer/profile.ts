@@ -81,6 +81,8 @@ export interface BaselineFacts {
   ticks?: TickHabits | undefined;
   /** True: no worker connected to Redis. */
   usesOnlyPostgres: boolean;
+  /** True: a worker outlasted its grace at the end of the baseline. */
+  ignoresSigterm: boolean;
   /** True: the producer reaches Redis through the proxy, so faults must name the workers. */
   isProducerProxied: boolean;
 }

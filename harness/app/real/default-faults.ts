@@ -5,6 +5,7 @@ import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../../program/plan.ts";
+import { STOP_GRACE_MS } from "../../program/stops.ts";
 import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
 import { installedFaketime, mendFaketime, WALL_CLOCK_ONLY } from "../../redis/faketime.ts";
 import { lookUpFault } from "../default-faults.ts";
@@ -33,8 +34,6 @@ const OUTAGE_MS = 30_000;
 /** A restart is short. The trial `refuse` has the long outage of PostgreSQL. */
 const POSTGRES_RESTART_MS = 5_000;
 const CLOCK_OFFSET_MS = 2_000;
-/** Kubernetes gives a process this long to end, in ms. */
-const GRACE_MS = 30_000;
 
 /** A kill follows so many of the last writes before an effect. If effects are seen late, the very last may really come after the effect. */
 const LAST_WRITES = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
@@ -152,7 +151,7 @@ function faultsOfServers({ plan, profile, topology, hasPostgres }: Circumstances
     hasPostgres && makeTrial("postgres-restart", `for=${time(POSTGRES_RESTART_MS)}`, POSTGRES_RESTART_MS, "amid"),
     isPausable ? away : { ...away, text: `partition(for=${time(awayMs)}, ${target})` },
     isManaged && makeTrial("managed-failover(old=closed)", `old=closed, ${target}`, 0, "idle"),
-    isManaged && makeTrial("managed-failover", target, GRACE_MS, "idle"),
+    isManaged && makeTrial("managed-failover", target, OUTAGE_MS, "idle"),
     topology === "cluster" && makeTrial("redis-reshard", "slots=16", 2_000, "amid"),
     !isManaged && { ...makeTrial("redis-failover", "for=5s", 5_000, "amid"), losesWrites: true },
     // Clients may wait for a while until they connect again, and jobs until their lease has ended.
@@ -187,7 +186,7 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circu
   );
   // The pause ends sooner if it can. Each kill may block a shared key for another lease, before somebody writes it.
   const pauseMs = LATE_MS + (takesJobs ? timeoutsMs + 2 * paceMs + (lateWrite ? 2 * (leaseMs ?? 0) : 0) : 0);
-  const stop = `grace=${time(Math.max(GRACE_MS, 3 * paceMs))}, target=worker`;
+  const stop = `grace=${time(STOP_GRACE_MS)}, target=worker`;
   // Nobody takes a worker out of a client's own list, or off its channel, before it is told to end. So it is told between two jobs.
   const getsWorkUnasked = (servesHttp(plan) && !plan.http && profile.jobLocks.length === 0) || !profile.usesKeys;
   return [

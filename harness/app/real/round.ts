@@ -24,7 +24,6 @@ import type { BaselineFacts } from "../infer/profile.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
 import { readLedger } from "../record/ledger.ts";
 import { DIAGNOSED } from "../record/read-record.ts";
-import { RESTART_GRACE_MS } from "../trial/testbed.ts";
 import { makeExpectations } from "./expectations.ts";
 import { watchMachine } from "./machine.ts";
 import { createMoments } from "./moments.ts";
@@ -67,8 +66,8 @@ interface PlayedRound {
   facts: BaselineFacts;
 }
 
-/** How long a worker has to end its jobs after SIGTERM at the end of a round, ms. */
-const END_GRACE_MS = 10_000;
+/** Workers whose end is not judged are cleared away within this time. */
+const CLEAR_AWAY_MS = 1_000;
 const CHECK_LIMIT_MS = 300_000;
 /** So many names of jobs without an effect are recorded. */
 const MAX_UNDONE = 1_000;
@@ -207,7 +206,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       ledger: () => readLedger(plan, recorder.events, { names: profile?.names }).units,
       catchUp: async () => void (await Promise.all([seen.effects.caughtUp(), seen.noteBlocked()])),
       isRunning: ({ worker, incarnation }) => incarnation === recorder.incarnationOf(worker),
-      restartWorkers: (meanwhile) => running.restart(RESTART_GRACE_MS, meanwhile),
+      restartWorkers: running.restart,
       show(doing) {
         const activeFaults = () => stage.faults.flatMap((active) => active());
         options.onPhase({ step, activity: doing, effects: () => activity.done.size, activeFaults });
@@ -262,7 +261,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
 
     stage.show("ending");
     over.abort();
-    await endWorkers(stage, played.isWell && !options.signal.aborted);
+    const ignoresSigterm = await endWorkers(stage, played.isWell && !options.signal.aborted);
     const producerUsesRedis = seen.producedNs() > 0;
     recordWrongJobs(stage, baselineUndone);
     const facts = {
@@ -271,6 +270,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       periodicCommands: seen.periodicCommands.measurePeriods(),
       producerUsesRedis,
       ticks: stage.movedTicks?.habits,
+      ignoresSigterm,
       usesOnlyPostgres: servers.connected.size === 0 && servers.isPostgresUsed,
       isProducerProxied: servers.connected.has(0),
     };
@@ -287,11 +287,16 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
   }
 }
 
-/** Only workers that did well get their time to end, and are blamed if they do not. */
-async function endWorkers({ workers, recorder, observation }: RealTestbed, areWell: boolean): Promise<void> {
-  const killed = await workers.end(areWell ? END_GRACE_MS : 1_000);
-  if (areWell) for (const worker of killed) recorder.noteWorker(worker, "killed", { ignoredSigterm: true });
+/**
+ * Resolves with true if a worker outlasted its grace. Waiting that long would show nothing new if the workers are stuck, or if those of the
+ * baseline have ignored SIGTERM already.
+ */
+async function endWorkers({ workers, profile, observation }: RealTestbed, areWell: boolean): Promise<boolean> {
+  let isInTime = true;
+  if (areWell && !profile?.ignoresSigterm) isInTime = await workers.stop();
+  else await workers.end(CLEAR_AWAY_MS);
   await observation.caughtUp();
+  return !isInTime;
 }
 
 /**

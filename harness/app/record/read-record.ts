@@ -1,6 +1,7 @@
 import { intersects, reachesWorker } from "../../history/fault-windows.ts";
 import { type AppPlan, GIVEN_STEP } from "../../program/plan.ts";
 import { type AppEvent, isWork, listMarks, processOf } from "../../program/record/events.ts";
+import { listStops } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { capital } from "../../results/causes.ts";
 import type { Guess } from "../infer/guess.ts";
@@ -139,9 +140,14 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
           : undefined);
     const name = `${kind.fault}${kind.role ? ` of the role ${kind.role}` : ""}`;
     const isOwn = (fault: AppFault) => index === lead || faults.includes(fault);
+    // A stop that ends in SIGKILL is a failure like any other kill.
+    const wasKilled = listStops(round.events).some(
+      (stop) => stop.wasKilled && faults.some(({ process }) => process === processOf(stop)),
+    );
     return {
       ...kind,
       ...common,
+      graceful: kind.graceful && !wasKilled,
       id: firstId + index,
       wasStarved: starved !== undefined,
       faults,

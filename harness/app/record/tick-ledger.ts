@@ -34,6 +34,7 @@ export function readTickLedger(
     const tick = { dueNs, wasAwaited, couldRun: couldRunAt(plan, dueNs, downtimes) };
     return { name, trial, offeredNs: opensNs, accepted: true, owesEffect: true, effects: [], tick };
   });
+  const skippedNs = listMarks(events, "ticks-skipped")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   const byName = new Map<string, Unit>();
   let areNamesOfRuns = true;
   for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
@@ -46,6 +47,8 @@ export function readTickLedger(
     const named = harmless || (areNamesOfRuns && byName.size > 1) ? byName.get(job) : undefined;
     const open = units.findLast((one) => one.offeredNs <= atNs && one.effects.length === 0 && isCounted(one));
     if (isAtStart && !open) continue;
+    // A program may make up for skipped ticks at any later time, so a further effect is no repeat.
+    if (!open && atNs > skippedNs) continue;
     const unit: Unit = open === latest && !harmless ? latest : (named ?? open ?? latest);
     if (unit.effects.length === 0) {
       areNamesOfRuns &&= !byName.has(job);

@@ -5,6 +5,7 @@ import type { SeenLock } from "../infer/locks.ts";
 import { readEndedLeases } from "../record/ended-leases.ts";
 import type { ReadTrial } from "../record/read-record.ts";
 import type { ParsedRound, ReadRound } from "../record/read-round.ts";
+import { findCutJob, OUTLASTS_GRACE } from "./deploys.ts";
 
 /** What did no harm in this run, and may in production. */
 export function findWarnings(
@@ -18,11 +19,11 @@ export function findWarnings(
     ...findStoppedCommands(trials),
     ...findLeaks(trials),
     ...new Set(listWorkerEvents(events, "warning").map(({ detail }) => detail.text)),
-    listWorkerEvents(events, "killed").some(({ detail }) => detail.ignoredSigterm) &&
-      "The program, or a process that it started, did not end within 10 s after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.",
+    listWorkerEvents(events, "killed").some(({ detail }) => detail.ignoredSigterm) && OUTLASTS_GRACE,
+    findCutJob(trials) ?? false,
     unguarded.length > 0 &&
       `The program deletes the lock ${unguarded.join(", ")} without looking whose it is. If the lock has run out, this deletes the lock of another worker. Compare the token and delete the key in one script.`,
-  ].filter((warning) => warning !== false);
+  ].filter((warning) => typeof warning === "string");
 }
 
 /** The first lease that ended too early after the faults had healed. The baseline may have had no job that is so long. */

@@ -10,9 +10,6 @@ import type { Tick, Ticker } from "../../program/ticker.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
 import type { Unit } from "../judge/record.ts";
 
-/** How long workers have to end after SIGTERM when a trial tries new ones. */
-export const RESTART_GRACE_MS = 2_000;
-
 /** What the baseline has shown of the program, as far as it decides how long a trial waits, and for what. */
 export interface Expectations {
   /** The longest job, or the longest time between two effects. */
@@ -61,7 +58,7 @@ export interface Testbed {
   catchUp(): Promise<void>;
   /** Whether this process of a worker still runs. */
   isRunning(process: { worker: number; incarnation: number }): boolean;
-  /** Ends all workers, and starts new ones. `meanwhile` runs in between. */
+  /** Stops all workers as a deployment does, and starts new ones. `meanwhile` runs in between. */
   restartWorkers(meanwhile?: () => Promise<void>): Promise<void>;
   /** Ends these workers for good. Only a run that cannot see whether a worker asks for work needs it. */
   readonly retireWorkers?: ((workers: readonly number[], silent: readonly number[]) => Promise<void>) | undefined;

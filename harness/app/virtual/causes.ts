@@ -18,10 +18,11 @@ const ROUNDING_MS = 0.001;
  * One mistake shows under many faults, so the faults do not tell two mistakes apart. These facts do: the line of a crash, whether a job
  * was harmed by a mere SIGTERM, and otherwise the server at whose command the fault struck.
  */
-export function findCauses(service: Service, { kind, property }: Harm): string[] {
+export function findCauses(service: Service, { kind, property, trial }: Harm): string[] {
   const { scene } = service.place;
   const { struck } = scene.traffic;
   if (property === "no crash" && scene.firstCrash?.line) return [scene.firstCrash.line];
+  if (kind === "twice" && trial.fault === "worker-terminate") return ["SIGTERM"];
   if (kind === "lost" || kind === "twice")
     return [...new Set(struck.map(({ name }) => (name === "worker-terminate" ? "SIGTERM" : "failure")))];
   return listStruckServers(service);

@@ -17,12 +17,19 @@ const BURST_FOR_EACH_WORKER = 12;
 /** A fault is no longer repeated once it has met no command in this many offers of work. */
 const MOST_IDLE_OFFERS = 4;
 
+const QUIET_HOUR = "quiet hour";
+/** Counterexamples of earlier releases have this load. They count the commands that their workers sent within this grace. */
+export const OLDER_QUIET_HOUR = { name: "cold", graceMs: 2_000 };
+
+export const hasQuietHour = ({ loadName }: Service): boolean =>
+  loadName === QUIET_HOUR || loadName === OLDER_QUIET_HOUR.name;
+
 /** The other loads that suit this program. */
 export function listLoads(service: Service): LoadOffer[] {
   const { plan, place } = service;
   const loads: LoadOffer[] = [];
   // A restart would meet a job of a program that never rests.
-  if (!isEndless(service)) loads.push({ name: "cold", aimsAt: "new kinds" });
+  if (!isEndless(service)) loads.push({ name: QUIET_HOUR, aimsAt: "new kinds" });
   const canBurst = plan.work.from === "requests" || plan.work.from === "bullmq";
   if (canBurst && place.scene.stage.postgres) loads.push({ name: "burst", aimsAt: "statements" });
   return loads;
@@ -31,7 +38,7 @@ export function listLoads(service: Service): LoadOffer[] {
 export async function offerLoad(service: Service, bed: Testbed, stored: StoredWork): Promise<void> {
   const { plan, clock, load, loadName } = service;
   const { traffic } = service.place.scene;
-  if (loadName === "cold") await startCold(service, bed, stored);
+  if (hasQuietHour(service)) await startCold(service, bed, stored);
   const startMs = clock.nowMs();
   // Faults must also meet the last commands of a slow job.
   const windowMs = Math.max(WINDOW_MS, 2 * service.paceMs);
@@ -42,7 +49,7 @@ export async function offerLoad(service: Service, bed: Testbed, stored: StoredWo
   await feedRepeats(service, leftMs);
   await workWhileFaultsLast(service, bed, leftMs());
   // Timers send their commands while nothing else happens.
-  if (loadName === "cold") await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
+  if (hasQuietHour(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
 }
 
 /** New processes after a quiet hour: some commands are sent only at a start, at the first request, or when a key has expired. */

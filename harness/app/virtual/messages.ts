@@ -1,4 +1,5 @@
 // Puts a harm of a schedule into words. The first line says what broke, and later lines are its evidence.
+
 import { count, duration } from "../../core/words.ts";
 import { describeAnswer } from "../../program/http.ts";
 import { seesLines } from "../../program/plan.ts";
@@ -17,9 +18,12 @@ import type { JudgedHarm } from "../judge/judge.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { unitsOfProbe } from "../judge/recovery.ts";
 import type { SeenIncident } from "../record/incidents.ts";
+import { describeStop } from "../result/deploys.ts";
 import { describeSharedKey } from "../result/diagnosis.ts";
 import { describeLongWait, NOBODY_COULD_RUN, OF_NEW_WORKERS } from "../result/explain.ts";
 import { listStruckServers } from "./causes.ts";
+import { findStopBeforeRepeat } from "./deploys.ts";
+import { hasQuietHour } from "./loads.ts";
 import { describeSilences } from "./residue.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
@@ -34,20 +38,33 @@ const MAY_BE_REPEAT =
   "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
 const WOKE_LATE =
   "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
+const AFTER_QUIET_HOUR = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
+const AFTER_SKIP = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
+const PART_OF_TIME =
+  "Earlier ticks had run. If a key or a row claims each tick, let it hold the whole date and time: a minute, an hour or a day alone comes again.";
 const SHOWN = 4;
 
 const LOADS: Record<string, string> = {
-  cold: "The workers had just been started again, after a quiet hour.",
   "clocks forward": "The clocks had gone forward, for summer time.",
   "clocks back": "The clocks had gone back, at the end of summer time.",
   burst: "More jobs came at once than a default pool has connections.",
 };
 
 export function describeHarm(service: Service, record: AppRecord, harm: Harm): string {
-  const load = LOADS[service.loadName ?? ""] ?? [];
+  const load = describeLoad(service, harm);
   const residue = Object.values(service.place.scene.residue ?? {}).map((text) => `Left behind: ${text}`);
   const [what = "", ...evidence] = describeKind(service, record, harm);
   return [what, residue, load, evidence].flat().join("\n");
+}
+
+function describeLoad(service: Service, { kind }: Harm): string[] {
+  const { loadName = "", recorder } = service;
+  return [
+    LOADS[loadName] ?? [],
+    hasQuietHour(service) ? AFTER_QUIET_HOUR : [],
+    listMarks(recorder.events, "ticks-skipped").length > 0 ? AFTER_SKIP : [],
+    loadName === "calendar" && kind === "lost" ? PART_OF_TIME : [],
+  ].flat();
 }
 
 function describeKind(service: Service, record: AppRecord, harm: Harm): string[] {
@@ -187,6 +204,7 @@ const wasPausedAtTick = ({ place }: Service): boolean =>
 function describeRepeat(service: Service, record: AppRecord, harm: Harm): string[] {
   const { nameWorker } = service;
   const effects = realEffects(harm.units[0]!);
+  const stop = findStopBeforeRepeat(service, harm.units[0]!);
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
     `${nameJob(service, harm)} was done ${times}.${describeRest(record, harm)}`,
@@ -196,6 +214,7 @@ function describeRepeat(service: Service, record: AppRecord, harm: Harm): string
         ({ worker, atNs, text }) =>
           `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? duration(atNs)}: ${text}`,
       ),
+    ...(stop ? [`Before the repeat, ${describeStop(stop, nameWorker(stop.worker))}.`] : []),
     ...(wasPausedAtTick(service) ? [WOKE_LATE] : []),
   ];
 }

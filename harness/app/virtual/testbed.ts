@@ -9,7 +9,8 @@ import { type StoredWork, storedWork } from "../infer/stored-work.ts";
 import { guessLease } from "../infer/timeouts.ts";
 import type { Unit } from "../judge/record.ts";
 import { readLedger } from "../record/ledger.ts";
-import { type Expectations, RESTART_GRACE_MS, type Testbed } from "../trial/testbed.ts";
+import type { Expectations, Testbed } from "../trial/testbed.ts";
+import { OLDER_QUIET_HOUR } from "./loads.ts";
 
 /** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
 export const PATIENCE_MS = 300_000;
@@ -35,6 +36,27 @@ export function openStoredWork({ place }: Service): StoredWork {
   });
 }
 
+/** Stops these workers as a deployment does, and waits until they are gone. */
+export async function stopWorkers(service: Service, numbers: readonly number[], why: string): Promise<void> {
+  const { workers, clock, place, loadName } = service;
+  const ending = numbers.map((worker) => workers[worker - 1]!);
+  for (const actor of ending) {
+    actor.restartNow();
+    actor.restarts = false;
+    if (!actor.isExpected) continue;
+    place.scene.note(actor.name, "life", `gets SIGTERM, ${why}`);
+    actor.terminate(loadName === OLDER_QUIET_HOUR.name ? OLDER_QUIET_HOUR.graceMs : actor.graceMs);
+  }
+  await waitUntil(clock, () => !ending.some(({ isExpected }) => isExpected));
+}
+
+export function startWorkers({ workers }: Service): void {
+  for (const actor of workers) {
+    actor.restarts = true;
+    actor.start();
+  }
+}
+
 /** The testbed of a schedule, after its baseline. */
 export function makeTestbed(
   service: Service,
@@ -42,27 +64,14 @@ export function makeTestbed(
   baseline: Baseline,
   passUntil?: Testbed["passUntil"],
 ): Testbed {
-  const { plan, clock, recorder, activity, load, workers } = service;
+  const { plan, clock, recorder, activity, load } = service;
   const { scene } = service.place;
   const regularWorkers = listRoles(plan).flatMap((role) =>
     plan.http && role.workers.every((worker) => activity.workedNs(worker) > 0) ? role.workers : [],
   );
 
-  /** Ends these workers, and waits until they are gone. */
-  async function endWorkers(numbers: readonly number[], why: string, graceMs?: number): Promise<void> {
-    const ending = numbers.map((worker) => workers[worker - 1]!);
-    for (const actor of ending) {
-      actor.restartNow();
-      actor.restarts = false;
-      if (!actor.isExpected) continue;
-      scene.note(actor.name, "life", `is told to end, ${why}`);
-      actor.terminate(graceMs ?? actor.graceMs);
-    }
-    await waitUntil(clock, () => !ending.some(({ isExpected }) => isExpected));
-  }
-
   const retireWorkers = (retired: readonly number[], silent: readonly number[]) =>
-    endWorkers(retired, `so that ${silent.map(service.nameWorker).join(" and ")} must do the work`);
+    stopWorkers(service, retired, `so that ${silent.map(service.nameWorker).join(" and ")} must do the work`);
 
   return {
     plan,
@@ -99,13 +108,10 @@ export function makeTestbed(
     catchUp: () => service.effects.caughtUp(),
     isRunning: ({ worker, incarnation }) => incarnation === recorder.incarnationOf(worker),
     async restartWorkers(meanwhile) {
-      await endWorkers(listWorkers(plan), "so that a new process can try", RESTART_GRACE_MS);
+      await stopWorkers(service, listWorkers(plan), "so that a new process can try");
       if (meanwhile) scene.note(TEST, "life", "lets an hour pass in Redis");
       await meanwhile?.();
-      for (const actor of workers) {
-        actor.restarts = true;
-        actor.start();
-      }
+      startWorkers(service);
     },
     // Without a fault, a silent worker has only had no job.
     get retireWorkers() {

@@ -9,7 +9,6 @@ import {
 import { remembered } from "../../core/remembered.ts";
 import type { AppPlan, Timetable } from "../../program/plan.ts";
 import { listEffects, listWorkerEvents } from "../../program/record/events.ts";
-import type { Ticker } from "../../program/ticker.ts";
 import { chooseSkewMs, findNextTick, findPreviousTick, listClockChanges } from "../../program/timetable.ts";
 import { type Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
@@ -20,9 +19,6 @@ import { msToNs } from "../trial/testbed.ts";
 type Offered = Omit<FaultSchedule, "seed">;
 
 const HOUR_MS = 3_600_000;
-const WEEK_MS = 7 * 24 * HOUR_MS;
-/** These are a week of four ticks a day, or more than a day of hourly ones. */
-const MOST_TICKS_IN_WEEK = 28;
 /** A process that ends now is started again just after the tick. */
 export const JUST_BEFORE_MS = 200;
 /** A fault across a tick outlasts a lease of a minute, and a client's retries. */
@@ -94,19 +90,6 @@ export function listClockChangeLoads(plan: AppPlan, timetable: Timetable): Offer
   }
   const list = () => listClockChanges(timetable.timeZone, EPOCH_MS).map(offer);
   return remembered(clockChanges, JSON.stringify([timetable, plan.startWithinMs]), list);
-}
-
-/** A program may skip one hour of the day or one day of the week, and the usual schedule has only three ticks. */
-export function listWeekLoads({ timetable, next }: Ticker): Offered[] {
-  if ("periodMs" in timetable || next.gapMs < HOUR_MS) return [];
-  let ticks = 0;
-  for (
-    let atMs = next.wallMs;
-    atMs < next.wallMs + WEEK_MS && ticks < MOST_TICKS_IN_WEEK;
-    atMs = findNextTick(timetable, atMs)
-  )
-    ticks += 1;
-  return ticks > 1 ? [{ trial: ["week", String(ticks)], faults: [] }] : [];
 }
 
 /** When the faults of a schedule kept workers from working. */

@@ -1,27 +1,32 @@
 // The load of `--due` in virtual time: one tick without faults, and one with them. The trial's probe is a third.
 
 import { waitUntil } from "../../program/clock.ts";
+import { listWorkers } from "../../program/plan.ts";
+import { listEffects } from "../../program/record/events.ts";
 import type { Ticker } from "../../program/ticker.ts";
-import type { Service } from "../../program/virtual/service.ts";
+import { type Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import { readLedger } from "../record/ledger.ts";
 import { limitRunMs, refuseOtherTimetable } from "../trial/other-timetable.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
+import { countUnbrokenTicks, listRecurrences, listWarmUpTicks } from "./calendar.ts";
 import { isFaultOn, WINDOW_MS } from "./loads.ts";
 import { passUntil } from "./pass-time.ts";
+import { PATIENCE_MS, startWorkers, stopWorkers } from "./testbed.ts";
 import {
   chooseLongFaultMs,
   JUST_BEFORE_MS,
   listClockChangeLoads,
   listKillsAtClaim,
   listTickFaults,
-  listWeekLoads,
 } from "./tick-faults.ts";
 
 /** A scheduler that wakes at a tick sends its first command within this time. */
 const WAKES_WITHIN_MS = 200;
 /** The commands after an effect, such as the release of a lock, get faults for this long. */
 const AFTER_EFFECT_MS = 500;
+/** The calendar plays fewer than 500 ticks. A program with far more effects makes up for the skipped ones. */
+const MOST_EFFECTS = 2_000;
 
 export class TickLoad {
   private readonly service: Service;
@@ -30,10 +35,13 @@ export class TickLoad {
   private readonly triedNs = new Set<number>();
   /** True: this is the first schedule of a search. In any other, a missed tick is a finding. */
   private readonly isFirst: boolean;
+  /** The first tick by the wall clock. */
+  private readonly firstMs: number;
 
   constructor(service: Service, ticker: Ticker) {
     this.service = service;
     this.ticker = ticker;
+    this.firstMs = ticker.next.wallMs;
     const { scene } = service.place;
     this.isFirst = scene.order.keeps === "commands" && service.loadName === undefined;
     ticker.onTick = ({ dueNs }) => this.watchTick(dueNs);
@@ -55,13 +63,62 @@ export class TickLoad {
     if (this.isFirst)
       service.place.scene.schedules = [
         ...listClockChangeLoads(plan, ticker.timetable),
-        ...listWeekLoads(ticker),
+        ...(this.isCalendarLonger() ? [{ trial: ["calendar"], faults: [] }] : []),
         ...listTickFaults(service, ticker.next.gapMs),
       ];
   }
 
+  /** Plays the ticks between the first one and the probe. */
+  play(): Promise<void> {
+    return this.service.loadName === "calendar" ? this.playCalendar() : this.playFaults();
+  }
+
+  /** The usual schedule of a monthly job runs across a month already. */
+  private isCalendarLonger(): boolean {
+    return listRecurrences(this.ticker.timetable, this.firstMs).at(-1)! > this.ticker.next.wallMs;
+  }
+
+  private async playCalendar(): Promise<void> {
+    const { ticker, firstMs } = this;
+    for (let left = countUnbrokenTicks(ticker.timetable, firstMs); left > 0; left--)
+      await this.passUntil(ticker.next.dueNs);
+    for (const tickMs of listRecurrences(ticker.timetable, firstMs)) {
+      if (tickMs < ticker.next.wallMs) continue;
+      // The workers are most likely idle just before a tick.
+      await this.passUntil(ticker.next.opensNs - msToNs(1));
+      await this.service.effects.caughtUp();
+      // A run of a skipped tick would pass for the late run of a missed one.
+      if (!this.isIdle()) return;
+      if (listEffects(this.service.recorder.events).length > MOST_EFFECTS) {
+        this.service.place.scene.remarks.warnings.calendar = `The program makes up for each skipped tick, so a whole month would take too long. No tick after ${ticker.formatTime(ticker.next.dueNs)} was tested.`;
+        return;
+      }
+      await this.skipTo(tickMs);
+      while (ticker.next.wallMs <= tickMs) await this.passUntil(ticker.next.dueNs);
+    }
+  }
+
+  /** A month has up to millions of ticks. Paused workers might run them all when they wake, so the time passes without workers. */
+  private async skipTo(tickMs: number): Promise<void> {
+    const { service, ticker } = this;
+    const { plan, recorder } = service;
+    const [startMs, ...warmUp] = listWarmUpTicks(ticker.timetable, tickMs, plan.startWithinMs ?? START_WITHIN_MS);
+    // The leases of the old workers might outlast a shorter break.
+    if (startMs! - ticker.next.wallMs < PATIENCE_MS) return;
+    recorder.mark("ticks-skipped", {});
+    service.place.scene.mayBeBusy = true;
+    ticker.omitUntil(tickMs);
+    const { dueNs } = ticker.next;
+    const passUntilWall = (wallMs: number) => this.passUntil(dueNs - msToNs(tickMs - wallMs));
+    await stopWorkers(service, listWorkers(plan), "so that ticks can be skipped");
+    // As at the start of a schedule, a period begins with the processes.
+    await passUntilWall(startMs! + 1);
+    startWorkers(service);
+    for (const wallMs of warmUp) await passUntilWall(wallMs);
+  }
+
   /** Plays the tick at which faults strike, or the ticks around a change of the clocks. */
-  async playFaults(): Promise<void> {
+  private async playFaults(): Promise<void> {
     const { service, ticker } = this;
     const { sim, clock, activity, paceMs, workers } = service;
     const { scene } = service.place;
@@ -86,9 +143,12 @@ export class TickLoad {
     if (this.isFirst) refuseOtherTimetable(plan, this.ticker, recorder.events, (dueNs) => this.triedNs.has(dueNs));
   }
 
-  readonly passUntil = (endNs: number, isOver?: () => boolean): Promise<void> => {
+  readonly passUntil = (endNs: number, isOver?: () => boolean): Promise<void> =>
+    passUntil(this.service, endNs, this.isIdle, isOver);
+
+  private readonly isIdle = (): boolean => {
     const { plan, recorder } = this.service;
-    return passUntil(this.service, endNs, () => !readLedger(plan, recorder.events).units.some(isUndone), isOver);
+    return !readLedger(plan, recorder.events).units.some(isUndone);
   };
 
   private watchTick(dueNs: number): void {

@@ -19,6 +19,7 @@ import { readLedger } from "../record/ledger.ts";
 import { RECONNECT_MS } from "../trial/recovery-bound.ts";
 import { isEndless, msToNs, nsToMs } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
+import { watchDeploys } from "./deploys.ts";
 import { runOn } from "./late-work.ts";
 import { listLoads, offerLoad } from "./loads.ts";
 import { describeResidue, findResidue, type Leftover } from "./residue.ts";
@@ -35,6 +36,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   const service = new Service(sim, plan, place);
   const stored = openStoredWork(service);
   const findUntaken = watchUntakenJobs(service, stored);
+  const warnOfDeploys = watchDeploys(service);
   await service.start();
   place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {
@@ -56,7 +58,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   const outcome = await playTrial(bed, {
     usualMs: 2 * service.paceMs,
     async inject() {
-      await (ticks ? ticks.playFaults() : sim.run(() => offerLoad(service, bed, stored)));
+      await (ticks ? ticks.play() : sim.run(() => offerLoad(service, bed, stored)));
       await sim.settle();
     },
     async awaitLateWork() {
@@ -67,6 +69,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
     // New workers would take the connections of the old ones with them.
     async afterFirstAttempt() {
       ticks?.checkTimetable();
+      warnOfDeploys();
       service.afterProbe = takeInventory(place.scene);
       left = findResidue(baseline.inventory, service.afterProbe);
     },

@@ -1,5 +1,6 @@
 // Gives a schedule to the judge of `harness app`, and the judge's properties to the search.
 
+import { remembered } from "../../core/remembered.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { listAnswers, listMarks } from "../../program/record/events.ts";
 import { describeStrays } from "../../program/virtual/inventory.ts";
@@ -7,6 +8,7 @@ import type { Service } from "../../program/virtual/service.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import type { Violation } from "../../search/properties.ts";
 import { covers } from "../../verdict/finding-key.ts";
+import { realEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { Harm, Trial, Unit } from "../judge/record.ts";
 import { readIncidents, type SeenIncident } from "../record/incidents.ts";
@@ -15,7 +17,9 @@ import { readHealing } from "../record/read-record.ts";
 import type { WatchedRound } from "../record/read-round.ts";
 import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
 import { findCauses, findSpan } from "./causes.ts";
+import { findStopBeforeRepeat } from "./deploys.ts";
 import { listLateUnits } from "./late-work.ts";
+import { hasQuietHour } from "./loads.ts";
 import { describeCalmDoubt, describeCalmRefusals, describeHarm, describeLimit, listJobWords } from "./messages.ts";
 import type { Baseline } from "./testbed.ts";
 import { listDowntimes } from "./tick-faults.ts";
@@ -82,9 +86,11 @@ function readTrial(service: Service): Trial {
   };
 }
 
-/** A check may rely on keys that a quiet hour has let expire, or on the memory of the old processes. A burst may wait for its turn. */
-export function narrowPlan({ loadName }: Service, plan: AppPlan): AppPlan {
-  if (loadName === "cold") return { ...plan, check: undefined };
+/** A check may rely on keys that a quiet hour has let expire, on skipped ticks, or on the memory of the old processes. A burst may wait for its turn. */
+export function narrowPlan(service: Service, plan: AppPlan): AppPlan {
+  const { loadName, recorder } = service;
+  if (hasQuietHour(service) || listMarks(recorder.events, "ticks-skipped").length > 0)
+    return { ...plan, check: undefined };
   return loadName === "burst" ? { ...plan, answerWithinMs: undefined } : plan;
 }
 
@@ -107,6 +113,7 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   const downtimes = service.ticker ? listDowntimes(service) : [];
   const during = readLedger(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id, downtimes });
   const { units } = during;
+  const restarts = trial ? splitOffRestarts(service, trial, units) : [];
   // A service may refuse a part of a burst, and what follows it.
   const isShed = ({ accepted, effects }: Unit) => !accepted && effects.length === 0;
   const isCalmBurst = service.loadName === "burst" && !trial?.fault;
@@ -117,11 +124,25 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
     ledger: [...before.units, ...units.filter(isJudgedUnit)],
-    trials: trial ? [BASELINE, { ...trial, late: listLateUnits(service, units, trial) }] : [BASELINE],
+    trials: trial ? [BASELINE, { ...trial, late: listLateUnits(service, units, trial) }, ...restarts] : [BASELINE],
     ...readIncidents(plan, [watchRound(service)], () => (trial ?? BASELINE).id),
     guesses: [before.guess, during.guess].filter((guess) => guess !== undefined),
     eventsOf: () => events,
   };
+}
+
+/** A stop that the run itself has made is a deploy, too. A repeat that follows it, and no fault, is moved to a trial of that stop. */
+function splitOffRestarts(service: Service, trial: Trial, units: readonly Unit[]): Trial[] {
+  const restarts = new Map<string, Trial>();
+  for (const unit of units) {
+    const stop = findStopBeforeRepeat(service, unit);
+    if (!stop || (trial.startNs !== undefined && trial.startNs < realEffects(unit)[1]!.atNs)) continue;
+    const { startNs, wasKilled } = stop;
+    const id = trial.id + 1 + restarts.size;
+    const makeTrial = (): Trial => ({ ...BASELINE, id, fault: "worker-terminate", startNs, graceful: !wasKilled });
+    unit.trial = remembered(restarts, `${startNs} ${wasKilled}`, makeTrial).id;
+  }
+  return [...restarts.values()];
 }
 
 function watchRound({ recorder, nameWorker, place }: Service): WatchedRound {

@@ -114,6 +114,11 @@ export class Activity {
     return (this.jobLocks ?? this.releasedPatterns).has(keyPattern(key));
   }
 
+  /** The hold of this key that has not been released. */
+  findLock(key: string): HeldLock | undefined {
+    return this.held.get(key);
+  }
+
   /** The locks of jobs that have not been released, also those whose lease has ended. */
   heldLocks(): HeldLock[] {
     return [...this.held.values()].filter(({ key }) => this.isJobLock(key));

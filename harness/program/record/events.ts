@@ -73,6 +73,8 @@ const MARKS = {
   "tick-over": z.object({ dueNs: z.number(), counts: z.boolean() }),
   /** The workers have ended, and the wall clock has moved to shortly before the next tick. */
   "clock-moved": z.object({ byMs: z.number() }),
+  /** The run stops the workers, and lets ticks pass that are not owed. */
+  "ticks-skipped": nothing,
   /** The trial is over, and the run only waits for jobs that seem lost. */
   "runs-on": nothing,
   /** The faults are over. `knownBoundMs` is the bound without the guesses in `allowances`. */

@@ -24,12 +24,11 @@ import { LINE_END, plainLine } from "../program.ts";
 import { Activity } from "../record/activity.ts";
 import { Recorder } from "../record/recorder.ts";
 import { type CommandEnd, type Environment, keepLine, quotable } from "../shell.ts";
+import { STOP_GRACE_MS } from "../stops.ts";
 import type { Ticker } from "../ticker.ts";
 import type { Inventory } from "./inventory.ts";
 import { type NodeCommand, readNodeCommand } from "./node-command.ts";
 
-/** As in the real run, and in Kubernetes. */
-const GRACE_MS = 30_000;
 export const START_WITHIN_MS = 30_000;
 const REQUEST_TIMEOUT_MS = 5_000;
 const CHECK_LIMIT_MS = 120_000;
@@ -184,6 +183,10 @@ export class Service {
       startedNs = recorder.now();
       recorder.noteStart(worker, actor.starts);
     };
+    actor.onTerminate = (signal) => {
+      if (signal === "SIGTERM") recorder.noteWorker(worker, "stopping", {});
+      else recorder.noteWorker(worker, "killed", { ignoredSigterm: true });
+    };
     actor.onEnd = ({ code, signal, error }) => {
       recorder.noteEnd(worker, actor.starts, { code, signal, error, wasAsked: actor.wasSignalled, lastLines });
       // A real run starts every worker again. One that ends without any work would start for ever in a virtual day.
@@ -269,7 +272,7 @@ export class Service {
       scene,
       file,
       { name, args, env, restart: worker > 0 },
-      { isSpared: worker === 0, graceMs: GRACE_MS, preloads, cwd },
+      { isSpared: worker === 0, graceMs: STOP_GRACE_MS, preloads, cwd },
     );
     const actor = scene.switchboard.actors.at(-1)!;
     actor.onLine = (line) => {

@@ -42,6 +42,8 @@ export class Actor implements InjectedWorker {
   /** Is called for each start but the first. */
   onStart: (() => void) | undefined;
   onEnd: ((exit: ProcessExit) => void) | undefined;
+  /** Is called before each signal of `terminate`. */
+  onTerminate: ((signal: "SIGTERM" | "SIGKILL") => void) | undefined;
   /** True: it has got a signal since its latest start. */
   wasSignalled = false;
   /** True: it runs, and has not listened since its start. */
@@ -150,8 +152,12 @@ export class Actor implements InjectedWorker {
 
   terminate(graceMs: number): void {
     const { process } = this;
-    this.signal("SIGTERM");
-    this.stage.after(graceMs, () => this.process === process && this.kill());
+    const send = (signal: "SIGTERM" | "SIGKILL") => {
+      if (process) this.onTerminate?.(signal);
+      this.signal(signal);
+    };
+    send("SIGTERM");
+    this.stage.after(graceMs, () => this.process === process && send("SIGKILL"));
   }
 
   /** Returns the function that ends this pause. Pauses may overlap. */

@@ -86,6 +86,8 @@ export class Scene {
   /** The first crash after a fault. */
   firstCrash: Crash | undefined;
   readonly remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
+  /** True: the test has left the processes a backlog, so work without a pause is no busy loop. */
+  mayBeBusy = false;
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
   private readonly passedOver: NonNullable<Observed["passedOver"]> = [];

@@ -80,6 +80,8 @@ export class Traffic implements LinkWatcher<Actor> {
   shape = 0;
   /** Is called with the link of each request, also for those of the simulation itself. */
   onRequest: ((link: Link<Actor>) => void) | undefined;
+  /** Is called with each command that Redis carries out, and the process that sent it, if that is known. */
+  onExecuted: ((line: CommandLine, sender: Actor | undefined) => void) | undefined;
   readonly record: LinkWatcher<Actor>["record"];
   readonly closed: LinkWatcher<Actor>["closed"];
   private readonly options: TrafficOptions;
@@ -88,6 +90,7 @@ export class Traffic implements LinkWatcher<Actor> {
   private sent: Sent[] = [];
   private readonly lastOf = new Map<Link<Actor> | Actor, Sent>();
   private running: Sent | undefined;
+  private sender: Actor | undefined;
 
   constructor(options: TrafficOptions) {
     const { timeline, nowMs } = options;
@@ -193,10 +196,13 @@ export class Traffic implements LinkWatcher<Actor> {
 
   arriving(link: Link<Actor>): void {
     this.running = this.lastOf.get(link);
+    this.sender = link.actor;
   }
 
   /** Takes note of a command that Redis carries out. */
-  executed({ words, client, atMs }: CommandLine): void {
+  executed(line: CommandLine): void {
+    this.onExecuted?.(line, this.sender);
+    const { words, client, atMs } = line;
     const name = words[0]!.toUpperCase();
     const { running } = this;
     if (client === "lua" && running && !running.inner.includes(` ${name},`)) running.inner += ` ${name},`;

@@ -79,7 +79,7 @@ export class EventCounter {
     const { scene, time, caught, healed } = this;
     const { budget } = scene.order.schedule;
     this.events += 1;
-    if (!budget) return;
+    if (!budget || scene.mayBeBusy) return;
     if (healed) {
       healed.eventsLeft -= 1;
       if (caught?.process === process) healed.inThisSecond += 1;

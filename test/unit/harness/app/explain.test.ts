@@ -26,6 +26,25 @@ const toldToEnd = `${lockOf7};; 110 0 fault worker-terminate worker:1;; 110 1 is
 const popped =
   "1 0 adds 7;; 1 0 adds 8;; 100 1 BLPOP waiting 0 -> waiting 7;; 200 2 BLPOP waiting 0 -> waiting 8;; 300 2 does 8";
 
+describe("a deploy", () => {
+  const told = `${lockOf7};; 110 0 fault worker-terminate worker:1;; 110 1 is stopping`;
+
+  test("warns if the worker ends with the lock of its job", () => {
+    expect(judge(`${told};; 111 1 is exited;; ${takeOver}`).warnings).toEqual([
+      expect.stringMatching(/^A deploy cuts a job off: worker 1 got SIGTERM, and ended at once.*lock:7/),
+    ]);
+    expect(judge(`${told};; 500 1 does 7;; 510 1 unlocks lock:7;; 520 1 is exited`).warnings).toEqual([]);
+  });
+
+  test.each([
+    ["is exited", "violated"],
+    ['is killed {"ignoredSigterm":true}', "held"],
+  ])("with a repeat after the worker %s, at least once is %s", (end, state) => {
+    const { states } = judge(`${told};; 150 1 does 7;; 900 1 ${end};; ${takeOver}`, { guarantee: "at-least-once" });
+    expect(states["at least once"]).toBe(state);
+  });
+});
+
 describe("a job that ran twice", () => {
   test("a pause: the evidence has both holds, the end of the lease, the fault and both effects", () => {
     const { first, jobs, takeOvers } = judge(paused);

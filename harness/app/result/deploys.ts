@@ -1,0 +1,47 @@
+// What a deployment does to the program's jobs, in the words that real and virtual runs share.
+
+import { cut } from "../../core/secrets.ts";
+import { duration } from "../../core/words.ts";
+import { processOf } from "../../program/record/events.ts";
+import { listStops, type Stop } from "../../program/stops.ts";
+import { keyPattern } from "../../redis/commands.ts";
+import { type SeenHold, seenLocks } from "../infer/locks.ts";
+import type { ReadTrial } from "../record/read-record.ts";
+
+export const OUTLASTS_GRACE =
+  "The program, or a process that it started, did not end within its grace after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.";
+
+/** A process that ends within this time after SIGTERM has waited for nothing. */
+const AT_ONCE_NS = 10e6;
+
+export function describeStop({ startNs, endNs, wasKilled }: Stop, name: string): string {
+  const tookNs = endNs - startNs;
+  if (wasKilled) return `${name} got SIGTERM, and was killed after its grace of ${duration(tookNs)}`;
+  return `${name} got SIGTERM, and ended ${tookNs < AT_ONCE_NS ? "at once" : `${duration(tookNs)} later`}`;
+}
+
+/** @param key the lock of the job that the process had when it ended */
+export function describeCutJob(stop: Stop, name: string, key: string): string {
+  const advice = stop.wasKilled
+    ? "Make the job shorter, or give your deployment a longer grace."
+    : "On SIGTERM, take no new jobs, and finish those in hand before you exit.";
+  return `A deploy cuts a job off: ${describeStop(stop, name)}, while it still held ${cut(key, 80)}. ${advice}`;
+}
+
+/** The first job that a mere deploy cut off in a real run. Another fault may leave a lock behind, too, so its round does not count. */
+export function findCutJob(trials: readonly ReadTrial[]): string | undefined {
+  const leaderLocks = seenLocks(trials[0]?.events.events ?? []).filter(({ ofLeader }) => ofLeader);
+  const isOfJob = ({ key }: SeenHold) => !leaderLocks.some(({ name }) => name === keyPattern(key));
+  for (const { events: round, faults } of trials) {
+    if (round.faults.some(({ name }) => name !== "worker-terminate")) continue;
+    for (const stop of listStops(round.events)) {
+      if (!faults.some(({ process }) => process === processOf(stop))) continue;
+      const hold = round.holds.find((one) => isLeftBy(stop, one) && isOfJob(one));
+      if (hold) return describeCutJob(stop, round.nameWorker(stop.worker), hold.key);
+    }
+  }
+  return undefined;
+}
+
+const isLeftBy = (stop: Stop, hold: SeenHold): boolean =>
+  processOf(hold) === processOf(stop) && !hold.release && hold.leaseEndNs > stop.endNs;

@@ -1,0 +1,48 @@
+// The ticks of the schedule that runs across an hour, a day, a week and a month. A key that holds only a part of the time, such as the
+// minute, blocks the tick at which that part comes again. Times are ms since the Unix epoch.
+
+import type { Timetable } from "../../program/plan.ts";
+import { findNextTick, findPreviousTick } from "../../program/timetable.ts";
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+const WEEK_MS = 7 * DAY_MS;
+/** Virtual time begins on the first of January, so the day of the month comes again after 31 days. */
+const MONTH_MS = 31 * DAY_MS;
+/** A multiple of the spans is looked for this often. Any period of whole minutes up to an hour has its minute again within 60 hours. */
+const MOST_MULTIPLES = 60;
+/** Each tick is played for an hour, or for a week if ticks are an hour or more apart. 28 hourly ticks are more than a day. */
+const UNBROKEN = { frequent: { ms: HOUR_MS, ticks: 60 }, rare: { ms: WEEK_MS, ticks: 28 } };
+/** New workers get this long, beside their start, to elect a leader and to make up for skipped ticks. */
+const WARM_UP_MS = 65_000;
+
+/** How many ticks after the first are played without a break. */
+export function countUnbrokenTicks(timetable: Timetable, firstMs: number): number {
+  const most = findNextTick(timetable, firstMs) - firstMs < HOUR_MS ? UNBROKEN.frequent : UNBROKEN.rare;
+  let ticks = 0;
+  for (let atMs = firstMs; atMs < firstMs + most.ms && ticks < most.ticks; atMs = findNextTick(timetable, atMs))
+    ticks += 1;
+  return ticks;
+}
+
+/** The ticks that have the minute, the time of day, the weekday and the day of the month of the first one, in the order of time. */
+export function listRecurrences(timetable: Timetable, firstMs: number): number[] {
+  function findRecurrence(spanMs: number): number {
+    const lastMs = firstMs + Math.min(MOST_MULTIPLES * spanMs, 2 * MONTH_MS - 1);
+    for (let atMs = firstMs + spanMs; atMs <= lastMs; atMs += spanMs)
+      if (findNextTick(timetable, atMs - 1) === atMs) return atMs;
+    return findNextTick(timetable, firstMs + spanMs);
+  }
+  return [...new Set([HOUR_MS, DAY_MS, WEEK_MS, MONTH_MS].map(findRecurrence))].sort((a, b) => a - b);
+}
+
+/**
+ * The ticks before this one that new workers see without owing them. They start at the first. There are at least two, because a run that
+ * makes up for skipped ticks may keep its lock past the next.
+ */
+export function listWarmUpTicks(timetable: Timetable, tickMs: number, startWithinMs: number): number[] {
+  const ticks = [findPreviousTick(timetable, tickMs)];
+  while (ticks.length < 2 || tickMs - ticks[0]! < startWithinMs + WARM_UP_MS)
+    ticks.unshift(findPreviousTick(timetable, ticks[0]!));
+  return ticks;
+}

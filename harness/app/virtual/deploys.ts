@@ -1,0 +1,50 @@
+// What the stops of a schedule did to its jobs. The search stops workers as a fault, and the trial does so to start new ones.
+
+import { Activity, type HeldLock } from "../../program/record/activity.ts";
+import { processOf } from "../../program/record/events.ts";
+import { listStops, type Stop } from "../../program/stops.ts";
+import type { Service } from "../../program/virtual/service.ts";
+import { createLockReader } from "../infer/lock-traffic.ts";
+import { realEffects } from "../judge/guarantee.ts";
+import type { Unit } from "../judge/record.ts";
+import { describeCutJob, OUTLASTS_GRACE } from "../result/deploys.ts";
+
+/**
+ * Follows the locks of jobs, and returns the function that warns of the stops so far. Only schedules without other faults are watched,
+ * because those may leave a lock behind, too.
+ */
+export function watchDeploys({ recorder, nameWorker, workers, place }: Service): () => void {
+  const { traffic, order, remarks } = place.scene;
+  if (order.schedule.faults.some(({ name }) => name !== "worker-terminate")) return () => {};
+  // The trial's own activity must not know these locks, or it would wait differently in these schedules.
+  const locks = new Activity(recorder.now);
+  const takenOver: HeldLock[] = [];
+  const readLocks = createLockReader();
+  traffic.onExecuted = ({ atMs: serverMs, db, client, words }, sender) => {
+    const worker = sender ? workers.indexOf(sender) + 1 : 0;
+    for (const step of readLocks({ serverMs, db, client, words, worker })) {
+      const isTakeOver = step.step === "granted" || (step.step === "released" && step.holder !== worker);
+      const held = isTakeOver && locks.findLock(step.key);
+      if (held) takenOver.push({ ...held, untilNs: Math.min(held.untilNs, recorder.now()) });
+      locks.noteLockStep(step, recorder.incarnationOf(worker));
+    }
+  };
+  return () => {
+    const unreleased = [...takenOver.filter(({ key }) => locks.isJobLock(key)), ...locks.heldLocks()];
+    for (const stop of listStops(recorder.events)) {
+      if (stop.wasKilled) remarks.warnings.grace = OUTLASTS_GRACE;
+      const left = unreleased.find((lock) => processOf(lock) === processOf(stop) && lock.untilNs >= stop.endNs);
+      if (left) remarks.warnings.deploy ??= describeCutJob(stop, nameWorker(stop.worker), left.key);
+    }
+  };
+}
+
+/** The stop that met the process of a job's first effect, before the job had its second. */
+export function findStopBeforeRepeat({ recorder }: Service, unit: Unit): Stop | undefined {
+  const [first, second] = realEffects(unit);
+  if (!first || !second) return undefined;
+  // An effect in a table has no worker, so any stop may have met it.
+  const isOfJob = (stop: Stop) =>
+    first.worker === 0 ? first.atNs <= stop.endNs : processOf(stop) === processOf(first);
+  return listStops(recorder.events).find((stop) => isOfJob(stop) && stop.startNs < second.atNs);
+}

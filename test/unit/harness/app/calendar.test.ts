@@ -1,0 +1,17 @@
+import { expect, test } from "vitest";
+import { countUnbrokenTicks, listRecurrences } from "../../../../harness/app/virtual/calendar.ts";
+import { findNextTick, parseTimetable } from "../../../../harness/program/timetable.ts";
+
+test.each([
+  ["1s", 60, [1, 24, 168, 744]],
+  ["10m", 6, [1, 24, 168, 744]],
+  ["7m", 9, [7, 168, 744]],
+  ["@hourly", 28, [1, 24, 168, 744]],
+  ["0 9 * * 1-5", 5, [24, 168, 768]],
+  ["@weekly", 1, [168, 840]],
+])("%s plays %i ticks in a row, and then those after %j hours", (due, ticks, hours) => {
+  const timetable = parseTimetable(due, "UTC");
+  const firstMs = findNextTick(timetable, Date.UTC(2026, 0, 1));
+  expect(countUnbrokenTicks(timetable, firstMs)).toBe(ticks);
+  expect(listRecurrences(timetable, firstMs).map((atMs) => Math.floor((atMs - firstMs) / 3_600_000))).toEqual(hours);
+});
