@@ -115,12 +115,12 @@ export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);
 export const findTimetable = ({ work }: Pick<AppPlan, "work">): Timetable | undefined =>
   work.from === "program" ? work.due : undefined;
 
-/** What a run cannot see with its source of work and of effects, as entries of `leftOut`. */
-export function listUnseenWork({ work, effects }: AppPlan): string[] {
+/** What a run cannot see with its source of work and of effects, as entries of `leftOut`. Its ticks span less than `unplayed`. */
+export function listUnseenWork({ work, effects }: AppPlan, unplayed: "month" | "year" = "month"): string[] {
   if (work.from === "requests" && !effects) return ["errors in the body of a success (--effect would show them)"];
   if (work.from !== "program" || !effects) return [];
   return work.due
-    ? ["failures that need many ticks, such as a key whose name returns each month"]
+    ? [`failures that need many ticks, such as a key whose name returns each ${unplayed}`]
     : ["missed work, because nobody offered any (for a scheduled job, say when it must run with --due)"];
 }
 

@@ -5,7 +5,7 @@ const deploy = (effect: string, guarantee: string, ...variables: string[]) =>
   project().harness([
     ...["app", "--virtual", "--json", "--seed", "1", "--schedules", "12", "--cores", "1", "--bail"],
     ...["--only-faults", "worker-terminate", "--start", "node long-job.mjs {id}"],
-    ...["--effect", `${effect} (\\S+)`, "--guarantee", guarantee, "--recover-within", "5m"],
+    ...["--effect", `${effect} (\\S+)`, "--guarantee", guarantee],
     ...variables.flatMap((variable) => ["--env", variable]),
     ...["--", "node", "long-job.mjs"],
   ]);

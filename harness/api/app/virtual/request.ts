@@ -23,8 +23,10 @@ function listIgnored({ mode, options }: CheckedApp): string[] {
 export async function makeVirtualAppRequest(app: CheckedApp): Promise<SimulationRequest> {
   const { mode, options, command, plan } = app;
   const request = await makeSearchRequest(app);
+  // Without faults, the search has no schedule that runs across a month.
+  const unplayed = options.values.faults.join() === "none" ? "month" : "year";
   if (mode.work === "jobs")
-    return { ...request, leftOut: [...listUnseenWork(plan), ...ONLY_REAL, ...listIgnored(app)] };
+    return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...ONLY_REAL, ...listIgnored(app)] };
   const withoutVirtual = replayCommand("app", ON_BOTH_TESTBEDS, options, { seed: plan.seed });
   return { ...request, warmCommand: withoutVirtual + formatProgram(command) };
 }
