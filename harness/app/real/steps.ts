@@ -93,7 +93,8 @@ async function injectAtTick(stage: TrialStage, ticks: MovedTicks, injectFaults: 
   const tick = await ticks.approach();
   stage.loadStartNs = stage.recorder.now();
   await injectFaults();
-  await ticks.finish(tick);
+  // If the effect has not come by then, the healing waits for it.
+  await ticks.finish(tick, ticks.habits.runMs);
 }
 
 function pickKind({ fault, role, aimed, graceful, tolerated, losesWrites }: TrialKind): TrialKind {

@@ -7,7 +7,7 @@ import { listRoles } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { formatTime } from "../../program/timetable.ts";
 import { capital } from "../../results/causes.ts";
-import { findClaims } from "../infer/tick-habits.ts";
+import { findTickClaims } from "../infer/tick-habits.ts";
 import { nsToMs } from "../trial/testbed.ts";
 import type { MovedTicks, PlayedTick } from "./moved-ticks.ts";
 import type { RealTestbed } from "./stage.ts";
@@ -15,15 +15,15 @@ import { describeFixedClock, SHORT_TICKS_REMEDY } from "./ticks.ts";
 
 /** The first ticks wait at least this long for their effect. */
 const FIRST_EFFECT_MS = 15_000;
-/** A lead that was just enough once may not be enough the next time. */
-const LEAD_MARGIN = 1.5;
+/** A lead that was just enough once may not be enough the next time. So it grows by half, and at most by this. */
+const LEAD_MARGIN_MS = 6_000;
 
 /** @throws UsageError if the program does not follow the moved clock */
 export async function playBaselineTicks(stage: RealTestbed, ticks: MovedTicks): Promise<void> {
   const { habits } = ticks;
   const first = await findLead(stage, ticks);
-  habits.claims = findClaims(first.requests, first.tick.opensNs, first.effects[0]!);
-  habits.leadMs *= LEAD_MARGIN;
+  habits.claims = findTickClaims(first.requests, first.tick.opensNs, first.effects[0]!);
+  habits.leadMs += Math.min(habits.leadMs / 2, LEAD_MARGIN_MS);
   let [before, last] = [first, await ticks.play()];
   // A tick that did not count must not hide a job that runs only at every second one.
   while (last.effects.length > 0 && last.tick.wallMs - last.tick.gapMs !== before.tick.wallMs)
@@ -36,7 +36,7 @@ export async function playBaselineTicks(stage: RealTestbed, ticks: MovedTicks): 
     throw describeSilence(stage, ticks, last);
   }
   habits.runMs = Math.max(habits.runMs, measureRunMs(last));
-  const again = findClaims(last.requests, last.tick.opensNs, effect);
+  const again = findTickClaims(last.requests, last.tick.opensNs, effect);
   habits.claims = habits.claims.filter(({ kind }) => again.some((claim) => claim.kind === kind));
 }
 

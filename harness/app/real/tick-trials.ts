@@ -1,7 +1,7 @@
 // The default trials of a run that moves its clocks. Each has one tick for its fault, so it begins just before the tick, or at a claim.
 import { type AppPlan, listRoles, listWorkers, type Role } from "../../program/plan.ts";
 import type { Profile } from "../infer/profile.ts";
-import { type Claim, isClaim } from "../infer/tick-habits.ts";
+import { isClaim, type TickClaim } from "../infer/tick-habits.ts";
 import type { Aim } from "./aim.ts";
 import type { PlannedTrial } from "./steps.ts";
 
@@ -30,7 +30,7 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
     const [first] = own;
     const target = `target=worker:${workers[0]}`;
     /** @param parameters end with the kind of the target, whose number the aim adds */
-    function atClaim(claim: Claim, fault: string, parameters: string, more: Partial<Aim> = {}): PlannedTrial {
+    function atClaim(claim: TickClaim, fault: string, parameters: string, more: Partial<Aim> = {}): PlannedTrial {
       const aim: Aim = {
         at: "take",
         workers,

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findClaims } from "../../../../harness/app/infer/tick-habits.ts";
+import { findTickClaims } from "../../../../harness/app/infer/tick-habits.ts";
 import { isMissing, judgeGuarantee } from "../../../../harness/app/judge/guarantee.ts";
 import { chooseClockStartMs } from "../../../../harness/app/real/ticks.ts";
 import { readCommands } from "../../../../harness/app/record/redis-commands.ts";
@@ -98,10 +98,11 @@ test("a claim is the winner's write between the tick and the effect, and no hear
     send(90, 1, "SET alive x"),
     send(101, 1, "SETNX report x", 0),
     send(102, 2, "SETNX report x", 1),
+    send(102, 2, "SETNX report x", 0),
     send(103, 2, "SET alive x"),
     send(120, 2, "DEL report", 1),
   ];
-  expect(findClaims(requests, 100, { atNs: 110, worker: 2 })).toEqual([
+  expect(findTickClaims(requests, 100, { atNs: 110, worker: 2 })).toEqual([
     { worker: 2, kind: "SETNX report", isEmpty: false },
   ]);
 });
