@@ -49,8 +49,11 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
   const assumed = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
   return {
     showsSharing: showsSharing(record),
+    // A job that was lost or repeated stays a finding. It might not come again.
     dependsOnLoad:
-      assumed.some(({ name }) => GUESSES_OF_LOAD.includes(name)) || violations.some((harm) => isLateness(harm, record)),
+      violations.length > 0
+        ? violations.every((harm) => isLateness(harm, record))
+        : assumed.some(({ name }) => GUESSES_OF_LOAD.includes(name)),
     hasBaselineFailed,
     violations: violations.length,
     newViolations: fresh.length,

@@ -1,6 +1,7 @@
 import { type ChildProcess, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
+import { readProcFile } from "../open-files.ts";
 
 /** Identifies a process, so that a later process with the same id is not taken for it. */
 export interface ProcessIdentity {
@@ -114,7 +115,7 @@ const hasVariable = (pid: string, variable: string): boolean =>
   readFileSync(`/proc/${pid}/environ`, "latin1").split("\0").includes(variable);
 
 const fileLocksOf = (pid: number | string): string =>
-  /^Max file locks +(\S+)/m.exec(readFileSync(`/proc/${pid}/limits`, "latin1"))?.[1] ?? "";
+  /^Max file locks +(\S+)/m.exec(readProcFile(`${pid}/limits`))?.[1] ?? "";
 
 const lockLimitOf = (runId: string): number =>
   Number.parseInt(createHash("sha256").update(runId).digest("hex").slice(0, 12), 16);
@@ -122,7 +123,7 @@ const lockLimitOf = (runId: string): number =>
 const MAX_GROUPS = 64;
 
 /** Undefined: the process has no mark of this run. */
-function groupOf(pid: string, runId: string): number | undefined {
+export function groupOf(pid: number | string, runId: string): number | undefined {
   const group = Number(fileLocksOf(pid)) - lockLimitOf(runId);
   return group >= 0 && group < MAX_GROUPS ? group : undefined;
 }
