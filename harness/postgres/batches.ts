@@ -25,6 +25,12 @@ export interface Batch {
   parameterTypes?: readonly number[] | undefined;
 }
 
+/** One of the statements that a batch carries out. */
+export interface Execution {
+  sql: string;
+  bind: Buffer | undefined;
+}
+
 const { Bind, CopyDone, CopyFail, Execute, Flush, FunctionCall, Parse, Password, Query, Sync, Terminate } = CLIENT;
 const LAST_OF_A_BATCH = new Set([OPENING, Password, Query, FunctionCall, Sync, Flush, CopyDone, CopyFail, Terminate]);
 
@@ -34,9 +40,14 @@ export class Batcher {
   private readonly prepared = new Map<string, PreparedStatement>();
   private batch: Batch = { messages: [], type: "" };
   private bound: PreparedStatement | undefined;
+  private readonly onExecution: ((execution: Execution) => void) | undefined;
 
   /** The size of the whole messages that wait for the end of their batch. */
   waitingBytes = 0;
+
+  constructor(onExecution?: (execution: Execution) => void) {
+    this.onExecution = onExecution;
+  }
 
   get isEmpty(): boolean {
     return this.waitingBytes === 0 && !this.framer.isMidMessage;
@@ -50,6 +61,11 @@ export class Batcher {
 
   push(chunk: Buffer): Batch[] {
     const batches: Batch[] = [];
+    this.scan(chunk, (batch) => batches.push(batch));
+    return batches;
+  }
+
+  scan(chunk: Buffer, onBatch: (batch: Batch) => void): void {
     for (const message of this.framer.push(chunk)) {
       const { batch } = this;
       const type = readType(message);
@@ -60,12 +76,12 @@ export class Batcher {
       if (type === Bind) [this.bound, batch.bind] = [this.prepared.get(readBoundName(message)), message];
       if (type === Execute) [batch.sql, batch.parameterTypes] = [this.bound?.sql, this.bound?.parameterTypes];
       if (type === Query) batch.sql = readTexts(message)[0];
+      if (batch.sql && (type === Execute || type === Query)) this.onExecution?.({ sql: batch.sql, bind: batch.bind });
       if (!LAST_OF_A_BATCH.has(type)) continue;
       this.batch = { messages: [], type: "" };
       this.waitingBytes = 0;
-      batches.push(batch);
+      onBatch(batch);
     }
-    return batches;
   }
 }
 
@@ -82,17 +98,23 @@ export class ReplyCutter {
   private readonly open: { messages: readonly Buffer[]; answered: Answered }[] = [];
   private readonly unasked: (message: Buffer) => void;
   private readonly keepsReplies: boolean;
+  private readonly onMessage: (message: Buffer) => void;
   private readonly reply: Buffer[] = [];
   private isWaiting = false;
 
   /**
    * @param unasked gets notifications, and the error with which the server ends an idle connection
    * @param options.keepsReplies false: only the reply to the login is kept, so that others may have any size
+   * @param options.onMessage gets each message of a reply. If replies are not kept, it may be cut after `headBytes`
    */
-  constructor(unasked: (message: Buffer) => void, { keepsReplies = true } = {}) {
+  constructor(
+    unasked: (message: Buffer) => void,
+    { keepsReplies = true, headBytes = HEAD_BYTES, onMessage = (_: Buffer): void => {} } = {},
+  ) {
+    this.onMessage = onMessage;
     this.unasked = unasked;
     this.keepsReplies = keepsReplies;
-    this.framer = new Framer("server", keepsReplies ? undefined : HEAD_BYTES);
+    this.framer = new Framer("server", keepsReplies ? undefined : headBytes);
   }
 
   expect({ messages }: Pick<Batch, "messages">, answered: Answered): void {
@@ -109,6 +131,7 @@ export class ReplyCutter {
     this.framer.scan(bytes.subarray(from), (message, end) => {
       const isLast = this.answers.take(message);
       if (!this.isWaiting || readType(message) === SERVER.Notification) return this.unasked(message);
+      this.onMessage(message);
       if (this.keepsReplies || readType(this.open[0]!.messages[0]!) === OPENING) this.reply.push(message);
       if (isLast || isFatal(message)) this.finish(from + end);
     });

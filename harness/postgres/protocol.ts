@@ -32,6 +32,7 @@ export const SERVER = {
   CloseComplete: "3",
   CommandComplete: "C",
   CopyInResponse: "G",
+  DataRow: "D",
   EmptyQueryResponse: "I",
   ErrorResponse: "E",
   NoData: "n",
@@ -90,11 +91,11 @@ export const isFatal = (message: Buffer): boolean => readType(message) === "E" &
 
 export type Row = (string | null)[];
 
-/** The values of a row or of a Bind, from the offset of their count. */
+/** The values of a row or of a Bind, from the offset of their count. Those that a `Framer` has cut off are null. */
 export function readValues(message: Buffer, from = 5, decode: (bytes: Buffer, column: number) => string = String): Row {
   let at = from + 2;
   return Array.from({ length: message.readUInt16BE(from) }, (_, column) => {
-    const length = message.readInt32BE(at);
+    const length = at + 4 > message.length ? -1 : message.readInt32BE(at);
     at += 4 + Math.max(0, length);
     return length < 0 ? null : decode(message.subarray(at - length, at), column);
   });

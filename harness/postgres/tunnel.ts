@@ -74,7 +74,7 @@ export function leaveTunnel(proxy: Wire, accept: (client: Wire, process: string)
   };
 }
 
-const withReceiver = (wire: Wire, receive: Wire["receive"]): Wire => ({
+export const withReceiver = (wire: Wire, receive: Wire["receive"]): Wire => ({
   receive,
   whenRead: wire.whenRead?.bind(wire),
   finished: () => wire.finished(),

@@ -31,6 +31,8 @@ interface KnownQueue {
   owns?: RegExp;
   /** Only a library whose docs say that a job can run again has it: a key or a table that shows that the library is in use. */
   deliversAgain?: RegExp;
+  /** For a queue in tables: after how long it gives the job of a dead worker to another by default, in ms. */
+  rowTimeoutMs?: number;
   /** Where the npm package has its Lua scripts, by the name of the package. */
   scripts?: Readonly<Record<string, string>>;
   reconnectDefect?: ReconnectDefect;
@@ -86,13 +88,18 @@ export const QUEUES: readonly KnownQueue[] = [
         "It came with kombu 5.2.3, and kombu 5.4.0 has a first fix: https://github.com/celery/celery/issues/8030. Upgrade Celery and kombu, or start the workers with --without-mingle --without-gossip --without-heartbeat.",
     },
   },
-  { name: "graphile-worker", owns: /^graphile_worker\./, deliversAgain: /^graphile_worker\./ },
+  {
+    name: "graphile-worker",
+    owns: /^graphile_worker\./,
+    deliversAgain: /^graphile_worker\./,
+    rowTimeoutMs: 4 * 3_600_000,
+  },
   { name: "Dramatiq", owns: /^dramatiq(:|$)/, deliversAgain: /^dramatiq:/ },
-  { name: "pg-boss", owns: /^pgboss\./, deliversAgain: /^pgboss\./ },
+  { name: "pg-boss", owns: /^pgboss\./, deliversAgain: /^pgboss\./, rowTimeoutMs: 15 * 60_000 },
   { name: "a queue with the usual names", open: /(^|:)(delayed|wip:[^:]+)$/, givenUp: /(^|:)failed(:[^:]+)?$/ },
 ];
 
-type Role = Exclude<keyof KnownQueue, "name" | "scripts" | "reconnectDefect">;
+type Role = Exclude<keyof KnownQueue, "name" | "rowTimeoutMs" | "scripts" | "reconnectDefect">;
 
 /** The queue that uses this key in this role. */
 export const queueWith = (role: Role, key: string): string | undefined =>

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa, execaSync } from "execa";
 import { afterAll, beforeAll, describe, test, vi } from "vitest";
-import { blamesProgram, fixture, runApp } from "../e2e/run-app.ts";
+import { blamesProgram, fixture, runApp, sent } from "../e2e/run-app.ts";
 
 /** Where Debian and Ubuntu install the server. */
 const VERSIONS = "/usr/lib/postgresql";
@@ -106,5 +106,37 @@ describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { tim
     const faults = ["--faults", "reset(on=command(INSERT), for=1ms, target=postgres)", "--duration", "5m"];
     const { result, why } = await runApp([...orders, ...faults], service);
     expect(result?.jobs.twice, why).toBeGreaterThan(0);
+  });
+});
+
+describe.skipIf(bin === undefined)("kills of a worker that claims rows", { timeout: 1_800_000 }, () => {
+  const kills = ["--postgres", fixture("table-queue.sql"), "--request", "POST /{id}", "--jobs", "8", "--rate", "4/s"];
+  const run = (...options: string[]) =>
+    runApp([...kills, "--only-faults", "worker-kill", ...options], ["node", fixture("table-queue.mjs")]);
+  const atLeastOnce = [...sent, "--guarantee", "at-least-once"];
+  const rows = ["--effect-sql", "SELECT invoice FROM sent"];
+
+  test.for(["commit", "redis"])("lose the job of a claim by %s", async (claim, { expect }) => {
+    const { result, states, why } = await run(...atLeastOnce, "--env", `CLAIM=${claim}`);
+    expect(states["at least once"], why).toBe("violated");
+    expect(JSON.stringify(result?.findings)).toContain("'taken'");
+    expect(JSON.stringify(result)).toContain("abandoned-row");
+  });
+
+  test("leave it open whether a job with a long timeout is lost", async ({ expect }) => {
+    const { states, why } = await run(...atLeastOnce, "--env", "TIMEOUT=15 minutes");
+    expect(states["at least once"], why).toBe("not tested");
+    expect(why).toContain("--recover-within");
+  });
+
+  test("repeat a job whose row comes back after its effect", async ({ expect }) => {
+    const { result, why } = await run(...rows, "--env", "TIMEOUT=10 seconds");
+    expect(result?.jobs.lost, why).toBe(0);
+    expect(result?.jobs.twice, why).toBeGreaterThan(0);
+  });
+
+  test("do no harm to a job in one transaction", async ({ expect }) => {
+    const { states, why } = await run(...rows, "--env", "CLAIM=lock");
+    expect(states["exactly once"], why).toBe("held");
   });
 });

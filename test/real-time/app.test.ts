@@ -157,8 +157,8 @@ test.concurrent("requests go to the role that listens, and a kill hits each role
 
 test.concurrent("faults hit a program that only publishes and subscribes", async ({ expect }) => {
   const options = ["--effect", "got (\\S+)", "--workers", "1", "--only-faults", "worker-kill,reset"];
-  const { result, exitCode, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
-  expect(exitCode, why).toBe(0);
+  const { result, states, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
+  expect(states, why).toMatchObject({ recovery: "held", "exactly once": "not tested" });
   expect(result?.outcomes?.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill", "reset"]);
 });
 

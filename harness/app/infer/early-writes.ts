@@ -2,7 +2,7 @@ import { groupBy } from "../../core/collections.ts";
 import { type AppEvent, type CommandEvent, type EffectEvent, listEffects } from "../../program/record/events.ts";
 import { commandsByJob } from "./locks.ts";
 
-/** A request by which a worker changed Redis. */
+/** A request by which a worker changed Redis or a table. */
 export interface Write {
   worker: number;
   atNs: number;

@@ -1,4 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
+import { duration } from "../../core/words.ts";
 import { type AppPlan, listRoles, servesHttp } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import {
@@ -13,6 +14,7 @@ import {
 } from "../../program/record/events.ts";
 import { isScript, keyPattern } from "../../redis/commands.ts";
 import { type Command, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
+import { type Claims, StatementStudy } from "./claims.ts";
 import { type EarlyWrite, earlyWritesIn, type Write } from "./early-writes.ts";
 import { beforeSecondBatch, type JobNames, learnJobNames } from "./job-names.ts";
 import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
@@ -47,7 +49,9 @@ export interface Profile extends BaselineFacts {
   paceMs: number;
   /** The kinds of requests by which a worker begins a job. True: the reply has the job. */
   dequeueCommands: ReadonlyMap<string, boolean>;
-  /** Dequeue commands that workers also send while the queue is empty. */
+  /** Undefined: no job sends a statement to the private PostgreSQL that a fault could be aimed at. */
+  claims: Claims | undefined;
+  /** Dequeue commands of Redis that workers also send while the queue is empty. */
   pollCommands: ReadonlySet<string>;
   /** The kind of the last read before a worker acts on what it has read. */
   lastRead: string | undefined;
@@ -59,11 +63,11 @@ export interface Profile extends BaselineFacts {
   lateWrite: { command: string; key: string } | undefined;
   /** The locks that are acquired again and again under the same key. */
   periodicLocks: readonly string[];
-  /** False: workers sent no command with a key, like those that only publish and subscribe. */
+  /** False: workers sent no command with a key and claimed no row, like those that only publish and subscribe. */
   usesKeys: boolean;
   /** The workers of roles in which each had a part in the work, and can show that it is back. */
   regularWorkers: readonly number[];
-  /** The workers that took jobs from Redis, or had their locks. */
+  /** The workers that took jobs from a server, or had their locks. */
   takers: readonly number[];
 }
 
@@ -88,12 +92,13 @@ export interface BaselineFacts {
 }
 
 /** The run does not wait for a timeout that is longer than this, in ms. */
-const MAX_WAIT_MS = 120_000;
+export const MAX_WAIT_MS = 120_000;
 /** What happens less often than this in the baseline may be chance. */
 const OFTEN = 3;
 
 /** Counts what the history does not keep of the baseline's commands. */
 export interface Study {
+  statements: StatementStudy;
   /** @param nowMs the wall clock of the program, if it is not the true one */
   noteRequest(request: Request, hasLock: boolean, nowMs?: number): void;
   noteEffect(worker: number): void;
@@ -108,6 +113,7 @@ const MAX_NOTED = 10_000;
 
 /** What a study has counted. */
 interface Notes {
+  statements: StatementStudy;
   readsBeforeEffects: readonly Sent[];
   /** Each write that followed a read of its key by the same worker. */
   changes: readonly { read: Sent; write: Command }[];
@@ -128,7 +134,9 @@ export function createStudy(): Study {
   const timeoutsMs = new Set<number>();
   let heartbeat: Allowance | undefined;
   const withoutTtl = new Set<string>();
+  const statements = new StatementStudy();
   return {
+    statements,
     noteRequest(request, hasLock, nowMs) {
       const { worker, commands, value } = request;
       if (value === "error") return;
@@ -160,7 +168,7 @@ export function createStudy(): Study {
     },
     profileOf(plan, events, facts) {
       const usesKeys = latest.size > 0;
-      const notes = { readsBeforeEffects, changes, writes, timeoutsMs, heartbeat, withoutTtl, usesKeys };
+      const notes = { statements, readsBeforeEffects, changes, writes, timeoutsMs, heartbeat, withoutTtl, usesKeys };
       return makeProfile(plan, events, facts, notes);
     },
   };
@@ -179,13 +187,21 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
 
   const taken = findTakes(events);
   const takes = taken.map(({ take }) => take);
-  const dequeueCommands = new Map(takes.map(({ detail }) => [`${detail.kindOfRequest}`, detail.gets]));
+  const { statements } = notes;
+  const namedTakes = new Map(takes.map(({ detail }) => [`${detail.kindOfRequest}`, detail.gets]));
+  const isTakeKnown = takes.some(({ detail }) => detail.gets) || statements.guessTakes().size === 0;
+  const dequeueCommands = isTakeKnown ? namedTakes : statements.guessTakes();
   const findsItsWork = !events.some(({ op }) => op === "arrive");
-  const pollCommands = new Set([...dequeueCommands.keys()].filter((kind) => findsItsWork || facts.idleKinds.has(kind)));
+  const pollCommands = new Set(
+    [...dequeueCommands.keys()].filter((kind) => !statements.has(kind) && (findsItsWork || facts.idleKinds.has(kind))),
+  );
   // Other kills are aimed at takes and locks.
   const writesOfJobs = notes.writes.filter(
     ({ kind, keys }) => !dequeueCommands.has(kind) && !facts.idleKinds.has(kind) && !keys.every(isJobLock),
   );
+  const writesOfRows = statements.writes.filter(({ kind }) => !dequeueCommands.has(kind));
+  const earlyWrites = earlyWritesIn(events, [...writesOfJobs, ...writesOfRows], taken);
+  const claims = statements.findClaims(dequeueCommands, earlyWrites);
   const changesOfData = notes.changes.filter(({ write }) => !isLockOfOneJob(write.keys[0] ?? ""));
   function findLastRead(reads: readonly Sent[]): string | undefined {
     const inJobs = reads.filter(({ hasLock }) => hasLock || jobLocks.length === 0);
@@ -199,7 +215,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   return {
     ...facts,
     ...readSecondBatch(plan, effects, listEffects(all).slice(effects.length), facts),
-    ...readTimeouts(jobLocks, allHolds, notes),
+    ...addRowTimeout(readTimeouts(jobLocks, allHolds, notes), claims),
     ...measurePace(events, holds, taken),
     periodicCommands: dropLockCommands(facts.periodicCommands, jobLocks),
     // With moved clocks, the time between two effects or two commands is that of the run's own restart.
@@ -209,9 +225,10 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     jobLocks,
     dequeueCommands,
     pollCommands,
-    earlyWrites: earlyWritesIn(events, writesOfJobs, taken),
+    earlyWrites,
+    claims,
     withoutTtl: notes.withoutTtl,
-    usesKeys: notes.usesKeys,
+    usesKeys: notes.usesKeys || claims?.isQueue === true,
     lastRead: findLastRead(changesOfData.map(({ read }) => read)) ?? findLastRead(notes.readsBeforeEffects),
     lateWrite: findLateWrite(changesOfData.map(({ write }) => write)),
     periodicLocks: guessPeriodicLocks(holds, plan.assume),
@@ -230,7 +247,7 @@ function readTimeouts(
   jobLocks: readonly SeenLock[],
   holds: readonly SeenHold[],
   { timeoutsMs, heartbeat }: Notes,
-): Pick<Profile, "leaseMs" | "timeoutsMs" | "guessedTimeout" | "longTimeoutMs"> {
+): Timeouts {
   const findLongestWait = (timesMs: number[]) => largest(timesMs.filter((ms) => ms <= MAX_WAIT_MS));
   const leasesMs = jobLocks.flatMap(({ leaseMs }) => leaseMs ?? []);
   const rechecksMs = holds
@@ -246,6 +263,17 @@ function readTimeouts(
     guessedTimeout: heartbeat && guessedMs > 0 ? { ...heartbeat, ms: guessedMs } : undefined,
     longTimeoutMs: largest(allMs.filter((ms) => ms > MAX_WAIT_MS)) || undefined,
   };
+}
+
+type Timeouts = Pick<Profile, "leaseMs" | "timeoutsMs" | "guessedTimeout" | "longTimeoutMs">;
+
+/** A program may look for abandoned rows only once in their timeout, so a row may wait for twice as long. */
+function addRowTimeout(ofRedis: Timeouts, claims: Claims | undefined): Timeouts {
+  if (!claims || claims.timeoutMs > MAX_WAIT_MS || 2 * claims.timeoutMs <= ofRedis.timeoutsMs) return ofRedis;
+  const timeoutsMs = 2 * claims.timeoutMs;
+  const ms = timeoutsMs - ofRedis.timeoutsMs + (ofRedis.guessedTimeout?.ms ?? 0);
+  const evidence = `A time of ${duration(claims.timeoutMs * 1e6)} in a statement on ${claims.tables.join(", ")} was taken for a timeout, for which a job may wait.`;
+  return { ...ofRedis, timeoutsMs, guessedTimeout: { name: "row-timeout", ms, evidence } };
 }
 
 /** A job lasts from its grant to its release, from its take to its effect, or from its request to its answer. */
@@ -319,11 +347,17 @@ function findTakes(events: readonly AppEvent[]): Taken[] {
       (one) =>
         one.worker > 0 && one.atNs < effect.atNs && (effect.worker === 0 || processOf(one) === processOf(effect)),
     );
-    const changing = own.filter((one) => one.detail.does !== "reads");
-    const take = changing.find((one) => one.detail.gets) ?? own.findLast((one) => one.detail.gets) ?? own[0];
+    const ofRedis = own.filter(({ detail }) => !detail.isStatement);
+    // A claim in a transaction holds only from its COMMIT on.
+    const commit = own.find(({ detail }) => detail.gets && detail.command === "COMMIT");
+    const take = findGet(ofRedis) ?? commit ?? findGet(own) ?? ofRedis[0] ?? own[0];
     return take ? [{ effect, take }] : [];
   });
 }
+
+const findGet = (commands: readonly CommandEvent[]): CommandEvent | undefined =>
+  commands.find(({ detail }) => detail.gets && detail.does !== "reads") ??
+  commands.findLast(({ detail }) => detail.gets);
 
 function measureBatchMs(events: readonly AppEvent[]): number {
   const [end] = listMarks(events, "load-end");

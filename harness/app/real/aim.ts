@@ -4,9 +4,11 @@ import type { FaultWorker } from "../../faults/fault.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import type { EarlyWrite } from "../infer/early-writes.ts";
+import { withWords } from "../infer/job-rows.ts";
 import { kindWithReply } from "../infer/profile.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
+import { isStatement } from "../record/statements.ts";
 import { isQuiet } from "../trial/progress.ts";
 import { type Injected, inject, planned, type RealTestbed, type TrialStage, until } from "./stage.ts";
 
@@ -20,11 +22,11 @@ export interface Aim {
   /** The workers that it may hit. */
   workers: readonly number[];
   /**
-   * `take`: Redis has just given the worker a job or its lock. `last read`: the worker has read what it is about to act on.
-   * `effect`: the job has had its effect, and Redis does not know yet. `in the job`: the worker runs, and has begun a job.
+   * `take`: a server has just given the worker a job or its lock. `last read`: the worker has read what it is about to act on.
+   * `effect`: the job has had its effect, and no server knows yet. `in the job`: the worker runs, and has begun a job.
    * `before the TTL`: a key is written, and its TTL would come with the next command.
    * `any command`: for a worker that takes no jobs. If it sends none for a while, the fault comes without one.
-   * An early write: Redis has executed it, and the job has not had its effect.
+   * An early write: a server has executed or committed it, and the job has not had its effect.
    */
   at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | EarlyWrite;
   /** Tells the request at which the job begins. Absent: the profile does. */
@@ -43,6 +45,8 @@ const STEP_MS = 20;
 const AIM_LIMIT_MS = 15_000;
 /** A job may need this many round trips to Redis before its effect. */
 const MAX_ROUND_TRIPS = 12;
+/** The statements of a long job pass this often in its usual time. */
+const STEPS_IN_A_JOB = 50;
 /** How long the output of an effect may be under way, in ms. */
 const OUTPUT_MS = 300;
 /** The extra wait for an effect that names no worker, as in a file, in ms. On a busy machine, a job may take many times its usual time. */
@@ -59,15 +63,21 @@ const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text
 
 const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 
-/** Holds back the bytes between a worker and Redis in one direction. */
+/** The words of a request that may be the name of its job. The key of a row is often a number, so in a statement numbers count. */
+const listNames = (request: Request): string[] =>
+  isStatement(request)
+    ? [...request.texts, ...request.commands.flatMap(({ values }) => values)].flatMap(withWords)
+    : [...request.texts, ...keysOf(request)].flatMap(wordsOf).filter(isJobName);
+
+/** Holds back the bytes between a worker and these servers in one direction. */
 function gate(
-  { servers: { proxy, topology }, startedAtMonotonicNs }: RealTestbed,
+  { servers: { proxy }, startedAtMonotonicNs }: RealTestbed,
   worker: number,
   direction: "requests" | "replies",
+  nodes: readonly string[],
 ) {
-  const id = `gate-${worker}-${direction}`;
-  // The statements of a job must go on, or its effect would never come.
-  const targets = topology.nodes.map(({ name }) => `client:${worker}-${name}`);
+  const id = `gate-${worker}-${direction}-${nodes}`;
+  const targets = nodes.map((name) => `client:${worker}-${name}`);
   let isClosed = false;
   return {
     /** Lets pass what is held, and holds everything from now on. Resolves with this time, ns. */
@@ -103,6 +113,13 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
   /** When faults took each lock. Many queues give a job up when it loses its second worker, and no usual incident does that. */
   const hitNs = new Map<string, number>();
   let lastHitNs = 0;
+  const { claims } = profile;
+  const { topology, postgres } = stage.servers;
+  const redisNodes = topology.nodes.map(({ name }) => name);
+  const aimedKinds = aims.flatMap(({ at }) => (typeof at === "object" ? at.kind : [...profile.dequeueCommands.keys()]));
+  // Each held reply slows a job down, so those of PostgreSQL are held only for a fault that waits for one.
+  const awaitsStatement = aims.some(({ isMoment }) => isMoment) || aimedKinds.some((kind) => claims?.kinds.has(kind));
+  const holdsStatements = postgres !== undefined && awaitsStatement;
   const noMore = new AbortController();
   const ending = AbortSignal.any([stage.signal, noMore.signal]);
   setMaxListeners(0, ending);
@@ -134,20 +151,35 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
       return held.some((one) => kindOf(one) === profile.lastRead);
     if (lockedJobs)
       return holds.some((hold) => hold.sinceNs > sinceNs && (lock ?? keyPattern(hold.key)) === keyPattern(hold.key));
-    if (profile.dequeueCommands.size === 0) return activity.workedNs() > startedNs;
-    return held.some(
-      (one) =>
-        profile.dequeueCommands.get(kindOf(one)) === false ||
-        (profile.dequeueCommands.has(kindOf(one)) && one.texts.length > 0),
-    );
+    if (profile.dequeueCommands.size > 0) return held.some(isTake);
+    if (holdsMessage(sinceNs)) return true;
+    // If nothing shows a job for a while, the fault comes all the same. It then tests only recovery.
+    const mayBeBlind =
+      !(profile.usesKeys || holdsStatements || profile.producerUsesRedis) || journal.now() - startedNs > IDLE_MS * 1e6;
+    return activity.workedNs() > startedNs && (held.some(isOfJob) || mayBeBlind);
+  }
+
+  /** A subscriber asks for no job. But what the producer has published since its replies were held is on its way to it. */
+  const holdsMessage = (heldSinceNs: number) => !profile.usesKeys && observation.producedNs() > heldSinceNs;
+
+  function isTake(request: Request): boolean {
+    const bringsJob = profile.dequeueCommands.get(kindOf(request));
+    const isEmptyPoll = claims?.isQueue && isStatement(request) && request.value === "null";
+    return bringsJob === undefined || isEmptyPoll ? false : !bringsJob || request.texts.length > 0;
+  }
+
+  /** Whether a request shows that its worker has a job: an idle worker would not send it, or would get nothing by it. */
+  function isOfJob(request: Request): boolean {
+    const kind = kindOf(request);
+    if (profile.dequeueCommands.has(kind)) return isTake(request);
+    if (isStatement(request)) return request.value !== "null" && claims?.kinds.has(kind) === true;
+    const isPop = request.texts.length > 0 && !onlyReads(request);
+    return isPop || (request.value !== "null" && !profile.idleKinds.has(kind));
   }
 
   /** Whether a job that these replies name has had an effect since then. */
   const hasEffect = (held: readonly Request[], sinceNs: number) =>
-    held
-      .flatMap((one) => [...one.texts, ...keysOf(one)])
-      .flatMap(wordsOf)
-      .some((word) => isJobName(word) && (activity.done.get(word) ?? 0) > sinceNs);
+    held.flatMap(listNames).some((word) => (activity.done.get(word) ?? 0) > sinceNs);
 
   /** Aborts when other workers have acquired these locks, have done their jobs, and have changed what this one is about to overwrite. */
   function takenOver(holds: readonly HeldLock[], held: readonly Request[]): AbortSignal {
@@ -178,7 +210,9 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
   /** Aims faults at one worker, one after the other. */
   async function watch(worker: number, replies: ReturnType<typeof gate>, closedNs: number): Promise<void> {
     const target = workers.all[worker - 1] as FaultWorker;
-    const requests = gate(stage, worker, "requests");
+    const requests = gate(stage, worker, "requests", redisNodes);
+    const statements = postgres && gate(stage, worker, "requests", [postgres.node]);
+    const openAll = () => Promise.all([requests.open(), statements?.open(), replies.open()]);
     const own = () => waiting.filter((aim) => aim.workers.includes(worker));
     let held: Request[] = [];
     let heldSinceNs = closedNs;
@@ -191,20 +225,27 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
      * Lets the held requests of the worker pass, unless its job is done. Resolves with false if it is. The worker stands still meanwhile,
      * or it might have its effect and acknowledge it between the look and the passing.
      */
-    async function passUnless(isDone: () => boolean): Promise<boolean> {
+    async function passUnless(isDone: () => boolean, closed = requests): Promise<boolean> {
       await target.stop().catch(() => {});
       try {
         await Promise.all([observation.effects.caughtUp(), observation.caughtUp()]);
         if (isDone()) return false;
-        await requests.close();
+        await closed.close();
         return true;
       } finally {
         await target.resume();
       }
     }
 
-    /** Lets the job run to its effect, but holds back what the worker then tells Redis. */
-    async function untilEffect(): Promise<void> {
+    /** Waits for an effect. Statements pass one by one meanwhile, because the effect may need them, or be one of them. */
+    function stepUntil(isDone: () => boolean, limitMs: number): Promise<boolean> {
+      if (!statements || !claims) return until(stage.signal, isDone, limitMs, STEP_MS);
+      const step = async () => isDone() || !(await passUnless(isDone, statements));
+      return until(stage.signal, step, limitMs, Math.max(STEP_MS, profile.jobMs / STEPS_IN_A_JOB));
+    }
+
+    /** Lets the job run to its effect, but holds back what the worker then tells the servers. Resolves with false if it saw no effect. */
+    async function untilEffect(): Promise<boolean> {
       const sinceNs = journal.now();
       const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
       // A file or a database names no worker. Then only the name of the job, in the reply that brought it, tells whose effect it is.
@@ -214,43 +255,52 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
         isSeen ? Math.max(activity.workedNs(worker), activity.workedNs(0)) > sinceNs : hasEffect(held, sinceNs);
       const tripMs = 2 * profile.jobMs + OUTPUT_MS;
       await requests.close();
+      if (claims) await statements?.close();
       await replies.open();
       for (let trips = 1; ; trips++) {
         const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : UNATTRIBUTED_EFFECT_MS)) * stage.clock.slowdown();
-        if (await until(stage.signal, isDone, limitMs, STEP_MS)) break;
+        if (await stepUntil(isDone, limitMs)) break;
         if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS : 1) || !(await passUnless(isDone))) break;
       }
       // A faster worker may have had the effect that ended the loop. So this worker gets time for its own.
       const isOwn = () => activity.workedNs(worker) > sinceNs || hasEffect(held, sinceNs);
       const waitMs = (tripMs + UNATTRIBUTED_EFFECT_MS) * stage.clock.slowdown();
-      if (isSeen && isDone() && !(await until(stage.signal, isOwn, waitMs, STEP_MS)))
+      if (isSeen && isDone() && !(await stepUntil(isOwn, waitMs)))
         stage.recorder.noteWorker(worker, "warning", { text: UNSURE_KILL });
       heldSinceNs = journal.now();
+      return isDone();
     }
 
     async function fire(aim: TrialAim): Promise<Injected> {
       const fault = planned(stage, aim.fault(worker));
       const isKill = fault.name === "worker-kill";
-      if (aim.at === "effect") await untilEffect();
-      else if (aim.at === "in the job" && profile.jobMs > OUTPUT_MS) {
+      let inJob =
+        aim.at === "before the TTL" ||
+        (aim.at !== "effect" && holdsMessage(heldSinceNs)) ||
+        holdsOf(worker).length > 0 ||
+        held.some((one) => isOfJob(one) || aim.isMoment?.(one) || kindOf(one) === profile.lastRead);
+      if (aim.at === "effect") {
+        // Without an effect to stop at, the statement that ends the job has passed, too.
+        if (!(await untilEffect()) && claims?.isQueue) inJob = false;
+      } else if (aim.at === "in the job" && profile.jobMs > OUTPUT_MS) {
         // On a busy machine, a short job is over before the signal. The worker must not get the next one meanwhile.
-        if (profile.jobMs < LONG_JOB_MS) await requests.close();
+        if (profile.jobMs < LONG_JOB_MS) await Promise.all([requests.close(), claims?.isQueue && statements?.close()]);
         await replies.open();
         await sleepUnlessAborted(Math.min(profile.jobMs / 4, 1_000), stage.signal);
       } else if (isKill && typeof aim.at === "string")
         await sleepUnlessAborted(Math.min(2 * profile.jobMs, 500) + 100, stage.signal);
       if (isKill) {
-        // What the worker has sent must not reach Redis after its death.
+        // What the worker has sent must not reach a server after its death.
         await target.stop().catch(() => {});
         await stage.servers.proxy.setFault(`drop-${worker}`, planned(stage, `reset(target=client:${worker})`));
         await stage.servers.proxy.clearFault(`drop-${worker}`);
-        await requests.open();
+        await Promise.all([requests.open(), statements?.open()]);
       }
       await observation.caughtUp();
       const holds = holdsOf(worker);
       for (const { key } of holds) if (!leaders.has(keyPattern(key))) hitNs.set(key, journal.now());
       const one = inject(stage, fault, aim.trial, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
-      stage.recorder.mark("aimed", { fault: one.id, heldSinceNs, keys: holds.map(({ key }) => key) });
+      stage.recorder.mark("aimed", { fault: one.id, heldSinceNs, inJob, keys: holds.map(({ key }) => key) });
       injected.push(one.over);
       // A worker that is told to end needs its replies to do so.
       await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * STEP_MS, stage.signal) : one.begun);
@@ -258,6 +308,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     }
 
     const stopListening = observation.onRequest((request) => {
+      if (isStatement(request) && !holdsStatements) return;
       if (request.worker === worker && request.value !== "error") held.push(request);
     });
     try {
@@ -281,7 +332,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
           waiting.splice(waiting.indexOf(aim), 1);
           const { over } = await fire(aim);
           lastHitNs = journal.now();
-          await Promise.all([requests.open(), replies.open()]);
+          await openAll();
           await Promise.race([over, until(ending, () => own().length === 0, Number.POSITIVE_INFINITY).catch(() => {})]);
           // A worker that goes on after a pause acts on what it had read. The next fault must not prevent that.
           if (aim.at === "last read" && own().length > 0)
@@ -295,11 +346,12 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
       }
     } finally {
       stopListening();
-      await Promise.all([requests.open(), replies.open()]);
+      await openAll();
     }
   }
 
-  const gates = workers.all.map((_, index) => gate(stage, index + 1, "replies"));
+  const heldNodes = holdsStatements ? [...redisNodes, postgres.node] : redisNodes;
+  const gates = workers.all.map((_, index) => gate(stage, index + 1, "replies", heldNodes));
   const closedNs = await Promise.all(gates.map((each) => each.close()));
   const watching = Promise.all(gates.map((each, index) => watch(index + 1, each, closedNs[index] ?? 0)));
   // When all jobs are done and no more can be added, nothing is left to hit.

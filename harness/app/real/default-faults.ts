@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import type { TopologyName } from "../../contracts/fault.ts";
+import { groupBy } from "../../core/collections.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
@@ -175,11 +176,15 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circu
     })),
   });
   const locks = profile.jobLocks.filter(({ ofLeader }) => !ofLeader).slice(0, 3);
+  // Each server has its own last writes, so that those of one do not crowd out those of the other.
+  const lastWrites = [
+    ...groupBy(profile.earlyWrites, ({ kind }) => `${profile.claims?.kinds.has(kind)}`).values(),
+  ].flatMap((writes) => writes.slice(-LAST_WRITES[plan.effects?.in ?? "requests"]));
   const kills = aimed(
     "worker-kill",
     "target=worker",
     { at: "effect" },
-    ...profile.earlyWrites.slice(-LAST_WRITES[plan.effects?.in ?? "requests"]).map((at) => ({ at })),
+    ...lastWrites.map((at) => ({ at })),
     // The kill at the take is between these two commands already if they are those of a lock.
     ...(profile.withoutTtl.size > 0 && locks.length === 0 ? [{ at: "before the TTL" } as const] : []),
     ...(locks.length > 1 ? locks.map(({ name }) => ({ at: "take" as const, lock: name })) : [{ at: "take" as const }]),

@@ -1,5 +1,5 @@
-import type { AppPlan } from "../../program/plan.ts";
-import type { Profile } from "../infer/profile.ts";
+import { type AppPlan, findTimetable } from "../../program/plan.ts";
+import { MAX_WAIT_MS, type Profile } from "../infer/profile.ts";
 import type { Expectations } from "../trial/testbed.ts";
 import type { AppServers } from "./servers.ts";
 
@@ -13,6 +13,8 @@ export function makeExpectations(plan: AppPlan, profile: Profile | undefined, se
   const { jobLocks = [], paceMs = 0, timeoutsMs = 0, regularWorkers = [], periodicLocks = [] } = profile ?? {};
   const heldLocks = jobLocks.some(({ ofLeader }) => ofLeader) ? "leader" : "of jobs";
   const ownQueue = profile?.pollCommands.size ? "polled" : "stored";
+  // A missed tick does not wait in a row.
+  const claims = findTimetable(plan) ? undefined : profile?.claims;
   return {
     paceMs,
     startupMs: 0,
@@ -24,11 +26,16 @@ export function makeExpectations(plan: AppPlan, profile: Profile | undefined, se
       : { first: 0, confirming: 0 },
     locks: jobLocks.length > 0 ? heldLocks : "none",
     queue: servers.node.owned ? ownQueue : "hidden",
+    claimedRows: claims && { repeatMs: findRepeatMs(plan, claims.timeoutMs) },
     regularWorkers,
     periodicLocks,
     reusesNames: profile?.reusesNames ?? false,
   };
 }
+
+/** A repeat that the guarantee allows is not worth the wait. */
+const findRepeatMs = ({ guarantee }: AppPlan, timeoutMs: number): number =>
+  guarantee === "at-least-once" || timeoutMs > MAX_WAIT_MS ? 0 : timeoutMs;
 
 /** The first probe reaches every worker and every shard. The one that confirms it also reaches every connection of a worker. */
 function sizeProbes({ work, workers }: AppPlan, profile: Profile, isCluster: boolean): Expectations["probeJobs"] {

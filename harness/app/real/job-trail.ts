@@ -3,17 +3,21 @@ import { groupBy } from "../../core/collections.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import type { CommandEvent } from "../../program/record/events.ts";
 import { isScript } from "../../redis/commands.ts";
+import { findJobRows, type JobRows, withWords } from "../infer/job-rows.ts";
 import { partsOf } from "../infer/locks.ts";
 import { sha1 } from "../infer/script-names.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
+import { isStatement, type SentStatement } from "../record/statements.ts";
 
 /** Remembers the commands of a round, so that those of one job can be shown as evidence. */
 interface JobTrail {
   note(request: Request): void;
   /** The commands that name these jobs, as events of the history. The effects show how the names of jobs stand in Redis. */
   follow(jobs: readonly Followed[], effects: readonly HistoryEvent[]): HistoryEvent[];
-  /** The jobs that workers got from Redis, or that others added, and that had none of these effects. */
+  /** The jobs that workers got from Redis or a table, or that others added, and that had none of these effects. */
   undone(effects: readonly HistoryEvent[]): string[];
+  /** The jobs that workers got as rows, by their names there and by those of their effects. */
+  fetchedAsRows(effects: readonly HistoryEvent[]): string[];
 }
 
 export type Followed = Pick<HistoryEvent, "round" | "arm"> & { job: string };
@@ -30,43 +34,68 @@ export function createJobTrail(nameOfScript: (hash: string) => string | undefine
   let noted: Request[] = [];
   let characters = 0;
   let byWord: Map<string, Request[]> | undefined;
+  const redisOnly = () => noted.filter((request) => !isStatement(request));
   return {
+    fetchedAsRows(effects) {
+      const { fetched, nameOf } = readRows(noted.filter(isStatement), effects);
+      const names = new Set(fetched);
+      return [...fetched, ...effects.map(({ job }) => `${job}`).filter((job) => names.has(nameOf(job)))];
+    },
     note(request) {
       if (isIdlePoll(request)) return;
       noted.push(request);
       byWord = undefined;
       const texts = [...request.commands.flatMap(({ args }) => args), ...request.texts];
+      if (isStatement(request)) texts.push(request.sql, ...request.commands.flatMap(({ values }) => values));
       characters += 100 + texts.reduce((sum, { length }) => sum + length, 0);
       if (characters <= MAX_CHARACTERS) return;
       noted = noted.slice(noted.length / 2);
       characters /= 2;
     },
     follow(jobs, effects) {
-      byWord ??= indexOf(noted);
+      byWord ??= indexOf(redisOnly());
       const index = byWord;
       const withWord = (word: string) => index.get(word) ?? [];
-      const done = new Set(effects.slice(0, SAMPLE).map(({ job }) => nameInRedis(`${job}`, index)));
+      const done = new Set(effects.slice(0, SAMPLE).map(({ job }) => nameAtServer(`${job}`, index)));
       const label = labelOf([...done], withWord);
+      const rows = readRows(noted.filter(isStatement), effects);
       return jobs.flatMap((job) => {
-        const name = nameInRedis(job.job, index);
+        const name = nameAtServer(job.job, index);
         const names = namesOf(name, label, withWord(name));
         const about = [...new Set([name, ...names].flatMap(withWord))]
           .filter((each) => isAbout(each, name, names))
-          .sort((a, b) => a.atNs - b.atNs);
+          .map((request) => ({ request, isGotten: label !== undefined && gets(request, names) }))
+          .concat(
+            rows.about(rows.nameOf(job.job)).map(({ statement, gets }) => ({ request: statement, isGotten: gets })),
+          )
+          .sort((a, b) => a.request.atNs - b.request.atNs);
         about.splice(MAX_COMMANDS / 2, about.length - MAX_COMMANDS);
-        return about.map((each) => eventOf(job, each, label !== undefined && gets(each, names), nameOfScript));
+        return about.map(({ request, isGotten }) => eventOf(job, request, isGotten, nameOfScript));
       });
     },
     undone(effects) {
-      byWord ??= indexOf(noted);
+      byWord ??= indexOf(redisOnly());
       const index = byWord;
-      const done = new Set(effects.map(({ job }) => nameInRedis(`${job}`, index)));
-      const fetches = [...noted.filter(isFetch), ...noted.filter(isAdded).map(asReply)];
+      const done = new Set(effects.map(({ job }) => nameAtServer(`${job}`, index)));
+      const fetches = [...redisOnly().filter(isFetch), ...noted.filter(isAdded).map(asReply)];
       const kinds = groupBy(fetches, (each) => `${each.worker === 0} ${kindOf(each)}`);
       const names = [...kinds.values()].flatMap((all) => namesAt(placeOfName(all, done), all));
-      return [...new Set(names)].filter((name) => !done.has(name));
+      if (names.length > 0) return [...new Set(names)].filter((name) => !done.has(name));
+      const { fetched, nameOf } = readRows(noted.filter(isStatement), effects);
+      const doneRows = new Set(effects.map(({ job }) => nameOf(`${job}`)));
+      return fetched.filter((name) => !doneRows.has(name));
     },
   };
+}
+
+function readRows(
+  statements: readonly SentStatement[],
+  effects: readonly HistoryEvent[],
+): JobRows & { nameOf(job: string): string } {
+  const texts = statements.flatMap(({ commands, texts }) => [...texts, ...commands.flatMap(({ values }) => values)]);
+  const words = new Set(texts.flatMap(withWords));
+  const nameOf = (job: string) => nameAtServer(job, words);
+  return { ...findJobRows(statements, new Map(effects.map((effect) => [nameOf(`${effect.job}`), effect]))), nameOf };
 }
 
 /** A request that names no job and got none, such as a pop from an empty list. */
@@ -83,7 +112,7 @@ const isAdded = (request: Request): boolean => request.worker === 0 && moves(req
 const asReply = (added: Request): Request => ({ ...added, texts: added.commands.flatMap(({ values }) => values) });
 
 /** The longest suffix of a job's name that occurs in a command. For example, `/invoices/7` may be `7` in Redis. */
-function nameInRedis(job: string, byWord: ReadonlyMap<string, unknown>): string {
+function nameAtServer(job: string, byWord: Pick<ReadonlySet<string>, "has">): string {
   const starts = [...job.matchAll(/[\p{L}\p{N}]+/gu)].map(({ index }) => index);
   // A number before the suffix would be a part of the name.
   const parts = starts.filter((start) => !/(^|\P{L})\d/u.test(job.slice(0, start))).map((start) => job.slice(start));
@@ -212,7 +241,10 @@ function eventOf(
   const { name = "", args = [], does = "reads" } = main ?? commands[0] ?? {};
   const keys = [...new Set(commands.flatMap((command) => command.keys))];
   const script = isScript(name) ? nameScript(name, args, nameOfScript) : undefined;
-  const shown = script === undefined ? args.slice(0, MAX_ARGUMENTS) : [script, ...keys.slice(0, 1)];
+  const shown =
+    script === undefined
+      ? args.slice(0, isStatement(request) ? undefined : MAX_ARGUMENTS)
+      : [script, ...keys.slice(0, 1)];
   const reply = isGotten
     ? "the job"
     : value === "null"
@@ -224,9 +256,13 @@ function eventOf(
     keys,
     does,
     gets: isGotten,
+    ...(isStatement(request) && { isStatement: true }),
     kindOfRequest: kindOf(request),
     reply: reply === undefined ? undefined : blankSecrets(String(reply)).slice(0, LONGEST_ARGUMENT),
-    ids: isGotten ? texts.filter((text) => /^[\w-]{1,60}$/.test(text) && /\d/.test(text)).slice(0, 20) : undefined,
+    ids:
+      isGotten && !isStatement(request)
+        ? texts.filter((text) => /^[\w-]{1,60}$/.test(text) && /\d/.test(text)).slice(0, 20)
+        : undefined,
   };
   const detail = { kind: "command", node: 1, worker, client: "", physicalKey: keys[0] ?? "", ...command };
   return { ...followed, atNs, op: "trace", phase: "info", worker, incarnation, detail };

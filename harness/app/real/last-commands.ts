@@ -1,9 +1,11 @@
 // Remembers the last command of each process, so that a finding can say after which one a worker died.
+
 import { cut } from "../../core/secrets.ts";
 import { listWorkerEvents, processOf } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 import { isScript } from "../../redis/commands.ts";
 import type { Command, Request } from "../record/redis-commands.ts";
+import { isStatement } from "../record/statements.ts";
 import { isIdlePoll, nameScript } from "./job-trail.ts";
 
 interface LastCommands {
@@ -25,6 +27,7 @@ export function watchLastCommands(
   return {
     note(request) {
       // Many workers poll for the next job while they do one.
+      if (isStatement(request) && request.value === "null") return;
       if (!isIdlePoll(request) || request.commands[0]?.name === "GET") latest.set(processOf(request), request);
     },
     record() {

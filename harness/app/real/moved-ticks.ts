@@ -1,4 +1,5 @@
 // Plays ticks that are too far apart to wait for. Before each, the workers end, the clocks move, and new workers start.
+
 import { hasRunnableThread } from "../../core/process-state.ts";
 import { descendantsOf } from "../../core/supervisor/process-identity.ts";
 import { measureSlowdown, waitUntil } from "../../program/clock.ts";
@@ -12,6 +13,7 @@ import type { Workers } from "../../program/workers.ts";
 import { seenHolds } from "../infer/locks.ts";
 import type { TickHabits } from "../infer/tick-habits.ts";
 import { kindOf, type Request } from "../record/redis-commands.ts";
+import { isStatement } from "../record/statements.ts";
 import { isAtWork, UNSEEN_MS } from "../trial/progress.ts";
 import { msToNs, nsToMs, type Testbed } from "../trial/testbed.ts";
 
@@ -68,7 +70,10 @@ export class MovedTicks {
     // The ticks within the lead are not owed, because the workers may still be starting.
     const moved = { nowMs: clock.nowMs(), earlyMs: EARLY_MS, skipsMs: known.leadMs - FIRST_LEAD_MS };
     this.ticker = new Ticker(findTimetable(stage.plan)!, stage.recorder, moved);
-    stage.observation.onRequest((request) => this.requests.push(request));
+    stage.observation.onRequest((request) => {
+      // A claim in a transaction holds only from its COMMIT on.
+      if (!isStatement(request) || request.isCommitted) this.requests.push(request);
+    });
   }
 
   /** Resolves just before a tick for which the workers have started in time. */

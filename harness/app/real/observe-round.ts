@@ -14,11 +14,14 @@ import { LastingKeys } from "../infer/lasting-keys.ts";
 import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
 import type { Profile, Study } from "../infer/profile.ts";
 import { needsSharedKeys, SharedKeys } from "../infer/shared-keys.ts";
+import { isUndone } from "../judge/guarantee.ts";
+import { readLedger } from "../record/ledger.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
 import { createJobTrail } from "./job-trail.ts";
 import { watchLastCommands } from "./last-commands.ts";
 import { watchListening } from "./listening.ts";
 import type { Moments } from "./moments.ts";
+import { observeStatements } from "./observe-statements.ts";
 import type { AppServers } from "./servers.ts";
 import { watchTraffic } from "./traffic.ts";
 
@@ -33,7 +36,7 @@ const ERROR = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READ
 /** A client that has asked for another topology gets this long to do something else, in ms. */
 const OTHER_TOPOLOGY_MS = 3_000;
 
-/** What is seen of the workers from outside: their output, their effects, their answers, and their commands to Redis. */
+/** What is seen of the workers from outside: their output, their effects, their answers, and their commands and statements. */
 export interface Observation {
   effects: EffectWatch;
   periodicCommands: PeriodicCommands;
@@ -51,7 +54,7 @@ export interface Observation {
   hasReceived(): boolean;
   /** The last error reply of Redis. */
   lastError(): string | undefined;
-  /** Calls back for each request of a worker, when Redis has replied. Returns a function that stops this. */
+  /** Calls back for each request of a worker, when Redis or PostgreSQL has replied. Returns a function that stops this. */
   onRequest(listener: (request: Request) => void): () => void;
   /** Waits until all commands that Redis has executed so far are read. */
   caughtUp(): Promise<void>;
@@ -121,7 +124,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
 
   function noteEffect(effect: SeenEffect, worker: number): void {
     hadEffects = true;
-    if (!isAdding) return;
+    if (!isAdding || statements.isLeftOver(effect.identity)) return;
     recorder.noteEffect(effect, worker);
     study?.noteEffect(worker);
     // A line of a file may come from any worker.
@@ -196,6 +199,11 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     sample(worker, outcome, () => ({ command, text }));
   }
 
+  const statements = observeStatements(observed, (statement) => {
+    trail.note(statement);
+    if (statement.value !== "error") study?.statements.note(statement, isAdding, servers.clock?.nowMs());
+    for (const listener of listeners) listener(statement);
+  });
   const effects = await watchEffects(plan.effects, {
     workers: plan.workers,
     shell: observed.shell,
@@ -226,6 +234,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     },
   }).catch(async (error: unknown) => {
     stopListening();
+    statements.close();
     await effects.close();
     throw error;
   });
@@ -271,6 +280,13 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     recordJobs(wrong) {
       noteProducer();
       const seen = listEffects(recorder.events);
+      statements.finish(() => {
+        const undone = readLedger(plan, recorder.events, { names: profile?.names }).units.filter(isUndone);
+        return [
+          ...(profile?.claims?.isQueue ? trail.fetchedAsRows(seen) : []),
+          ...undone.flatMap(({ name }) => name ?? []),
+        ];
+      });
       // Without faults, a few jobs that were done once show by which commands the program gets its jobs.
       const jobs = [...new Set([...seen.slice(0, study ? FOLLOWED : 0).map(({ job }) => job), ...wrong])];
       if (jobs.length === 0) return;
@@ -290,6 +306,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     async close() {
       clearTimeout(otherTopology);
       stopListening();
+      statements.close();
       traffic.close();
       await effects.close();
     },

@@ -4,7 +4,7 @@
 
 import net from "node:net";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import type { Accept } from "../../core/wire.ts";
+import type { Accept, Wire } from "../../core/wire.ts";
 import { pipe, wireOf } from "../../core/wire.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
 import type { FaultProxy } from "../../faults/proxy/fault-proxy.ts";
@@ -12,8 +12,10 @@ import { ConnectionOwners } from "../../faults/proxy/owners.ts";
 import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { definePostgresRestart, refuseLogin } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
+import { watchStatements } from "../../postgres/statement-watch.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import { freePort } from "../../redis/server.ts";
+import { createStatementReader, type Statement } from "../record/statements.ts";
 
 export interface ProxiedPostgres {
   /** Its name in the fault language. */
@@ -21,7 +23,13 @@ export interface ProxiedPostgres {
   /** The port for each source. The first is that of the user's commands, which no fault strikes. */
   ports: readonly string[];
   restart: FaultDefinition;
+  /** Calls back for each statement of a worker, before its reply reaches the proxy. Returns a function that stops this. */
+  onStatement(listener: StatementListener): () => void;
+  /** The jobs of earlier rounds whose rows may still be in this database. */
+  earlierJobs: Set<string>;
 }
+
+type StatementListener = (worker: number, statement: Statement) => void;
 
 /** @param sources the names of the user's commands and of each worker at the proxy */
 export async function proxyPostgres(
@@ -33,8 +41,17 @@ export async function proxyPostgres(
 ): Promise<ProxiedPostgres> {
   const { server, address } = gateway;
   let outages = 0;
+  const listeners = new Set<StatementListener>();
+  function acceptWatched(client: Wire, source: string): Wire {
+    const read = createStatementReader();
+    const accept: Accept = (watched) => server.accept(watched, source);
+    return watchStatements(client, accept, (batch) => {
+      const statement = read(batch);
+      if (statement) for (const listener of listeners) listener(workers.indexOf(source) + 1, statement);
+    });
+  }
   const exitPort = await gateway.listen((tunnel) =>
-    leaveTunnel(tunnel, (client, source) => (outages > 0 ? refuseLogin(client) : server.accept(client, source))),
+    leaveTunnel(tunnel, (client, source) => (outages > 0 ? refuseLogin(client) : acceptWatched(client, source))),
   );
   const upstream = { host: address.host, port: exitPort };
   const entrances = await Promise.all(
@@ -60,7 +77,16 @@ export async function proxyPostgres(
       outages -= 1;
     };
   });
-  return { node, ports: [address.port, ...ports], restart };
+  return {
+    node,
+    ports: [address.port, ...ports],
+    restart,
+    earlierJobs: new Set(),
+    onStatement(listener) {
+      listeners.add(listener);
+      return () => listeners.delete(listener);
+    },
+  };
 }
 
 const dial =

@@ -1,6 +1,6 @@
 import { intersects, reachesWorker } from "../../history/fault-windows.ts";
 import { type AppPlan, GIVEN_STEP } from "../../program/plan.ts";
-import { type AppEvent, isWork, listMarks, processOf } from "../../program/record/events.ts";
+import { type AppEvent, isWork, listAnswers, listMarks, processOf, sentNs } from "../../program/record/events.ts";
 import { listStops } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { capital } from "../../results/causes.ts";
@@ -126,6 +126,7 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
   const undone = units.filter((unit) => isUndone(unit) && unit.name === undefined);
   if (undoneIn(round).length <= undone.length)
     for (const [index, name] of undoneIn(round).entries()) undone[index]!.name = name;
+  noteRows(round, units);
 
   const trials = planned.map((kind, index): ReadTrial => {
     const strikes = round.marks("strike");
@@ -163,8 +164,31 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
   const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || isUndone(unit)) : [];
   for (const [index, unit] of wrong.entries())
     unit.trial = findTrial(unit, trials, index < DIAGNOSED)?.id ?? unit.trial;
+  for (const trial of trials) if (trial.aimed) trial.inJob = wasInJob(trial, units);
   const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
   return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(describePeriodicGuess)] };
+}
+
+/** Whether a fault of this trial came while its worker had a job or a request, or cost a job. */
+function wasInJob({ id, faults, events: round }: ReadTrial, units: readonly Unit[]): boolean {
+  const hasHarm = units.some((unit) => unit.trial === id && (isRepeated(unit) || isUndone(unit)));
+  const answers = listAnswers(round.events);
+  return faults.some((fault) => {
+    const aimed = round.marks("aimed").find(({ detail }) => detail.fault === fault.id);
+    const meetsRequest = answers.some(
+      (one) => reachesWorker(fault, one.worker) && sentNs(one) < fault.startNs && one.atNs > fault.startNs,
+    );
+    return aimed?.detail.inJob !== false || meetsRequest || hasHarm;
+  });
+}
+
+/** Marks the undone work that has a row, from which the program may yet bring it back. */
+function noteRows(round: ReadRound, units: readonly Unit[]): void {
+  const claims = round.marks("claims")[0]?.detail;
+  if (!claims) return;
+  const wroteRow = ({ name = "" }: Unit) =>
+    round.commands.get(name)?.some(({ detail }) => detail.isStatement && detail.does === "moves");
+  for (const unit of units) if (isUndone(unit) && !unit.tick && (claims.isQueue || wroteRow(unit))) unit.inRow = claims;
 }
 
 /** A fault of one worker spares the others. A wrong clock stops nobody, and a stall of the machine everybody. */

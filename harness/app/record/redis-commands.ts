@@ -8,6 +8,8 @@ export interface Command {
   /** The arguments that may be a job or a part of it. */
   values: readonly string[];
   does: "reads" | "moves" | "removes";
+  /** Only a statement of PostgreSQL has it: its text without values, in a few words. */
+  kind?: string;
 }
 
 /** What a worker asked Redis, and what it got. */
@@ -60,7 +62,9 @@ export const onlyReads = ({ commands }: Pick<Request, "commands">): boolean =>
 
 /** The kind of a request: the names of its commands, and the patterns of their keys. EVAL and EVALSHA are the same. */
 export const kindOf = ({ commands }: Pick<Request, "commands">): string =>
-  commands.map(({ name, keys }) => [isScript(name) ? "EVAL" : name, ...keys.map(keyPattern)].join(" ")).join("; ");
+  commands
+    .map(({ name, keys, kind }) => kind ?? [isScript(name) ? "EVAL" : name, ...keys.map(keyPattern)].join(" "))
+    .join("; ");
 
 /** The words of a text: `{"invoice":7}` has `invoice` and `7`. */
 export const wordsOf = (text: string): string[] => text.split(/[^\p{L}\p{N}_-]+/u);

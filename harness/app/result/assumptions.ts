@@ -32,7 +32,20 @@ export function findAssumptions(
     return { name, message: `${evidence} Otherwise ${changes.join(", and ")}.`, override };
   });
   const retries = record.trials.some(({ startNs }) => startNs !== undefined) ? describeRetries(plan) : undefined;
-  return [...decisive, ...findUsedAllowances(record), ...(retries ? [retries] : [])];
+  return [...decisive, ...findUsedAllowances(record), ...findAbandonedRows(record), ...(retries ? [retries] : [])];
+}
+
+/** A job in a row counts as lost when the wait is over, although a timer that the run never saw might bring it back. */
+function findAbandonedRows(record: AppRecord): Assumption[] {
+  if (record.hasOwnBound || !record.ledger.some(({ inRow }) => inRow)) return [];
+  const losses = judgeApp(record).harms.filter(({ kind, excuse }) => kind === "lost" && !excuse);
+  const unit = losses.flatMap(({ units }) => units).find(({ inRow }) => inRow);
+  if (!unit?.inRow) return [];
+  const { id, sharesWith = id } = record.trials[unit.trial]!;
+  const boundMs = record.trials[sharesWith]?.healing?.boundMs;
+  if (boundMs === undefined) return [];
+  const message = `A job that did not come back from ${unit.inRow.tables.join(", ")} within ${duration(boundMs * 1e6)} was taken for lost, because no statement named a longer timeout.`;
+  return [{ name: "abandoned-row", message, override: "--recover-within" }];
 }
 
 const WOULD = { held: "would hold", violated: "would be violated", "not tested": "would be open" };

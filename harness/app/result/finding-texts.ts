@@ -47,7 +47,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     fix: `A lock alone cannot prevent this. ${idempotent}`,
   },
   "worker ended": {
-    title: "A worker ended before it had finished its job in Redis",
+    title: "A worker ended before it had finished its job in the queue",
     why: "The queue does not know that the job was done. It gives the job of a dead worker to another worker.",
     fix: idempotent,
   },
@@ -116,7 +116,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "never done": {
     title: "Jobs were lost with their worker",
     why: "The queue forgets a job, or sets it aside, once a worker has taken or acknowledged it.",
-    fix: "Keep a job in Redis until it is done, and give the job of a dead worker to another. If losses are fine: --guarantee at-most-once.",
+    fix: "Keep a job in its queue until it is done, and give the job of a dead worker to another. If losses are fine: --guarantee at-most-once.",
   },
   "no effect": { title: "Jobs had no effect", why: SEE_EVENTS },
   "stuck process": {

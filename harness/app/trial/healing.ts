@@ -154,6 +154,7 @@ const unseenTimeoutMs = ({ plan, expected }: Testbed): number =>
 /** How long a job of which there is no trace may take. If the guarantee allows its loss, no unseen timeout is awaited. */
 function limitGoneMs(bed: Testbed, knownMs: number): number {
   const { plan, expected } = bed;
+  if (expected.claimedRows && plan.guarantee !== "at-most-once") return Number.POSITIVE_INFINITY;
   if (!expected.unseen || plan.guarantee === "at-most-once") return knownMs;
   return Math.max(knownMs, plan.recoverWithinMs ?? expected.unseen.timeoutMs);
 }
@@ -212,6 +213,7 @@ async function awaitLastWork(
   function mayJobReturn(): boolean {
     const leaseEndsNs = listLeftBehind(bed, sinceNs).map(({ untilNs }) => untilNs);
     if (expected.unseen?.leaseMs) leaseEndsNs.push(sinceNs + msToNs(expected.unseen.leaseMs));
+    if (expected.claimedRows?.repeatMs) leaseEndsNs.push(sinceNs + msToNs(expected.claimedRows.repeatMs));
     const isDue = (leaseEndNs: number) => leaseEndNs + msToNs(UNSEEN_MS) > recorder.now() && leaseEndNs < endNs;
     return !seesQueue && leaseEndsNs.some(isDue);
   }

@@ -24,6 +24,8 @@ export interface Expectations {
   longTimeoutMs?: number | undefined;
   /** What the program may have although the run does not see it: the lease of a lock, and a timeout that brings a job back. */
   unseen?: { leaseMs: number; timeoutMs: number } | undefined;
+  /** Jobs claim rows, where they wait unseen. A job that is done may come again after `repeatMs`. */
+  claimedRows?: { repeatMs: number } | undefined;
   /** The jobs of a probe, and of the probe that confirms it. 0: none does. */
   probeJobs: { first: number; confirming: number };
   /** `leader`: one worker keeps a lock, and does all jobs. */

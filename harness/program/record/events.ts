@@ -59,8 +59,18 @@ const MARKS = {
   "faults-begin": nothing,
   /** A fault is injected. `fault` is its id. */
   strike: z.object({ trial: z.number(), fault: z.string() }),
-  /** The worker that this fault hit got no reply from `heldSinceNs` on, and had the locks `keys`. */
-  aimed: z.object({ fault: z.string(), heldSinceNs: z.number().optional(), keys: texts }),
+  /**
+   * The worker that this fault hit got no reply from `heldSinceNs` on, and had the locks `keys`.
+   * `inJob`: its locks or its held replies showed a job. Older histories do not say.
+   */
+  aimed: z.object({
+    fault: z.string(),
+    heldSinceNs: z.number().optional(),
+    keys: texts,
+    inJob: z.boolean().optional(),
+  }),
+  /** Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
+  claims: z.object({ tables: texts, isQueue: z.boolean(), longTimeoutMs: z.number().optional() }),
   /** The fault of a trial tests nothing. */
   missed: z.object({ trial: z.number(), why: z.string() }),
   /** The command of `--start` has ended. `isBatch`: it has added all its jobs to Redis. */
@@ -200,6 +210,8 @@ const OTHERS = {
     does: z.enum(["reads", "moves", "removes", "nothing"]),
     /** True: the reply contained the job. */
     gets: z.boolean().default(false),
+    /** True: it went to PostgreSQL. Then `args` are the further words of its text, and `keys` its tables. */
+    isStatement: z.boolean().optional(),
     kindOfRequest: z.string().optional(),
     reply: z.string().optional(),
     /** The words of the reply that may be an id of the job. */

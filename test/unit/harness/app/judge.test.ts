@@ -88,6 +88,21 @@ test("a good run says how much it tested", () => {
   expect(judge().guarantee.tested["faults in a job"]).toBe(0);
 });
 
+test("the guarantee is not tested if no aimed fault was in a job", () => {
+  expect(judge({ trial: { aimed: true, inJob: false } }).guarantee.state).toBe("not tested");
+  expect(judge({ trial: { aimed: true, inJob: true } }).guarantee.state).toBe("held");
+});
+
+test.each([
+  [undefined, {}, "violated"],
+  [900_000, {}, "not tested"],
+  [900_000, { hasOwnBound: true }, "violated"],
+  [900_000, { guarantee: "at-most-once" }, "held"],
+])("a job in a row with the long timeout %s and %j leaves the guarantee %s", (longTimeoutMs, record, state) => {
+  const units = [unit(50, [], { inRow: { tables: ["jobs"], longTimeoutMs } })];
+  expect(judge({ units, ...record }).guarantee.state).toBe(state);
+});
+
 describe("the guarantee", () => {
   const [lost, twice] = [unit(50, []), unit(50, [60, 150])];
   const [graceful, noFault] = [{ graceful: true }, { startNs: undefined }];

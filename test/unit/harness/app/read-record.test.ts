@@ -45,6 +45,19 @@ test.each([
   expect(read([], { work: { from, command: "x" } }, baseline).trials[0].missed).toEqual(missed);
 });
 
+test.each([
+  [true, "", true],
+  [false, "", false],
+  [undefined, "", true],
+  [false, "110 1 answers 0 20", true],
+  [false, "90 1 answers 200 20", false],
+  [false, "50 0 adds 7", true],
+])("a kill that was aimed with inJob %s, and %j, was in a job: %s", (inJob, more, expected) => {
+  const kill = `100 0 fault worker-kill worker:1;; 100 0 mark aimed ${JSON.stringify({ fault: "f100", inJob })}`;
+  const { trials } = read([`${planned({ fault: "worker-kill", aimed: true })};; ${kill};; ${more}`]);
+  expect(trials[1].inJob).toBe(expected);
+});
+
 describe("trials that share a round", () => {
   const shared = (story) =>
     read([

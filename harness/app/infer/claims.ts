@@ -1,0 +1,62 @@
+// Learns from the baseline by which statements workers claim their jobs.
+import { kindOf, onlyReads } from "../record/redis-commands.ts";
+import { meetsRows, type SentStatement, tablesOf } from "../record/statements.ts";
+import type { Write } from "./early-writes.ts";
+import { RowTimeouts } from "./row-timeouts.ts";
+
+/** What the jobs of a program do in PostgreSQL before their effects. */
+export interface Claims {
+  /** The kinds of statements by which a job begins, and those of its early writes. */
+  kinds: ReadonlySet<string>;
+  tables: readonly string[];
+  /** True: workers get their jobs from these tables. */
+  isQueue: boolean;
+  /** The longest timeout that is known of these tables, in ms. 0: none. */
+  timeoutMs: number;
+}
+
+const MAX_WRITES = 10_000;
+
+export class StatementStudy {
+  /** The writes that outlast their worker. */
+  readonly writes: Write[] = [];
+  private readonly timeouts = new RowTimeouts();
+  private readonly tables = new Map<string, readonly string[]>();
+  /** The kinds that met no row, and those that met one, before there was work. */
+  private readonly polls = new Set<string>();
+  private readonly chores = new Set<string>();
+  private readonly answeredPolls = new Map<string, boolean>();
+
+  note(statement: SentStatement, hasWorkBegun: boolean, nowMs?: number): void {
+    const { worker, atNs, isCommitted, parts } = statement;
+    const [kind, keys] = [kindOf(statement), tablesOf(statement)];
+    this.timeouts.note(statement, nowMs);
+    this.tables.set(kind, keys);
+    if (!hasWorkBegun) (meetsRows(statement) ? this.chores : this.polls).add(kind);
+    if (!meetsRows(statement) || this.chores.has(kind)) return;
+    if ([statement, ...parts].some((one) => this.polls.has(kindOf(one)))) {
+      this.answeredPolls.set(kind, statement.texts.length > 0);
+      for (const part of parts) this.answeredPolls.delete(kindOf(part));
+    }
+    if (isCommitted && !onlyReads(statement) && this.writes.length < MAX_WRITES)
+      this.writes.push({ worker, atNs, kind, keys });
+  }
+
+  has(kind: string): boolean {
+    return this.tables.has(kind);
+  }
+
+  /** If no row has the name of its job, a job begins with a statement that met rows only when there was work. */
+  guessTakes(): ReadonlyMap<string, boolean> {
+    return this.answeredPolls;
+  }
+
+  /** Undefined: none of these kinds is a statement. */
+  findClaims(takes: ReadonlyMap<string, boolean>, earlyWrites: readonly { kind: string }[]): Claims | undefined {
+    const kinds = [...takes.keys(), ...earlyWrites.map(({ kind }) => kind)].filter((kind) => this.has(kind));
+    if (kinds.length === 0) return undefined;
+    const tables = [...new Set(kinds.flatMap((kind) => this.tables.get(kind) ?? []))];
+    const isQueue = kinds.some((kind) => takes.get(kind) || this.answeredPolls.has(kind));
+    return { kinds: new Set(kinds), tables, isQueue, timeoutMs: this.timeouts.findLongestMs(tables) };
+  }
+}

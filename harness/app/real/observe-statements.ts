@@ -1,0 +1,58 @@
+import type { Journal } from "../../history/journal.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import type { Activity } from "../../program/record/activity.ts";
+import type { Recorder } from "../../program/record/recorder.ts";
+import { MAX_WAIT_MS, type Profile } from "../infer/profile.ts";
+import { RowTimeouts } from "../infer/row-timeouts.ts";
+import { kindOf, wordsOf } from "../record/redis-commands.ts";
+import type { SentStatement } from "../record/statements.ts";
+import type { AppServers } from "./servers.ts";
+
+/** What is seen of the workers of one round at the private PostgreSQL. */
+interface StatementObservation {
+  /** Whether this effect is that of a row which an earlier round has left. */
+  isLeftOver(effect: string): boolean;
+  /** Records what the verdict needs to know of the tables. @param jobs those whose rows may come back in a later round */
+  finish(jobs: () => readonly string[]): void;
+  close(): void;
+}
+
+interface Round {
+  plan: AppPlan;
+  profile: Profile | undefined;
+  servers: AppServers;
+  journal: Journal;
+  recorder: Recorder;
+  activity: Activity;
+}
+
+export function observeStatements(
+  { plan, profile, servers: { postgres, clock }, journal, recorder, activity }: Round,
+  onStatement: (statement: SentStatement) => void,
+): StatementObservation {
+  const timeouts = new RowTimeouts();
+  const stopListening = postgres?.onStatement((worker, statement) => {
+    onStatement({ ...statement, worker, atNs: journal.now(), incarnation: recorder.incarnationOf(worker) });
+    if (!profile?.claims || statement.value === "error") return;
+    timeouts.note(statement, clock?.nowMs());
+    if (profile.claims.isQueue && profile.dequeueCommands.has(kindOf(statement))) activity.noteReady(worker);
+  });
+  return {
+    isLeftOver(effect) {
+      // The effect `/letters/7` is that of the job 7.
+      const numbered = wordsOf(effect).filter((word) => /\d/.test(word));
+      return [effect, ...(numbered.length === 1 ? numbered : [])].some((name) => postgres?.earlierJobs.has(name));
+    },
+    finish(jobs) {
+      if (!profile?.claims) return;
+      const { tables, isQueue, timeoutMs } = profile.claims;
+      // A timer that looks for abandoned rows may not have run in the short baseline.
+      const longestMs = Math.max(timeoutMs, timeouts.findLongestMs(tables));
+      const wasAwaited = longestMs <= Math.min(MAX_WAIT_MS, profile.timeoutsMs);
+      recorder.mark("claims", { tables, isQueue, longTimeoutMs: wasAwaited ? undefined : longestMs });
+      const hasNewNames = plan.work.from !== "program" && profile.canRepeat && !profile.reusesNames;
+      if (hasNewNames) for (const job of jobs()) postgres?.earlierJobs.add(job);
+    },
+    close: () => stopListening?.(),
+  };
+}

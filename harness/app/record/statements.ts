@@ -1,0 +1,122 @@
+// Gives the statements of PostgreSQL the form of requests to Redis, so that faults are aimed at both alike.
+import { quoteString, STRING, withoutComments } from "../../postgres/sql-text.ts";
+import { classifyStatement, showStatement } from "../../postgres/statement-log.ts";
+import type { AnsweredBatch } from "../../postgres/statement-watch.ts";
+import { type Command, kindOf, onlyReads, type Request } from "./redis-commands.ts";
+
+/** Its keys are tables. Its value is the number of its rows, or `null` if it met none. */
+export interface Statement extends Omit<Request, "atNs" | "worker" | "incarnation"> {
+  /** The text, with the values in place of the parameters. */
+  sql: string;
+  rows: readonly (readonly string[])[];
+  /** False: what it changed is undone if its worker dies now. */
+  isCommitted: boolean;
+  /** For a COMMIT: the statements of its transaction that met rows. */
+  parts: readonly Statement[];
+}
+
+export type SentStatement = Statement & Request;
+
+export const isStatement = (request: Request): request is SentStatement => "sql" in request;
+
+export const meetsRows = ({ value }: Statement): boolean => typeof value === "number";
+
+export const tablesOf = ({ commands }: Statement): string[] => [...new Set(commands.flatMap(({ keys }) => keys))];
+
+const READ_CHARACTERS = 20_000;
+const MOST_PARTS = 100;
+const LITERAL = new RegExp(String.raw`${STRING}|(?<![\w$.])\d+\b`, "g");
+const CONTROL = /^\s*(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET|SHOW|(UN)?LISTEN|DEALLOCATE)\b[^;]*;?\s*$/i;
+const TABLE = /\b(?:from|into|join|(?<!(?:for|key|do) )update) (?:only )?(?:public\.)?([a-z_][\w.]*)/gi;
+/** The name that WITH gives to a query. */
+const QUERY_NAME = /(\w+) as (?:(?:not )?materialized )?\(/gi;
+const OTHER_FROM = /\b(?:extract ?\( ?\S+|distinct) from /gi;
+const WRITE = /\b(insert into|merge into|(?<!(for|key) )update) /i;
+/** A function of the program may write, although a SELECT calls it. */
+const CALL = /(?:^ ?call|^ ?select(?!.* from )| from) (?!pg_|now\b|unnest\b|set_config\b)([\w.]+)\(/i;
+
+/** Makes the reader of one connection. It gives nothing for a batch that is about no data, such as BEGIN. */
+export function createStatementReader(): (batch: AnsweredBatch) => Statement | undefined {
+  let open: Statement[] = [];
+  return (batch) => {
+    const statement = readStatement(batch);
+    if (statement && meetsRows(statement) && open.length < MOST_PARTS) open.push(statement);
+    if (batch.isInTransaction) return statement;
+    const parts = open;
+    open = [];
+    const commitsEarlier = batch.tags.includes("COMMIT") && parts.some((part) => part !== statement);
+    return (commitsEarlier ? makeCommit(parts) : undefined) ?? statement;
+  };
+}
+
+function readStatement({
+  statements,
+  tags,
+  hasFailed,
+  isInTransaction,
+  ...batch
+}: AnsweredBatch): Statement | undefined {
+  const read = statements
+    .map(({ sql, values }) => ({ sql: withoutComments(sql.slice(0, READ_CHARACTERS)), values }))
+    .filter(({ sql }) => /\w/.test(sql) && !CONTROL.test(sql));
+  if (read.length === 0) return undefined;
+  // A function that finds no job gives one row of nulls.
+  const rows = batch.rows
+    .filter((row) => row.some((cell) => cell !== null))
+    .map((row) => row.map((cell) => cell ?? ""));
+  const changed = tags.map((tag) => Number(/^(?:INSERT 0|UPDATE|DELETE|MERGE) (\d+)/.exec(tag)?.[1] ?? tag === "CALL"));
+  return {
+    commands: read.map(readCommand),
+    sql: read.map(fillIn).join("; "),
+    rows,
+    texts: rows.flat(),
+    value: hasFailed ? "error" : Math.max(rows.length, ...changed) || "null",
+    isCommitted: !isInTransaction,
+    parts: [],
+  };
+}
+
+type Executed = AnsweredBatch["statements"][number];
+
+const fillIn = ({ sql, values }: Executed): string =>
+  sql.replace(/\$(\d+)/g, (_, nth: string) => quoteString(values[Number(nth) - 1]?.slice(0, 100) ?? ""));
+
+function readCommand({ sql, values }: Executed): Command {
+  const code = sql.replace(LITERAL, "?").replaceAll('"', "").replace(/\s+/g, " ").replace(OTHER_FROM, "");
+  const literals = (sql.match(LITERAL) ?? []).map((literal) => literal.replace(/^[eE]?'|'$/g, ""));
+  const bound = values.map((value) => value?.slice(0, READ_CHARACTERS) ?? null);
+  const [name = "", ...args] = showStatement(sql, bound).split(" ");
+  const called = CALL.exec(code)?.slice(1) ?? [];
+  const withoutMove = /\bdelete from /i.test(code) ? "removes" : "reads";
+  return {
+    name,
+    args,
+    kind: classifyStatement(sql),
+    keys: [...new Set([...findTables(code), ...called])],
+    values: [...bound.filter((value) => value !== null), ...literals],
+    does: WRITE.test(code) || called.length > 0 ? "moves" : withoutMove,
+  };
+}
+
+function findTables(code: string): string[] {
+  const findNames = (pattern: RegExp) => [...code.matchAll(pattern)].map(([, name = ""]) => name);
+  const queries = findNames(QUERY_NAME);
+  return findNames(TABLE).filter((name) => !queries.includes(name));
+}
+
+/** A COMMIT is known by what it makes last. Undefined: the transaction changed nothing. */
+function makeCommit(parts: readonly Statement[]): Statement | undefined {
+  const writes = parts.filter((part) => !onlyReads(part));
+  const first = writes[0]?.commands[0];
+  if (!first) return undefined;
+  const command: Command = {
+    name: "COMMIT",
+    args: ["of", first.name, ...first.args],
+    kind: `COMMIT of ${[...new Set(writes.map(kindOf))].join(", ")}`,
+    keys: [...new Set(writes.flatMap(tablesOf))],
+    values: [],
+    does: first.does === "removes" ? "removes" : "moves",
+  };
+  const texts = parts.flatMap((part) => part.texts);
+  return { commands: [command], sql: "COMMIT", rows: [], texts, value: writes.length, isCommitted: true, parts };
+}
