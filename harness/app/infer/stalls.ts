@@ -43,8 +43,8 @@ export function findStalls(
 const UNRECORDED_MS = WAITS_EVERY_MS / 10;
 
 /**
- * Undefined: the holder would have outlasted its lease on an idle machine, too. A job waits for its own processes, and for that of the run,
- * through which its commands and statements pass.
+ * Undefined: the holder would have outlasted its lease on an idle machine, too. A job waits for its own processes, and for that of the run
+ * while its commands and statements pass through it.
  */
 export function guessStalledHolder(
   events: readonly AppEvent[],
@@ -119,10 +119,10 @@ function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number, worker?
   return Math.min(stallMs, Math.max(0, overlapNs / 1e6));
 }
 
-/** @param worker only the waits of this worker and of the run count */
+/** @param worker only the waits that can have delayed this worker count */
 function readStallMs(event: AppEvent, worker?: number): number {
   if (event.op === "sample") return event.detail.loopDelayMaxMs;
   if (event.op !== "round" || event.outcome !== "waited") return 0;
   const { waitedMs, byWorkerMs } = event.detail;
-  return worker && byWorkerMs ? Math.max(byWorkerMs[0] ?? 0, byWorkerMs[worker] ?? 0) : waitedMs;
+  return (worker ? byWorkerMs?.[worker - 1] : undefined) ?? waitedMs;
 }

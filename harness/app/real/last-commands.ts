@@ -4,12 +4,14 @@ import { cut } from "../../core/secrets.ts";
 import { listWorkerEvents, processOf } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 import { isScript } from "../../redis/commands.ts";
-import type { Command, Request } from "../record/redis-commands.ts";
+import { type Command, isBlocking, type Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 import { isIdlePoll, nameScript } from "./job-trail.ts";
 
 interface LastCommands {
   note(request: Request): void;
+  /** When the last request of a worker was answered, except for a blocking one that got nothing. 0: never. */
+  repliedNs(worker: number): number;
   /** Records the last command of each process that was killed or has crashed. */
   record(): void;
 }
@@ -21,11 +23,15 @@ export function watchLastCommands(
   nameOfScript: (hash: string) => string | undefined,
 ): LastCommands {
   const latest = new Map<string, Request>();
+  const repliesNs = new Map<number, number>();
   // The values are left out, because they may be the user's data.
   const showCommand = ({ name, args, keys }: Command) =>
     [name, ...(isScript(name) ? [nameScript(name, args, nameOfScript)] : []), ...keys.slice(0, 1)].join(" ");
   return {
+    repliedNs: (worker) => repliesNs.get(worker) ?? 0,
     note(request) {
+      if (request.value === "null" && request.commands.some(isBlocking)) return;
+      repliesNs.set(request.worker, request.atNs);
       // Many workers poll for the next job while they do one.
       if (isStatement(request) && request.value === "null") return;
       if (!isIdlePoll(request) || request.commands[0]?.name === "GET") latest.set(processOf(request), request);

@@ -10,13 +10,19 @@ import type { AppServers } from "./servers.ts";
 const LOOK_EVERY_MS = 100;
 const STALL_MS = 250;
 
+interface WatchedWorker {
+  pid: number | undefined;
+  /** When it last waited for the run's own process, as it does for each reply of a server. */
+  servedNs: number;
+}
+
 /**
  * Records when the machine gives this process no time, and for how long the processes of the run wait for a processor. Both cast doubt on what is late.
  */
 export function watchMachine(
   journal: Journal,
   recorder: Recorder,
-  listWorkerPids: () => (number | undefined)[],
+  listWorkers: () => WatchedWorker[],
 ): { stalledMs(): number; stop(): void } {
   let stalledMs = 0;
   let lastNs = journal.now();
@@ -30,16 +36,20 @@ export function watchMachine(
   // This process counts, too: requests and statements pass through it.
   const readWaits = () => new Map(listFamily(process.pid).map((pid) => [pid, waitedForProcessorMs(pid)]));
   let before = process.platform === "linux" ? readWaits() : new Map<number, number>();
+  let lookedNs = 0;
   const noteWaits = () => {
     const now = readWaits();
     const findLongestMs = (pids: readonly number[]) =>
       Math.round(Math.max(0, ...pids.map((pid) => (now.get(pid) ?? 0) - (before.get(pid) ?? 0))));
     const waitedMs = findLongestMs([...now.keys()]);
     if (waitedMs > WAITS_EVERY_MS / 10) {
-      const families = listWorkerPids().map((pid) => (pid ? listFamily(pid) : []));
-      recorder.mark("waited", { waitedMs, byWorkerMs: [[process.pid], ...families].map(findLongestMs) });
+      const byWorkerMs = listWorkers().map(({ pid, servedNs }) =>
+        findLongestMs([...(pid ? listFamily(pid) : []), ...(servedNs > lookedNs ? [process.pid] : [])]),
+      );
+      recorder.mark("waited", { waitedMs, byWorkerMs });
     }
     before = now;
+    lookedNs = journal.now();
   };
   const waits = process.platform === "linux" ? setInterval(noteWaits, WAITS_EVERY_MS) : undefined;
   return { stalledMs: () => stalledMs, stop: () => [stalls, waits].forEach(clearInterval) };

@@ -64,6 +64,8 @@ export interface Observation {
   undone(): string[];
   /** Records the commands of these jobs, which were done twice or never. */
   recordJobs(wrong: readonly string[]): void;
+  /** When a worker last got something through the run. A statement may be under way for long, so with PostgreSQL that is now. */
+  servedNs(worker: number): number;
   /** Records the last commands of the workers that died, and the keys that are left without a TTL. */
   recordRemains(): Promise<void>;
   /** Rejects if the program wants another topology. */
@@ -295,6 +297,10 @@ export async function observeRound(observed: Observed): Promise<Observation> {
         seen,
       ))
         journal.record(event);
+    },
+    servedNs(worker) {
+      if (servers.isPostgresUsed) return journal.now();
+      return Math.max(lastCommands.repliedNs(worker), activity.workedNs(worker));
     },
     async recordRemains() {
       lastCommands.record();

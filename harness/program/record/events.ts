@@ -114,7 +114,7 @@ const MARKS = {
   /** A process of the run had to wait for a processor, since the last look `WAITS_EVERY_MS` ago. */
   waited: z.object({
     waitedMs: z.number(),
-    /** The longest wait among the processes of each worker, by its number. At 0 is that of the run's own process. */
+    /** For each worker, from worker 1 on: the longest wait among its processes, and that of the run if it served this worker. */
     byWorkerMs: z.array(z.number()).optional(),
   }),
   healed: nothing,

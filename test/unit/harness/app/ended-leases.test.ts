@@ -97,9 +97,9 @@ test.each([
 test.each([
   ["unknown", "12000 0 stalls 990"],
   ["failed", "12000 0 stalls 900"],
-  ["unknown", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [0, 400, 0] })],
-  ["unknown", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [400, 0, 0] })],
-  ["failed", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [0, 300, 400] })],
+  ["unknown", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [400, 0] })],
+  ["unknown", mark(10_900, "waited", { waitedMs: 400 })],
+  ["failed", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [300, 400] })],
 ])("the verdict is %s with %s", (status, stall) => {
   expect(judgeStories([overrun + stall]).status).toBe(status);
 });
