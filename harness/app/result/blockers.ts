@@ -7,7 +7,9 @@ import type { Unit } from "../judge/record.ts";
 import { findLastCommand } from "../record/evidence.ts";
 import type { ReadRound } from "../record/read-round.ts";
 
-const MAX_NAMED = 3;
+/** The default trial of worker-kill has several kills, and any of them may be the cause. */
+const MAX_DEATHS = 6;
+const MAX_FURTHER_KEYS = 3;
 
 /** The workers that the run ends after the first attempt, to try new ones, are no cause. */
 const findEndOfTrialNs = ({ marks }: ReadRound): number =>
@@ -33,7 +35,7 @@ export function describeDeaths(
     const died = death.outcome === "killed" ? "was killed" : "crashed";
     return command === undefined ? [] : `${capital(round.nameWorker(death.worker))} ${died} after ${command}.`;
   });
-  return [...new Set(sentences)].slice(0, MAX_NAMED).join(" ");
+  return [...new Set(sentences)].slice(0, MAX_DEATHS).join(" ");
 }
 
 /**
@@ -64,7 +66,7 @@ export function describeBlockers(round: ReadRound, [first, ...others]: readonly 
   const { key, command, worker, wasRefused } = first;
   const writer = worker === 0 ? "the producer" : round.nameWorker(worker);
   const later = wasRefused ? "later tries to set it were refused" : "later commands still found it";
-  const more = others.slice(0, MAX_NAMED).map((other) => other.key);
+  const more = others.slice(0, MAX_FURTHER_KEYS).map((other) => other.key);
   return [
     describeDeaths(round, { process: processOf(first) }) || describeDeaths(round),
     `The key ${key} was left without a TTL: ${writer} wrote it with ${command}, and ${later}.`,
