@@ -109,10 +109,10 @@ describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { tim
   });
 });
 
-describe.skipIf(bin === undefined)("kills of a worker that claims rows", { timeout: 1_800_000 }, () => {
-  const kills = ["--postgres", fixture("table-queue.sql"), "--request", "POST /{id}", "--jobs", "8", "--rate", "4/s"];
+describe.skipIf(bin === undefined)("faults of a worker that claims rows", { timeout: 1_800_000 }, () => {
+  const letters = ["--postgres", fixture("table-queue.sql"), "--request", "POST /{id}", "--jobs", "8", "--rate", "4/s"];
   const run = (...options: string[]) =>
-    runApp([...kills, "--only-faults", "worker-kill", ...options], ["node", fixture("table-queue.mjs")]);
+    runApp([...letters, "--only-faults", "worker-kill", ...options], ["node", fixture("table-queue.mjs")]);
   const atLeastOnce = [...sent, "--guarantee", "at-least-once"];
   const rows = ["--effect-sql", "SELECT invoice FROM sent"];
 
@@ -133,6 +133,14 @@ describe.skipIf(bin === undefined)("kills of a worker that claims rows", { timeo
     const { result, why } = await run(...rows, "--env", "TIMEOUT=10 seconds");
     expect(result?.jobs.lost, why).toBe(0);
     expect(result?.jobs.twice, why).toBeGreaterThan(0);
+  });
+
+  test("do not count the wait for a lost job as recovery", async ({ expect }) => {
+    const { states, why } = await runApp(
+      [...letters, ...atLeastOnce, "--only-faults", "reset"],
+      ["node", fixture("table-queue.mjs")],
+    );
+    expect(states, why).toMatchObject({ "at least once": "violated", recovery: "held" });
   });
 
   test("do no harm to a job in one transaction", async ({ expect }) => {

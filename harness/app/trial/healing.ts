@@ -111,6 +111,8 @@ async function attempt(
 ): Promise<Outcome> {
   const { expected, recorder, activity } = bed;
   const sinceNs = recorder.now();
+  // Without an open request, a service has nothing by which to show that it is back.
+  const hadRequests = bed.load.isClient() && bed.load.pending() > 0;
   // The old processes have had their time for the jobs that the ledger still misses.
   const older = await awaitOlderWork(bed, after === "healing" ? 0 : sinceNs, limits, options);
   const probeNs = recorder.now();
@@ -123,7 +125,7 @@ async function attempt(
       sinceNs,
       firstJobNs,
       probeNs,
-      hadWorkWaiting: hadWorkWaiting || bed.load.isClient(),
+      hadWorkWaiting: hadWorkWaiting || hadRequests,
     });
     const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), unseenTimeoutMs(bed));
     const excusedMs = Math.min(backlogMs + timeoutMs, nsToMs(probeNs - sinceNs)) + options.usualMs;
