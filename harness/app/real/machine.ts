@@ -1,6 +1,7 @@
 import { readProcFile } from "../../core/open-files.ts";
 import { waitedForProcessorMs } from "../../core/process-state.ts";
-import { descendantsOf } from "../../core/supervisor/process-identity.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { descendantsOf, groupOf } from "../../core/supervisor/process-identity.ts";
 import type { Journal } from "../../history/journal.ts";
 import { type Usage, WAITS_EVERY_MS } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
@@ -22,6 +23,7 @@ interface WatchedWorker {
 export function watchMachine(
   journal: Journal,
   recorder: Recorder,
+  { runId, group = 0 }: Supervisor,
   listWorkers: () => WatchedWorker[],
 ): { stalledMs(): number; stop(): void } {
   let stalledMs = 0;
@@ -33,8 +35,9 @@ export function watchMachine(
     if (loopDelayMaxMs > STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
   }, LOOK_EVERY_MS);
 
-  // This process counts, too: requests and statements pass through it.
-  const readWaits = () => new Map(listFamily(process.pid).map((pid) => [pid, waitedForProcessorMs(pid)]));
+  // This process counts, too: requests and statements pass through it. The programs of other lanes do not.
+  const listOwn = () => listFamily(process.pid).filter((pid) => (groupOf(pid, runId) ?? group) === group);
+  const readWaits = () => new Map(listOwn().map((pid) => [pid, waitedForProcessorMs(pid)]));
   let before = process.platform === "linux" ? readWaits() : new Map<number, number>();
   let lookedNs = 0;
   const noteWaits = () => {

@@ -110,7 +110,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
   const logOf = (who: string) => join("output", `${step.name.replace(/\W+/g, "-").replace(/-$/, "")}-${who}.log`);
   const nameOf = (worker: number) => `${roleOf(plan, worker).name ?? "worker"}-${worker}`;
   const producerOutput = "command" in plan.work ? outputFile(join(folder, logOf("start"))) : undefined;
-  const machine = watchMachine(journal, recorder, () =>
+  const machine = watchMachine(journal, recorder, supervisor, () =>
     listWorkers(plan).map((worker) => ({ pid: workers?.pidOf(worker), servedNs: observation?.servedNs(worker) ?? 0 })),
   );
   // Each of these is closed at the end, if the round came far enough to open it.
