@@ -2,11 +2,12 @@
 
 import { cut } from "../../core/secrets.ts";
 import { duration } from "../../core/words.ts";
-import { processOf } from "../../program/record/events.ts";
+import { listEffects, processOf } from "../../program/record/events.ts";
 import { listStops, type Stop } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { type SeenHold, seenLocks } from "../infer/locks.ts";
 import type { ReadTrial } from "../record/read-record.ts";
+import type { ReadRound } from "../record/read-round.ts";
 
 export const OUTLASTS_GRACE =
   "The program, or a process that it started, did not end within its grace after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.";
@@ -20,12 +21,13 @@ export function describeStop({ startNs, endNs, wasKilled }: Stop, name: string):
   return `${name} got SIGTERM, and ended ${tookNs < AT_ONCE_NS ? "at once" : `${duration(tookNs)} later`}`;
 }
 
-/** @param key the lock of the job that the process had when it ended */
-export function describeCutJob(stop: Stop, name: string, key: string): string {
+/** @param key the lock of the job that the process had when it ended. Absent: the job has no lock */
+export function describeCutJob(stop: Stop, name: string, key?: string): string {
+  const when = key === undefined ? "before its job had an effect" : `while it still held ${cut(key, 80)}`;
   const advice = stop.wasKilled
     ? "Make the job shorter, or give your deployment a longer grace."
     : "On SIGTERM, take no new jobs, and finish those in hand before you exit.";
-  return `A deploy cuts a job off: ${describeStop(stop, name)}, while it still held ${cut(key, 80)}. ${advice}`;
+  return `A deploy cuts a job off: ${describeStop(stop, name)}, ${when}. ${advice}`;
 }
 
 /** The first job that a mere deploy cut off in a real run. Another fault may leave a lock behind, too, so its round does not count. */
@@ -35,12 +37,24 @@ export function findCutJob(trials: readonly ReadTrial[]): string | undefined {
   for (const { events: round, faults } of trials) {
     if (round.faults.some(({ name }) => name !== "worker-terminate")) continue;
     for (const stop of listStops(round.events)) {
-      if (!faults.some(({ process }) => process === processOf(stop))) continue;
+      const fault = faults.find(({ process }) => process === processOf(stop));
+      if (!fault) continue;
       const hold = round.holds.find((one) => isLeftBy(stop, one) && isOfJob(one));
       if (hold) return describeCutJob(stop, round.nameWorker(stop.worker), hold.key);
+      if (diedBeforeEffect(round, stop, fault.id)) return describeCutJob(stop, round.nameWorker(stop.worker));
     }
   }
   return undefined;
+}
+
+/** Whether a signal ended a process that had taken a job without a lock. A process that exits by itself may have given its job back. */
+function diedBeforeEffect({ marks, ofWorkers, events }: ReadRound, stop: Stop, fault: string): boolean {
+  const { inJob, heldSinceNs, keys } = marks("aimed").find(({ detail }) => detail.fault === fault)?.detail ?? {};
+  const exit = ofWorkers("exited").find((event) => processOf(event) === processOf(stop));
+  if (!inJob || heldSinceNs === undefined || keys?.length || !exit?.detail.signal) return false;
+  const later = listEffects(events).filter(({ atNs }) => atNs > heldSinceNs);
+  // An effect without a worker may be that of this job.
+  return later.length > 0 && later.every((effect) => effect.worker > 0 && processOf(effect) !== processOf(stop));
 }
 
 const isLeftBy = (stop: Stop, hold: SeenHold): boolean =>

@@ -37,6 +37,16 @@ describe("a deploy", () => {
   });
 
   test.each([
+    ['111 1 is exited {"signal":"SIGTERM"};; 900 2 does 7', 1],
+    ['111 1 is exited {"code":0};; 900 2 does 7', 0],
+    ['500 1 does 7;; 510 1 is exited {"signal":"SIGTERM"}', 0],
+  ])("without a lock, %s has %i warnings", (end, warnings) => {
+    const aimed = '110 0 mark aimed {"fault":"f110","heldSinceNs":1e8,"inJob":true}';
+    const story = `1 0 adds 7;; 110 0 fault worker-terminate worker:1;; ${aimed};; 110 1 is stopping;; ${end}`;
+    expect(judge(story).warnings).toHaveLength(warnings);
+  });
+
+  test.each([
     ["is exited", "violated"],
     ['is killed {"ignoredSigterm":true}', "held"],
   ])("with a repeat after the worker %s, at least once is %s", (end, state) => {
