@@ -99,8 +99,9 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
       const isRunning = () => pid !== undefined && child.exitCode === null && child.signalCode === null;
       if (isRunning()) child.kill("SIGTERM");
       while (isRunning() && performance.now() < deadline) await sleep(LOOK_EVERY_MS);
-      // A shell does not pass the signal on, so each process gets it.
-      signalAll("SIGTERM");
+      // A shell does not pass the signal on, so each process gets it. A main process that has outlasted its grace must not end
+      // by a second SIGTERM, which would look like an end in time.
+      if (!isRunning()) signalAll("SIGTERM");
       while (living().length > 0 && performance.now() < deadline) await sleep(LOOK_EVERY_MS);
       const isGone = living().length === 0;
       signalAll("SIGKILL");

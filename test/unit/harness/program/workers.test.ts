@@ -45,6 +45,15 @@ test("a program may write the password of its Redis: neither its output nor its 
   await workers.end(1_000);
 });
 
+test("a worker that outlasts its grace is killed, and gets no second SIGTERM", async () => {
+  const code = "process.once('SIGTERM', () => {}); console.log('ready'); setInterval(() => {}, 1000)";
+  const { workers, told } = startScript(`exec "${process.execPath}" -e "${code}"`, 1);
+  await vi.waitFor(() => expect(workers.lastLines()).toContain("ready"), 10_000);
+  await workers.all[0]?.terminate(300);
+  expect(told.find(({ outcome }) => outcome === "exited")?.detail.signal).toBe("SIGKILL");
+  expect(told.find(({ outcome }) => outcome === "killed")?.detail).toEqual({ ignoredSigterm: true });
+});
+
 test("a worker that two faults kill at the same time is started again once", async () => {
   const { workers, told } = startScript("exec sleep 60", 1);
   const [worker] = workers.all;
