@@ -117,8 +117,10 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
   const { topology, postgres } = stage.servers;
   const redisNodes = topology.nodes.map(({ name }) => name);
   const aimedKinds = aims.flatMap(({ at }) => (typeof at === "object" ? at.kind : [...profile.dequeueCommands.keys()]));
+  // A moment that comes only once must not slip through while replies pass. So requests and replies then pass in turns.
+  const takesTurns = aims.some(({ isMoment }) => isMoment);
   // Each held reply slows a job down, so those of PostgreSQL are held only for a fault that waits for one.
-  const awaitsStatement = aims.some(({ isMoment }) => isMoment) || aimedKinds.some((kind) => claims?.kinds.has(kind));
+  const awaitsStatement = takesTurns || aimedKinds.some((kind) => claims?.kinds.has(kind));
   const holdsStatements = postgres !== undefined && awaitsStatement;
   const noMore = new AbortController();
   const ending = AbortSignal.any([stage.signal, noMore.signal]);
@@ -134,7 +136,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     holds: readonly HeldLock[],
     sinceNs: number,
   ): boolean {
-    if (isMoment) return held.some(isMoment);
+    if (isMoment) return held.some((one) => one.atNs > sinceNs && isMoment(one));
     if (at === "any command") return held.length > 0 || journal.now() - startedNs > IDLE_MS * 1e6;
     if (held.length === 0 && profile.usesKeys) return false;
     // A worker that does not wait for the reply may have had its effect by now. Then the next job is tried.
@@ -219,6 +221,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     const pass = async () => {
       heldSinceNs = await replies.close();
       held = held.filter(({ atNs }) => atNs > heldSinceNs);
+      if (takesTurns && own().length > 0) await Promise.all([requests.close(), statements?.close()]);
     };
 
     /**
@@ -239,7 +242,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
 
     /** Waits for an effect. Statements pass one by one meanwhile, because the effect may need them, or be one of them. */
     function stepUntil(isDone: () => boolean, limitMs: number): Promise<boolean> {
-      if (!statements || !claims) return until(stage.signal, isDone, limitMs, STEP_MS);
+      if (!statements || !(claims || takesTurns)) return until(stage.signal, isDone, limitMs, STEP_MS);
       const step = async () => isDone() || !(await passUnless(isDone, statements));
       return until(stage.signal, step, limitMs, Math.max(STEP_MS, profile.jobMs / STEPS_IN_A_JOB));
     }
@@ -321,7 +324,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
       for (let freeNs = journal.now(); own().length > 0 && !ending.aborted; ) {
         if (journal.now() - Math.max(freeNs, lastHitNs) > limitNs) break;
         await sleepUnlessAborted(STEP_MS, ending);
-        if (held.length > 0) await observation.caughtUp();
+        if (held.length > 0 || takesTurns) await observation.caughtUp();
         const holds = holdsOf(worker);
         const isSecondTry = ({ key, sinceNs }: HeldLock) => {
           const atNs = hitNs.get(key) ?? Number.POSITIVE_INFINITY;

@@ -220,9 +220,10 @@ function hitsWork(plan: AppPlan, fault: AppFault, { events, holds }: ReadRound, 
   const { process, startNs, endNs } = fault;
   if (units.some((unit) => isRepeated(unit) || isUndone(unit))) return true;
   const isNear = ({ atNs }: AppEvent) => atNs > startNs - BUSY_NS && atNs < endNs + BUSY_NS;
-  // With moved clocks, nothing happens between two ticks.
+  // With moved clocks, nothing happens between two ticks. A worker that has ended just before one is still away.
+  const awayNs = process === undefined ? 0 : BUSY_NS;
   if (listMarks(events, "tick-over").length > 0)
-    return units.some(({ offeredNs, effects }) => intersects(fault, offeredNs - BUSY_NS, effects[0]!.atNs + BUSY_NS));
+    return units.some(({ offeredNs, effects }) => intersects(fault, offeredNs - awayNs, effects[0]!.atNs + BUSY_NS));
   if (process === undefined) {
     if (!fault.healed || plan.work.from === "program") return true;
     return (
