@@ -60,6 +60,8 @@ type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
 interface Studied {
   profile: Profile;
   footprint: Footprint;
+  /** False: it had a known finding, or one that is in doubt. */
+  wasWell: boolean;
 }
 
 /** Plays a round without faults, which shows how the program works, and then rounds with faults. The journals have what happened. */
@@ -114,17 +116,24 @@ async function playBaseline(options: Common, lane: Lane): Promise<Studied | { le
   if (!signal.aborted) options.afterBaseline?.();
   if (isLastRound) return { leftOut: ["recovery (--faults none)"] };
   if (signal.aborted) return { leftOut: [] };
-  const { hasBaselineFailed, violations, newViolations, baselineEvents } = await judgeRound(options, 1);
+  const { hasBaselineFailed, isBaselineDoubtful, violations, newViolations, baselineEvents } = await judgeRound(
+    options,
+    1,
+  );
   const isAllKnown = violations > 0 && newViolations === 0;
   if (hasBaselineFailed && !isAllKnown) return { leftOut: ["all faults, as it went wrong without them"] };
-  return { profile: study.profileOf(plan, baselineEvents, facts), footprint };
+  return {
+    profile: study.profileOf(plan, baselineEvents, facts),
+    footprint,
+    wasWell: violations === 0 && !isBaselineDoubtful,
+  };
 }
 
 async function playFaults(options: Common, lanes: Lanes, studied: Studied, startedMs: number): Promise<Outcome> {
   const { plan, folder, bail, tell, signal } = options;
   const { profile } = studied;
   const timeouts = describeTimeouts(plan, profile);
-  tell(`Nothing went wrong without faults. ${timeouts}`);
+  tell(studied.wasWell ? `Nothing went wrong without faults. ${timeouts}` : timeouts);
   const { steps, leftOut, ...width } = planSteps(options, studied);
   const pace = { lanes: width.lanes, batchMs: profile.batchMs };
   const longRun = describeLongRun(steps, pace);

@@ -8,7 +8,7 @@ import { covers, type FindingKey } from "../../verdict/finding-key.ts";
 import { type JudgedHarm, judgeApp } from "../judge/judge.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { type ReadRecord, readRecord } from "../record/read-record.ts";
-import { parseRounds } from "../record/read-round.ts";
+import { type ParsedRound, parseRounds } from "../record/read-round.ts";
 import { findAssumptions } from "../result/assumptions.ts";
 import { findLibraryDefect } from "../result/library-defect.ts";
 import { FAILED_BEFORE } from "./steps.ts";
@@ -21,6 +21,8 @@ interface JudgedRun {
 
 export interface JudgedRound {
   hasBaselineFailed: boolean;
+  /** True: something went wrong without faults, for which a busy machine may be to blame. */
+  isBaselineDoubtful: boolean;
   violations: number;
   /** The violations that end a run with `--bail`. */
   newViolations: number;
@@ -45,20 +47,27 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
     const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
     return !known.some((finding) => covers(finding, found));
   });
-  const eventsOf = (trial: number) => record.trials[trial]!.events.events;
-  const assumed = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
+  // A doubt of the baseline would stay, however often a round is played.
+  const ofBaseline = listGuessesOfLoad(plan, rounds.slice(0, 1));
+  const guessesLoad = listGuessesOfLoad(plan, rounds).some((guess) => !ofBaseline.includes(guess));
   return {
     showsSharing: showsSharing(record),
     // A job that was lost or repeated stays a finding. It might not come again.
-    dependsOnLoad:
-      violations.length > 0
-        ? violations.every((harm) => isLateness(harm, record))
-        : assumed.some(({ name }) => GUESSES_OF_LOAD.includes(name)),
+    dependsOnLoad: violations.length > 0 ? violations.every((harm) => isLateness(harm, record)) : guessesLoad,
     hasBaselineFailed,
+    isBaselineDoubtful: ofBaseline.length > 0,
     violations: violations.length,
     newViolations: fresh.length,
     baselineEvents: rounds[0]?.events ?? [],
   };
+}
+
+/** The guesses about a busy machine that change a property of these rounds, as sentences. */
+function listGuessesOfLoad(plan: AppPlan, rounds: readonly ParsedRound[]): string[] {
+  const record = readRecord(plan, rounds);
+  const eventsOf = (trial: number) => record.trials[trial]!.events.events;
+  const assumed = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
+  return assumed.filter(({ name }) => GUESSES_OF_LOAD.includes(name)).map(({ message }) => message);
 }
 
 /** The default bound of recovery grows on a busy machine. The user's bounds do not, and may be tight. */
