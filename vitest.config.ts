@@ -10,6 +10,7 @@ const isolated = [
   "test/unit/harness/lock/virtual/**/*.test.ts",
   "test/unit/harness/api/merge/*.test.ts",
   "test/unit/harness/core/secret-shapes.test.ts",
+  "test/unit/harness/app/profile.test.ts",
 ];
 
 /** On two cores: most of the time of tests on servers is waiting, for leases to end and for processes to start. */
