@@ -16,6 +16,14 @@ describe.concurrent.skipIf(process.platform !== "linux" || !python)("an hourly j
     expect(states.recovery, why).toBe("violated");
   });
 
+  test("of BullMQ runs again after a kill that follows its effect", async ({ expect }) => {
+    const { result, why } = await runApp(
+      [...hourly, "--only-faults", "worker-kill"],
+      ["node", fixture("hourly-queue.mjs")],
+    );
+    expect(result.jobs.twice, why).toBeGreaterThan(0);
+  });
+
   test("misses only the tick of the kill if its key has a TTL", async ({ expect }) => {
     const { exitCode, result, why } = await runPython("one-step", "--only-faults", "worker-kill");
     expect(exitCode, why).toBe(0);

@@ -93,6 +93,11 @@ async function injectAtTick(stage: TrialStage, ticks: MovedTicks, injectFaults: 
   const tick = await ticks.approach();
   stage.loadStartNs = stage.recorder.now();
   await injectFaults();
+  // A queue gives the job of a dead worker to another. That repeat must come before the clocks move, or it would not count.
+  const { timeoutsMs, leaseMs } = stage.profile;
+  const isReleased = () => stage.activity.heldLocks().every((lock) => lock.sinceNs < tick.opensNs);
+  await stage.observation.caughtUp();
+  if (timeoutsMs > (leaseMs ?? 0)) await until(stage.signal, isReleased, timeoutsMs);
   // If the effect has not come by then, the healing waits for it.
   await ticks.finish(tick, ticks.habits.runMs);
 }

@@ -49,7 +49,7 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
     const trials = [
       ...own.slice(-KILLED_CLAIMS).map((claim) => atClaim(claim, "worker-kill", "target=worker")),
       !first && beforeTick("worker-kill", target),
-      first && hasAftermath && atClaim(own.at(-1)!, "worker-kill", "target=worker", { at: "effect" }),
+      first && hasAftermath && atClaim(first, "worker-kill", "target=worker", { at: "effect" }),
       { ...deploy, graceful: true },
       hasRival && beforeTick("worker-stop", `${across}, ${target}`),
       plan.workers > 1 && {

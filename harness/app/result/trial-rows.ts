@@ -2,7 +2,7 @@ import { groupBy } from "../../core/collections.ts";
 import { reachesWorker } from "../../history/fault-windows.ts";
 import { isWork, listAnswers, listWorkerEvents, sentNs } from "../../program/record/events.ts";
 import type { FaultOutcome, TrialRow } from "../../results/app-schema.ts";
-import { isRepeated, isUndone } from "../judge/guarantee.ts";
+import { isMissing, isRepeated } from "../judge/guarantee.ts";
 import type { Harm } from "../judge/record.ts";
 import { ledgerOfRound, measureRecovery } from "../judge/recovery.ts";
 import type { ReadRecord, ReadTrial } from "../record/read-record.ts";
@@ -25,7 +25,7 @@ export function makeTrialRow(trial: ReadTrial, { ledger, trials }: ReadRecord, h
     sharesWith,
     offered: ofRound.filter(({ accepted }) => accepted !== undefined).length || ofRound.length,
     refused: ofRound.filter(({ accepted }) => accepted === false).length,
-    lost: trial.isComplete ? units.filter(isUndone).length : 0,
+    lost: trial.isComplete ? units.filter(isMissing).length : 0,
     twice: units.filter(isRepeated).length,
     // The others may serve the probe while one process stays stuck.
     recoveredAfterMs: isStuck ? null : lead.healing && measureRecovery(lead.healing, ofRound),
