@@ -1,7 +1,7 @@
 // What the ticks of a baseline show of a scheduled job, in a real run that moves its clocks.
 
 import { groupBy } from "../../core/collections.ts";
-import { kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
+import { isBlocking, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 
 export interface TickHabits {
   /** How long before a tick the workers must start. */
@@ -19,12 +19,16 @@ export interface TickClaim {
   kind: string;
   /** True: the reply was null or 0. That tells the worker that gets a lock from those that do not. */
   isEmpty: boolean;
+  /** A script that polls a queue may always reply with a list, which has strings only if it brings a job. */
+  hasTexts: boolean;
 }
 
 const isEmptyReply = ({ value }: Request): boolean => value === "null" || value === 0;
 
 export const isClaim = (claim: TickClaim, request: Request): boolean =>
-  claim.kind === kindOf(request) && claim.isEmpty === isEmptyReply(request);
+  claim.kind === kindOf(request) &&
+  claim.isEmpty === isEmptyReply(request) &&
+  claim.hasTexts === request.texts.length > 0;
 
 /**
  * A guess: a claim is a write between a tick and its effect, which no worker has sent with such a reply before the tick. Of the workers that
@@ -38,8 +42,15 @@ export function findTickClaims(
 ): TickClaim[] {
   const writes = requests.filter((one) => !onlyReads(one) && one.value !== "error" && one.atNs < effect.atNs);
   const idle = writes.filter(({ atNs }) => atNs < opensNs);
+  const hasTimedOut = (write: Request) => write.commands.some(isBlocking) && write.texts.length === 0;
   const fresh = writes
-    .map((write) => ({ worker: write.worker, kind: kindOf(write), isEmpty: isEmptyReply(write) }))
+    .filter((write) => !hasTimedOut(write))
+    .map((write) => ({
+      worker: write.worker,
+      kind: kindOf(write),
+      isEmpty: isEmptyReply(write),
+      hasTexts: write.texts.length > 0,
+    }))
     .filter((claim) => !idle.some((one) => isClaim(claim, one)));
   return [...groupBy(fresh, ({ kind }) => kind).values()].flatMap((same) => {
     const own = same.filter(({ worker }) => worker === effect.worker);

@@ -136,7 +136,11 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     holds: readonly HeldLock[],
     sinceNs: number,
   ): boolean {
-    if (isMoment) return held.some((one) => one.atNs > sinceNs && isMoment(one));
+    if (isMoment) {
+      // Long after the effect, the same request is no longer a part of the job.
+      const endNs = (activity.firstWorkNs(startedNs) ?? Number.POSITIVE_INFINITY) + LONG_JOB_MS * 1e6;
+      return held.some((one) => one.atNs > sinceNs && one.atNs < endNs && isMoment(one));
+    }
     if (at === "any command") return held.length > 0 || journal.now() - startedNs > IDLE_MS * 1e6;
     if (held.length === 0 && profile.usesKeys) return false;
     // A worker that does not wait for the reply may have had its effect by now. Then the next job is tried.

@@ -92,10 +92,12 @@ test("a claim is the winner's write between the tick and the effect, and no hear
     atNs,
     worker,
     value,
+    texts: [],
     commands: readCommands([line.split(" ")], worker),
   });
   const requests = [
     send(90, 1, "SET alive x"),
+    send(100, 2, "BZPOPMIN marker 5", "null"),
     send(101, 1, "SETNX report x", 0),
     send(102, 2, "SETNX report x", 1),
     send(102, 2, "SETNX report x", 0),
@@ -103,6 +105,6 @@ test("a claim is the winner's write between the tick and the effect, and no hear
     send(120, 2, "DEL report", 1),
   ];
   expect(findTickClaims(requests, 100, { atNs: 110, worker: 2 })).toEqual([
-    { worker: 2, kind: "SETNX report", isEmpty: false },
+    { worker: 2, kind: "SETNX report", isEmpty: false, hasTexts: false },
   ]);
 });
