@@ -1,12 +1,12 @@
-import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
-import { connect, createServer } from "node:net";
+import { connect } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import { messageOf, UnavailableError } from "../core/errors.ts";
+import { freePort } from "../core/ports.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { adminClient, answers } from "./admin-client.ts";
 import type { RedisInstallation } from "./find-system.ts";
@@ -339,37 +339,4 @@ function tail(folder: string, lines: number): string {
   } catch {
     return "";
   }
-}
-
-/**
- * The ports are below the range that systems use for outgoing connections (Linux from 32768, others from 49152). A port in
- * that range could be taken while its server restarts. And a client that tries again and again to reach a dead server there
- * can connect to itself.
- */
-const LOWEST = 20_000;
-const HIGHEST = 31_999;
-const MAX_TRIES = 200;
-
-const givenOut = new Set<number>();
-
-/**
- * A free port that this process has not given out before. Another process may still take it first, so the caller must be
- * ready to ask again.
- */
-export async function freePort(host = "127.0.0.1"): Promise<number> {
-  for (let attempt = 0; attempt < MAX_TRIES; attempt++) {
-    const port = randomInt(LOWEST, HIGHEST + 1);
-    if (givenOut.has(port)) continue;
-    givenOut.add(port);
-    if (await isFree(host, port)) return port;
-  }
-  throw new Error(`No free port was found between ${LOWEST} and ${HIGHEST}.`);
-}
-
-function isFree(host: string, port: number): Promise<boolean> {
-  const server = createServer();
-  return new Promise((resolve) => {
-    server.once("error", () => resolve(false));
-    server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(true)));
-  });
 }

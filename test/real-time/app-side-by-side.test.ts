@@ -3,8 +3,8 @@ import { once } from "node:events";
 import net from "node:net";
 import { join } from "node:path";
 import { describe, test } from "vitest";
+import { freePort } from "../../harness/core/ports.ts";
 import { readStoredHistory } from "../../harness/history/read.ts";
-import { freePort } from "../../harness/redis/server.ts";
 import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
 
 async function run(uses: string, place: string | number = "") {

@@ -4,8 +4,8 @@
 import { spawnSync } from "node:child_process";
 import { join, resolve } from "node:path";
 import { test, vi } from "vitest";
+import { freePort } from "../../harness/core/ports.ts";
 import { findRedis } from "../../harness/redis/find.ts";
-import { freePort } from "../../harness/redis/server.ts";
 import { appResultSchema } from "../../harness/results/app-schema.ts";
 import { canBeAlone, harnessAlone } from "../e2e/one-loopback-address.ts";
 import { blamesProgram, enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";

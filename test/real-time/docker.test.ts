@@ -5,8 +5,8 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
+import { freePort } from "../../harness/core/ports.ts";
 import { findRedis } from "../../harness/redis/find.ts";
-import { freePort } from "../../harness/redis/server.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { bin, folderForTest, startHarness, until } from "../e2e/run-harness.ts";
 

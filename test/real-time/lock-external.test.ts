@@ -4,9 +4,10 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFil
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { freePort } from "../../harness/core/ports.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../harness/redis/find.ts";
-import { freePort, type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
+import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { readPage } from "../documentation/page.ts";
 import { bin, folderForTest, latestRun, leftovers, startHarness, until } from "../e2e/run-harness.ts";

@@ -5,10 +5,11 @@ import { connect, createServer, type Socket } from "node:net";
 import { setTimeout } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
+import { freePort } from "../../harness/core/ports.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { adminClient, answers } from "../../harness/redis/admin-client.ts";
 import { findRedis } from "../../harness/redis/find.ts";
-import { freePort, type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
+import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 
 let supervisor: Supervisor;
 let server: RedisServer;

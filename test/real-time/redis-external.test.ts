@@ -5,12 +5,13 @@ import { join } from "node:path";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { UnavailableError, UsageError } from "../../harness/core/errors.ts";
+import { freePort } from "../../harness/core/ports.ts";
 import { parseRedisUrl } from "../../harness/core/redis-url.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import type { RedisInstallation } from "../../harness/redis/find-system.ts";
 import { deleteOwnKeys } from "../../harness/redis/leftover-keys.ts";
-import { freePort, type RedisServer, type RedisServerOptions, startRedisServer } from "../../harness/redis/server.ts";
+import { type RedisServer, type RedisServerOptions, startRedisServer } from "../../harness/redis/server.ts";
 import { connectExternal } from "../../harness/redis/topologies/external.ts";
 
 const keyPrefix = "holdfast:test-run:";

@@ -1,7 +1,7 @@
 // A lane is one set of servers, on which rounds are played in a row. Rounds in different lanes run side by side.
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { reservePort } from "../../core/ports.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
-import { freePort } from "../../redis/server.ts";
 import type { RoundOptions } from "./round.ts";
 import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
 
@@ -10,7 +10,7 @@ export type LaneSurroundings = Pick<RoundOptions, "plan" | "environment" | "data
   Pick<AppServerOptions, "gateway" | "clock">;
 
 /** Its surroundings and its supervisor are those of the first lane. */
-export interface LaneOptions extends Omit<AppServerOptions, "workers" | "seed">, LaneSurroundings {
+export interface LaneOptions extends Omit<AppServerOptions, "workers" | "seed" | "takePort">, LaneSurroundings {
   /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
   listen: number | undefined;
   openForLane(supervisor: Supervisor): Promise<LaneSurroundings & { close(): Promise<void> }>;
@@ -57,13 +57,18 @@ export class Lanes {
       own.temporaryFolder = makeOwnedFolder(supervisor);
     }
     const { plan, listen } = own;
-    const servers = await openAppServers({ ...own, workers: plan.workers, seed: plan.seed });
+    async function takePort(): Promise<number> {
+      const { port, release } = await reservePort();
+      closers.push(async () => release());
+      return port;
+    }
+    const servers = await openAppServers({ ...own, takePort, workers: plan.workers, seed: plan.seed });
     closers.push(servers.close);
     if (number === 1) {
       if (listen) await servers.serveAt(listen);
       if (listen === undefined || (isInPrivateNetwork() && listen !== USUAL_PORT)) await servers.serveUsualPort();
     }
-    const freePorts = await Promise.all(Array.from({ length: plan.workers }, () => freePort()));
+    const freePorts = await Promise.all(Array.from({ length: plan.workers }, takePort));
     const lane = { ...own, servers, freePorts };
     this.all.push(lane);
     return lane;

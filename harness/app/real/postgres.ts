@@ -14,7 +14,6 @@ import { definePostgresRestart, refuseLogin } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
 import { watchStatements } from "../../postgres/statement-watch.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
-import { freePort } from "../../redis/server.ts";
 import { createStatementReader, type Statement } from "../record/statements.ts";
 
 export interface ProxiedPostgres {
@@ -37,7 +36,7 @@ export async function proxyPostgres(
   proxy: FaultProxy,
   node: string,
   [, ...workers]: readonly string[],
-  runId: string,
+  { runId, takePort }: { runId: string; takePort(): Promise<number> },
 ): Promise<ProxiedPostgres> {
   const { server, address } = gateway;
   let outages = 0;
@@ -56,7 +55,7 @@ export async function proxyPostgres(
   const upstream = { host: address.host, port: exitPort };
   const entrances = await Promise.all(
     workers.map(async (source): Promise<Accept> => {
-      const listen = { host: address.host, port: await freePort(address.host) };
+      const listen = { host: address.host, port: await takePort() };
       const entrance = await proxy.addNode({ name: node, upstream, listen, source });
       return (client) => enterTunnel(client, source, dial(entrance));
     }),

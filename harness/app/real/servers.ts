@@ -15,7 +15,6 @@ import type { MovedClock } from "../../program/moved-clock.ts";
 import { adminClient, roleOf } from "../../redis/admin-client.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { NodeNetwork, RedisNodeHandle } from "../../redis/node-handle.ts";
-import { freePort } from "../../redis/server.ts";
 import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
@@ -39,6 +38,8 @@ export interface AppServerOptions {
   clock: MovedClock | undefined;
   /** Is told of each address at which the programs may reach Redis. */
   onListen(address: { host: string; port: number }): void;
+  /** Gives a port that no other lane or run takes while an outage has closed it. */
+  takePort(): Promise<number>;
   supervisor: Supervisor;
   temporaryFolder: string;
   runId: string;
@@ -104,8 +105,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
         clientNodes.map(async ({ name, address, direct }) => {
           if (isShared) return address;
           if (worker === 0) return direct;
-          // An outage closes this port. If the system had chosen it, it could give it to another lane meanwhile.
-          const listen = { host: "127.0.0.1", port: await freePort() };
+          const listen = { host: "127.0.0.1", port: await options.takePort() };
           const own = await proxy.addNode({
             name,
             upstream: upstreamOf(direct),
@@ -121,7 +121,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   const announced = [...nodes.map(({ address }) => address), ...(sentinelGroup?.sentinels ?? [])];
   for (const address of [...addressesOf.flat(), ...announced]) options.onListen(address);
   const postgres =
-    options.gateway && (await proxyPostgres(options.gateway, proxy, namePostgresNode(nodes.length), sources, runId));
+    options.gateway && (await proxyPostgres(options.gateway, proxy, namePostgresNode(nodes.length), sources, options));
 
   const owners = new Map<string, number>();
   const connected = new Set<number>();

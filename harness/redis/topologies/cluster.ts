@@ -2,11 +2,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import { numbered } from "../../contracts/fault.ts";
 import { UnavailableError } from "../../core/errors.ts";
+import { freePort } from "../../core/ports.ts";
 import { field } from "../admin-client.ts";
 import { SLOTS } from "../cluster-slots.ts";
 import { atLeast } from "../find-system.ts";
 import { ownedNode, type RedisNodeHandle, untilInStep } from "../node-handle.ts";
-import { freePort, startRedisServer } from "../server.ts";
+import { startRedisServer } from "../server.ts";
 import {
   firstUnplannedExit,
   type RunningTopology,

@@ -5,10 +5,10 @@ import { connect, createConnection, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { AbstractConnector, Redis, type RedisOptions } from "ioredis";
+import { freePort } from "../../../harness/core/ports.ts";
 import { type FaultProxy, startFaultProxy } from "../../../harness/faults/proxy/fault-proxy.ts";
 import { sourceAddress } from "../../../harness/faults/proxy/sources.ts";
 import { findRedis } from "../../../harness/redis/find.ts";
-import { freePort } from "../../../harness/redis/server.ts";
 
 export interface ProxiedRedis {
   proxy: FaultProxy;

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect } from "vitest";
-import { freePort } from "../../../harness/redis/server.ts";
+import { freePort } from "../../../harness/core/ports.ts";
 import { test as it } from "../../needs-redis.ts";
 import { isPending, type ProxiedRedis, startProxiedRedis, until } from "./proxied-redis.ts";
 

@@ -4,11 +4,11 @@ import { connect, createServer, type Socket } from "node:net";
 import os from "node:os";
 import { execa, execaNode } from "execa";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
+import { freePort } from "../../../harness/core/ports.ts";
 import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { type FaultProxy, startFaultProxy } from "../../../harness/faults/proxy/fault-proxy.ts";
 import { sourceEnvironment } from "../../../harness/faults/proxy/owners.ts";
 import { sourceAddress } from "../../../harness/faults/proxy/sources.ts";
-import { freePort } from "../../../harness/redis/server.ts";
 import { isPending, type ProxiedRedis, RawClient, startProxiedRedis, until } from "../../e2e/proxy/proxied-redis.ts";
 
 let redis: ProxiedRedis;

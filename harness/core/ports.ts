@@ -1,0 +1,60 @@
+// Finds free ports, and keeps other runs on this machine from taking one that is closed for a while.
+import { randomInt } from "node:crypto";
+import { createSocket, type Socket } from "node:dgram";
+import { createServer } from "node:net";
+
+/**
+ * The ports are below the range that systems use for outgoing connections (Linux from 32768, others from 49152). A port in
+ * that range could be taken while its server restarts. And a client that tries again and again to reach a dead server there
+ * can connect to itself.
+ */
+const LOWEST = 20_000;
+const HIGHEST = 31_999;
+const MAX_TRIES = 200;
+const LOOPBACK = "127.0.0.1";
+
+const givenOut = new Set<number>();
+
+export interface ReservedPort {
+  port: number;
+  release(): void;
+}
+
+/**
+ * A free TCP port that this process has not given out before. Until `release`, it holds the UDP port of the same number, by which
+ * other runs know that this one is not free.
+ */
+export async function reservePort(host = LOOPBACK, draw = () => randomInt(LOWEST, HIGHEST + 1)): Promise<ReservedPort> {
+  for (let attempt = 0; attempt < MAX_TRIES; attempt++) {
+    const port = draw();
+    if (givenOut.has(port)) continue;
+    givenOut.add(port);
+    const socket = createSocket("udp4").unref();
+    if (!(await isReservedByOther(socket, port)) && (await isFree(host, port)))
+      return { port, release: () => void socket.close() };
+    socket.close();
+  }
+  throw new Error(`No free port was found between ${LOWEST} and ${HIGHEST}.`);
+}
+
+/** Like `reservePort`, but another process may still take the port first. So the caller must be ready to ask again. */
+export async function freePort(host = LOOPBACK): Promise<number> {
+  const { port, release } = await reservePort(host);
+  release();
+  return port;
+}
+
+/** Tries to bind the socket. A sandbox that forbids UDP has no reservations. */
+const isReservedByOther = (socket: Socket, port: number): Promise<boolean> =>
+  new Promise((resolve) => {
+    socket.on("error", ({ code }: NodeJS.ErrnoException) => resolve(code === "EADDRINUSE"));
+    socket.bind({ port, address: LOOPBACK, exclusive: true }, () => resolve(false));
+  });
+
+function isFree(host: string, port: number): Promise<boolean> {
+  const server = createServer();
+  return new Promise((resolve) => {
+    server.once("error", () => resolve(false));
+    server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(true)));
+  });
+}
