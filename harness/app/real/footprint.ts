@@ -23,7 +23,7 @@ interface Watched {
   fixedPorts: readonly number[];
 }
 
-/** A connection or an empty file that is always open for a shorter time may be missed. */
+/** A connection or a file that is always open for a shorter time may be missed. */
 const LOOK_EVERY_MS = 50;
 /** Devices, files that no other process can open, and what Python has compiled hold no state of the program. */
 const NO_STATE = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\//;
@@ -33,7 +33,11 @@ export async function watchFootprint(watched: Watched): Promise<() => Promise<Fo
   const listPids = () => watched.listWorkerPids().flatMap(listFamily);
   const measure = async () => ({
     atMs: performance.now(),
-    writtenBytes: sum(listPids().map(readWrittenBytes)),
+    writtenBytes: sum(
+      listPids()
+        .filter((pid) => !hasPrivateFile(pid))
+        .map(readWrittenBytes),
+    ),
     busyMs: sum(await Promise.all(listPids().map(async (pid) => (await processorTimeMs(pid)) ?? 0))),
   });
   const before = await measure();
@@ -71,6 +75,10 @@ export async function watchFootprint(watched: Watched): Promise<() => Promise<Fo
 /** What a process and its ended children have written to a disk. It shows files that were open only for a moment. */
 const readWrittenBytes = (pid: number): number =>
   Number(/^write_bytes: (\d+)/m.exec(readProcFile(`${pid}/io`))?.[1] ?? 0);
+
+/** A deleted file, such as the heartbeat of gunicorn, is shared with nobody. Writes to it cannot be told from other writes of its process. */
+const hasPrivateFile = (pid: number): boolean =>
+  listOpenFiles(pid).some(({ name }) => /^\/(?!dev\/|memfd:).* \(deleted\)$/.test(name));
 
 /** The last octal digit of the flags is 1 or 2 if a file is open for writing. */
 const mayChange = ({ pid, descriptor }: { pid: number; descriptor: string }): boolean =>
