@@ -76,6 +76,8 @@ export interface TrialKind {
   /** As `--only-faults` names it. null: the trial without faults. */
   fault: string | null;
   role?: string | undefined;
+  /** From 1. Only trials that share their fault and their role have it. */
+  nth?: number | undefined;
   /** True: it must hit a job, and tests the guarantee. */
   aimed?: boolean | undefined;
   /** True: every deployment has it, so the guarantee excuses nothing. */

@@ -102,8 +102,8 @@ async function injectAtTick(stage: TrialStage, ticks: MovedTicks, injectFaults: 
   await ticks.finish(tick, ticks.habits.runMs);
 }
 
-function pickKind({ fault, role, aimed, graceful, tolerated, losesWrites }: TrialKind): TrialKind {
-  return { fault, role, aimed, graceful, tolerated, losesWrites };
+function pickKind({ fault, role, nth, aimed, graceful, tolerated, losesWrites }: TrialKind): TrialKind {
+  return { fault, role, nth, aimed, graceful, tolerated, losesWrites };
 }
 
 /** Gives the timers of the program a few of their periods, and notes those that stay silent. */
@@ -226,7 +226,7 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
   const [first] = trials as [PlannedTrial];
   const aims = trials.flatMap(({ aims = [] }, trial) => aims.map((aim) => ({ ...aim, trial })));
   return {
-    name: trials.length > 1 ? "crash" : `${first.fault}${first.role ? `-${first.role}` : ""}`,
+    name: trials.length > 1 ? "crash" : [first.fault, first.role, first.nth].filter(Boolean).join("-"),
     lastsMs: Math.max(...trials.map(({ lastsMs }) => lastsMs)) + PARTS_MS,
     environmentOf: first.environmentOf,
     clockBehindS: first.clockBehindS,

@@ -1,5 +1,6 @@
 // The default trials of a run that moves its clocks. Each has one tick for its fault, so it begins just before the tick, or at a claim.
 import { type AppPlan, listRoles, listWorkers, type Role } from "../../program/plan.ts";
+import { STOP_GRACE_MS } from "../../program/stops.ts";
 import type { Profile } from "../infer/profile.ts";
 import { isClaim, type TickClaim } from "../infer/tick-habits.ts";
 import type { Aim } from "./aim.ts";
@@ -44,12 +45,13 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
     // Without a lock or a queue, nothing is left to do after the effect.
     const hasAftermath = profile.jobLocks.length > 0 || own.length > 1;
     const deploy = first
-      ? atClaim(first, "worker-terminate", "grace=30s, target=worker")
-      : beforeTick("worker-terminate", `grace=30s, ${target}`);
+      ? atClaim(first, "worker-terminate", `grace=${STOP_GRACE_MS}ms, target=worker`)
+      : beforeTick("worker-terminate", `grace=${STOP_GRACE_MS}ms, ${target}`);
+    const kills = own.slice(-KILLED_CLAIMS).map((claim) => atClaim(claim, "worker-kill", "target=worker"));
+    if (!first) kills.push(beforeTick("worker-kill", target));
+    else if (hasAftermath) kills.push(atClaim(first, "worker-kill", "target=worker", { at: "effect" }));
     const trials = [
-      ...own.slice(-KILLED_CLAIMS).map((claim) => atClaim(claim, "worker-kill", "target=worker")),
-      !first && beforeTick("worker-kill", target),
-      first && hasAftermath && atClaim(first, "worker-kill", "target=worker", { at: "effect" }),
+      ...kills.map((kill, index) => (kills.length > 1 ? { ...kill, nth: index + 1 } : kill)),
       { ...deploy, graceful: true },
       hasRival && beforeTick("worker-stop", `${across}, ${target}`),
       plan.workers > 1 && {

@@ -52,7 +52,9 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): ReadR
   });
   // A round whose faults missed their jobs is played again. Then the last try says whether they struck.
   for (const trial of trials) {
-    const again = trials.findLast((one) => one.aimed && one.fault === trial.fault && one.role === trial.role);
+    const again = trials.findLast(
+      (one) => one.aimed && one.fault === trial.fault && one.role === trial.role && one.nth === trial.nth,
+    );
     if (trial.aimed) trial.missed = again?.missed;
   }
   const trialAt = ({ round, atNs, worker }: AppEvent) => {

@@ -9,6 +9,7 @@ const nothing = z.object({});
 const trialKindSchema = z.object({
   fault: z.string().nullable(),
   role: z.string().optional(),
+  nth: z.number().optional(),
   aimed: z.boolean().optional(),
   graceful: z.boolean().optional(),
   tolerated: z.boolean().optional(),

@@ -108,6 +108,12 @@ test("a trial has the faults that struck for it", () => {
   ]);
 });
 
+test("a kill that struck does not hide another kill that missed", () => {
+  const kill = (nth) => planned({ fault: "worker-kill", aimed: true, nth });
+  const { trials } = read([kill(1), `${kill(2)};; 1 0 fault worker-kill worker:1`]);
+  expect(trials.map(({ missed }) => missed !== undefined)).toEqual([false, true, false]);
+});
+
 test("the last try of an aimed fault says whether it struck", () => {
   const aimed = { fault: "reset", aimed: true };
   const misses = [aimed, { ...aimed, role: "api" }, { ...aimed, fault: "refuse" }, { fault: "reset" }];
