@@ -7,7 +7,7 @@ import type { PlannedTrial } from "./steps.ts";
 const START_MS = 2_000;
 /** A trial adds a batch before its fault, with it, as its probe, and to confirm the probe. */
 const BATCHES_PER_TRIAL = 4;
-/** A run that will take longer says so. */
+/** A run whose trials add up to more is long, and says so. */
 const LONG_RUN_MS = 600_000;
 /** If such a run has a violation after this time, it starts no further trial. */
 export const FAILED_RUN_MS = 210_000;
@@ -48,11 +48,10 @@ export function forecastMs(rounds: readonly { step: Step; beganMs?: number }[], 
 /** Says how long these steps will take, and how to shorten that. Undefined: they are not long, or there is only one. */
 export function describeLongRun(steps: readonly Step[], pace: Pace): string | undefined {
   const { batchMs } = pace;
-  const totalMs = forecastMs(
-    steps.map((step) => ({ step })),
-    pace,
-  );
-  if (steps.length <= 1 || totalMs <= LONG_RUN_MS) return undefined;
+  const rounds = steps.map((step) => ({ step }));
+  if (steps.length <= 1 || forecastMs(rounds, { ...pace, lanes: 1 }) <= LONG_RUN_MS) return undefined;
+  const totalMs = forecastMs(rounds, pace);
+  if (totalMs <= FAILED_RUN_MS) return undefined;
   const isOfBatch = BATCHES_PER_TRIAL * batchMs > 10 * START_MS;
   const cause = isOfBatch
     ? `, because --start takes ${duration(batchMs * 1e6)}, and each trial runs it up to four times`

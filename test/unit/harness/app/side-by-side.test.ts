@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import { forecastMs, orderRounds } from "../../../../harness/app/real/forecast.ts";
+import { describeLongRun, forecastMs, orderRounds } from "../../../../harness/app/real/forecast.ts";
 import { countLanes } from "../../../../harness/app/real/lane-count.ts";
 import { RoundQueue } from "../../../../harness/app/real/round-queue.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
@@ -120,4 +120,12 @@ test("kills and stops come first, then the outage, and side by side then the lon
 test("no number of lanes makes the forecast shorter than the longest round", () => {
   const rounds = [58_000, 8_000, 8_000].map((lastsMs) => ({ step: { lastsMs } }));
   expect([1, 8].map((lanes) => forecastMs(rounds, { lanes, batchMs: 0 }))).toEqual([80_000, 60_000]);
+});
+
+test("a slow producer makes a long run, also if lanes bring it under ten minutes", () => {
+  const steps = Array.from({ length: 12 }, () => ({ lastsMs: 18_000 }));
+  expect(describeLongRun(steps, { lanes: 4, batchMs: 20_000 })).toContain(
+    "about 5 minutes, because --start takes 20 s",
+  );
+  expect(describeLongRun(steps, { lanes: 1, batchMs: 2_000 })).toBeUndefined();
 });
