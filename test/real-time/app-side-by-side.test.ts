@@ -7,7 +7,7 @@ import { freePort } from "../../harness/core/ports.ts";
 import { readStoredHistory } from "../../harness/history/read.ts";
 import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
 
-async function run(uses: string, place: string | number = "") {
+async function run(uses: string, place: string | number = "", ...more: string[]) {
   const work = [...sent, "--start", `${enqueue} 10`, "--workers", "1", "--guarantee", "at-most-once"];
   const options = [
     "--only-faults",
@@ -17,7 +17,7 @@ async function run(uses: string, place: string | number = "") {
     "--env",
     `PLACE=${place}`,
   ];
-  const { result, exitCode, why } = await runApp([...work, ...options], ["node", fixture("shares.mjs")]);
+  const { result, exitCode, why } = await runApp([...work, ...options, ...more], ["node", fixture("shares.mjs")]);
   if (exitCode !== 0) throw new Error(why);
   const [, first, second] = (await readStoredHistory(join(home, "harness-results", result.id))).armRounds;
   return { reason: result.faultsReason, overlap: second.events[0].atNs < first.events.at(-1).atNs };
@@ -29,6 +29,11 @@ describe.runIf(process.platform === "linux").concurrent("the trials of a worker"
       overlap: true,
       reason: expect.stringContaining("2 trials run side by side"),
     });
+  });
+
+  test("do not run their checks at once", async ({ expect }) => {
+    const check = "mkdir checking && sleep 15 && rmdir checking";
+    expect(await run("nothing", "", "--check", check)).toMatchObject({ overlap: true });
   });
 
   test.for([

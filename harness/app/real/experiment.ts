@@ -53,7 +53,7 @@ export interface ExperimentProgress {
 const BASELINE_JOBS = 20;
 
 /** What the rounds of a run have in common. */
-type Common = ExperimentOptions & Pick<RoundOptions, "nextId" | "nameOfScript">;
+type Common = ExperimentOptions & Pick<RoundOptions, "nextId" | "inTurn" | "nameOfScript">;
 type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
 
 /** What the baseline shows of the program. */
@@ -71,9 +71,14 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   let lastId = options.usedIds ?? 0;
   let scripts: ReadonlyMap<string, string> | undefined;
+  let checking = Promise.resolve();
   const common: Common = {
     ...options,
     nextId: () => ++lastId,
+    inTurn(check) {
+      checking = checking.then(check, check);
+      return checking;
+    },
     nameOfScript(hash) {
       scripts ??= scriptNames(options.cwd);
       return scripts.get(hash);

@@ -43,6 +43,8 @@ export interface RoundOptions
   freePorts: readonly number[];
   /** All jobs of a run have different numbers. */
   nextId(): number;
+  /** Runs the checks of all rounds one after the other, because they may share scratch files. */
+  inTurn(check: () => Promise<void>): Promise<void>;
   supervisor: Supervisor;
   folder: string;
   temporaryFolder: string;
@@ -252,7 +254,8 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       await seen.effects.caughtUp();
       await seen.recordRemains();
       recorder.mark("drained", { givenUp: await servers.stored.givenUp().catch(() => []) });
-      if (plan.check !== undefined) await check(plan.check, stage, { ...options, shell, log: logOf("check") });
+      if (plan.check !== undefined)
+        await options.inTurn(() => check(plan.check!, stage, { ...options, shell, log: logOf("check") }));
       if (!profile && plan.work.from === "command") baselineUndone = seen.undone();
       await step.afterwards?.(stage);
     };
@@ -329,6 +332,7 @@ async function check(
   stage: RealTestbed,
   at: { shell: Shell; folder: string; temporaryFolder: string; log: string },
 ) {
+  stage.signal.throwIfAborted();
   stage.show("checking");
   const file = join(at.temporaryFolder, "effects.ndjson");
   writeFileSync(file, stage.recorder.formatEffects());
