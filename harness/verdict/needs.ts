@@ -54,6 +54,7 @@ export const NEEDS = {
     ticks: "No tick had an effect.",
     "later runs": "Only one tick had an effect, so the job may never run again.",
   },
+  "app: recovery of ticks": { probes: "The run ended before it had tested a tick after a fault." },
 
   // Scenarios.
   "scenario: serializable": { pairs: "Not each pair of actions ran at the same time." },

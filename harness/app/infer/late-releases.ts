@@ -2,7 +2,7 @@
 import type { CommandDetail } from "../../contracts/history.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { LockStep } from "../../program/record/activity.ts";
-import { isScript } from "../../redis/commands.ts";
+import { isScript, keyPattern } from "../../redis/commands.ts";
 import { isNamedLock } from "./locks.ts";
 import { sha1 } from "./script-names.ts";
 
@@ -15,6 +15,7 @@ interface Lease {
   endMs: number;
   /** The script that granted it. A second call of that script asks for the lock again. */
   script: string | undefined;
+  wasRead?: boolean;
 }
 
 /** Keys that are meant to expire are never given back, so the oldest are forgotten. */
@@ -28,6 +29,8 @@ export class LateReleases {
   /** The leases of each key that nobody has given back, the oldest first. */
   private readonly open = new Map<string, Lease[]>();
   private readonly deletingScripts = new Set<string>();
+  /** The patterns of the locks that are also read for another purpose than a release, such as to see whether they are free. */
+  private readonly polled = new Set<string>();
   /** The hash or name of the script that the server runs now. */
   private script: string | undefined;
   /** The connection that sent the present command, or its script. */
@@ -43,13 +46,16 @@ export class LateReleases {
     const id = `${db} ${key}`;
     if (step) this.noteStep(id, step, serverMs);
     const leases = this.open.get(id);
+    const own = leases?.filter((one) => one.worker === worker || one.client === client) ?? [];
+    const isLook = command.command === "GET" && client !== "lua" && isNamedLock(key);
+    if (isLook) this.noteLook(key, own.at(-1));
     if (!leases) return undefined;
     // A counter has no holder.
     if (keyChangeOf(command).kind === "count") this.open.delete(id);
     // A worker that deletes a newer lock of its own may mean that one.
     if (worker === 0 || client === "lua" || step?.holder === worker) return undefined;
 
-    const ended = leases.filter((one) => one.endMs < serverMs && (one.worker === worker || one.client === client));
+    const ended = own.filter((one) => one.endMs < serverMs);
     const lease = ended.findLast((one) => this.givesBack(command, one));
     if (lease) {
       leases.splice(leases.indexOf(lease), 1);
@@ -58,8 +64,15 @@ export class LateReleases {
     }
     // A client that compares the token itself sends no DEL after this.
     const last = ended.at(-1);
-    const looks = last && command.command === "GET" && isNamedLock(key) && isRandomToken(last.token);
-    return looks ? { step: "found expired", key, token: last.token, worker, holder: last.worker } : undefined;
+    if (!isLook || !last || !isRandomToken(last.token)) return undefined;
+    const checked = last === own.at(-1) && !this.polled.has(keyPattern(key));
+    return { step: "found expired", key, token: last.token, worker, holder: last.worker, checked };
+  }
+
+  /** A release reads the key once for each grant. */
+  private noteLook(key: string, own: Lease | undefined): void {
+    if (own && !own.wasRead) own.wasRead = true;
+    else this.polled.add(keyPattern(key));
   }
 
   private noteRequest({ client, command, args: [first = "", second = ""] }: CommandDetail): void {

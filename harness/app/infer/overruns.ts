@@ -14,6 +14,8 @@ export interface Overrun {
   sign: AppEvent;
   /** Why the key counts as a lock. */
   guess: Guess;
+  /** True: little says that the key is a lock, and its holder worked under a real one. It may be a throttle that is cleaned up. */
+  isDoubtful: boolean;
 }
 
 /**
@@ -37,31 +39,53 @@ export function findOverruns(events: readonly AppEvent[], stated: Stated): Overr
       const effect = nextEffects?.get(grant);
       return !release && effect && effect.worker > 0 && effect.atNs > leaseEndNs ? effect : undefined;
     };
+    const comparisons = indexLateComparisons(same);
     const late = same.flatMap((hold) => {
-      const sign = hold.lateRelease ?? findLateEffect(hold);
+      const sign = hold.lateRelease ?? findLateEffect(hold) ?? comparisons.get(hold);
       return sign && sign.atNs > hold.leaseEndNs ? { hold, sign } : [];
     });
     if (!late[0]) return [];
 
-    const returned = new Set(same.filter((hold) => hasReturned(hold, findLateEffect(hold))));
+    const returned = new Set(same.filter((hold) => comparisons.has(hold) || hasReturned(hold, findLateEffect(hold))));
     // The last holders may still work when the round is over.
     const lastGrantNs = overNs - (late[0].sign.atNs - late[0].hold.grant.atNs);
     const known = same.filter((hold) => returned.has(hold) || (hold.worker > 0 && hold.grant.atNs < lastGrantNs));
     const guess = describeGuess(name, known.length, returned.size);
     const isLock = stated?.[guess.name] ?? looksLikeLock(name, known, returned);
-    return isLock ? late.map((one) => ({ ...one, guess })) : [];
+    if (!isLock) return [];
+    const isWeak = !stated?.[guess.name] && !hasTokenOrName(name, same);
+    return late.map((one) => ({ ...one, guess, isDoubtful: isWeak && isUnderLock(one.hold, holds) }));
+  });
+}
+
+/** The late reads that begin a release by GET and DEL. A leader also reads its key, but keeps its token from grant to grant. */
+function indexLateComparisons(holds: readonly SeenHold[]): Map<SeenHold, AppEvent> {
+  const tokens = new Set(holds.map(({ grant }) => grant.token));
+  const processes = new Set(holds.map(({ grant }) => processOf(grant)));
+  if (tokens.size < holds.length || tokens.size <= processes.size) return new Map();
+  return new Map(holds.flatMap((hold) => (hold.lateLook?.detail.checked ? [[hold, hold.lateLook]] : [])));
+}
+
+const hasTokenOrName = (name: string, holds: readonly SeenHold[]): boolean =>
+  isNamedLock(name) || holds.some(({ lateRelease, release }) => (lateRelease ?? release)?.detail.checked);
+
+/** Whether the process had a real lock at the start or the end of this lease, which it released or renewed. */
+function isUnderLock({ grant, leaseEndNs }: SeenHold, holds: readonly SeenHold[]): boolean {
+  return holds.some((lock) => {
+    const endNs = lock.release?.atNs ?? (lock.renewal ? lock.leaseEndNs : 0);
+    const isHeld = [grant.atNs, leaseEndNs].some((atNs) => lock.grant.atNs <= atNs && atNs <= endNs);
+    return isHeld && processOf(lock.grant) === processOf(grant) && hasTokenOrName(lock.key, [lock]);
   });
 }
 
 function looksLikeLock(name: string, holds: readonly SeenHold[], returned: ReadonlySet<SeenHold>): boolean {
   const handedOn = holds.filter((hold) => hold.release && !returned.has(hold));
   if (handedOn.length > MAX_HANDED_ON_SHARE * holds.length) return false;
-  const hasToken = holds.some(({ lateRelease, release }) => (lateRelease ?? release)?.detail.checked);
-  const { share, times } = MIN_RETURNS[hasToken || isNamedLock(name) ? "lock" : "otherKey"];
+  const { share, times } = MIN_RETURNS[hasTokenOrName(name, holds) ? "lock" : "otherKey"];
   return returned.size >= Math.max(times, share * holds.length);
 }
 
-/** A mere look at the key counts as a release only if it comes with the effect, at the end of the job. */
+/** Any other look at the key counts as a release only if it comes with the effect, at the end of the job. */
 function hasReturned(hold: SeenHold, lateEffect: AppEvent | undefined): boolean {
   const { worker, release, lateRelease, lateLook } = hold;
   if (lateRelease || release?.worker === worker || hold.isStolen) return true;

@@ -51,7 +51,8 @@ export function judgeRecovery(record: AppRecord): Ruling {
     else if (!trial.tolerated) doubts.push(typeof found === "string" ? found : describeStarved(trial));
   }
   const probes = trials.filter(({ healing }) => healing?.attempts[0]?.probe).length;
-  return { name: "recovery", harms, doubts, claim: "app: recovery", tested: { probes } };
+  const claim = record.ledger[0]?.tick ? "app: recovery of ticks" : "app: recovery";
+  return { name: "recovery", harms, doubts, claim, tested: { probes } };
 }
 
 const describeStarved = ({ fault }: Trial): string =>

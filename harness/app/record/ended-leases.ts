@@ -14,8 +14,11 @@ export interface EndedLease {
   /** As a part of a sentence. */
   text: string;
   evidence: Evidence[];
-  /** `aftermath`: the lock was acquired after the faults had healed, but a client may still have waited to reconnect. */
-  cause: "program" | "machine" | "aftermath";
+  /**
+   * `aftermath`: the lock was acquired after the faults had healed, but a client may still have waited to reconnect.
+   * `design`: the key is probably meant to expire.
+   */
+  cause: "program" | "machine" | "aftermath" | "design";
   guess: Guess;
 }
 
@@ -31,6 +34,8 @@ export function readEndedLeases(round: WatchedRound, stated: Stated): EndedLease
     const isCalm = sign.atNs < calmUntilNs;
     if (sign.atNs > overNs || !(isCalm || hold.grant.atNs > healedNs)) return [];
     if (stops.some((stop) => processOf(stop) === processOf(sign) && stop.atNs < sign.atNs)) return [];
+    if (overrun.isDoubtful)
+      return { event: sign, ...describeOverrun(overrun, round), cause: "design", guess: overrun.guess };
     const stall = guessStalledHolder(events, hold, sign, stated);
     if (stall && !isCalm) return [];
     const cause = stall ? "machine" : isCalm ? "program" : "aftermath";
@@ -57,6 +62,7 @@ function describeOverrun({ hold, sign }: Overrun, round: WatchedRound): Pick<End
   const acts = [sign, ...(rival ? [rival] : [])].flatMap(
     (holder) => effects.find((effect) => processOf(effect) === processOf(holder)) ?? [],
   );
-  const late = { ...sign, note: "its lease has ended" };
+  // A late comparison of the token is a release that failed.
+  const late: Evidence = { ...sign, phase: sign.op === "release" ? "fail" : sign.phase, note: "its lease has ended" };
   return { text, evidence: [...eventsOfHold(hold), ...(rival ? [rival] : []), ...acts, late] };
 }

@@ -159,7 +159,9 @@ function watchAnswers({ answerWithinMs, assume }: AppPlan, rounds: Rounds): Watc
 }
 
 function watchOwnership({ assume }: AppPlan, rounds: Rounds): Watch | undefined {
-  const ended = rounds.flatMap((round) => readEndedLeases(round, assume)).filter(({ cause }) => cause !== "aftermath");
+  const ended = rounds
+    .flatMap((round) => readEndedLeases(round, assume))
+    .filter(({ cause }) => cause === "program" || cause === "machine");
   const locks = rounds.flatMap(({ holds }) => holds).length || ended.length;
   if (locks === 0) return undefined;
   const stolen = rounds.flatMap(({ holds, nameWorker }) =>

@@ -19,7 +19,7 @@ import { findAssumptions } from "./assumptions.ts";
 import { describeLimit, explain, findFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
-import { findWarnings, warnOfEndedLease } from "./warnings.ts";
+import { findWarnings, warnOfDoubtfulLock, warnOfEndedLease } from "./warnings.ts";
 
 type Envelope = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
 
@@ -111,6 +111,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     warnings: [
       ...missed.map(({ name, target, error }) => sentence(`The fault ${name} on ${target} ${error}`)),
       ...warnOfEndedLease(record.rounds, plan.assume),
+      ...warnOfDoubtfulLock(record.rounds, plan.assume),
       ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
     ],
   };

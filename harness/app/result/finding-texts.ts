@@ -7,7 +7,7 @@ const idempotent =
   "Make the job idempotent: send the same key with every try of a job, such as an Idempotency-Key or a unique row, so that the receiver recognises a repetition. To test this, use --effect-http, --effect-sql or --effect-command. If repeats are fine: --guarantee at-least-once.";
 
 const foreignLock = {
-  why: "It had lost its lock, or never had it, and deleted the key without looking whose it was. Then a third worker can get the lock while the second still works.",
+  why: "It had lost its lock, or never had it, and deleted the key without an atomic check of its token. Then a third worker can get the lock while the second still works.",
   fix: "Delete a lock only if it still has your token. Compare and delete in one script.",
 };
 

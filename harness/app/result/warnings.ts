@@ -22,8 +22,17 @@ export function findWarnings(
     listWorkerEvents(events, "killed").some(({ detail }) => detail.ignoredSigterm) && OUTLASTS_GRACE,
     findCutJob(trials) ?? false,
     unguarded.length > 0 &&
-      `The program deletes the lock ${unguarded.join(", ")} without looking whose it is. If the lock has run out, this deletes the lock of another worker. Compare the token and delete the key in one script.`,
+      `The program deletes the lock ${unguarded.join(", ")} without an atomic check of its token. If the lock runs out first, even just after a GET, this deletes the lock of another worker. Compare the token and delete the key in one script.`,
   ].filter((warning) => typeof warning === "string");
+}
+
+/** The first key that ran out like a lock, but was taken for none. */
+export function warnOfDoubtfulLock(rounds: readonly ReadRound[], stated: Stated): string[] {
+  const ended = rounds.flatMap((round) => readEndedLeases(round, stated)).find(({ cause }) => cause === "design");
+  if (!ended) return [];
+  return [
+    `A key ran out before its writer deleted it. It was not taken for a lock: no token or name says so, and the writer held another lock. If it is one, add --assume '${ended.guess.name}'.`,
+  ];
 }
 
 /** The first lease that ended too early after the faults had healed. The baseline may have had no job that is so long. */

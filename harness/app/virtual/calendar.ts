@@ -25,7 +25,7 @@ export function countUnbrokenTicks(timetable: Timetable, firstMs: number): numbe
   return ticks;
 }
 
-/** The ticks that have the minute, the time of day, the weekday and the day of the month of the first one, in the order of time. */
+/** The ticks that have the minute, the time on a 12-hour clock, the time of day, the weekday and the day of the month of the first one, in the order of time. */
 export function listRecurrences(timetable: Timetable, firstMs: number): number[] {
   function findRecurrence(spanMs: number): number {
     const lastMs = firstMs + Math.min(MOST_MULTIPLES * spanMs, 2 * MONTH_MS - 1);
@@ -33,7 +33,7 @@ export function listRecurrences(timetable: Timetable, firstMs: number): number[]
       if (findNextTick(timetable, atMs - 1) === atMs) return atMs;
     return findNextTick(timetable, firstMs + spanMs);
   }
-  return [...new Set([HOUR_MS, DAY_MS, WEEK_MS, MONTH_MS].map(findRecurrence))].sort((a, b) => a - b);
+  return [...new Set([HOUR_MS, DAY_MS / 2, DAY_MS, WEEK_MS, MONTH_MS].map(findRecurrence))].sort((a, b) => a - b);
 }
 
 /**

@@ -41,7 +41,7 @@ const WOKE_LATE =
 const AFTER_QUIET_HOUR = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
 const AFTER_SKIP = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
 const PART_OF_TIME =
-  "Earlier ticks had run. If a key or a row claims each tick, let it hold the whole date and time: a minute, an hour or a day alone comes again.";
+  "Earlier ticks had run. If a key or a row claims each tick, let it hold the whole date and time: a minute, an hour or a day alone comes again, and so does the time on a 12-hour clock.";
 const SHOWN = 4;
 
 const LOADS: Record<string, string> = {

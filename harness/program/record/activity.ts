@@ -10,7 +10,10 @@ export interface LockStep {
   worker: number;
   /** The worker that had the lock before. */
   holder?: number | undefined;
-  /** For `released`: whether the script that deleted the lock had read it before. If so, it knew whose lock it was. */
+  /**
+   * For `released`: whether the script that deleted the lock had read it before. If so, it knew whose lock it was.
+   * For `found expired`: whether only holders have read such keys, once for each grant, as they do to compare the token.
+   */
   checked?: boolean;
   /** The new lease, in ms. Absent: the lock has no TTL, or it has ended. */
   leaseMs?: number | undefined;

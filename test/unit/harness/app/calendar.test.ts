@@ -3,10 +3,10 @@ import { countUnbrokenTicks, listRecurrences } from "../../../../harness/app/vir
 import { findNextTick, parseTimetable } from "../../../../harness/program/timetable.ts";
 
 test.each([
-  ["1s", 60, [1, 24, 168, 744]],
-  ["10m", 6, [1, 24, 168, 744]],
-  ["7m", 9, [7, 168, 744]],
-  ["@hourly", 28, [1, 24, 168, 744]],
+  ["1s", 60, [1, 12, 24, 168, 744]],
+  ["10m", 6, [1, 12, 24, 168, 744]],
+  ["7m", 9, [7, 84, 168, 744]],
+  ["@hourly", 28, [1, 12, 24, 168, 744]],
   ["0 9 * * 1-5", 5, [24, 168, 768]],
   ["@weekly", 1, [168, 840]],
 ])("%s plays %i ticks in a row, and then those after %j hours", (due, ticks, hours) => {

@@ -8,13 +8,18 @@ describe("a command after the lease", () => {
   const grant = "0 1 a SET lock 7f3a9c2e NX PX 500";
 
   /** Each line is `ms worker connection command`. */
-  function readLateSteps(...lines: string[]): string[] {
+  function readSteps(lines: string[]) {
     const read = createLockReader();
-    const steps = lines.flatMap((line) => {
+    return lines.flatMap((line) => {
       const [ms, worker, client = "", ...words] = line.split(" ");
       return read({ serverMs: Number(ms), db: 0, worker: Number(worker), client, words });
     });
-    return steps.map(({ step }) => step).filter((step) => step === "too late" || step === "found expired");
+  }
+
+  function readLateSteps(...lines: string[]): string[] {
+    return readSteps(lines)
+      .map(({ step }) => step)
+      .filter((step) => step === "too late" || step === "found expired");
   }
 
   test.each([
@@ -45,6 +50,16 @@ describe("a command after the lease", () => {
 
   test("may be the client's own look at its token", () => {
     expect(readLateSteps(grant, "600 1 a GET lock")).toEqual(["found expired"]);
+  });
+
+  test.each([
+    [true, "only the holder reads the key", [grant]],
+    [false, "it is read before it is acquired", ["0 1 a GET lock", grant]],
+    [false, "others read it", [grant, "10 2 b GET lock"]],
+    [false, "the holder polls it", [grant, "10 1 a GET lock"]],
+    [false, "the read confirms a new grant", [grant, "599 1 a SET lock 8e4b0d3f NX PX 500"]],
+  ])("compares the token (%s) if %s", (checked, _, lines) => {
+    expect(readSteps([...lines, "600 1 a GET lock"]).at(-1)).toMatchObject({ step: "found expired", checked });
   });
 });
 
@@ -109,4 +124,38 @@ test("in a trial, a lease fails before the fault, is excused during it, and is a
   expect(judge("10 1 locks index 100;; 800 1 unlocks-late index").classes).toEqual(["lock too short"]);
   expect(judge("10 1 locks index 100;; 950 1 unlocks-late index")).toMatchObject({ classes: [], warnings: [] });
   expect(judge(overrun)).toMatchObject({ classes: [], warnings: [expect.stringContaining("index ran out")] });
+});
+
+test.each([
+  ["failed", "compares-late", ["a", "b", "c"]],
+  ["passed", "compares-late", ["a", "a", "a"]],
+  ["passed", "looks-late", ["a", "b", "c"]],
+])("a job with an early effect has %s if it %s, with the tokens %j", (status, end, tokens) => {
+  const jobs = tokens.map((token, index) => {
+    const n = index + 1;
+    return `${n}0000 0 adds ${n};; ${n}0000 1 locks lock 500 ${token};; ${n}0010 1 does ${n};; ${n}5000 1 ${end} lock`;
+  });
+  expect(judgeStories([jobs.join(";;")]).status).toBe(status);
+});
+
+test("a key without a token or a telling name is only a warning if its writer holds a real lock", () => {
+  const under = (key: string, holder = 1) =>
+    [1, 2, 3]
+      .map(
+        (n) => `${n}0000 ${holder} locks mutex 5000;; ${job(n, key, "deletes-late")} ${n}2001 ${holder} unlocks mutex`,
+      )
+      .join(";;");
+  expect(judgeStories([under("throttle")])).toMatchObject({
+    status: "passed",
+    warnings: [expect.stringContaining("--assume 'job-lock=throttle'")],
+  });
+  expect(judgeStories([under("throttle")], { assume: { "job-lock=throttle": true } }).status).toBe("failed");
+  expect(judgeStories([under("throttle", 2)]).status).toBe("failed");
+  expect(judgeStories([under("lock")]).status).toBe("failed");
+});
+
+test("the warning of a plain DEL is also true of a client that has compared the token", () => {
+  expect(judgeStories([job(1, "lock", "deletes", 10)]).warnings).toEqual([
+    expect.stringContaining("without an atomic check"),
+  ]);
 });

@@ -72,6 +72,15 @@ test("a run that recorded nothing has no properties, and one without faults has 
   expect(judge({ guarantee: undefined }).properties.map(({ name }) => name)).toEqual(["recovery"]);
 });
 
+test("a scheduled job without a probe gets no advice on the names of jobs", () => {
+  const { recovery } = judge({
+    guarantee: undefined,
+    ledger: [calmUnit([2], { tick: {} })],
+    trial: { healing: undefined },
+  });
+  expect(recovery.message).toBe("The run ended before it had tested a tick after a fault.");
+});
+
 test("a good run says how much it tested", () => {
   const units = [unit(50, [60]), unit(50, [], refused)];
   const judgement = judge({

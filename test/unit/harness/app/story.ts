@@ -4,14 +4,15 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
 
 /**
  * A round of a history, written as lines `ms process what`. A process is `2`, or `2.3` for the third process of worker 2. What it does:
- * `does JOB [KEY]`, `locks KEY MS`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS [BODY]`, or
- * after the lease `unlocks-late KEY`, `deletes-late KEY` and `looks-late KEY`, or
+ * `does JOB [KEY]`, `locks KEY MS [TOKEN]`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS [BODY]`, or
+ * after the lease `unlocks-late KEY`, `deletes-late KEY`, `compares-late KEY` and `looks-late KEY`, or
  * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
  */
 export function roundOf(round: number, story: string, { study } = {}) {
   // A script is written with its name in place of its hash.
   const trail = createJobTrail((hash) => hash);
   const events = [];
+  const tokens = new Map<string, string>();
   const jobs = new Set<string>();
   for (const line of story.split(/\n|;;/).filter((each) => each.trim() !== "")) {
     const [ms, process, verb, ...rest] = line.trim().split(/ +/) as [string, string, string, ...string[]];
@@ -19,7 +20,9 @@ export function roundOf(round: number, story: string, { study } = {}) {
     const at = { atNs: Number(ms) * 1e6, round, arm: "app", worker, incarnation, phase: "ok" };
     const [first = "", second, third] = rest;
     const detail = () => JSON.parse(rest.slice(1).join(" ") || "{}");
-    const lock = { ...at, key: first, token: `token-${process}`, detail: { leaseMs: second && Number(second) } };
+    if (verb === "locks" && third) tokens.set(process, third);
+    const token = tokens.get(process) ?? `token-${process}`;
+    const lock = { ...at, key: first, token, detail: { leaseMs: second && Number(second) } };
     if (verb === "does" || verb === "adds") jobs.add(first);
     if (verb === "does") {
       const isKnown = second !== undefined && events.some((one) => one.op === "effect" && one.detail.key === second);
@@ -39,7 +42,8 @@ export function roundOf(round: number, story: string, { study } = {}) {
       events.push({ ...lock, op: "release", detail: { checked: verb === "unlocks" } });
     else if (verb === "unlocks-late" || verb === "deletes-late")
       events.push({ ...lock, op: "release", phase: "fail", detail: { checked: verb === "unlocks-late" } });
-    else if (verb === "looks-late") events.push({ ...lock, op: "release", phase: "info" });
+    else if (verb === "looks-late" || verb === "compares-late")
+      events.push({ ...lock, op: "release", phase: "info", detail: { checked: verb === "compares-late" } });
     else if (verb === "is" || verb === "mark")
       events.push({ ...at, op: verb === "is" ? "worker" : "round", outcome: first, detail: detail() });
     else if (verb === "stalls") events.push({ ...at, op: "sample", detail: { loopDelayMaxMs: Number(first) } });
