@@ -7,6 +7,7 @@ import {
   listMarks,
   sentNs,
   WAITS_EVERY_MS,
+  type WorkerEvent,
 } from "../../program/record/events.ts";
 import type { Trial } from "../judge/record.ts";
 import type { Guess, Stated } from "./guess.ts";
@@ -16,6 +17,9 @@ import type { SeenHold } from "./locks.ts";
 const PART_OF_LEASE = 1 / 3;
 /** A program that had to wait for a processor for more than this part of its time has had no fair chance to recover. */
 const PART_OF_RECOVERY = 2 / 3;
+
+/** The waits in this time before a crash may have caused its timeout. */
+const BEFORE_CRASH_MS = 3_000;
 
 const GUESS = "machine-stalls";
 
@@ -60,6 +64,23 @@ export function guessStalledHolder(
   const mayMissRenewal = sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * PART_OF_LEASE;
   if (doneNs - delayNs > leaseEndNs && !mayMissRenewal) return undefined;
   const evidence = `This machine may have kept the holder of a lock waiting for ${duration(delayNs)}, which was taken to be why its lease ended.`;
+  return { name: GUESS, isAssumed: true, evidence };
+}
+
+/** Undefined: the crash names no timeout, or the run had enough processor time before it. */
+export function guessStarvedCrash(
+  events: readonly AppEvent[],
+  { atNs, worker, detail }: WorkerEvent<"crashed">,
+  stated: Stated,
+): Guess | undefined {
+  if (stated?.[GUESS] === false || !/timed? ?out/i.test(detail.lastError ?? "")) return undefined;
+  const fromNs = atNs - BEFORE_CRASH_MS * 1e6;
+  const waitedMs = listMarks(events, "waited").reduce(
+    (totalMs, wait) => totalMs + measureOverlapMs(wait, fromNs, atNs),
+    0,
+  );
+  if (waitedMs <= BEFORE_CRASH_MS * PART_OF_RECOVERY) return undefined;
+  const evidence = `Before worker ${worker} crashed, a process of the run waited for a processor for ${duration(waitedMs * 1e6)}. That was taken to be the cause of its timeout.`;
   return { name: GUESS, isAssumed: true, evidence };
 }
 

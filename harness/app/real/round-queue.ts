@@ -130,4 +130,4 @@ export class RoundQueue {
 }
 
 export const describeDisturbance = (name: string): string =>
-  `Beside other trials, ${name} went wrong in a way that its fault does not explain. Copies of the program may share something, so all trials run again, one at a time.`;
+  `Beside other trials, ${name} went wrong in a way that its fault does not explain. Copies of the program may share something, or overload this machine. So all trials run again, one at a time.`;

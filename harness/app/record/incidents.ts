@@ -14,7 +14,7 @@ import {
 import { capital } from "../../results/causes.ts";
 import type { Support } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
-import { describeDelayGuess, measureDelayByStalls } from "../infer/stalls.ts";
+import { describeDelayGuess, guessStarvedCrash, measureDelayByStalls } from "../infer/stalls.ts";
 import type { AppRecord, Incident } from "../judge/record.ts";
 import { readEndedLeases } from "./ended-leases.ts";
 import { eventsOfHold, findLastCommand, howEnded } from "./evidence.ts";
@@ -59,7 +59,7 @@ export function readIncidents(
     watchLines(plan, rounds),
     watchAnswers(plan, rounds),
     watchOwnership(plan, rounds),
-    watchCrashes(rounds),
+    watchCrashes(plan, rounds),
   ].filter((watch) => watch !== undefined);
   const incidents = watches.flatMap((watch) =>
     watch.found.map(({ event, evidence = [event], lines = [], ...found }) => ({
@@ -188,8 +188,8 @@ function watchOwnership({ assume }: AppPlan, rounds: Rounds): Watch | undefined 
   };
 }
 
-function watchCrashes(rounds: Rounds): Watch {
-  const found = rounds.flatMap(({ events, nameWorker }) =>
+function watchCrashes({ assume }: AppPlan, rounds: Rounds): Watch {
+  const crashes = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "crashed")
       // A worker may end with code 0, for example after a number of jobs.
       .filter(({ detail }) => detail.code !== 0)
@@ -197,12 +197,14 @@ function watchCrashes(rounds: Rounds): Watch {
         const command = findLastCommand(events, event);
         const after = command === undefined ? "" : ` after ${command}`;
         const { lastError, lastLines: lines = [] } = event.detail;
-        return {
-          event,
-          lines,
-          text: `${howEnded(event, nameWorker(event.worker))}${after}${lastError ? `: "${lastError}"` : ""}`,
-        };
+        const text = `${howEnded(event, nameWorker(event.worker))}${after}${lastError ? `: "${lastError}"` : ""}`;
+        return { found: { event, lines, text }, stall: guessStarvedCrash(events, event, assume) };
       }),
   );
-  return { name: "no crash", check: "crashes", class: "worker crashed", found };
+  const found = crashes.filter(({ stall }) => !stall).map((crash) => crash.found);
+  const watch: Watch = { name: "no crash", check: "crashes", class: "worker crashed", found };
+  const doubtful = crashes.find(({ stall }) => stall);
+  if (!doubtful?.stall) return watch;
+  const doubt = `While this machine was overloaded, ${doubtful.found.text}. Run it on a quieter machine.`;
+  return { ...watch, doubt, guesses: [doubtful.stall] };
 }

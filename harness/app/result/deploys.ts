@@ -33,7 +33,12 @@ export function describeCutJob(stop: Stop, name: string, key?: string): string {
 /** The first job that a mere deploy cut off in a real run. Another fault may leave a lock behind, too, so its round does not count. */
 export function findCutJob(trials: readonly ReadTrial[]): string | undefined {
   const leaderLocks = seenLocks(trials[0]?.events.events ?? []).filter(({ ofLeader }) => ofLeader);
-  const isOfJob = ({ key }: SeenHold) => !leaderLocks.some(({ name }) => name === keyPattern(key));
+  // A key that also stays without any fault, such as the claim of a tick, shows no job that was cut off.
+  // Only the baseline's first half counts, because its own end may cut jobs off.
+  const { holds = [] } = trials[0]?.events ?? {};
+  const kept = holds.slice(0, Math.ceil(holds.length / 2)).filter(({ release }) => !release);
+  const lasting = [...leaderLocks.map(({ name }) => name), ...kept.map(({ key }) => keyPattern(key))];
+  const isOfJob = ({ key }: SeenHold) => !lasting.includes(keyPattern(key));
   for (const { events: round, faults } of trials) {
     if (round.faults.some(({ name }) => name !== "worker-terminate")) continue;
     for (const stop of listStops(round.events)) {

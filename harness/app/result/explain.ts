@@ -153,13 +153,17 @@ function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
       return ["locked for ever", describeDeaths(round, { process: processOf(endless) }), lock];
     }
     const keys = findBlockingKeys(round, record.rounds[0]!, stuck);
-    return [keys.length > 0 ? "key without a TTL" : kind, OF_NEW_WORKERS[kind], describeBlockers(round, keys)];
+    const [longest] = holds.toSorted((a, b) => b.leaseEndNs - a.leaseEndNs);
+    const lease = longest && duration(longest.leaseEndNs - (longest.renewal ?? longest.grant).atNs);
+    const lock = longest && `${capital(who(longest.grant))} ended with the lock ${longest.key}, whose TTL is ${lease}.`;
+    return [keys.length > 0 ? "key without a TTL" : kind, OF_NEW_WORKERS[kind], describeBlockers(round, keys), lock];
   }
   const [name, ...why] = findCause();
+  const when = round.marks("clock-moved").length > 0 ? "At the next ticks" : `For ${bound} afterwards`;
   return {
     class: name,
     message: [
-      `${after}. For ${bound} afterwards, ${facts.filter(Boolean).join(", and ")}.`,
+      `${after}. ${when}, ${facts.filter(Boolean).join(", and ")}.`,
       error && `The last error of Redis was "${error}".`,
       ...why,
     ]
@@ -215,7 +219,7 @@ export function describeLimit(harms: readonly Harm[], record: ReadRecord): strin
 /** The sentence for a job that came back only after the run had let an hour pass. */
 export function describeLongWait(waitedNs: number, events: readonly AppEvent[]): string {
   const kept = listMarks(events, "hour-passed")[0]?.detail.kept.join(", ");
-  return `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was done when the run let an hour pass in Redis.`;
+  return `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was taken out when the run let an hour pass in Redis.`;
 }
 
 /** The fix for a class of findings. It names an option only of the client library that the program has told Redis it uses. */

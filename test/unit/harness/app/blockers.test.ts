@@ -54,3 +54,33 @@ test("a crash names the command before it", () => {
   const story = `${CALM};; 5 1 is crashed {"code":3};; 89000 1 is last-command {"command":"LPOP jobs"}`;
   expect(judgeStories([story]).statusReason).toContain("Worker 1 ended by itself (exit code 3) after LPOP jobs.");
 });
+
+const LOCKS = "1 1 locks lock:a 86400000;; 2 1 unlocks lock:a;; 3 1 locks lock:a 86400000;; 4 1 unlocks lock:a";
+
+test("stuck work names the long TTL of a dead worker's lock", () => {
+  const story = `${killed};; 990 1 locks lock:a 86400000;; ${stuckUntil("never")}`;
+  const [{ message }] = judgeStories([`${CALM};; ${LOCKS}`, story]).findings;
+  expect(message).toMatch(/Worker 1 ended with the lock lock:a, whose TTL is (24 h|1 d)/);
+});
+
+test.each([
+  [1, ""],
+  [0, "0 2 locks lock:a 86400000"],
+])("a deploy that leaves a key has %i warnings if the baseline also has '%s'", (count, kept) => {
+  const stop = "990 1 locks lock:a 86400000;; 1000 1 is stopping;; 1001 1 is exited";
+  const { warnings } = judgeStories([
+    `${CALM};; ${kept};; ${LOCKS}`,
+    `${trialOf("worker-terminate", "worker:1")};; ${stop}`,
+  ]);
+  expect(warnings.filter((warning) => warning.includes("cuts a job off"))).toHaveLength(count);
+});
+
+test.each([
+  ["timeout expired", 2_100, "not tested"],
+  ["timeout expired", 1_900, "violated"],
+  ["KeyError", 2_900, "violated"],
+])("after a crash with %s and %i ms without a processor, no crash is %s", (lastError, waitedMs, state) => {
+  const crash = `${mark(5_000, "waited", { waitedMs })};; 5000 2 is crashed ${JSON.stringify({ code: 1, lastError })}`;
+  const { properties } = judgeStories([CALM, `${killed};; ${crash}`]);
+  expect(properties.find(({ name }) => name === "no crash").state).toBe(state);
+});
