@@ -6,19 +6,19 @@ export const needsSharedKeys = ({ effects, http, work }: AppPlan): boolean =>
 
 /** Whether the producer and the workers meet in Redis. A worker of another queue is busy too, with polls and heartbeats. */
 export class SharedKeys {
-  private readonly keys = { producer: new Set<string>(), worker: new Set<string>() };
-  private haveMet = false;
+  private readonly keys = { producer: new Map<string, () => boolean>(), worker: new Map<string, () => boolean>() };
 
-  note(sender: "producer" | "worker", keys: readonly string[]): void {
-    if (this.haveMet) return;
-    for (const key of keys) this.keys[sender].add(key);
-    this.haveMet = keys.some((key) => this.keys.producer.has(key) && this.keys.worker.has(key));
+  /** @param isConfirmed is asked later, because the first command of a worker may be seen before its connection is known */
+  note(sender: "producer" | "worker", keys: readonly string[], isConfirmed = (): boolean => true): void {
+    for (const key of keys) this.keys[sender].set(key, isConfirmed);
   }
 
   /** Says where the producer's jobs wait, if no worker has named any of its keys. */
   async describeUntaken(readOpen: () => Promise<ReadonlyMap<string, number>>): Promise<string | undefined> {
-    if (this.haveMet || this.keys.producer.size === 0) return undefined;
-    const key = [...(await readOpen()).keys()].find((open) => this.keys.producer.has(open));
+    const { producer, worker } = this.keys;
+    const produced = [...producer].flatMap(([key, isConfirmed]) => (isConfirmed() ? key : []));
+    if (produced.length === 0 || produced.some((key) => worker.has(key))) return undefined;
+    const key = [...(await readOpen()).keys()].find((open) => produced.includes(open));
     return key && `Jobs wait in ${key}, but no worker has asked for them. Check that the program uses this queue.`;
   }
 }

@@ -229,7 +229,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
         blocking.set(client, commands);
         noteAccepted({ worker, commands });
       } else if (worker === 0 && !onlyReads({ commands })) {
-        for (const { keys } of commands) sharedKeys?.note("producer", keys);
+        for (const { keys } of commands) sharedKeys?.note("producer", keys, () => isOfProducer({ client }));
         if (foreign.length === MAX_FOREIGN_COMMANDS) foreign.pop();
         foreign.push({ client, atNs, worker, incarnation: 1, commands, texts: [] });
       }

@@ -1,0 +1,15 @@
+import { expect, test } from "vitest";
+import { SharedKeys } from "../../../../harness/app/infer/shared-keys.ts";
+
+test("a heartbeat that was first taken for the producer's does not show that the worker serves its queue", async () => {
+  const keys = new SharedKeys();
+  const readOpen = async () => new Map([["waiting", 40]]);
+  let isKnownWorker = false;
+  keys.note("producer", ["alive"], () => !isKnownWorker);
+  keys.note("worker", ["alive"]);
+  keys.note("producer", ["waiting"]);
+  isKnownWorker = true;
+  expect(await keys.describeUntaken(readOpen)).toMatch(/^Jobs wait in waiting/);
+  keys.note("worker", ["waiting"]);
+  expect(await keys.describeUntaken(readOpen)).toBeUndefined();
+});
