@@ -1,7 +1,7 @@
 // Learns from the baseline by which statements workers claim their jobs.
 import { kindOf, onlyReads } from "../record/redis-commands.ts";
 import { meetsRows, type SentStatement, tablesOf } from "../record/statements.ts";
-import type { Write } from "./early-writes.ts";
+import { listStageWords, type Write } from "./early-writes.ts";
 import { RowTimeouts } from "./row-timeouts.ts";
 
 /** What the jobs of a program do in PostgreSQL before their effects. */
@@ -39,7 +39,7 @@ export class StatementStudy {
       for (const part of parts) this.answeredPolls.delete(kindOf(part));
     }
     if (isCommitted && !onlyReads(statement) && this.writes.length < MAX_WRITES)
-      this.writes.push({ worker, atNs, kind, keys });
+      this.writes.push({ worker, atNs, kind, keys, words: listStageWords(statement) });
   }
 
   has(kind: string): boolean {

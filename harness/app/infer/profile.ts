@@ -15,7 +15,7 @@ import {
 import { isScript, keyPattern } from "../../redis/commands.ts";
 import { type Command, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 import { type Claims, StatementStudy } from "./claims.ts";
-import { type EarlyWrite, earlyWritesIn, type Write } from "./early-writes.ts";
+import { type EarlyWrite, earlyWritesIn, listStageWords, type Write } from "./early-writes.ts";
 import { beforeSecondBatch, type JobNames, learnJobNames } from "./job-names.ts";
 import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
@@ -154,7 +154,13 @@ export function createStudy(): Study {
       if (read && write && (value !== "null" || isScript(write.name)) && changes.length < MAX_NOTED)
         changes.push({ read, write });
       if (write && value !== "null" && writes.length < MAX_NOTED)
-        writes.push({ worker, atNs: request.atNs, kind: kindOf(request), keys: commands.flatMap(({ keys }) => keys) });
+        writes.push({
+          worker,
+          atNs: request.atNs,
+          kind: kindOf(request),
+          keys: commands.flatMap(({ keys }) => keys),
+          words: listStageWords(request),
+        });
       const only = (one: Request | undefined, names: RegExp) =>
         one?.commands.length === 1 && names.test(`${one.commands[0]?.name}`);
       if (before[0] && only(request, /^P?EXPIRE/) && only(before[0], /^(SETNX|H?INCR(BY)?)$/))

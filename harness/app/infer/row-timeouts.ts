@@ -7,6 +7,7 @@ import { type Statement, tablesOf } from "../record/statements.ts";
 /** A longer time is rather that for which old rows are kept. */
 const DAY_MS = 86_400_000;
 const NUMBER = String.raw`\d+(?:\.\d+)?`;
+const NAME = String.raw`[a-z_"][\w."]*`;
 const UNIT = String.raw`(?:ms|milliseconds?|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?)\b`;
 
 /** The forms of an interval, in a text without quotes, casts, parentheses and the word INTERVAL. */
@@ -15,6 +16,7 @@ const INTERVALS = [
   String.raw`\b(?<amount>${NUMBER}) ?(?<unit>${UNIT}) ?\* ?(?<factor>${NUMBER})`,
   String.raw`\b0 days (?<amount>${NUMBER}) (?<unit>seconds)`,
   String.raw`\b(?<unit>secs|mins|hours) ?(?:=>|:=) ?(?<amount>${NUMBER})`,
+  String.raw`\bepoch(?: from| ?,) ?(?:age )?${NAME}(?: ?[-,] ?(?:extract epoch from )?${NAME})? ?(?:[<>]=?|[-+]) ?(?<amount>${NUMBER})(?: ?\* ?(?<factor>${NUMBER}))?(?![\d.]| ?(?:[-+*/]|${UNIT}))`,
 ].map((form) => new RegExp(form, "g"));
 const CLOCK_INTERVAL = /[-+<>] ?(\d\d?):(\d\d):(\d\d)/g;
 const TIMESTAMP = /([<>]=?\s*)?'(\d{4}-\d\d-\d\d)[ T]([\d:.]+) ?(Z|[-+]\d\d(?::\d\d)?)?'/g;
@@ -24,13 +26,16 @@ function unitMs(unit: string): number {
   return { s: 1_000, m: 60_000 }[unit[0]!] ?? 3_600_000;
 }
 
-function listIntervalsMs(sql: string): number[] {
-  const text = sql
+const simplify = (sql: string): string =>
+  sql
     .toLowerCase()
     .replace(/::\w+|['()]|\b(interval|cast)\b/g, " ")
     .replace(/\s+/g, " ");
+
+function listIntervalsMs(sql: string): number[] {
+  const text = simplify(sql);
   const withUnits = INTERVALS.flatMap((form) => [...text.matchAll(form)]).map(
-    ({ groups: { factor = 1, amount = 0, unit = "" } = {} }) => Number(factor) * Number(amount) * unitMs(unit),
+    ({ groups: { factor = 1, amount = 0, unit = "s" } = {} }) => Number(factor) * Number(amount) * unitMs(unit),
   );
   const asClocks = [...text.matchAll(CLOCK_INTERVAL)].map(
     ([, hours, minutes, seconds]) => 1_000 * (3_600 * Number(hours) + 60 * Number(minutes) + Number(seconds)),
@@ -55,14 +60,30 @@ export function readRowTimeoutMs(sql: string, nowMs: number): number {
   return Math.max(0, ...timesMs.map((ms) => Math.round(ms / 1000) * 1000).filter((ms) => ms < DAY_MS));
 }
 
+const NOW = /\b(now|current_timestamp|localtimestamp|(clock|statement|transaction)_timestamp)\b/;
+const COMPARISON = /(?<![-<>=@#])[<>](?![<>@])|\bbetween\b/;
+const ARITHMETIC = /[-+](?!>)|\bage\b/;
+const DAYS = /\d ?(day|week|month|year)s?\b/;
+
+/** Whether a statement compares an age with a length that it does not show, as in `locked_at + lease < now()`. */
+export function hidesTimeout(sql: string): boolean {
+  return simplify(sql)
+    .split(/\b(?:and|or|where|set|then|order|returning)\b/)
+    .filter((clause) => COMPARISON.test(clause) && NOW.test(clause) && ARITHMETIC.test(clause))
+    .some((clause) => listIntervalsMs(clause).length === 0 && !DAYS.test(clause));
+}
+
 /** The longest timeout that the statements on each table have named. */
 export class RowTimeouts {
   private readonly byKind = new Map<string, { tables: string[]; ms: number }>();
+  /** The tables with a timeout whose length the run cannot read. */
+  readonly unread = new Set<string>();
 
   /** @param nowMs the wall clock of the program */
   note(statement: Statement, nowMs = Date.now()): void {
     // A DELETE of old rows brings no job back.
     if (statement.commands.every(({ does }) => does === "removes")) return;
+    if (hidesTimeout(statement.sql)) for (const table of tablesOf(statement)) this.unread.add(table);
     const ms = readRowTimeoutMs(statement.sql, nowMs);
     // A time with which a client compares seems older if a fault has held its statement back.
     const choose = [...statement.sql.matchAll(TIMESTAMP)].some(([, comparison]) => comparison) ? Math.min : Math.max;

@@ -32,7 +32,9 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
     };
     const inRows = record.hasOwnBound
       ? []
-      : undone.filter((unit) => unit.inRow?.longTimeoutMs && !excuseLoss(unit, trial, guarantee));
+      : undone.filter(
+          (unit) => (unit.inRow?.longTimeoutMs || unit.inRow?.hasUnreadTimeout) && !excuseLoss(unit, trial, guarantee),
+        );
     if (inRows.length > 0) doubts.push(describeWaitingRows(inRows));
     add("lost", mayCome ? [] : undone.filter((unit) => !inRows.includes(unit)), (unit) =>
       excuseLoss(unit, trial, guarantee),
@@ -64,7 +66,9 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
   const jobs = ledger.filter(({ effects }) => effects.length > 0).length;
   if (ledger[0]?.tick)
     return { name, harms, doubts, claim: "app: ticks", tested: { ticks: jobs, "later runs": jobs > 1 } };
-  const struck = trials.filter(({ aimed, missed, inJob }) => aimed && !missed && inJob !== false).length;
+  const struck = trials
+    .filter(({ aimed, missed }) => aimed && !missed)
+    .reduce((sum, { faultsInJob = 1 }) => sum + faultsInJob, 0);
   if (struck === 0 && trials.some(({ aimed, missed }) => aimed && !missed)) doubts.push(NONE_IN_A_JOB);
   return { name, harms, doubts, claim: "app: guarantee", tested: { jobs, "faults in a job": struck } };
 }
@@ -73,8 +77,9 @@ const NONE_IN_A_JOB =
   "No fault is known to have hit a worker in a job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.";
 
 function describeWaitingRows(units: readonly Unit[]): string {
-  const { tables, longTimeoutMs = 0 } = units[0]!.inRow!;
-  return `${count(units.length, "job")} may still wait in ${tables.join(", ")}, where the program seems to have a timeout of ${duration(longTimeoutMs * 1e6)}. Set a short one for the test, and say with --recover-within how long a job may wait.`;
+  const { tables, longTimeoutMs } = units[0]!.inRow!;
+  const length = longTimeoutMs ? `of ${duration(longTimeoutMs * 1e6)}` : "whose length the run cannot read";
+  return `${count(units.length, "job")} may still wait in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Set a short one for the test, and say with --recover-within how long a job may wait.`;
 }
 
 function excuseLoss({ offeredNs, tick }: Unit, trial: Trial, guarantee: string): Harm["excuse"] {

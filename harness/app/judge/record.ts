@@ -16,7 +16,7 @@ export interface Effect {
 /** A row of the ledger: one job or request. */
 export interface Unit {
   /** Only for undone work that may wait in a row, which the run cannot see. `longTimeoutMs`: a timeout for which it did not wait. */
-  inRow?: { tables: readonly string[]; longTimeoutMs?: number | undefined };
+  inRow?: { tables: readonly string[]; longTimeoutMs?: number | undefined; hasUnreadTimeout?: boolean | undefined };
   /** Undefined: one of a batch, known only by its count. */
   name: string | undefined;
   /** The id of its trial. */
@@ -95,8 +95,8 @@ export interface Trial extends TrialKind {
   startNs?: number | undefined;
   /** Why it tests nothing, as a sentence. Absent: it struck. */
   missed?: string | undefined;
-  /** False: the record shows none of its faults inside a job. */
-  inJob?: boolean | undefined;
+  /** How many of its faults the record shows inside a job. */
+  faultsInJob?: number | undefined;
   /** Trials whose faults overlap have one healing. This is the id of the trial that has it. */
   sharesWith?: number | undefined;
   healing?: Healing | undefined;

@@ -3,7 +3,7 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { FaultWorker } from "../../faults/fault.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import type { EarlyWrite } from "../infer/early-writes.ts";
+import { type EarlyWrite, isEarlyWrite } from "../infer/early-writes.ts";
 import { withWords } from "../infer/job-rows.ts";
 import { kindWithReply } from "../infer/profile.ts";
 import { isUndone } from "../judge/guarantee.ts";
@@ -70,7 +70,7 @@ const listNames = (request: Request): string[] =>
     : [...request.texts, ...keysOf(request)].flatMap(wordsOf).filter(isJobName);
 
 /** Holds back the bytes between a worker and these servers in one direction. */
-function gate(
+export function gate(
   { servers: { proxy }, startedAtMonotonicNs }: RealTestbed,
   worker: number,
   direction: "requests" | "replies",
@@ -147,7 +147,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     if (typeof at === "object")
       return held.some(
         (one) =>
-          kindOf(one) === at.kind &&
+          isEarlyWrite(one, at) &&
           one.value !== "null" &&
           (at.leadMs < 2 * STEP_MS || activity.workedNs(one.worker) < one.atNs),
       );

@@ -10,6 +10,7 @@ import { STOP_GRACE_MS } from "../../program/stops.ts";
 import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
 import { installedFaketime, mendFaketime, WALL_CLOCK_ONLY } from "../../redis/faketime.ts";
 import { lookUpFault } from "../default-faults.ts";
+import { type EarlyWrite, nameWrite } from "../infer/early-writes.ts";
 import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import type { Aim } from "./aim.ts";
@@ -36,8 +37,10 @@ const OUTAGE_MS = 30_000;
 const POSTGRES_RESTART_MS = 5_000;
 const CLOCK_OFFSET_MS = 2_000;
 
-/** A kill follows so many of the last writes before an effect. If effects are seen late, the very last may really come after the effect. */
+/** A kill follows so many of the last kinds of writes before an effect. If effects are seen late, the very last may really come after the effect. */
 const LAST_WRITES = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
+/** So many stages of one kind of write get a kill. */
+const MOST_STAGES = 5;
 
 const time = (ms: number) => formatDurationMs(Math.ceil(ms));
 
@@ -73,6 +76,7 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
     rounds: profile.ticks ? wanted.map((trial) => [trial]) : groupIntoRounds(wanted, circumstances),
     leftOut: [
       ...(profile.ticks ? listLeftOutOfTicks(profile) : []),
+      ...(!profile.ticks && isWanted("worker-kill") ? listLeftOutKills(plan, profile) : []),
       ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
       ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
       ...(profile.usesOnlyPostgres ? ["the faults of Redis (no worker connected to the Redis of this run)"] : []),
@@ -160,6 +164,22 @@ function faultsOfServers({ plan, profile, topology, hasPostgres }: Circumstances
   ].filter((trial) => trial !== false);
 }
 
+/** The early writes that a kill follows. Each server has its own, so that those of one do not crowd out those of the other. */
+function chooseWrites(plan: AppPlan, { earlyWrites, claims }: Profile): EarlyWrite[] {
+  return [...groupBy(earlyWrites, ({ kind }) => `${claims?.kinds.has(kind)}`).values()].flatMap((writes) =>
+    [...groupBy(writes.toReversed(), ({ kind }) => kind).values()]
+      .slice(0, LAST_WRITES[plan.effects?.in ?? "requests"])
+      .flatMap((stages) => stages.slice(0, MOST_STAGES))
+      .reverse(),
+  );
+}
+
+function listLeftOutKills(plan: AppPlan, profile: Profile): string[] {
+  const chosen = chooseWrites(plan, profile);
+  const names = profile.earlyWrites.filter((write) => !chosen.includes(write)).map(nameWrite);
+  return names.length > 0 ? [`a kill after ${names.join(", ")} (only the last writes of a job get one)`] : [];
+}
+
 function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circumstances): PlannedTrial[] {
   const { timeoutsMs, paceMs, leaseMs, lateWrite, takers } = profile;
   // A role that takes no jobs from Redis, such as an API or a scheduler, is hit at any of its commands.
@@ -176,15 +196,11 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circu
     })),
   });
   const locks = profile.jobLocks.filter(({ ofLeader }) => !ofLeader).slice(0, 3);
-  // Each server has its own last writes, so that those of one do not crowd out those of the other.
-  const lastWrites = [
-    ...groupBy(profile.earlyWrites, ({ kind }) => `${profile.claims?.kinds.has(kind)}`).values(),
-  ].flatMap((writes) => writes.slice(-LAST_WRITES[plan.effects?.in ?? "requests"]));
   const kills = aimed(
     "worker-kill",
     "target=worker",
     { at: "effect" },
-    ...lastWrites.map((at) => ({ at })),
+    ...chooseWrites(plan, profile).map((at) => ({ at })),
     // The kill at the take is between these two commands already if they are those of a lock.
     ...(profile.withoutTtl.size > 0 && locks.length === 0 ? [{ at: "before the TTL" } as const] : []),
     ...(locks.length > 1 ? locks.map(({ name }) => ({ at: "take" as const, lock: name })) : [{ at: "take" as const }]),

@@ -49,7 +49,8 @@ export function observeStatements(
       // A timer that looks for abandoned rows may not have run in the short baseline.
       const longestMs = Math.max(timeoutMs, timeouts.findLongestMs(tables));
       const wasAwaited = longestMs <= Math.min(MAX_WAIT_MS, profile.timeoutsMs);
-      recorder.mark("claims", { tables, isQueue, longTimeoutMs: wasAwaited ? undefined : longestMs });
+      const hasUnreadTimeout = tables.some((table) => timeouts.unread.has(table));
+      recorder.mark("claims", { tables, isQueue, hasUnreadTimeout, longTimeoutMs: wasAwaited ? undefined : longestMs });
       const hasNewNames = plan.work.from !== "program" && profile.canRepeat && !profile.reusesNames;
       if (hasNewNames) for (const job of jobs()) postgres?.earlierJobs.add(job);
     },

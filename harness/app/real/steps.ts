@@ -6,10 +6,12 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { GIVEN_STEP, jobsOf } from "../../program/plan.ts";
 import type { Usage } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
+import { nameWrite } from "../infer/early-writes.ts";
 import type { TrialKind } from "../judge/record.ts";
 import { isQuiet, readOpenWork, UNSEEN_MS } from "../trial/progress.ts";
 import { playTrial } from "../trial/trial.ts";
 import { type Aim, aimFaults } from "./aim.ts";
+import { withBacklog } from "./backlog.ts";
 import { measureWorkers } from "./machine.ts";
 import type { MovedTicks } from "./moved-ticks.ts";
 import { driverOf, type Injected, inject, planned, type Step, type TrialStage, until } from "./stage.ts";
@@ -235,14 +237,15 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
       const again: PlannedTrial[] = [];
       const unaimed = [...trials.entries()].filter(([, { text }]) => text !== undefined);
       async function injectAimed(): Promise<void> {
-        const { fired, over } = await aimFaults(stage, aims);
+        const takeAim = () => aimFaults(stage, aims);
+        const { fired, over } = await (first.graceful ? withBacklog(stage, takeAim) : takeAim());
         let isAiming = true;
         const others = fired.then(async (left) => {
           isAiming = false;
           for (const [index, trial] of trials.entries()) {
             const own = left.filter((aim) => aim.trial === index);
             const writes = own.filter(({ at }) => typeof at === "object");
-            const [write] = writes.flatMap(({ at }) => (typeof at === "object" ? at.kind : []));
+            const [write] = writes.flatMap(({ at }) => (typeof at === "object" ? nameWrite(at) : []));
             const isMissed = own.length === trial.aims?.length;
             if (!isMissed && write === undefined) continue;
             const what = write ? `never came between ${write} and the effect of its job` : "took no job from a worker";

@@ -166,22 +166,23 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
   const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || isUndone(unit)) : [];
   for (const [index, unit] of wrong.entries())
     unit.trial = findTrial(unit, trials, index < DIAGNOSED)?.id ?? unit.trial;
-  for (const trial of trials) if (trial.aimed) trial.inJob = wasInJob(trial, units);
+  for (const trial of trials) if (trial.aimed) trial.faultsInJob = countFaultsInJob(trial, units);
   const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
   return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(describePeriodicGuess)] };
 }
 
-/** Whether a fault of this trial came while its worker had a job or a request, or cost a job. */
-function wasInJob({ id, faults, events: round }: ReadTrial, units: readonly Unit[]): boolean {
+/** How many faults of this trial came while their worker had a job or a request. Harm to a job shows that one did. */
+function countFaultsInJob({ id, faults, events: round }: ReadTrial, units: readonly Unit[]): number {
   const hasHarm = units.some((unit) => unit.trial === id && (isRepeated(unit) || isUndone(unit)));
   const answers = listAnswers(round.events);
-  return faults.some((fault) => {
+  const inJob = faults.filter((fault) => {
     const aimed = round.marks("aimed").find(({ detail }) => detail.fault === fault.id);
     const meetsRequest = answers.some(
       (one) => reachesWorker(fault, one.worker) && sentNs(one) < fault.startNs && one.atNs > fault.startNs,
     );
-    return aimed?.detail.inJob !== false || meetsRequest || hasHarm;
+    return aimed?.detail.inJob !== false || meetsRequest;
   });
+  return Math.max(inJob.length, hasHarm && faults.length > 0 ? 1 : 0);
 }
 
 /** Marks the undone work that has a row, from which the program may yet bring it back. */

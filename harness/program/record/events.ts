@@ -71,7 +71,12 @@ const MARKS = {
     inJob: z.boolean().optional(),
   }),
   /** Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
-  claims: z.object({ tables: texts, isQueue: z.boolean(), longTimeoutMs: z.number().optional() }),
+  claims: z.object({
+    tables: texts,
+    isQueue: z.boolean(),
+    longTimeoutMs: z.number().optional(),
+    hasUnreadTimeout: z.boolean().optional(),
+  }),
   /** The fault of a trial tests nothing. */
   missed: z.object({ trial: z.number(), why: z.string() }),
   /** The command of `--start` has ended. `isBatch`: it has added all its jobs to Redis. */

@@ -98,8 +98,17 @@ test("a good run says how much it tested", () => {
 });
 
 test("the guarantee is not tested if no aimed fault was in a job", () => {
-  expect(judge({ trial: { aimed: true, inJob: false } }).guarantee.state).toBe("not tested");
-  expect(judge({ trial: { aimed: true, inJob: true } }).guarantee.state).toBe("held");
+  expect(judge({ trial: { aimed: true, faultsInJob: 0 } }).guarantee.state).toBe("not tested");
+  expect(judge({ trial: { aimed: true, faultsInJob: 4 } }).guarantee).toMatchObject({
+    state: "held",
+    tested: { "faults in a job": 4 },
+  });
+});
+
+test("a job in a row with an unread timeout is not known to be lost", () => {
+  const units = [unit(50, [], { inRow: { tables: ["jobs"], hasUnreadTimeout: true } })];
+  expect(judge({ units }).guarantee.state).toBe("not tested");
+  expect(judge({ units, hasOwnBound: true }).guarantee.state).toBe("violated");
 });
 
 test.each([

@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createStudy } from "../../../../harness/app/infer/profile.ts";
+import { sizeBacklog } from "../../../../harness/app/real/backlog.ts";
 import { describeTimeouts, planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
 import { makeExpectations } from "../../../../harness/app/real/expectations.ts";
 import { recoveryBoundMs } from "../../../../harness/app/trial/recovery-bound.ts";
@@ -78,6 +79,35 @@ test.for([
   [`${read};; 1 locks lock:J 900;; 1 SET lock:J a NX PX 900 -> OK;; 9 does J;; 10 unlocks lock:J`, []],
 ])("the writes between the take and the effect are known: %s", ([job, writes]) => {
   expect(profileOf(job).earlyWrites).toMatchObject(writes);
+});
+
+test("each stage of a job gets a kill, and those beyond the cap are named", () => {
+  const states = ["open", "fetch", "parse", "render", "sign", "upload"];
+  const writes = states.map((state, index) => `${index + 1} SET state:J ${state} -> OK`);
+  const profile = profileOf([read, ...writes, "9 does J"].join(";;"));
+  const { rounds, leftOut } = planDefaultTrials({
+    plan: { ...plan, workers: 1 },
+    profile,
+    topology: "single",
+    skipped: [],
+    hasPostgres: false,
+    only: ["worker-kill"],
+  });
+  expect(rounds[0][0].aims.flatMap(({ at }) => at.stage ?? [])).toEqual(states.slice(1));
+  expect(leftOut[0]).toContain("a kill after SET state:* (stage 1) (");
+});
+
+test("writes that differ only in a time are one stage", () => {
+  const job = `${read};; 1 SET seen:J 1700000001 -> OK;; 2 SET seen:J 1700000002 -> OK;; 9 does J`;
+  expect(profileOf(job).earlyWrites).toEqual([{ kind: "SET seen:*", leadMs: 7 }]);
+});
+
+test.each([
+  [100, 0, { jobs: 4, holdMs: 2_000 }],
+  [400, 3_000, { jobs: 2, holdMs: 1_000 }],
+  [20_000, 0, undefined],
+])("a deploy amid jobs of %d ms with a timeout of %d ms meets the backlog %j", (jobMs, timeoutMs, backlog) => {
+  expect(sizeBacklog({ jobMs, claims: { isQueue: true, timeoutMs } })).toEqual(backlog);
 });
 
 test("a counter that gets its TTL in a second command is known with the reply after which it does", () => {

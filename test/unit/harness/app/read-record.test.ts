@@ -55,7 +55,12 @@ test.each([
 ])("a kill that was aimed with inJob %s, and %j, was in a job: %s", (inJob, more, expected) => {
   const kill = `100 0 fault worker-kill worker:1;; 100 0 mark aimed ${JSON.stringify({ fault: "f100", inJob })}`;
   const { trials } = read([`${planned({ fault: "worker-kill", aimed: true })};; ${kill};; ${more}`]);
-  expect(trials[1].inJob).toBe(expected);
+  expect(trials[1].faultsInJob).toBe(Number(expected));
+});
+
+test("each kill of a trial counts as a fault in a job", () => {
+  const kills = "100 0 fault worker-kill worker:1;; 200 0 fault worker-kill worker:2";
+  expect(read([`${planned({ fault: "worker-kill", aimed: true })};; ${kills}`]).trials[1].faultsInJob).toBe(2);
 });
 
 describe("trials that share a round", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RowTimeouts, readRowTimeoutMs } from "../../../../harness/app/infer/row-timeouts.ts";
+import { hidesTimeout, RowTimeouts, readRowTimeoutMs } from "../../../../harness/app/infer/row-timeouts.ts";
 import { createJobTrail } from "../../../../harness/app/real/job-trail.ts";
 import { createStatementReader } from "../../../../harness/app/record/statements.ts";
 import { encode, encodeStartup, int32 } from "../../../../harness/postgres/protocol.ts";
@@ -55,6 +55,21 @@ test("a poll that a fault has held back names no longer timeout", () => {
   }
   expect(timeouts.findLongestMs(["jobs"])).toBeLessThan(3_600_000);
   expect(timeouts.findLongestMs(["pgboss.job"])).toBe(900_000);
+});
+
+test.each([
+  ["extract(epoch from now()-locked_at) > 70", 70_000, false],
+  ["EXTRACT(EPOCH FROM (now() - j.locked_at))::int >= '700'", 700_000, false],
+  ["date_part('epoch', age(now(), locked_at)) > 5 * 60", 300_000, false],
+  ["locked_s < extract(epoch from now()) - 70", 70_000, false],
+  ["extract(epoch from now() - locked_at) / 60 > 5", 0, true],
+  ["locked_at + lease < now()", 0, true],
+  ["locked_at < now() - interval '10 seconds'", 10_000, false],
+  ["created_at > now() - interval '7 days'", 0, false],
+  ["run_at <= now() AND tries + 1 < 5 AND state <> 'done'", 0, false],
+])("the condition %s has a timeout of %d ms, and hides one: %s", (condition, ms, hides) => {
+  const sql = `UPDATE jobs SET waited = now() - created_at WHERE ${condition}`;
+  expect([readRowTimeoutMs(sql, 0), hidesTimeout(sql)]).toEqual([ms, hides]);
 });
 
 test("a job is followed by the id of its row, although that is the number of another job", () => {
