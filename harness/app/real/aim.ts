@@ -54,6 +54,8 @@ const UNATTRIBUTED_EFFECT_MS = 5_000;
 /** A job that takes this long may have to renew its lock, in ms. */
 const LONG_JOB_MS = 2_000;
 const IDLE_MS = 3_000;
+/** How long the claim of a backlog may be under way, in ms. */
+const CLAIM_MS = 750;
 
 const UNSURE_KILL =
   "A request to the EFFECTS_URL of the producer does not show which worker sent it. So the kill after an effect may have come too early, and a repeated job may be missed. Let each worker read its own EFFECTS_URL.";
@@ -103,7 +105,7 @@ interface Aiming {
 }
 
 /** Lets each fault hit the first worker that fits. Resolves when the run is ready for the jobs. */
-export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): Promise<Aiming> {
+export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], hasBacklog = false): Promise<Aiming> {
   const { plan, profile, activity, load, workers, journal, observation } = stage;
   const startedNs = journal.now();
   const waiting = [...aims];
@@ -349,7 +351,9 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
             );
           freeNs = journal.now();
         }
-        await pass();
+        // A backlog is claimed only once, and that reply would slip through if it came just while replies pass.
+        const awaitsClaim = hasBacklog && held.length === 0 && journal.now() - startedNs < IDLE_MS * 1e6;
+        if (!awaitsClaim || journal.now() - heldSinceNs > CLAIM_MS * 1e6) await pass();
       }
     } finally {
       stopListening();

@@ -24,19 +24,22 @@ export function sizeBacklog({
 }
 
 /** Holds the statements of the workers back until a few jobs are added and `aim` has resolved. */
-export async function withBacklog<Aimed>(stage: TrialStage, aim: () => Promise<Aimed>): Promise<Aimed> {
+export async function withBacklog<Aimed>(
+  stage: TrialStage,
+  aim: (hasBacklog: boolean) => Promise<Aimed>,
+): Promise<Aimed> {
   const { plan, load, signal } = stage;
   const { postgres } = stage.servers;
   const size = sizeBacklog(stage.profile);
   // A job that comes through a worker cannot be added while that worker is held.
   const addsSingleJobs = "command" in plan.work && "perSecond" in plan.work && !load.isClient();
-  if (!size || !postgres || !addsSingleJobs) return await aim();
+  if (!size || !postgres || !addsSingleJobs) return await aim(false);
   const gates = listWorkers(plan).map((worker) => gate(stage, worker, "requests", [postgres.node]));
   try {
     await Promise.all(gates.map((each) => each.close()));
     await load.add(size.jobs, { isAtOnce: true });
     await until(signal, () => load.pending() === 0, size.holdMs);
-    return await aim();
+    return await aim(true);
   } finally {
     await Promise.all(gates.map((each) => each.open()));
   }

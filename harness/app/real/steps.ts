@@ -237,7 +237,7 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
       const again: PlannedTrial[] = [];
       const unaimed = [...trials.entries()].filter(([, { text }]) => text !== undefined);
       async function injectAimed(): Promise<void> {
-        const takeAim = () => aimFaults(stage, aims);
+        const takeAim = (hasBacklog = false) => aimFaults(stage, aims, hasBacklog);
         const { fired, over } = await (first.graceful ? withBacklog(stage, takeAim) : takeAim());
         let isAiming = true;
         const others = fired.then(async (left) => {
