@@ -57,9 +57,15 @@ export function guessStalledHolder(
   stated: Stated,
 ): Guess | undefined {
   if (stated?.[GUESS] === false) return undefined;
-  const stalls = events.filter((event) => readStallMs(event) > 0);
-  const sumDelaysNs = (fromNs: number, toNs: number) =>
-    1e6 * stalls.reduce((totalMs, stall) => totalMs + measureOverlapMs(stall, fromNs, toNs, worker), 0);
+  const samples = events.filter(({ op }) => op === "sample");
+  const waits = listMarks(events, "waited");
+  function sumDelaysNs(fromNs: number, toNs: number): number {
+    const sumMs = (stalls: readonly AppEvent[], of?: number) =>
+      stalls.reduce((totalMs, stall) => totalMs + measureOverlapMs(stall, fromNs, toNs, of), 0);
+    // A stall of the run that no wait for a processor explains may be one of the whole machine.
+    const frozenMs = Math.max(0, sumMs(samples) - sumMs(waits));
+    return 1e6 * (sumMs(waits, worker) + frozenMs);
+  }
   const delayNs = sumDelaysNs(grant.atNs, doneNs) + UNRECORDED_MS * 1e6;
   const mayMissRenewal = sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * PART_OF_LEASE;
   if (doneNs - delayNs > leaseEndNs && !mayMissRenewal) return undefined;

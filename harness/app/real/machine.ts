@@ -13,8 +13,8 @@ const STALL_MS = 250;
 
 interface WatchedWorker {
   pid: number | undefined;
-  /** When it last waited for the run's own process, as it does for each reply of a server. */
-  servedNs: number;
+  /** The processes of the run for which it may have waited since then. */
+  listServing(sinceNs: number): number[];
 }
 
 /**
@@ -46,8 +46,8 @@ export function watchMachine(
       Math.round(Math.max(0, ...pids.map((pid) => (now.get(pid) ?? 0) - (before.get(pid) ?? 0))));
     const waitedMs = findLongestMs([...now.keys()]);
     if (waitedMs > WAITS_EVERY_MS / 10) {
-      const byWorkerMs = listWorkers().map(({ pid, servedNs }) =>
-        findLongestMs([...(pid ? listFamily(pid) : []), ...(servedNs > lookedNs ? [process.pid] : [])]),
+      const byWorkerMs = listWorkers().map(({ pid, listServing }) =>
+        findLongestMs([...(pid ? listFamily(pid) : []), ...listServing(lookedNs)]),
       );
       recorder.mark("waited", { waitedMs, byWorkerMs });
     }

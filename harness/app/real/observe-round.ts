@@ -64,8 +64,8 @@ export interface Observation {
   undone(): string[];
   /** Records the commands of these jobs, which were done twice or never. */
   recordJobs(wrong: readonly string[]): void;
-  /** When a worker last got something through the run. A statement may be under way for long, so with PostgreSQL that is now. */
-  servedNs(worker: number): number;
+  /** The ids of the processes of the run for which a worker may have waited since then. */
+  listServing(worker: number, sinceNs: number): number[];
   /** Records the last commands of the workers that died, and the keys that are left without a TTL. */
   recordRemains(): Promise<void>;
   /** Rejects if the program wants another topology. */
@@ -298,9 +298,14 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       ))
         journal.record(event);
     },
-    servedNs(worker) {
-      if (servers.isPostgresUsed) return journal.now();
-      return Math.max(lastCommands.repliedNs(worker), activity.workedNs(worker));
+    listServing(worker, sinceNs) {
+      // Statements and requests pass through this process, and may be under way for long. Commands of Redis do not.
+      const isRelayed = servers.isPostgresUsed || plan.effects?.in === "requests";
+      const own = isRelayed || activity.workedNs(worker) > sinceNs ? [process.pid] : [];
+      if (!isRelayed && lastCommands.repliedNs(worker) <= sinceNs) return own;
+      return [...own, servers.proxy.pid, ...servers.watched.map(({ server }) => server?.pid)].flatMap(
+        (pid) => pid ?? [],
+      );
     },
     async recordRemains() {
       lastCommands.record();

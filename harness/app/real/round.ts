@@ -113,7 +113,10 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
   const nameOf = (worker: number) => `${roleOf(plan, worker).name ?? "worker"}-${worker}`;
   const producerOutput = "command" in plan.work ? outputFile(join(folder, logOf("start"))) : undefined;
   const machine = watchMachine(journal, recorder, supervisor, () =>
-    listWorkers(plan).map((worker) => ({ pid: workers?.pidOf(worker), servedNs: observation?.servedNs(worker) ?? 0 })),
+    listWorkers(plan).map((worker) => ({
+      pid: workers?.pidOf(worker),
+      listServing: (sinceNs) => observation?.listServing(worker, sinceNs) ?? [],
+    })),
   );
   // Each of these is closed at the end, if the round came far enough to open it.
   let workers: Workers | undefined;

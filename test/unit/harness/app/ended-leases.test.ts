@@ -112,6 +112,7 @@ test.each([
 test.each([
   ["unknown", "12000 0 stalls 990"],
   ["failed", "12000 0 stalls 900"],
+  ["failed", `12000 0 stalls 990;; ${mark(12_000, "waited", { waitedMs: 990, byWorkerMs: [5, 0] })}`],
   ["unknown", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [400, 0] })],
   ["unknown", mark(10_900, "waited", { waitedMs: 400 })],
   ["failed", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [300, 400] })],
