@@ -14,6 +14,7 @@ import { describeLongRun, FAILED_RUN_MS, forecastMs, orderRounds } from "./forec
 import { judgeRound } from "./judge-round.ts";
 import { countLanes, type LaneCount } from "./lane-count.ts";
 import { type Lane, type LaneOptions, Lanes } from "./lanes.ts";
+import { ProducerTurns } from "./producer-turns.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
 import { describeDisturbance, RoundQueue } from "./round-queue.ts";
 import { USUAL_PORT } from "./servers.ts";
@@ -53,7 +54,7 @@ export interface ExperimentProgress {
 const BASELINE_JOBS = 20;
 
 /** What the rounds of a run have in common. */
-type Common = ExperimentOptions & Pick<RoundOptions, "nextId" | "inTurn" | "nameOfScript">;
+type Common = ExperimentOptions & Pick<RoundOptions, "nextId" | "inTurn" | "producers" | "nameOfScript">;
 type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
 
 /** What the baseline shows of the program. */
@@ -75,6 +76,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
   const common: Common = {
     ...options,
     nextId: () => ++lastId,
+    producers: new ProducerTurns(),
     inTurn(check) {
       checking = checking.then(check, check);
       return checking;
@@ -107,6 +109,7 @@ async function playBaseline(options: Common, lane: Lane): Promise<Studied | { le
   const playWatched: Step["play"] = async (stage) => {
     const endWatch = await watchFootprint({
       listWorkerPids: () => listWorkers(plan).flatMap((worker) => stage.workers.pidOf(worker) ?? []),
+      supervisorPid: lane.supervisor.pid,
       givenPorts: lane.freePorts,
       fixedPorts: [USUAL_PORT, options.listen ?? USUAL_PORT],
     });

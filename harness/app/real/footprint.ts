@@ -17,6 +17,8 @@ export interface Footprint {
 interface Watched {
   /** The first process of each worker. */
   listWorkerPids(): number[];
+  /** All lanes have this one supervisor. */
+  supervisorPid: number;
   /** The ports that the run has given to the workers. */
   givenPorts: readonly number[];
   /** The ports of the run that are the same for every copy, such as 6379. */
@@ -63,7 +65,7 @@ export async function watchFootprint(watched: Watched): Promise<() => Promise<Fo
     look();
     shared ??= await findUnixServer(seenSockets);
     const after = await measure();
-    const started = listFamily(process.pid).filter((pid) => pid !== process.pid);
+    const started = listFamily(process.pid).filter((pid) => pid !== process.pid && pid !== watched.supervisorPid);
     return {
       shared: shared ?? (after.writtenBytes > before.writtenBytes ? "writes to files" : undefined),
       memoryMb: sum(started.map(readResidentKb)) / 1024,

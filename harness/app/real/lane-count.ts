@@ -15,8 +15,8 @@ interface LaneNeeds {
   rounds: number;
 }
 
-/** With Holdfast itself and the commands that add jobs, a run then stays under 2 GB. */
-const MEMORY_OF_LANES_MB = 1_600;
+/** The rest of 2 GB is for Holdfast itself, and for the commands that add jobs. */
+const MEMORY_OF_LANES_MB = { withCommands: 1_500, without: 1_700 };
 const MAX_LANES = 8;
 const GUESS = "separate-trials";
 
@@ -39,7 +39,8 @@ export function countLanes(
   const likely = stated ? undefined : findLikelySharing(needs);
   if (likely) return inRow(`${likely}. If copies of it cannot disturb each other, add --assume ${GUESS}`);
 
-  const byMemory = Math.min(MEMORY_OF_LANES_MB, machine.freeMb / 2) / footprint.memoryMb;
+  const budgetMb = MEMORY_OF_LANES_MB["command" in plan.work ? "withCommands" : "without"];
+  const byMemory = Math.min(budgetMb, machine.freeMb / 2) / footprint.memoryMb;
   const byCores = machine.cores / footprint.cores;
   const lanes = Math.floor(Math.min(byMemory, byCores, rounds, hasProc() ? MAX_LANES : 2));
   if (lanes <= 1)

@@ -29,6 +29,7 @@ import { watchMachine } from "./machine.ts";
 import { createMoments } from "./moments.ts";
 import { MovedTicks, moveToFirstTick } from "./moved-ticks.ts";
 import { type Observation, type Observed, observeRound } from "./observe-round.ts";
+import type { ProducerTurns } from "./producer-turns.ts";
 import { makeRealTime, type RealTestbed, type Step } from "./stage.ts";
 import { hasConnected, untilStarted, watchConnections } from "./start.ts";
 import { findStartDelayMs } from "./ticks.ts";
@@ -45,6 +46,7 @@ export interface RoundOptions
   nextId(): number;
   /** Runs the checks of all rounds one after the other, because they may share scratch files. */
   inTurn(check: () => Promise<void>): Promise<void>;
+  producers: ProducerTurns;
   supervisor: Supervisor;
   folder: string;
   temporaryFolder: string;
@@ -197,7 +199,10 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       isClient: () => servesHttp(plan) && !(profile ? profile.producerUsesRedis : seen.producedNs() > 0),
       bullmq: { cwd, jobOptions: chooseJobOptions(plan), connect: (ioredis) => connectToServers(ioredis, servers) },
       work: "data" in plan.work ? { ...plan.work, data: programOf(0).fill(plan.work.data) } : plan.work,
-      runProducer: (command, signal) => runCommand(command, shell, { signal, onLine: producerOutput?.write }),
+      runProducer: (command, signal) =>
+        options.producers.run(round, signal, () =>
+          runCommand(command, shell, { signal, onLine: producerOutput?.write }),
+        ),
       http: balancer && { balancer, timeoutMs: chooseRequestTimeoutMs(options) },
       producedNs: seen.producedNs,
     });

@@ -1,7 +1,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { describeLongRun, forecastMs, orderRounds } from "../../../../harness/app/real/forecast.ts";
 import { countLanes } from "../../../../harness/app/real/lane-count.ts";
+import { ProducerTurns } from "../../../../harness/app/real/producer-turns.ts";
 import { RoundQueue } from "../../../../harness/app/real/round-queue.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
@@ -102,9 +103,12 @@ describe.runIf(process.platform === "linux")("the number of lanes", () => {
     [1, "fixed port", { profile: { isProducerProxied: true } }],
     [1, "remembers jobs", { profile: { skipsKnownJobs: true } }],
   ])("is %i (%s) with %j", ([expected, why, { footprint, freeMb = 16_000, ...needs }]) => {
-    const usual = { plan: {}, profile: {}, topology: "single", rounds: 12 };
+    const usual = { profile: {}, topology: "single", rounds: 12 };
     const measured = { memoryMb: 300, cores: 0.1, ...footprint };
-    const { lanes, reason = "" } = countLanes({ ...usual, ...needs, footprint: measured }, { cores: 2, freeMb });
+    const { lanes, reason = "" } = countLanes(
+      { ...usual, ...needs, plan: { work: {}, ...needs.plan }, footprint: measured },
+      { cores: 2, freeMb },
+    );
     expect([lanes, reason]).toEqual([expected, expect.stringContaining(why)]);
   });
 });
@@ -128,4 +132,17 @@ test("a slow producer makes a long run, also if lanes bring it under ten minutes
     "about 5 minutes, because --start takes 20 s",
   );
   expect(describeLongRun(steps, { lanes: 1, batchMs: 2_000 })).toBeUndefined();
+});
+
+test("the commands of a round wait for a burst of another, but not for ever", async () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const turns = new ProducerTurns();
+  const started: number[] = [];
+  for (const round of [2, 2, 2, 3, 2])
+    void turns.run(round, new AbortController().signal, () => new Promise(() => started.push(round)));
+  await vi.advanceTimersByTimeAsync(900);
+  expect(started).toEqual([2, 2, 2, 2]);
+  await vi.advanceTimersByTimeAsync(200);
+  expect(started).toEqual([2, 2, 2, 2, 3]);
 });
