@@ -5,12 +5,13 @@ import { harness } from "./simulation.ts";
 import { isShort } from "./size.ts";
 
 const PROGRAMS = resolve("test/bench/programs/simulations");
+const IN_A_ROW = ["--assume", "no-separate-trials"];
 
 /** How much sooner `harness app --virtual` has its verdict. */
 export const app: Benchmark = {
   name: "app",
   method:
-    "By the clock, with the start. One BullMQ worker with default options and jobs of 500 ms, which repeats a job after a kill. The two real runs mostly wait, and run side by side",
+    "By the clock, with the start. One BullMQ worker with default options and jobs of 500 ms, which repeats a job after a kill. The two real runs play one trial at a time, mostly wait, and run beside each other",
   async run() {
     // With a fault, a real run waits for BullMQ's timeouts, which take minutes.
     if (isShort) {
@@ -20,7 +21,10 @@ export const app: Benchmark = {
     }
     const passing = await runService("at-least-once", "passed", "--virtual");
     const failing = await runService("exactly-once", "failed", "--virtual");
-    const real = await Promise.all([runService("at-least-once", "passed"), runService("exactly-once", "failed")]);
+    const real = await Promise.all([
+      runService("at-least-once", "passed", ...IN_A_ROW),
+      runService("exactly-once", "failed", ...IN_A_ROW),
+    ]);
     return [compare("passed", passing, real[0], 10), compare("failed", failing, real[1], 25)];
   },
 };
@@ -36,7 +40,7 @@ async function runService(guarantee: string, status: string, ...flags: string[])
 const compare = (status: string, virtualS: number, realS: number, atLeast: number): Figure => ({
   name: `--virtual, a BullMQ service that has ${status}`,
   measured: `${virtualS.toFixed(1)} s`,
-  peer: `the real run: ${realS.toFixed(0)} s`,
+  peer: `real trials in a row: ${realS.toFixed(0)} s`,
   ratio: realS / virtualS,
   goal: { atLeast },
 });
@@ -66,10 +70,10 @@ export const redelivery: Benchmark = {
     const whole = await start(
       "--effect-sql",
       "select parcel from labels",
-      ...(isShort ? ["--faults", "none", "--jobs", "4"] : ["--assume", "no-separate-trials"]),
+      ...(isShort ? ["--faults", "none", "--jobs", "4"] : IN_A_ROW),
     );
     return [
-      compareTimes("its verdict", alone.seconds, "the whole real run", whole.seconds, "s", 0.05),
+      compareTimes("its verdict", alone.seconds, "real trials in a row", whole.seconds, "s", 0.05),
       { name: "Holdfast's own processes", measured: `${alone.ownMb.toFixed(0)} MB` },
     ];
   },
