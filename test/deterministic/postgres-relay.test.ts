@@ -5,6 +5,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import pg from "pg";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { proxyPostgres } from "../../harness/app/real/postgres.ts";
+import { freePort } from "../../harness/core/ports.ts";
 import { randomStream } from "../../harness/core/random-stream.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { startFaultProxy } from "../../harness/faults/proxy/fault-proxy.ts";
@@ -31,7 +32,9 @@ beforeAll(async () => {
   run.server = await startAndSetUp({ files: [] }, "package.json", run.supervisor);
   run.gateway = await openGateway(run.server.folder, { isParallel: true, fail: (error) => Promise.reject(error) });
   run.proxy = await startFaultProxy({ supervisor: run.supervisor, seed: 1 });
-  const { ports } = await proxyPostgres(run.gateway, run.proxy, "node:2", ["client:0", "client:1"]);
+  const { ports } = await proxyPostgres(run.gateway, run.proxy, "node:2", ["client:0", "client:1"], {
+    takePort: freePort,
+  });
   run.relayed = { host: "127.0.0.1", port: Number(ports[1]), noDelay: true };
   run.direct = { path: socketIn(run.server.folder) };
 });
