@@ -35,6 +35,16 @@ export interface ReportDocument {
   warnings?: readonly string[];
   /** A section without content is left out. */
   sections: readonly Section[];
+  /** What the terminal prints for a passing run, instead of the sections, the evidence and the table of properties. */
+  terminalSummary?: TerminalSummary | undefined;
+}
+
+/** A passing run on one screen. The page and Markdown have the details. */
+export interface TerminalSummary {
+  /** Printed between the setting and the verdict, without blank lines. */
+  figures: readonly Block[];
+  /** Printed below the verdict: what it does not cover. */
+  notes: readonly string[];
 }
 
 export interface Section {

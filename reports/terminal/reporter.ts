@@ -10,6 +10,7 @@ import {
   type ShownCause,
   type SpokenVerdict,
   says,
+  type TerminalSummary,
 } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { describeEvidence, listConsequences } from "../evidence/describe.ts";
@@ -27,21 +28,43 @@ export const terminal: BuiltInReporter = {
     const paint = createPaint(context.colour);
     const width = Math.max(40, Math.min(context.width, 120));
     const folder = context.hasPage === false ? undefined : shownFolder(context);
-    return { stdout: renderDocument(result, documentOf(result), { paint, width, folder }) };
+    const screen = { paint, width, folder };
+    const document = documentOf(result);
+    const summary = result.status === "passed" ? document.terminalSummary : undefined;
+    const parts = summary ? renderSummary(result, document, summary, screen) : renderDocument(result, document, screen);
+    return { stdout: `${parts.filter((part) => part !== "").join("\n\n")}\n` };
   },
 };
 
-/** The verdict and its evidence come last, so that they are still on the screen when the run is over. */
-function renderDocument(
+interface Screen {
+  paint: Paint;
+  width: number;
+  /** The folder that contains report.html, if the run wrote one. */
+  folder: string | undefined;
+}
+
+function renderSummary(
   result: Result,
-  document: ReportDocument,
-  { paint, width, folder }: { paint: Paint; width: number; folder: string | undefined },
-): string {
+  { setting, warnings = [] }: ReportDocument,
+  { figures, notes }: TerminalSummary,
+  { paint, width, folder }: Screen,
+): string[] {
+  const verdict = spokenVerdict(result);
+  const remarks = [...notes, ...[...result.warnings, ...warnings].map((text) => `Warning: ${visible(text, 600)}`)];
+  return [
+    [paint.quiet(paragraph(setting, width)), ...figures.map((block) => renderBlock(block, paint, width))],
+    [renderVerdict(result, verdict, paint, width), renderBlock({ list: remarks }, paint, width)],
+    [renderEnding(result, verdict, folder, paint, width)],
+  ].map((lines) => lines.filter((line) => line !== "").join("\n"));
+}
+
+/** The verdict and its evidence come last, so that they are still on the screen when the run is over. */
+function renderDocument(result: Result, document: ReportDocument, { paint, width, folder }: Screen): string[] {
   const { setting, sections, evidence, overview, conditions, figures, figureNotes = [], warnings = [] } = document;
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
   const properties = propertyTableOf(result, document);
-  const parts = [
+  return [
     paint.quiet(paragraph(setting, width)),
     ...sections.filter(({ notInTerminal }) => !notInTerminal).map((section) => renderSection(section, paint, width)),
     [...result.warnings, ...warnings]
@@ -58,7 +81,6 @@ function renderDocument(
     renderVerdict(result, verdict, paint, width),
     renderEnding(result, verdict, folder, paint, width),
   ];
-  return `${parts.filter((part) => part !== "").join("\n\n")}\n`;
 }
 
 function renderSection({ title, lead, blocks }: Section, paint: Paint, width: number): string {
