@@ -6,11 +6,11 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
  * processes, so that they do not load the sources again for each file.
  */
 const isolated = [
-  "test/unit/harness/simulation/*.test.ts",
-  "test/unit/harness/lock/virtual/**/*.test.ts",
-  "test/unit/harness/api/merge/*.test.ts",
-  "test/unit/harness/core/secret-shapes.test.ts",
-  "test/unit/harness/app/profile.test.ts",
+  "harness/simulation/*.test.ts",
+  "harness/lock/virtual/**/*.test.ts",
+  "harness/api/merge/*.test.ts",
+  "test/gate/harness/core/secret-shapes.test.ts",
+  "harness/app/profile.test.ts",
 ];
 
 /** On two cores: most of the time of tests on servers is waiting, for leases to end and for processes to start. */
@@ -18,30 +18,29 @@ const maxWorkers = 3;
 
 /** The files that take longest. They begin first, so that none of them is still running alone when all others are done. */
 const longest = [
-  "heavy/hopeless",
-  "real-time/scenarios",
-  "real-time/hopeless",
-  "real-time/redelivery",
-  "real-time/warm-processes",
-  "real-time/app",
-  "real-time/lock",
-  "heavy/documentation",
+  "long/hopeless",
+  "long/scenarios-real",
+  "long/hopeless-real",
+  "long/redelivery",
+  "long/warm-processes",
+  "long/app",
+  "long/lock",
+  "long/documentation",
   "compatibility/simulations",
   "compatibility/stored",
   "compatibility/services",
-  "heavy/explore",
-  "heavy/simulations/deployed",
-  "heavy/simulations/many",
-  "heavy/report-layout",
-  "heavy/app-due",
-  "heavy/app-virtual",
-  "heavy/simulations/explore",
-  "deterministic/hopeless",
-  "deterministic/promises",
-  "deterministic/package",
-  "heavy/regression-tests",
-  "e2e/app",
-  "e2e/lock",
+  "long/explore",
+  "long/simulations/deployed",
+  "long/simulations/many",
+  "long/report-layout",
+  "long/app-due",
+  "long/app-virtual",
+  "long/simulations/explore",
+  "gate/hopeless",
+  "gate/promises",
+  "gate/package",
+  "long/regression-tests",
+  "e2e/commands",
 ];
 
 class LongestFirst extends BaseSequencer {
@@ -66,6 +65,18 @@ const onTheCommand = {
   globalSetup: ["test/redis-once.ts", "test/e2e/build-once.ts"],
 };
 
+/** Unit tests that are too slow for `npm test`. Like those in test/unit, they mirror the source tree and need no build. */
+const slowUnitTests = "test/gate/{harness,workloads,reports,build}/**/*.test.ts";
+
+function unitProjects(name: string, folder: string, include: string) {
+  const alone = isolated.map((pattern) => `test/${folder}/${pattern}`);
+  const options = { ...onServers, globalSetup: ["test/redis-once.ts"] };
+  return [
+    { test: { ...options, name, include: [include], exclude: alone, isolate: false } },
+    { test: { ...options, name: `${name}-isolated`, include: alone } },
+  ];
+}
+
 export default defineConfig({
   test: {
     // In a project, this would win over --maxWorkers.
@@ -74,26 +85,10 @@ export default defineConfig({
     // A later run translates only the files that have changed. `npx vitest --clearCache` empties the cache.
     experimental: { fsModuleCache: true },
     projects: [
-      {
-        test: {
-          ...onServers,
-          name: "unit",
-          include: ["test/unit/**/*.test.ts"],
-          exclude: isolated,
-          isolate: false,
-          globalSetup: ["test/redis-once.ts"],
-        },
-      },
-      {
-        test: {
-          ...onServers,
-          name: "unit-isolated",
-          include: isolated,
-          globalSetup: ["test/redis-once.ts"],
-        },
-      },
-      ...["e2e", "compatibility", "deterministic", "heavy", "real-time"].map((folder) => ({
-        test: { ...onTheCommand, name: folder, include: [`test/${folder}/**/*.test.ts`] },
+      ...unitProjects("unit", "unit", "test/unit/**/*.test.ts"),
+      ...unitProjects("gate-unit", "gate", slowUnitTests),
+      ...["e2e", "gate", "compatibility", "long"].map((folder) => ({
+        test: { ...onTheCommand, name: folder, include: [`test/${folder}/**/*.test.ts`], exclude: [slowUnitTests] },
       })),
     ],
   },

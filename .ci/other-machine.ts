@@ -58,9 +58,9 @@ try {
   run([
     "test/unit/harness/results/store.test.ts",
     "test/unit/harness/core/folders.test.ts",
-    "test/real-time/redis-find.test.ts",
+    "test/long/redis-find.test.ts",
   ]);
-  run(["test/deterministic/cli.test.ts"], "-t", "nothing can be made|could not be written");
+  run(["test/gate/cli.test.ts"], "-t", "nothing can be made|could not be written");
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }

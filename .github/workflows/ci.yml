@@ -23,8 +23,8 @@ jobs:
           cache: npm
           cache-dependency-path: "**/package-lock.json"
       - run: .ci/run
-  # The tests on real servers and clocks, and the heavy searches, which .ci/run leaves out.
-  real-time:
+  # The long tier, which .ci/run does not run: real clocks and exhaustive searches.
+  long:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     strategy:
@@ -42,8 +42,7 @@ jobs:
       - run: npm run install:tools
       # The tests of the private network need user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: npm run test:real-time -- --shard ${{ matrix.shard }}/${{ strategy.job-total }}
-      - run: npm run test:heavy -- --shard ${{ matrix.shard }}/${{ strategy.job-total }}
+      - run: npm run test:long -- --shard ${{ matrix.shard }}/${{ strategy.job-total }}
   # The checks find every lock that is broken on purpose, on real processes.
   self-test:
     runs-on: ubuntu-latest

@@ -3,7 +3,7 @@ import { describe, test, vi } from "vitest";
 import { missingFrom, readPage } from "./page.ts";
 import { readersFolder, removeFolder, runPage } from "./run-page.ts";
 
-/** The commands of these pages run before each change. Those of the other pages take many minutes, so test/heavy runs them. */
+/** The commands of these pages run before each change. Those of the other pages take many minutes, so test/long runs them. */
 export const FIRST_PAGES = ["README.md", "docs/tutorial.md"];
 
 /** `npm run soak:docs` runs every command as it is written; otherwise the long ones are shortened as the pages say. */

@@ -5,7 +5,7 @@ export interface Area {
   tests: string[];
 }
 
-const unit = "test/unit/harness";
+const unit = "test/{unit,gate}/harness";
 
 export const areas: Area[] = [
   { sources: ["harness/verdict"], tests: [`${unit}/verdict/*.test.ts`] },
@@ -61,7 +61,7 @@ export const areas: Area[] = [
   },
   {
     sources: ["reports/compare"],
-    tests: ["judge", "verdict", "series", "*"].map((name) => `test/unit/reports/compare/${name}.test.ts`),
+    tests: ["judge", "verdict", "series", "*"].map((name) => `test/{unit,gate}/reports/compare/${name}.test.ts`),
   },
   { sources: ["harness/faults/driver.ts"], tests: [`${unit}/faults/driver*.test.ts`] },
 ];

@@ -7,7 +7,7 @@ const include: string[] = JSON.parse(process.env.HOLDFAST_MUTANT_TESTS ?? "[]");
 class AsListed extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId }: TestSpecification) =>
-      include.findIndex((glob) => moduleId.includes(glob.split("*")[0]!));
+      include.findIndex((glob) => moduleId.includes(glob.replace("test/{unit,gate}", "").split("*")[0]!));
     return files.toSorted((a, b) => rank(a) - rank(b));
   }
 }

@@ -1,0 +1,68 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "vitest";
+import { runApp as runFromCode } from "../../harness/api/runs.ts";
+import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
+import { hasRedis } from "../needs-redis.ts";
+
+const worker = ["node", fixture("worker.mjs")];
+
+test
+  .runIf(hasRedis)
+  .concurrent("--env reaches the producer and the check, which finds the effects", async ({ expect }) => {
+    const start = `test "$WHO" = 0 && REDIS_URL=$QUEUE_REDIS ${enqueue} 9`;
+    const check = 'test "$WHO" = 0 && head -1 "$EFFECTS_FILE" && test "$(wc -l < "$EFFECTS_FILE")" -eq 8';
+    const env = ["--env", "QUEUE_REDIS={url}", "--env", "WHO={worker}", "--workers", "1", "--show-output"];
+    const { result, stderr, states } = await runApp(
+      [...sent, ...env, "--start", start, "--check", check, "--never", "invoice 7", "--faults", "none"],
+      worker,
+    );
+    expect(result?.jobs).toMatchObject({ done: 9, twice: 0 });
+    expect(stderr.match(/^worker 1 \| sent invoice \d$/gm)).toHaveLength(9);
+    expect(states).toMatchObject({ "exactly once": "held", check: "violated", never: "violated" });
+    const [line = ""] = result?.properties?.flatMap((one) => ("evidence" in one && one.evidence) || []) ?? [];
+    expect(JSON.parse(line)).toMatchObject({ job: "1", worker: 1, text: "sent invoice 1", timeMs: expect.any(Number) });
+  });
+
+test
+  .runIf(hasRedis)
+  .concurrent(
+    "a producer of which nothing arrives is run for one job to deliver twice, and one of the trials",
+    async ({ expect }) => {
+      const file = join(home, "elsewhere");
+      const { exitCode, stderr } = await runApp([...sent, "--workers", "1", "--start", `echo {id} >> ${file}`], worker);
+      expect({ exitCode, added: readFileSync(file, "utf8") }).toEqual({ exitCode: 64, added: "1\n2\n" });
+      expect(stderr).toContain("Neither the Redis of this run nor a worker received anything");
+    },
+  );
+
+test
+  .runIf(hasRedis)
+  .concurrent("a producer that fails without faults ends the run, and its output is kept", async ({ expect }) => {
+    const { exitCode, stderr } = await runApp(
+      [...sent, "--out", "refused", "--workers", "1", "--start", "echo no queue; exit 3"],
+      worker,
+    );
+    expect(exitCode).toBe(64);
+    expect(stderr).toMatch(/ended with code 3.*no queue.*failed-start/s);
+    expect(readFileSync(join(home, "refused", "failed-start", "calm-start.log"), "utf8")).toBe("no queue\n");
+  });
+
+test.for([
+  [{ check: "true", http: true }, "--http needs requests"],
+  [{ request: "orders" }, "--request orders: write a method and a path"],
+  [{ never: ["a|"] }, "--never a|: it matches every line"],
+  [{ never: ["a"], answerWithin: "2s" }, "--answer-within measures the requests to APP_URL"],
+  [{ never: ["a"], role: ["node api.js"] }, "--role node api.js: write NAME=COMMAND"],
+  [{ never: ["a"], role: ["worker=sleep 1"] }, "there is a role worker already"],
+  [{ never: ["a"], onlyFaults: ["reset"], faults: ["none"] }, "--only-faults chooses among the default faults"],
+  [{ effectSql: "SELECT 1" }, "--effect-sql reads the private PostgreSQL"],
+  [{ never: ["a"], assume: ["job-lock="] }, "--assume job-lock=: write job-names"],
+  [{ never: ["a"], bullmq: "q", jobOptions: "3" }, "--job-options 3: write an object"],
+  [{ schedules: 3 }, "--schedules belongs to a run in virtual time"],
+  // A real run has --bail, too, so it comes to the next mistake.
+  [{ bail: true }, "Or say what else must hold"],
+  [{}, "Or say what else must hold"],
+] as const)("%j is refused", async ([options, message], { expect }) => {
+  await expect(runFromCode({ ...options, command: worker, cwd: home })).rejects.toThrow(message);
+});

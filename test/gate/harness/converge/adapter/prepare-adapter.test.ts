@@ -1,0 +1,121 @@
+import { setImmediate } from "node:timers/promises";
+import { expect, test } from "vitest";
+import { prepareAdapter } from "../../../../../harness/converge/adapter/prepare-adapter.ts";
+import { Search } from "../../../../../harness/converge/search/exhaustive-search.ts";
+import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
+import { loadAdapter } from "../../../../unit/workloads/crdts/fixture.ts";
+
+const GIVES_REPLICA = ["create", "load", "fork"];
+
+/** The same adapter, whose functions do their work only after `pause`. */
+function delayed(object, pause, isDelayed = (_name) => true) {
+  return new Proxy(
+    {},
+    {
+      get(_, name) {
+        const value = object[name];
+        if (value && (name === "codec" || name === "hlc")) return delayed(value, pause, isDelayed);
+        if (typeof value !== "function" || name === "canon") return value;
+        const call = (args) => {
+          const answer = value.apply(object, args);
+          return GIVES_REPLICA.includes(name) ? delayed(answer, pause, isDelayed) : answer;
+        };
+        return (...args) => (isDelayed(name) ? pause().then(() => call(args)) : call(args));
+      },
+    },
+  );
+}
+
+const microtask = () => Promise.resolve();
+const plan = { seed: 3, regions: undefined, ops: 30, mode: "zoo" };
+
+/** What 8 schedules find, and the first failure shrunk. */
+async function outcomeOf(adapter) {
+  const chunks = new ChunkRunner(await prepareAdapter(adapter), plan);
+  const { coverage, found } = await chunks.run({ first: 2_000, stride: 1, count: 8 });
+  return { coverage, found, shrunk: found.best[0] && (await chunks.shrinkAndDescribe(found.best[0])) };
+}
+
+test.each([
+  "document",
+  "delta-set",
+  "op-set",
+  "collected-set",
+  "bounded-counter",
+  "outline",
+  "home-region",
+  "broken/hlc-never-receives",
+])("%s has the same schedules, failures and counterexample if all its functions are asynchronous", async (name) => {
+  const adapter = await loadAdapter(name);
+  const expected = await outcomeOf(adapter);
+  expect(expected.coverage.schedules).toBe(8);
+  expect(await outcomeOf(delayed(adapter, microtask))).toEqual(expected);
+});
+
+test.each(["apply", "export", "receive", "value", "create", "stamp", "messageStamp"])(
+  "%s alone may wait for the event loop",
+  async (only) => {
+    const adapter = await loadAdapter("lww-register");
+    expect(await outcomeOf(delayed(adapter, setImmediate, (name) => name === only))).toEqual(await outcomeOf(adapter));
+  },
+);
+
+test("the exhaustive search runs the same schedules", async () => {
+  const adapter = await loadAdapter("pn-counter");
+  const part = { regions: 2, depth: 2, symmetry: true, alphabet: "standard", allOracles: false, part: 0, parts: 1 };
+  const reports = [];
+  for (const each of [adapter, await prepareAdapter(delayed(adapter, microtask))]) {
+    const search = new Search(each, part);
+    expect(await search.advance()).toBe(true);
+    reports.push(search.report());
+  }
+  expect(reports[1]).toEqual(reports[0]);
+});
+
+const withReplica = (adapter, change) => ({
+  ...adapter,
+  create(context) {
+    const replica = adapter.create(context);
+    return Object.assign(replica, change(replica));
+  },
+});
+
+test("an adapter may be a frozen object of a class with private fields", async () => {
+  const counter = await loadAdapter("pn-counter");
+  class Adapter {
+    #inner = counter;
+    name = "mine";
+    style = counter.style;
+    fields = counter.fields;
+    encodings = counter.encodings;
+    async create(context) {
+      return this.#inner.create(context);
+    }
+    load(saved, context) {
+      return this.#inner.load(saved, context);
+    }
+  }
+  expect((await outcomeOf(Object.freeze(new Adapter()))).found.counts).toEqual({});
+});
+
+test("a rejection is a failure that names its function", async () => {
+  const rejecting = withReplica(await loadAdapter("pn-counter"), () => ({
+    receive: () => Promise.reject(new Error("disk full")),
+  }));
+  expect((await outcomeOf(rejecting)).shrunk).toMatchObject({
+    oracle: "CRASH",
+    actual: "receive() threw Error: disk full",
+  });
+});
+
+test("a reader that returns a promise only sometimes is refused with the way out", async () => {
+  const sometimes = withReplica(await loadAdapter("pn-counter"), (replica) => {
+    const value = replica.value.bind(replica);
+    const empty = replica.state();
+    return { value: () => (replica.state() === empty ? value() : Promise.resolve(value())) };
+  });
+  await expect(outcomeOf(sometimes)).rejects.toMatchObject({
+    exitCode: 64,
+    message: expect.stringContaining("value() returned a promise, and for a new replica it did not"),
+  });
+});

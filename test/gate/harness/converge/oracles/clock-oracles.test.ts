@@ -1,0 +1,46 @@
+import { expect, test } from "vitest";
+import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
+import { register } from "../../../../fixtures/converge/register.mjs";
+import { search } from "../../../../unit/harness/converge/search.ts";
+
+test("a correct drift guard that throws passes, with stamp() and without", async () => {
+  expect((await search(register())).failed).toEqual({});
+  expect((await search(register({ replica: () => ({ stamp: undefined }) }))).failed).toEqual({});
+});
+
+test("a guard that refuses with a code passes without `hlc`", async () => {
+  const refusing = (call) => (argument) => {
+    try {
+      return call(argument);
+    } catch {
+      return "CLOCK_DRIFT";
+    }
+  };
+  const replica = ({ apply, receive }) => ({ apply: refusing(apply), receive: refusing(receive) });
+  expect((await search(register({ replica, declared: { hlc: undefined } }))).failed).toEqual({});
+});
+
+test("an exception is no refusal while the clocks agree", async () => {
+  const replica = () => ({
+    receive() {
+      throw new Error("no");
+    },
+  });
+  expect((await search(register({ replica }), 5)).failure).toMatchObject({ oracle: "CRASH" });
+});
+
+test("clocks start in 2026, and those of an older counterexample in 1970", async () => {
+  const packed = register({
+    replica: (correct) => ({
+      stamp() {
+        const { l, c } = correct.stamp();
+        return { l, c: (l * 65_536 + c) % 65_536 };
+      },
+    }),
+  });
+  const { failure } = await search(packed, 10);
+  expect(new Date(failure.steps[0].clock.wallMs).getUTCFullYear()).toBe(2026);
+  expect(replayRecording(packed, failure.recording).oracle).toBe(failure.oracle);
+  const old = replayRecording(packed, { ...failure.recording, startMs: undefined });
+  expect([old.oracle, old.steps[0].clock.wallMs]).toEqual(["", 100_000_000]);
+});

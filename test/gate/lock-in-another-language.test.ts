@@ -1,0 +1,57 @@
+import { appendFileSync, readdirSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { describe, expect, test } from "vitest";
+import { findPythonWithRedis } from "../e2e/interpreters.ts";
+import { armOf, folderForTest, runLock, startHarness } from "../e2e/run-harness.ts";
+import { hasRedis } from "../needs-redis.ts";
+
+const python = findPythonWithRedis();
+const REDIS_PY = resolve("workloads/bridges/python/redis-py-lock.py");
+
+async function refusalOf(args, files = {}) {
+  const cwd = folderForTest();
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
+  const { exitCode, stderr } = await startHarness([...args, "--dry-run"], cwd);
+  expect(exitCode, stderr).toBe(64);
+  return stderr.replaceAll(/\s+/g, " ");
+}
+
+test.each([
+  [["explore", "--lock", REDIS_PY], {}, "only JavaScript runs in virtual time"],
+  [["lock", "--lock", REDIS_PY, "--faults", "worker-clock(offset=+1s)"], {}, "worker-clock acts inside a worker"],
+  [["lock", "--lock", "lock.go"], { "lock.go": "" }, "(bridge=true)"],
+  [["lock", "--lock", "lock.py"], { "lock.py": "" }, "does not name REDIS_URL"],
+])("%j is refused, with the way", async (args, files, said) => {
+  expect(await refusalOf(args, files)).toContain(said);
+});
+
+describe.skipIf(python === undefined)("with python3 and redis-py", () => {
+  test.runIf(hasRedis)("redis-py's lock does every job, and the result names what was left out", async () => {
+    const load = ["--faults", "none", "--duration", "1s", "--rounds", "1", "--workers", "1", "--no-control"];
+    const lock = ["--lock", `${REDIS_PY}(interpreter=${python})`, "--job-time", "constant(20ms)"];
+    const { result } = await runLock([...lock, ...load]);
+    const { jobs, acquire } = armOf(result, "redis-py-lock");
+    expect(jobs).toMatchObject({ offered: 20, executed: 20 });
+    expect(acquire.p50Ms).toBeGreaterThan(0);
+    expect(result.leftOut).toContainEqual(expect.stringContaining("clock offsets of workers"));
+  });
+
+  test.each([
+    ["# REDIS_URL", "it must define with_lock"],
+    ["# REDIS_URL\ndef with_lock(name, ttl_ms, work): work()", "did not connect to the Redis that it was given"],
+  ])("%j is refused", async (text, said) => {
+    expect(await refusalOf(["lock", "--lock", `lock.py(interpreter=${python})`], { "lock.py": text })).toContain(said);
+  });
+
+  test("init writes a lock and its bridge, and this bridge is used", async () => {
+    const cwd = folderForTest();
+    expect((await startHarness(["init", "python"], cwd)).stdout).toContain("--lock ./redis-py-lock.py");
+    expect(readdirSync(cwd).sort()).toEqual(["holdfast-bridge.py", "redis-py-lock.py"]);
+    const args = ["lock", "--lock", `redis-py-lock.py(interpreter=${python})`, "--dry-run"];
+    const { stdout, stderr } = await startHarness(args, cwd);
+    expect(stdout, stderr).toContain("worker-stop");
+    expect(stdout).not.toContain("worker-clock");
+    appendFileSync(join(cwd, "holdfast-bridge.py"), "(");
+    expect((await startHarness(args, cwd)).stderr).toContain("SyntaxError");
+  });
+});

@@ -1,0 +1,29 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { lockResultSchema } from "../../harness/results/lock-schema.ts";
+import { folderForTest, latestRun, leftovers, startHarness, until } from "../e2e/run-harness.ts";
+import { hasRedis } from "../needs-redis.ts";
+
+const violated = ({ properties }) => properties.filter(({ state }) => state === "violated").map(({ name }) => name);
+
+test.runIf(hasRedis)("after kill -9, no process of a run is left", async () => {
+  const harness = startHarness(["lock", "--workers", "1", "--faults", "none", "--no-control"], folderForTest());
+  harness.stderr.on("data", (text) => text.includes("round 1 of 3") && harness.kill("SIGKILL"));
+  expect((await harness).signal).toBe("SIGKILL");
+  await until(() => leftovers(harness.pid).length === 0);
+});
+
+test("in virtual time, a seed gives the same history, and a lease that is shorter than the job fails", async () => {
+  const run = async () => {
+    const cwd = folderForTest();
+    const args = ["--ttl", "500ms", "--job-time", "constant(3s)", "--duration", "1s", "--rounds", "1", "--seed", "5"];
+    const { stdout } = await startHarness(["lock", "--virtual", "--faults", "none", ...args, "--json"], cwd);
+    const [, ...events] = readFileSync(join(latestRun(cwd), "history.ndjson"), "utf8").split("\n");
+    return { result: lockResultSchema.parse(JSON.parse(stdout)), events };
+  };
+  const [first, second] = [await run(), await run()];
+  expect(violated(first.result)).toContain("mutual exclusion");
+  expect(first.result.warnings).toEqual(expect.not.arrayContaining([expect.stringContaining("time is not known")]));
+  expect(second.events).toEqual(first.events);
+});

@@ -1,0 +1,128 @@
+import { once } from "node:events";
+import net from "node:net";
+import { execa } from "execa";
+import { createTransport } from "nodemailer";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { makeCertificate } from "../../harness/core/tls/certificate.ts";
+import { serveMail } from "../../harness/scenario/mail/entry.ts";
+import { findPython } from "../e2e/interpreters.ts";
+import { until } from "../e2e/run-harness.ts";
+
+const certificate = makeCertificate();
+const host = "127.0.0.1";
+const TEXT = "Grüße, Ann\n.\n..and a line with dots";
+const MAIL = { from: "shop@example.com", to: "ann@example.com", bcc: "bob@example.com", subject: "Grüße", text: TEXT };
+const RECEIVED = { url: "mailto:ann@example.com,bob@example.com", headers: { subject: "Grüße" }, body: TEXT };
+
+async function startStandIn(more = {}) {
+  const mails = [];
+  const sockets = [];
+  const mailbox = { offersStartTls: false, failsNow: () => false, add: (mail) => mails.push(mail), ...more };
+  const server = net.createServer(serveMail(mailbox, certificate)).on("connection", (socket) => sockets.push(socket));
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, host), "listening");
+  const { port } = server.address();
+  return {
+    port,
+    mails,
+    sockets,
+    send: (options, mail = MAIL) => createTransport({ host, port, ...options }).sendMail(mail),
+  };
+}
+
+describe("Nodemailer", () => {
+  const auth = { user: "shop", pass: "secret" };
+  test.each([
+    ["no login", {}],
+    ["AUTH PLAIN", { auth, authMethod: "PLAIN" }],
+    ["AUTH LOGIN", { auth, authMethod: "LOGIN" }],
+    ["XOAUTH2", { auth: { type: "OAuth2", user: "shop", accessToken: "token" } }],
+    ["STARTTLS that was not offered", { auth, requireTLS: true, tls: { ca: certificate.cert } }],
+  ])("hands over a mail with %s", async (_, options) => {
+    const { mails, send } = await startStandIn();
+    await send(options);
+    expect(mails).toMatchObject([RECEIVED]);
+  });
+
+  test("hands over a mail whose addresses have no domain", async () => {
+    const { mails, send } = await startStandIn();
+    await send({}, { ...MAIL, envelope: { from: { address: "shop" }, to: [{ address: "ann" }] } });
+    expect(mails).toMatchObject([{ url: "mailto:ann" }]);
+  });
+
+  test("gets a temporary error when the stand-in fails, and its next try arrives", async () => {
+    const { mails, send } = await startStandIn({ failsNow: vi.fn(() => false).mockReturnValueOnce(true) });
+    await expect(send()).rejects.toMatchObject({ responseCode: 451 });
+    await send();
+    expect(mails).toHaveLength(1);
+  });
+
+  test("leaves the stand-in working when it does not trust the certificate", async () => {
+    const { mails, send } = await startStandIn({ offersStartTls: true });
+    await expect(send()).rejects.toThrow("self-signed");
+    await send({ ignoreTLS: true });
+    expect(mails).toHaveLength(1);
+  });
+});
+
+const python = findPython();
+describe.skipIf(!python)("Python's smtplib", () => {
+  test.each([
+    ["no login", "pass"],
+    ["AUTH PLAIN", 'smtp.auth("PLAIN", smtp.auth_plain, initial_response_ok=False)'],
+    ["AUTH LOGIN", 'smtp.auth("LOGIN", smtp.auth_login)'],
+    ["STARTTLS", 'smtp.starttls(context=ssl.create_default_context(cadata=sys.argv[1])); smtp.login("shop", "secret")'],
+  ])("hands over a mail with %s", async (_, step) => {
+    const { port, mails } = await startStandIn({ offersStartTls: true });
+    const code = `import smtplib, ssl, sys
+from email.message import EmailMessage
+mail = EmailMessage()
+mail["From"], mail["To"], mail["Bcc"], mail["Subject"] = "shop@example.com", "ann@example.com", "bob@example.com", "Grüße"
+mail.set_content(${JSON.stringify(TEXT)})
+with smtplib.SMTP("${host}", ${port}, local_hostname="localhost") as smtp:
+    smtp.user, smtp.password = "shop", "secret"
+    smtp.ehlo()
+    ${step}
+    smtp.send_message(mail)`;
+    await execa(python, ["-", certificate.cert], { input: code });
+    expect(mails).toMatchObject([RECEIVED]);
+  });
+});
+
+test("the greeting waits for no timer", async () => {
+  const { port } = await startStandIn();
+  vi.useFakeTimers({ toFake: ["setTimeout"] });
+  onTestFinished(() => vi.useRealTimers());
+  const client = net.connect(port, host);
+  expect(String(await once(client, "data"))).toMatch(/^220 /);
+  client.destroy();
+});
+
+test("a mail whose connection breaks before its last dot is not taken", async () => {
+  const { port, mails, sockets, send } = await startStandIn();
+  const client = net.connect(port, host);
+  for (const line of [
+    "EHLO shop",
+    "MAIL FROM:<shop@example.com>",
+    "RCPT TO:<eve@example.com>",
+    "DATA",
+    "Subject: half",
+  ]) {
+    await once(client, "data");
+    client.write(`${line}\r\n`);
+  }
+  client.resetAndDestroy();
+  await until(() => sockets[0].closed);
+  await send();
+  expect(mails).toMatchObject([RECEIVED]);
+});
+
+test("the stand-in offers nothing that would change the packets of a stored counterexample", async () => {
+  const client = net.connect((await startStandIn()).port, host);
+  await once(client, "data");
+  client.write("EHLO shop\r\n");
+  const offers = String(await once(client, "data"));
+  client.destroy();
+  expect(offers).toContain("AUTH PLAIN");
+  expect(offers).not.toMatch(/PIPELINING|STARTTLS/);
+});

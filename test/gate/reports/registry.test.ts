@@ -1,0 +1,108 @@
+import { describe, expect, it } from "vitest";
+import { resultSchema } from "../../../harness/results/result-schema.ts";
+import { cellText } from "../../../reports/document.ts";
+import { documentOf } from "../../../reports/documents/registry.ts";
+import { builtInReporters, findReporter } from "../../../reports/registry.ts";
+import { spokenVerdict } from "../../../reports/summary/verdict.ts";
+import { exampleResults, hostileResults } from "../../fixtures/results/all.ts";
+import { context, golden } from "../../fixtures/results/context.ts";
+
+const examples = Object.entries(exampleResults).map(([name, make]) => ({ name, make }));
+const hostile = Object.entries(hostileResults).map(([name, make]) => ({ name, make }));
+
+/** One page for each kind of result. */
+const GOLDEN_PAGES = [
+  "app-failed",
+  "bench",
+  "compare-regressed",
+  "converge-failed",
+  "explore-properties",
+  "lock-properties-failed",
+  "matrix",
+  "simulation",
+];
+
+describe("the registry of reporters", () => {
+  it("names each once, with a sentence", () => {
+    const names = builtInReporters.map(({ name }) => name);
+    expect(new Set(names).size).toBe(names.length);
+    for (const { summary } of builtInReporters) expect(summary).toMatch(/^[A-Z].*[^.]$/);
+    for (const { name } of builtInReporters) expect(findReporter(name)).toBeDefined();
+    expect(findReporter("no-such-reporter")).toBeUndefined();
+  });
+});
+
+describe.each(examples)("a result: $name", ({ name, make }) => {
+  const result = make();
+
+  it("is one that the schema takes", () => {
+    expect(resultSchema.parse(result)).toEqual(result);
+  });
+
+  it.each(builtInReporters)("is reported by $name as the golden file says", async ({ name: reporter, writes }) => {
+    const output = await findReporter(reporter)?.onResult?.(result, context);
+    expect(Object.keys(output?.files ?? {}).filter((file) => file !== writes)).toEqual([]);
+    const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
+    expect(text).not.toMatch(/undefined|NaN|\[object|Infinity/);
+    if (reporter === "html" && !GOLDEN_PAGES.includes(name)) return expectContent(text, result);
+    // The pages' style, script and drawings change often and are looked at in a browser; their words must not.
+    // The bytes of the result in a page depend on the version of zlib.
+    const words = reporter === "html" ? structureOf(text.replace(/(?<=data-result=")[^"]+/g, "")) : text;
+    await expect(words).toMatchFileSnapshot(golden(`${name}.${reporter}.txt`));
+  });
+});
+
+describe.each(hostile)("hostile texts in a result: $name", ({ make }) => {
+  const result = make();
+
+  it.each(builtInReporters)("do no harm in $name", async ({ name: reporter }) => {
+    const output = await findReporter(reporter)?.onResult?.(result, context);
+    const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
+    expect(text.length).toBeLessThan(700_000);
+    if (reporter !== "benchmark") {
+      // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what must not be there
+      expect(/[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u202a-\u202e]/.test(text)).toBe(false);
+    }
+    if (reporter === "html") {
+      expect(text.match(/<script/g)).toHaveLength(1);
+      expect(text.includes("<img")).toBe(false);
+    }
+    if (reporter === "junit") {
+      expect(/<(?!\/?(testsuites?|testcase|failure|error|skipped|system-out|\?xml)[\s>])/.test(text)).toBe(false);
+    }
+  });
+});
+
+/** The page has the verdict, the properties, and every section, paragraph and table cell of the report. */
+function expectContent(page: string, result): void {
+  const { sections, evidence } = documentOf(result);
+  const textsOf = (block): string[] => {
+    if (typeof block === "string") return [block];
+    return block.list ?? block.table?.rows.flat().map(cellText) ?? block.blocks?.flatMap(textsOf) ?? [];
+  };
+  const expected = [
+    spokenVerdict(result).headline,
+    result.replay,
+    ...(result.properties ?? []).map(({ name }) => name),
+    ...evidence.flatMap(textsOf),
+    ...sections.flatMap(({ title, blocks }) => blocks.flatMap(textsOf).flatMap((text) => [title, text])),
+  ];
+  const letters = (text: string) => text.replace(/[^\p{L}\d]/gu, "");
+  const shown = letters(page.replace(/<[^>]*>|&#?\w+;/g, ""));
+  expect(expected.filter((text) => !shown.includes(letters(text)))).toEqual([]);
+}
+
+/** Elements, classes, ids and words of a page, a line each; without style, script, drawings and their numbers. */
+function structureOf(page: string): string {
+  return page
+    .replace(/<(style|script)>[\s\S]*?<\/\1>/g, "")
+    .replace(/sha256-[A-Za-z0-9+/=]+/g, "sha256-…")
+    .replace(
+      /<svg [\s\S]*?<\/svg>(?!<\/?(?:g|svg|line|text|path|rect|use)\b)/g,
+      (svg) => `<svg>${[...svg.matchAll(/aria-label="([^"]*)"/g)].map(([, label]) => label).join("")}</svg>`,
+    )
+    .replace(/<tbody>[\s\S]*?<\/tbody>/g, (body) =>
+      body.length > 4000 ? `<tbody>${body.match(/<tr/g)?.length} rows</tbody>` : body,
+    )
+    .replace(/></g, ">\n<");
+}

@@ -1,0 +1,3 @@
+import { testContract } from "../../../unit/workloads/locks/contract.ts";
+
+testContract((family) => family === "own");

@@ -1,0 +1,390 @@
+// What only real processes and servers show: how faults are aimed, what the proxy and MONITOR see, and how programs are started and ended.
+// Test a rule of the trial on the fake clock of gate/harness/app/trial.test.ts, and a verdict in gate/app-virtual.test.ts.
+// The longest tests come first, so that the others run while they wait.
+import { spawnSync } from "node:child_process";
+import { join, resolve } from "node:path";
+import { test, vi } from "vitest";
+import { freePort } from "../../harness/core/ports.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import { appResultSchema } from "../../harness/results/app-schema.ts";
+import { canBeAlone, harnessAlone } from "../e2e/one-loopback-address.ts";
+import { blamesProgram, enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
+import { startHarness } from "../e2e/run-harness.ts";
+
+// The longest test waits for three minutes, and takes several times as long on a loaded machine.
+vi.setConfig({ testTimeout: 1_800_000, maxConcurrency: 5 });
+
+const worker = ["node", fixture("worker.mjs")];
+const service = ["node", fixture("service.mjs")];
+const given = (faults: string) => ["--faults", faults, "--duration", "10s"];
+
+test.concurrent("a worker with idempotency keys, which connects again after READONLY, passes each default fault", async ({
+  expect,
+}) => {
+  const options = ["--effect-http", "path", "--start", enqueue, "--env", "IDEMPOTENT=1", "--env", "RECONNECTS=1"];
+  const { result, exitCode, why } = await runApp(options, worker);
+  expect(exitCode, why).toBe(0);
+  expect(result?.jobs.harmless).toBeGreaterThan(0);
+  expect(result?.trials?.map(({ fault, struck }) => struck && fault)).toEqual(
+    expect.arrayContaining([
+      "reset-handshake",
+      "redis-kill",
+      "refuse",
+      "redis-restart",
+      "drop-idle",
+      "receiver-hang",
+      "worker-clock",
+      "worker-terminate",
+      "managed-failover",
+    ]),
+  );
+});
+
+test.concurrent("after an outage, a timer that has ended and clients that were left open are warnings", async ({
+  expect,
+}) => {
+  const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", `cron=node ${fixture("ticks.mjs")}`];
+  const work = ["--request", "POST /invoices/{id}", "--rate", "5/s", "--env", "LEAKS=1", "--env", "ENDS=1"];
+  const { result, why } = await runApp([...roles, ...work, "--only-faults", "refuse"], []);
+  expect(result?.warnings, why).toEqual(
+    expect.arrayContaining([
+      expect.stringMatching(/after refuse, cron 2 did not send INCR ticks/),
+      expect.stringMatching(/with refuse, api 1 went from 1 to \d+ connections/),
+    ]),
+  );
+});
+
+test.concurrent("a client that stays with a hung primary is stuck, and one that follows the sentinels recovers", async ({
+  expect,
+}) => {
+  const options = ["--request", "POST /orders/{id}", "--workers", "1", "--topology", "sentinel"];
+  const hung = [...options, "--only-faults", "redis-pause", "--recover-within", "15s"];
+  const stays = await runApp([...hung, ...blamesProgram], service);
+  expect(stays.classes, stays.why).toEqual(["stays on the hung primary"]);
+  const follows = await runApp([...hung, "--env", "LISTENS=1"], service);
+  expect(follows.exitCode, follows.why).toBe(0);
+});
+
+test.concurrent.for([
+  { what: "is slower than most", env: "ASKS=" },
+  { what: "asks Redis first", env: "ASKS=1" },
+])("a kill waits for the effect in a file, also if its job $what", async ({ env }, { expect }) => {
+  const [program, log] = [["node", fixture("acknowledges.mjs")], join(home, `labels-${env}.log`)];
+  const options = ["--effect-file", log, "--effect", "labelled (\\S+)", "--env", `LOG=${log}`, "--env", "ACK=last"];
+  const work = ["--start", `${program.join(" ")} add`, "--env", env, "--only-faults", "worker-kill"];
+  const { states, why } = await runApp([...options, ...work], program);
+  expect(states["exactly once"], why).toBe("violated");
+});
+
+test.concurrent("a subscriber that does not subscribe again is stuck, and `harness replay` finds it again", async ({
+  expect,
+}) => {
+  const program = ["node", fixture("listener.mjs")];
+  const work = ["--effect", "heard (\\S+)", "--start", `${program.join(" ")} publish`, "--guarantee", "at-most-once"];
+  const faults = ["--only-faults", "reset-handshake,drop-idle", "--bail", "--recover-within", "5s"];
+  faults.push("--assume", "no-separate-trials");
+  const deaf = await runApp([...work, ...faults, "--workers", "1", "--env", "DEAF=1", ...blamesProgram], program);
+  expect(deaf.classes, deaf.why).toEqual(["stuck process"]);
+  expect(deaf.result?.leftOut).toContain("drop-idle (--bail)");
+  const again = await startHarness(["replay", `harness-results/${deaf.result?.id}`, "--json", "--quiet"], home);
+  expect(JSON.parse(again.stdout)).toMatchObject({ seed: deaf.result?.seed, findings: [{ fault: "reset-handshake" }] });
+});
+
+test.concurrent("a pause makes a worker with a lock repeat its job, and a failover makes it crash", async ({
+  expect,
+}) => {
+  const faults = ["--only-faults", "worker-stop,managed-failover(old=closed)"];
+  const { classes, stderr, why } = await runApp([...sent, "--start", enqueue, "--workers", "2", ...faults], worker);
+  expect(classes, why).toEqual(expect.arrayContaining(["worker stood still", "worker crashed"]));
+  expect(stderr).not.toContain("Warning");
+});
+
+test.concurrent("a worker that acknowledges before its work loses a job", async ({ expect }) => {
+  const program = ["node", fixture("acknowledges.mjs")];
+  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+  const first = await runApp([...options, "--env", "ACK=first"], program);
+  expect(first.classes, first.why).toEqual(["never done"]);
+  expect(first.result?.jobs.lost).toBe(1);
+  expect(first.why).toMatch(/sent XACK orders .* The test killed worker/);
+});
+
+test.concurrent("a kill comes before the acknowledgement, also if the effect does not name its worker", async ({
+  expect,
+}) => {
+  const program = ["node", fixture("acknowledges.mjs")];
+  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+  // The effects of the fast worker come first, and must not be taken for that of the worker that is hit.
+  const variables = ["--env", "ACK=last", "--env", "WEBHOOK=1", "--env", "WORKER={worker}"];
+  const { states, why } = await runApp([...options, ...variables], program);
+  expect(states["exactly once"], why).toBe("violated");
+});
+
+test.concurrent("a kill that may have come before the effect is a warning", async ({ expect }) => {
+  const program = ["node", fixture("acknowledges.mjs")];
+  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+  const warnings = async (...variables: string[]) =>
+    (await runApp([...options, "--env", "ACK=last", "--env", "ASKS=1", ...variables], program)).result?.warnings;
+  const unsure = expect.stringMatching(/does not show which worker/);
+  expect(await warnings("--env", "WEBHOOK=1")).toContainEqual(unsure);
+  expect(await warnings()).not.toContainEqual(unsure);
+});
+
+test.concurrent("a kill between SETNX and EXPIRE stops periodic work for ever", async ({ expect }) => {
+  const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s", ...blamesProgram];
+  expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);
+});
+
+test.concurrent("a worker that shuts down is offered another batch", async ({ expect }) => {
+  const program = ["node", fixture("drains.mjs")];
+  const options = ["--workers", "1", "--start", `${program.join(" ")} add`, "--only-faults", "worker-terminate"];
+  const { states, why } = await runApp([...sent, ...options], program);
+  expect(states["exactly once"], why).toBe("violated");
+});
+
+test.concurrent("requests go to the role that listens, and a kill hits each role", async ({ expect }) => {
+  const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", `mailer:2=node ${fixture("pops.mjs")}`];
+  const { result, why } = await runApp(
+    [...roles, ...sent, "--request", "POST /invoices/{id}", "--only-faults", "worker-kill"],
+    [],
+  );
+  expect(result?.trials, why).toMatchObject([
+    { fault: null, refused: 0 },
+    { role: "api", struck: true, lost: 0 },
+    { role: "mailer", struck: true, harm: "violation" },
+  ]);
+  expect(why).toMatch(/The test killed mailer [23]/);
+});
+
+test.concurrent("faults hit a program that only publishes and subscribes", async ({ expect }) => {
+  const options = ["--effect", "got (\\S+)", "--workers", "1", "--only-faults", "worker-kill,reset"];
+  const { result, states, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
+  expect(states, why).toMatchObject({ recovery: "held", "exactly once": "not tested" });
+  expect(result?.outcomes?.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill", "reset"]);
+});
+
+test.concurrent("a slow timer meets the scripts that a restart has removed", async ({ expect }) => {
+  const options = ["--never", "impossible", "--workers", "1", "--env", "SCRIPT=1", "--only-faults", "redis-restart"];
+  const { classes, why } = await runApp(options, ["node", fixture("ticks.mjs")]);
+  expect(classes, why).toEqual(["worker crashed"]);
+});
+
+test.concurrent("workers that wait in BRPOP are not stuck because a killed one has lost a job", async ({ expect }) => {
+  const options = [...sent, "--start", enqueue, "--guarantee", "at-most-once", "--env", "SLOW={worker}"];
+  // The others have done all other jobs by then.
+  const faults = given("worker-kill(at=6s, target=worker:1)");
+  const { states, classes, why } = await runApp([...options, ...faults], ["node", fixture("pops.mjs")]);
+  expect([classes, states["at most once"]], why).toEqual([[], "held"]);
+});
+
+test.concurrent("a write that the demoted server refuses is the cause, also outside a script", async ({ expect }) => {
+  const options = ["--never", "impossible", "--workers", "1", "--recover-within", "4s", ...blamesProgram];
+  const program = `const redis = new (require("${resolve("node_modules/ioredis")}"))(process.env.REDIS_URL);
+    setInterval(() => redis.incr("beats").catch(() => {}), 200);`;
+  const { classes, why } = await runApp([...options, ...given("managed-failover(at=1s)")], ["node", "-e", program]);
+  expect(classes, why).toEqual(["stays on the replica"]);
+});
+
+test.concurrent("the evidence has the command by which a restarted worker takes back the jobs of others", async ({
+  expect,
+}) => {
+  const faults = given("worker-kill(on=effect, nth=2, after=100ms, target=worker:2)");
+  const { result, why } = await runApp([...sent, "--start", enqueue, ...faults], ["node", fixture("takes-back.mjs")]);
+  expect(result?.findings[0]?.evidence, why).toContainEqual(
+    expect.objectContaining({ worker: 2, incarnation: 2, detail: expect.objectContaining({ command: "RPOPLPUSH" }) }),
+  );
+});
+
+test.concurrent("a worker that deletes the lock of another fails", async ({ expect }) => {
+  const faults = given("worker-stop(on=grant, nth=2, for=2500ms, target=worker:1)");
+  const { states, why } = await runApp(
+    [...sent, "--start", `${enqueue} 80`, ...faults],
+    ["node", fixture("deletes-lock.mjs")],
+  );
+  expect(states.ownership, why).toBe("violated");
+});
+
+test.concurrent("a job whose worker gave up the command that took it is stuck", async ({ expect }) => {
+  const faults = given("pause-between(command=LMOVE, key=waiting, on=effect#5, for=3s)");
+  const options = [...sent, "--start", enqueue, "--workers", "1", ...faults, "--recover-within", "5s"];
+  const { states, why } = await runApp([...options, ...blamesProgram], ["node", fixture("gives-up.mjs")]);
+  expect(states.recovery, why).toBe("violated");
+  expect(why).toMatch(/stuck in active:\d+/);
+});
+
+test.concurrent("a client of sentinels recovers after a failover", async ({ expect }) => {
+  const options = ["--request", "POST /orders/{id}", "--workers", "1", "--topology", "sentinel"];
+  const { result, states, why } = await runApp([...options, "--only-faults", "redis-failover"], service);
+  expect(result?.trials?.[1], why).toMatchObject({ fault: "redis-failover", struck: true });
+  expect(states.recovery, why).toBe("held");
+});
+
+test.concurrent("keys in two slots fail on a cluster", async ({ expect }) => {
+  const work = ["--request", "POST /orders/{id}", "--jobs", "4", "--workers", "1", "--faults", "none"];
+  const cluster = ["--topology", "cluster", "--env", "CLUSTER=1", "--env", "TWO_KEYS=1"];
+  const { classes, why } = await runApp([...work, ...cluster], service);
+  expect(classes, why).toEqual(["cross slot"]);
+});
+
+test.concurrent("workers at one port are told apart, and neither a stubborn one nor its daemon outlives the run", async ({
+  expect,
+}) => {
+  const port = await freePort("127.0.0.1");
+  const options = ["--listen", `${port}`, "--env", `REDIS_URL=redis://127.0.0.1:${port}`, "--env", "STUBBORN=1"];
+  // No other process sleeps for so long. Without prlimit, the run cannot find a process that has dropped its environment.
+  const daemon = `sleep ${1e6 + process.pid}`;
+  const startsDaemon = spawnSync("prlimit", ["--version"]).status === 0 ? `env -i setsid ${daemon} &` : "";
+  const program = ["sh", "-c", `${startsDaemon} exec ${worker.join(" ")}`];
+  const { result, exitCode } = await runApp([...options, ...sent, "--start", enqueue, "--faults", "none"], program);
+  expect(exitCode).toBe(0);
+  expect(result?.jobs).toMatchObject({ done: 40, twice: 0 });
+  expect(result?.locks).toMatchObject([{ name: "lock:*", granted: 40, ofJobs: true }]);
+  expect(result?.warnings).toEqual([
+    expect.stringMatching(/CROSSSLOT/),
+    expect.stringMatching(/did not end within its grace after SIGTERM/),
+  ]);
+  expect(spawnSync("pgrep", ["-fx", daemon], { encoding: "utf8" }).stdout).toBe("");
+});
+
+test.concurrent.runIf(canBeAlone())("programs that always use port 6379 find Redis there", async ({ expect }) => {
+  const usual = "REDIS_URL=redis://127.0.0.1:6379";
+  const work = ["--effect", "sent invoice (\\S+)", "--start", `${usual} ${enqueue}`, "--faults", "none"];
+  const program = ["env", usual, "node", fixture("worker.mjs")];
+  const { stdout, stderr } = await harnessAlone(["app", "--json", "--quiet", ...work, "--", ...program], home);
+  if (stdout === "") throw new Error(stderr);
+  const result = appResultSchema.parse(JSON.parse(stdout));
+  expect(result.jobs).toMatchObject({ done: 40, twice: 0 });
+  expect(result.locks).toMatchObject([{ name: "lock:*", granted: 40, ofJobs: true }]);
+});
+
+test.concurrent.runIf(canBeAlone())(
+  "a Redis with data at port 6379 is left alone, unless the program does not use it",
+  async ({ expect }) => {
+    const { server: binary, env } = await findRedis();
+    const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);
+    const server = ["env", ...variables, binary, "--port", "6379", "--save", "''"].join(" ");
+    const beside = { server, before: `REDIS_URL=redis://127.0.0.1:6379 node ${fixture("add-one.mjs")}` };
+    const work = ["--effect", "sent invoice (\\S+)", "--start", enqueue, "--faults", "none", "--quiet"];
+    const program = ["--", "node", fixture("worker.mjs")];
+    const refused = await harnessAlone(["app", ...work, ...program], home, beside);
+    expect(refused).toMatchObject({ exitCode: 64, stderr: expect.stringMatching(/Redis with data runs at port 6379/) });
+    for (const option of ["--listen=0", "--redis=redis://127.0.0.1:6379"]) {
+      const passed = await harnessAlone(["app", ...work, option, ...program], home, beside);
+      expect(passed.exitCode, passed.stdout + passed.stderr).toBe(0);
+    }
+  },
+);
+
+const batch = [...sent, "--start", enqueue];
+
+test.concurrent.for([
+  {
+    what: "ends at once",
+    program: ["node", "-e", "console.error('no such queue'); process.exit(3)"],
+    says: [/ended by itself with code 3 after .* before it had done any work/, / {2}no such queue/],
+  },
+  {
+    what: "goes into the background",
+    program: ["sh", "-c", `setsid ${worker.join(" ")} & exit 0`],
+    says: [/ended by itself with code 0 .* start it in the foreground/],
+  },
+  {
+    what: "never connects to Redis",
+    program: ["node", "-e", "console.log('hello'); setInterval(() => {}, 1000)"],
+    options: [...batch, "--start-within", "3s"],
+    says: [/has not connected to Redis within \d+ s/, /--listen PORT/, / {2}hello/],
+  },
+  {
+    what: "writes no line that matches",
+    program: worker,
+    options: ["--effect", "mailed (\\S+)", "--start", enqueue],
+    says: [/No line of the output matched mailed/, / {2}sent invoice \d+/],
+  },
+  {
+    what: "writes to Redis, but serves another queue",
+    program: ["node", fixture("other-queue.mjs")],
+    options: ["--never", "BAD", "--start", enqueue, "--faults", "none"],
+    says: [/Jobs wait in \S+, but no worker/],
+  },
+  {
+    what: "is not there",
+    program: ["./no-such-worker", "invoices"],
+    says: [/no-such-worker invoices cannot be started/],
+  },
+  {
+    what: "does jobs of another Redis",
+    program: ["node", "-e", "setInterval(() => console.log('sent invoice ' + Date.now()), 50)"],
+    says: [/did a job before it connected to the Redis of this run/],
+  },
+  {
+    what: "does not listen in time",
+    program: ["sleep", "60"],
+    options: ["--request", "GET /", "--start-within", "1s"],
+    says: [/within 1 s\. If it needs longer: --start-within/],
+  },
+  {
+    what: "has a role that does not connect",
+    program: [],
+    options: [
+      ...sent,
+      "--request",
+      "POST /invoices/{id}",
+      "--role",
+      `api=node ${fixture("api.mjs")}`,
+      "--role",
+      "mailer=sleep 600",
+    ],
+    says: [/Mailer 2 has not connected to Redis.*--start-within/],
+  },
+  {
+    what: "asks for sentinels",
+    program: service,
+    options: [
+      ...sent,
+      "--request",
+      "POST /orders/{id}",
+      "--jobs",
+      "2",
+      "--workers",
+      "1",
+      "--env",
+      "REDIS_SENTINELS={host}:{port}",
+    ],
+    says: [/Add --topology sentinel/],
+  },
+])("a program that $what is told as such", async ({ program, options = batch, says }, { expect }) => {
+  const { result, exitCode, stderr } = await runApp(options, program);
+  expect({ result, exitCode }).toEqual({ result: undefined, exitCode: 64 });
+  for (const words of says) expect(stderr).toMatch(words);
+});
+
+/** A Python with the package redis, if this machine has one. */
+const python = ["python3", "/usr/bin/python3"].find((each) => spawnSync(each, ["-c", "import redis"]).status === 0);
+
+test.concurrent.skipIf(python === undefined)(
+  "a Python worker does jobs, and its locks are seen",
+  async ({ expect }) => {
+    const options = ["--effect", "sent invoice (\\S+)", "--start", `${enqueue} 20`, "--faults", "none"];
+    const { result, exitCode } = await runApp(options, [python ?? "", fixture("worker.py")]);
+    expect(result?.jobs).toMatchObject({ done: 20, twice: 0 });
+    expect(result?.locks).toMatchObject([{ name: "lock:*", leaseMs: 5_000, ofJobs: true }]);
+    expect(exitCode).toBe(0);
+  },
+);
+
+test.concurrent.for([
+  ["claims", 0],
+  ["unlocked", 1],
+] as const)("with --due, the job that is %s has the exit code %i", async ([way, code], { expect }) => {
+  const options = [
+    "--due",
+    "3s",
+    "--env",
+    "PERIOD_MS=3000",
+    "--effect",
+    "report sent",
+    "--only-faults",
+    "worker-clock",
+  ];
+  const { exitCode, why } = await runApp(options, ["node", fixture("virtual/cron.mjs"), way]);
+  expect(exitCode, why).toBe(code);
+});
