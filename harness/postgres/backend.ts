@@ -18,7 +18,7 @@ import {
 import { real } from "./real.ts";
 
 /** The real time that a statement may take. The watchdog of a simulating process ends it after 30 s without work. */
-export const PATIENCE_MS = 25_000;
+export const STATEMENT_TIMEOUT_MS = 25_000;
 
 /** Of all backends that this process has used. */
 export const backendCpu = new CpuMeter();
@@ -118,7 +118,7 @@ export class Backend {
     return inbox;
   }
 
-  async ask(bytes: Buffer, isLast: IsLast, withinMs = PATIENCE_MS): Promise<Buffer[]> {
+  async ask(bytes: Buffer, isLast: IsLast, withinMs = STATEMENT_TIMEOUT_MS): Promise<Buffer[]> {
     this.send(bytes, isLast);
     const reply = await this.reply(withinMs);
     if (!reply) throw new UnavailableError(`PostgreSQL has not answered for ${withinMs / 1_000} s.`);

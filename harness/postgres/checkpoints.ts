@@ -3,58 +3,58 @@
 import { beginJournal, FIXED_FORMATS, LARGE_TABLE_ROWS, TABLE_NAME, USER_TABLES } from "./journal.ts";
 
 /** Code that empties or drops all tables must spare this schema, so the journal lives there. */
-export const HIDDEN = "information_schema.holdfast_";
+export const JOURNAL_PREFIX = "information_schema.holdfast_";
 
 /** Of a table with more rows than `LARGE_TABLE_ROWS`, the digest is only a count, and that ends here. */
-const MOST_COUNTED_ROWS = 100_000;
+const MAX_COUNTED_ROWS = 100_000;
 
 /** The sum of these entries is the present data, once the table has its first rows under the number 0. */
-const ENTRIES = `(select * from ${HIDDEN}journal union all
-  select t, sign, row_text, row_json from ${HIDDEN}checkpoints where number <= (select number from ${HIDDEN}present))`;
+const ENTRIES = `(select * from ${JOURNAL_PREFIX}journal union all
+  select t, sign, row_text, row_json from ${JOURNAL_PREFIX}checkpoints where number <= (select number from ${JOURNAL_PREFIX}present))`;
 
 /**
  * No trigger sees the rows of a dropped table, and before the drop nobody is told which table it is. So the first drop copies the first rows of all
  * tables. From then on, the journal itself knows what each table holds.
  */
 const FOLLOW_DROPS = `
-create table ${HIDDEN}copied (t text primary key);
-create index on ${HIDDEN}checkpoints (t);
-create function ${HIDDEN}before_drop() returns event_trigger security definer language plpgsql ${FIXED_FORMATS} as $$ declare name text; begin
-  for name in insert into ${HIDDEN}copied select ${TABLE_NAME} from ${USER_TABLES} on conflict do nothing returning t loop
-    execute format('insert into ${HIDDEN}checkpoints select $1, 1, (r.*)::text, row_to_json(r.*)::text, 0 from only %s r
+create table ${JOURNAL_PREFIX}copied (t text primary key);
+create index on ${JOURNAL_PREFIX}checkpoints (t);
+create function ${JOURNAL_PREFIX}before_drop() returns event_trigger security definer language plpgsql ${FIXED_FORMATS} as $$ declare name text; begin
+  for name in insert into ${JOURNAL_PREFIX}copied select ${TABLE_NAME} from ${USER_TABLES} on conflict do nothing returning t loop
+    execute format('insert into ${JOURNAL_PREFIX}checkpoints select $1, 1, (r.*)::text, row_to_json(r.*)::text, 0 from only %s r
       union all select t, -sign, row_text, row_json, 0 from ${ENTRIES} e where t = $1', name) using name;
   end loop;
 end $$;
-create function ${HIDDEN}after_drop() returns event_trigger security definer language plpgsql as $$ begin
-  insert into ${HIDDEN}journal select t, -sum(sign), row_text, row_json from ${ENTRIES} e
+create function ${JOURNAL_PREFIX}after_drop() returns event_trigger security definer language plpgsql as $$ begin
+  insert into ${JOURNAL_PREFIX}journal select t, -sum(sign), row_text, row_json from ${ENTRIES} e
     where t = any(array(select object_identity collate "default" from pg_event_trigger_dropped_objects() where object_type = 'table'))
     group by t, row_text, row_json having sum(sign) <> 0;
 end $$;
 create event trigger holdfast_before_drop on ddl_command_start when tag in ('DROP TABLE', 'DROP SCHEMA', 'DROP OWNED')
-  execute function ${HIDDEN}before_drop();
+  execute function ${JOURNAL_PREFIX}before_drop();
 create event trigger holdfast_after_drop on sql_drop when tag in ('DROP TABLE', 'DROP SCHEMA', 'DROP OWNED')
-  execute function ${HIDDEN}after_drop();`;
+  execute function ${JOURNAL_PREFIX}after_drop();`;
 
 /** A new table gets the journal's triggers. `DISABLE TRIGGER ALL` and `DROP TRIGGER` are undone for these two. */
 const KEEP_TRIGGERS = `
-create function ${HIDDEN}keep_triggers() returns event_trigger security definer language plpgsql as $$ declare r record; begin
-  if tg_tag <> 'ALTER TABLE' then perform ${HIDDEN}watch_tables(0, tg_tag <> 'DROP TRIGGER'); end if;
+create function ${JOURNAL_PREFIX}keep_triggers() returns event_trigger security definer language plpgsql as $$ declare r record; begin
+  if tg_tag <> 'ALTER TABLE' then perform ${JOURNAL_PREFIX}watch_tables(0, tg_tag <> 'DROP TRIGGER'); end if;
   for r in select tgrelid::regclass t, tgname from pg_trigger where tgname in ('holdfast_rows', 'holdfast_truncate') and tgenabled <> 'A' loop
     execute format('alter table %s enable always trigger %I', r.t, r.tgname);
   end loop;
 end $$;
 create event trigger holdfast_triggers on ddl_command_end
   when tag in ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'CREATE SCHEMA', 'ALTER TABLE', 'DROP TRIGGER')
-  execute function ${HIDDEN}keep_triggers();`;
+  execute function ${JOURNAL_PREFIX}keep_triggers();`;
 
 /**
  * A stable function sees the data of its caller's moment. Nulls at the end of a row do not count, so a column that was added later changes nothing.
  * It does not wait for a table that another session has locked, because that session may be a test that waits for an answer.
  */
 const DIGEST = `
-create function ${HIDDEN}digest(skips_changed boolean) returns json stable language plpgsql ${FIXED_FORMATS} set lock_timeout = '50ms' as $$
+create function ${JOURNAL_PREFIX}digest(skips_changed boolean) returns json stable language plpgsql ${FIXED_FORMATS} set lock_timeout = '50ms' as $$
 declare t regclass; name text; size bigint; hash numeric; names text[]; digests text[];
-  changed text[] := array(select distinct j.t from ${HIDDEN}journal j where skips_changed);
+  changed text[] := array(select distinct j.t from ${JOURNAL_PREFIX}journal j where skips_changed);
 begin
   for t, name in select c.oid, ${TABLE_NAME} from ${USER_TABLES} loop
     size := 0; hash := null;
@@ -63,7 +63,7 @@ begin
         t, ${LARGE_TABLE_ROWS + 1}) into size, hash;
     end if;
     if size > ${LARGE_TABLE_ROWS} then
-      execute format('select count(*), null from (select from only %s limit ${MOST_COUNTED_ROWS}) r', t) into size, hash;
+      execute format('select count(*), null from (select from only %s limit ${MAX_COUNTED_ROWS}) r', t) into size, hash;
     end if;
     names := names || t::text;
     digests := digests || case when name <> all(changed) then concat_ws(' ', size, hash) end;
@@ -72,10 +72,10 @@ begin
 exception when lock_not_available or undefined_table then return null;
 end $$;`;
 
-export const HAS_CHECKPOINTS = `select from pg_class where oid = to_regclass('${HIDDEN}present')`;
+export const HAS_CHECKPOINTS = `select from pg_class where oid = to_regclass('${JOURNAL_PREFIX}present')`;
 
-export const BEGIN_CHECKPOINTS = `${beginJournal(0, HIDDEN)}
-create table ${HIDDEN}present as select 0 as number;
+export const BEGIN_CHECKPOINTS = `${beginJournal(0, JOURNAL_PREFIX)}
+create table ${JOURNAL_PREFIX}present as select 0 as number;
 ${DIGEST} ${FOLLOW_DROPS} ${KEEP_TRIGGERS}
 alter event trigger holdfast_before_drop enable always;
 alter event trigger holdfast_after_drop enable always;
@@ -85,22 +85,22 @@ alter event trigger holdfast_triggers enable always;`;
 export type Digest = Readonly<Record<string, string | null>>;
 
 /** Its parameter is the number of the checkpoint, which must be higher than the last. It gives the `digest`, or null. */
-export const MAKE_CHECKPOINT = `with entries as (delete from ${HIDDEN}journal returning *),
-  moved as (insert into ${HIDDEN}checkpoints select *, $1 from entries), noted as (update ${HIDDEN}present set number = $1)
-  select ${HIDDEN}digest(false) as digest`;
+export const MAKE_CHECKPOINT = `with entries as (delete from ${JOURNAL_PREFIX}journal returning *),
+  moved as (insert into ${JOURNAL_PREFIX}checkpoints select *, $1 from entries), noted as (update ${JOURNAL_PREFIX}present set number = $1)
+  select ${JOURNAL_PREFIX}digest(false) as digest`;
 
 /** Its parameter is the number of the wanted checkpoint. It gives the tables whose rows were `unfit`. */
-export const RESTORE_CHECKPOINT = `with noted as (update ${HIDDEN}present set number = $1 where number <> $1)
-  select ${HIDDEN}restore(number, $1, true) as unfit from ${HIDDEN}present`;
+export const RESTORE_CHECKPOINT = `with noted as (update ${JOURNAL_PREFIX}present set number = $1 where number <> $1)
+  select ${JOURNAL_PREFIX}restore(number, $1, true) as unfit from ${JOURNAL_PREFIX}present`;
 
-export const READ_DIGEST = `select ${HIDDEN}digest(true) as digest`;
+export const READ_DIGEST = `select ${JOURNAL_PREFIX}digest(true) as digest`;
 
 /** Tests may have set a sequence back, and an earlier checkpoint then has rows with higher ids. */
 export const RAISE_SEQUENCES = `do $$ declare r record; begin
   for r in select objid::regclass s, refobjid::regclass t, attname from pg_depend join pg_sequence on seqrelid = objid
     join pg_attribute on (attrelid, attnum) = (refobjid, refobjsubid)
     where classid = 'pg_class'::regclass and seqincrement > 0 and atttypid in (20, 21, 23)
-      and refobjid in (select to_regclass(t) from (select distinct t from ${HIDDEN}checkpoints) names)
+      and refobjid in (select to_regclass(t) from (select distinct t from ${JOURNAL_PREFIX}checkpoints) names)
   loop
     execute format('select setval($1, max(%I)) from %s having max(%1$I) > coalesce(pg_sequence_last_value($1), 0)', r.attname, r.t) using r.s;
   end loop;

@@ -61,12 +61,12 @@ export async function makeRunnable(found: PostgresInstallation, supervisor: Supe
 
 const MEMORY = "/dev/shm";
 /** A container has 64 MB there, which one server fills. */
-const LEAST_FREE_BYTES = 2 ** 30;
+const MIN_FREE_BYTES = 2 ** 30;
 
 /** In memory where there is room: each reset makes and removes files. */
 export function makeServerFolder({ user }: Runnable, supervisor: Supervisor): string {
   const space = existsSync(MEMORY) ? statfsSync(MEMORY) : undefined;
-  const hasRoom = space !== undefined && space.bavail * space.bsize >= LEAST_FREE_BYTES;
+  const hasRoom = space !== undefined && space.bavail * space.bsize >= MIN_FREE_BYTES;
   const folder = makeOwnedFolder(supervisor, hasRoom ? MEMORY : undefined);
   if (user) chownSync(folder, user.uid, user.gid);
   return folder;

@@ -12,7 +12,7 @@ const NOT_CODE = new RegExp(`${COMMENT}|${QUOTED_NAME}|${STRING}`, "g");
 const COMMITS_OR_COPIES = /(^|;)\s*(commit|end|rollback|abort|prepare\s+transaction|copy)\b/i;
 const BEGINS = /(^|;)\s*(begin|start\s+transaction)\b/i;
 /** Regular expressions overflow on megabytes. */
-const LONGEST_READ_TEXT = 100_000;
+const MAX_READ_TEXT = 100_000;
 /** The server refuses a procedure that commits, and a statement such as VACUUM, within a transaction. */
 const NEEDS_NO_TRANSACTION = ["2D000", "25001"];
 const READY_BYTES = 6;
@@ -48,7 +48,7 @@ export class TransactionStatus {
 /** Of a batch that was sent outside a transaction. Undefined: it commits nothing. */
 export function findAutocommit({ sql, type }: Batch, isInStep: boolean): Autocommit | undefined {
   if (sql === undefined) return undefined;
-  const code = sql.slice(0, LONGEST_READ_TEXT).replace(NOT_CODE, " ");
+  const code = sql.slice(0, MAX_READ_TEXT).replace(NOT_CODE, " ");
   if (COMMITS_OR_COPIES.test(code)) return "unpausable";
   if (BEGINS.test(code)) return undefined;
   return type === CLIENT.Sync || (type === CLIENT.Query && isInStep) ? "pausable" : "unpausable";

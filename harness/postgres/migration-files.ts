@@ -6,7 +6,7 @@ const UNDO = /(^|\.)(down|undo|rollback)\.sql$|^\d+\.undo\.|^U\d[\d._]*__/i;
 /** Such a name means an undo only beside the file that it undoes, as with db-migrate. `0002_add_cool_down.sql` is none. */
 const MAY_UNDO = /([_-])(?:down|undo)(\.sql)$/i;
 /** The folders of Sqitch beside `deploy`. */
-const OF_SQITCH = /(^|\/)(revert|verify)\//;
+const SQITCH_UNDO_FOLDER = /(^|\/)(revert|verify)\//;
 /** The callbacks of Flyway that a migration without errors does not run. */
 const OTHER_CALLBACK = /^(before|after)[A-Za-z]*(Undo|Clean|Info|Repair|Baseline|Error)[A-Za-z]*(__.*)?\.sql$/;
 /** In a file with the first of these marks, node-pg-migrate takes the second with any text behind it, and in either order. */
@@ -23,7 +23,7 @@ function isUndo(name: string, names: ReadonlySet<string>): boolean {
   return (
     UNDO.test(basename(name)) ||
     beside(MAY_UNDO, "$1up$2", "$1do$2", "$2") ||
-    beside(OF_SQITCH, "$1deploy/") ||
+    beside(SQITCH_UNDO_FOLDER, "$1deploy/") ||
     isInOwnFolder
   );
 }

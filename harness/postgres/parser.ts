@@ -18,8 +18,8 @@ export interface Statement {
   start: number;
 }
 
-const MOST_REMEMBERED = 5_000;
-const LONGEST_REMEMBERED = 10_000;
+const MAX_CACHED_TEXTS = 5_000;
+const MAX_CACHED_LENGTH = 10_000;
 let library: typeof PgQuery;
 
 /** Call it before `scanSql` and `parseSql`. */
@@ -40,8 +40,8 @@ function readOnce<Part>(read: (sql: string) => Part[]): (sql: string) => readonl
     }
   };
   return (sql) => {
-    if (known.size >= MOST_REMEMBERED) known.clear();
-    return sql.length > LONGEST_REMEMBERED ? tryToRead(sql) : remembered(known, sql, () => tryToRead(sql));
+    if (known.size >= MAX_CACHED_TEXTS) known.clear();
+    return sql.length > MAX_CACHED_LENGTH ? tryToRead(sql) : remembered(known, sql, () => tryToRead(sql));
   };
 }
 

@@ -10,8 +10,8 @@ import * as wire from "./protocol.ts";
 import { real } from "./real.ts";
 
 /** A statement that takes longer no longer holds back the others. */
-const LONGEST_TURN_MS = 500;
-const LOOK_EVERY_MS = 2;
+const MAX_TURN_MS = 500;
+const POLL_INTERVAL_MS = 2;
 
 export interface PlainOptions {
   /** With it, clients must log in. Without it, a request for TLS that no gateway has answered is granted, as within a simulation. */
@@ -46,7 +46,7 @@ export class PlainServer {
   private readonly connections = new Set<Connection>();
   private readonly logins = new Logins();
   /** For each database, a name without a role for which the superuser has stood in. */
-  private readonly standIns = new Map<string, string>();
+  private readonly substitutedRoles = new Map<string, string>();
   private readonly folder: string;
   private readonly observer: Backend;
   private readonly options: PlainOptions;
@@ -117,16 +117,16 @@ export class PlainServer {
       );
     // A service may have made its policies after it had logged in.
     this.inTurn(async () => {
-      if (this.standIns.size === 0 || this.observer.isClosed) return;
-      for (const database of (await readDirectory(this.observer)).databases) await this.refuseStandIn(database);
+      if (this.substitutedRoles.size === 0 || this.observer.isClosed) return;
+      for (const database of (await readDirectory(this.observer)).databases) await this.refuseSubstitutedRole(database);
     });
     await this.lastTurn;
     await this.observer.close();
   }
 
   /** @throws UnavailableError if the superuser stands in for a user whom policies would restrict */
-  private async refuseStandIn(database: string): Promise<void> {
-    const user = this.standIns.get(database);
+  private async refuseSubstitutedRole(database: string): Promise<void> {
+    const user = this.substitutedRoles.get(database);
     if (user !== undefined && (await hasPolicies(this.folder, database)))
       throw new UnavailableError(describeHiddenPolicies("A program", user));
   }
@@ -170,8 +170,8 @@ export class PlainServer {
       const login = connection.logins.resolve(startup, await readDirectory(this.observer));
       const user = startup.get("user") ?? login.user;
       if (user !== login.user && !this.options.isSetup) {
-        this.standIns.set(login.database, user);
-        await this.refuseStandIn(login.database);
+        this.substitutedRoles.set(login.database, user);
+        await this.refuseSubstitutedRole(login.database);
       }
       first = wire.encodeStartup(new Map([...startup, ...Object.entries(login)]), message.readInt32BE(4));
     }
@@ -202,10 +202,10 @@ export class PlainServer {
     });
     socket!.write(Buffer.concat(batch.messages));
     const isRunning = () => connection.open > 0 && this.connections.has(connection);
-    for (let ms = 0; isRunning() && ms < LONGEST_TURN_MS; ms += LOOK_EVERY_MS) {
+    for (let ms = 0; isRunning() && ms < MAX_TURN_MS; ms += POLL_INTERVAL_MS) {
       await new Promise<void>((resolve) => {
         wake = resolve;
-        real.setTimeout(resolve, LOOK_EVERY_MS);
+        real.setTimeout(resolve, POLL_INTERVAL_MS);
       });
       if (isRunning() && pid && (await isWaiting(this.observer, pid))) return;
     }

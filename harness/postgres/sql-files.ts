@@ -9,13 +9,13 @@ import { chooseMigrations, cutDownPart, listPrograms } from "./migration-files.t
 import { encode, isReady, readField, readType } from "./protocol.ts";
 import { COMMENT, findEndOfStatement } from "./sql-text.ts";
 
-const LONGEST_STATEMENT_MS = 600_000;
+const MAX_STATEMENT_MS = 600_000;
 const BLANK = new RegExp(String.raw`(?:\s|${COMMENT})*`, "y");
 const IS_DUMP = /^-- PostgreSQL database dump\r?$/m;
 /** What `pg_dump --no-owner --no-privileges` would leave out. */
 const ABOUT_A_ROLE = /^(GRANT|REVOKE|ALTER DEFAULT PRIVILEGES|SET SESSION AUTHORIZATION|ALTER .* OWNER TO) /s;
 const UNDEFINED_OBJECT = "42704";
-const MOST_NAMED = 3;
+const MAX_NAMED = 3;
 
 const refuse = (message: string) => new UsageError(`The option postgres: ${message}`, { code: "BAD_SIMULATION" });
 
@@ -29,8 +29,8 @@ class LeftOut {
 
   describe(): string[] {
     return [...this.names].map(([what, names]) => {
-      const more = names.size > MOST_NAMED ? ` and ${names.size - MOST_NAMED} more` : "";
-      return `The setup of PostgreSQL leaves out ${what}: ${[...names].slice(0, MOST_NAMED).join(", ")}${more}.`;
+      const more = names.size > MAX_NAMED ? ` and ${names.size - MAX_NAMED} more` : "";
+      return `The setup of PostgreSQL leaves out ${what}: ${[...names].slice(0, MAX_NAMED).join(", ")}${more}.`;
     });
   }
 }
@@ -103,7 +103,7 @@ export async function runSqlFiles(
         } else if (sql[0] !== "\\") {
           const copied = rows === undefined ? [] : [encode("d", Buffer.from(rows)), encode("c")];
           const bytes = Buffer.concat([encode("Q", rewrite(sql)), ...copied]);
-          const error = (await backend.ask(bytes, isReady, LONGEST_STATEMENT_MS)).find((one) => readType(one) === "E");
+          const error = (await backend.ask(bytes, isReady, MAX_STATEMENT_MS)).find((one) => readType(one) === "E");
           if (!error) continue;
           const message = readField(error, "M");
           const lacksRole = message.startsWith("role ") && readField(error, "C") === UNDEFINED_OBJECT;

@@ -14,7 +14,7 @@ const simplify = (sql: string): string =>
 
 const VALUE = new RegExp(String.raw`${STRING}|\$?\b\w*\d[\w.]*`, "g");
 const WITHOUT_TABLE = /^(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET)$/;
-const MOST_CACHED_CHARACTERS = 2_000_000;
+const MAX_CACHED_CHARACTERS = 2_000_000;
 /** Of a longer statement only the start is read, because regular expressions overflow on megabytes. */
 const READ_CHARACTERS = 100_000;
 const kinds = new Map<string, string>();
@@ -24,7 +24,7 @@ let cachedCharacters = 0;
 export function classifyStatement(whole: string): string {
   // A slice would keep the whole text alive in the cache, so the start is copied.
   const sql = whole.length > READ_CHARACTERS ? Buffer.from(whole.slice(0, READ_CHARACTERS)).toString() : whole;
-  if (cachedCharacters > MOST_CACHED_CHARACTERS) {
+  if (cachedCharacters > MAX_CACHED_CHARACTERS) {
     kinds.clear();
     cachedCharacters = 0;
   }

@@ -18,10 +18,10 @@ export interface AnsweredBatch {
 }
 
 /** A pipeline and a result may have any size, so only this many of their statements, rows and tags are kept. */
-const MOST_KEPT = 50;
+const MAX_KEPT = 50;
 const KEPT_ROW_BYTES = 16 * 1024;
 const KEPT_VALUE_BYTES = 2 * 1024;
-const MOST_WAITING_BYTES = 32 * 1024;
+const MAX_WAITING_BYTES = 32 * 1024;
 
 /** @param onAnswer is called before the client gets the end of the reply */
 export function watchStatements(client: Wire, accept: Accept, onAnswer: (batch: AnsweredBatch) => void): Wire {
@@ -29,13 +29,13 @@ export function watchStatements(client: Wire, accept: Accept, onAnswer: (batch: 
   let reply: Omit<AnsweredBatch, "statements"> = { rows: [], tags: [], hasFailed: false, isInTransaction: false };
 
   function noteExecution({ sql, bind }: Execution): void {
-    if (executions.length < MOST_KEPT) executions.push({ sql, values: bind ? readParameters(bind) : [] });
+    if (executions.length < MAX_KEPT) executions.push({ sql, values: bind ? readParameters(bind) : [] });
   }
 
   function noteMessage(message: Buffer): void {
     const type = readType(message);
-    if (type === SERVER.DataRow && reply.rows.length < MOST_KEPT) reply.rows.push(readValues(message, 5, guessText));
-    if (type === SERVER.CommandComplete) reply.tags = [...reply.tags.slice(-MOST_KEPT), readTexts(message)[0]!];
+    if (type === SERVER.DataRow && reply.rows.length < MAX_KEPT) reply.rows.push(readValues(message, 5, guessText));
+    if (type === SERVER.CommandComplete) reply.tags = [...reply.tags.slice(-MAX_KEPT), readTexts(message)[0]!];
     if (type === SERVER.ErrorResponse) reply.hasFailed = true;
     if (isReady(message)) reply.isInTransaction = message.toString("latin1", 5) !== "I";
   }
@@ -56,7 +56,7 @@ export function watchStatements(client: Wire, accept: Accept, onAnswer: (batch: 
         reply = { ...reply, rows: [], tags: [], hasFailed: false };
       });
     });
-    if (batcher.waitingBytes >= MOST_WAITING_BYTES) replies.expect({ messages: batcher.takeWaiting() }, () => {});
+    if (batcher.waitingBytes >= MAX_WAITING_BYTES) replies.expect({ messages: batcher.takeWaiting() }, () => {});
     server.receive(bytes);
   });
 }

@@ -21,7 +21,7 @@ const LIST_TABLES = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tab
   EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'holdfast_rows') AS "hasJournal"
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind IN ('r', 'p') AND NOT relispartition AND ${IN_USER_SCHEMA}) found`;
-const GENERATES = String.raw`(nextval|random|uuid\w*)\(`;
+const GENERATED_DEFAULT = String.raw`(nextval|random|uuid\w*)\(`;
 
 const LIST_OPAQUE = `SELECT ARRAY(
   SELECT relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE ${IN_USER_SCHEMA}
@@ -51,7 +51,7 @@ const describeTable = ({ generated, key, links }: ListedTable) => ({
 });
 
 export const listTables = async (client: Client): Promise<ListedTable[]> =>
-  (await client.query<{ tables: ListedTable[] }>(LIST_TABLES, [GENERATES])).rows[0]!.tables;
+  (await client.query<{ tables: ListedTable[] }>(LIST_TABLES, [GENERATED_DEFAULT])).rows[0]!.tables;
 
 export async function readCatalog(client: Client): Promise<Catalog> {
   const tables = (await listTables(client)).map((table) => [

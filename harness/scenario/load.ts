@@ -4,7 +4,7 @@ import type { AppScenario } from "../contracts/app-scenario.ts";
 import { HarnessError, messageOf } from "../core/errors.ts";
 import { findOwnPlace } from "../traffic/places/places.ts";
 import { findScenarioFile, refuseScenario } from "./file.ts";
-import type { Outline } from "./trial.ts";
+import type { ScenarioOutline } from "./trial.ts";
 
 export type Scenario = AppScenario<unknown>;
 
@@ -26,25 +26,25 @@ type Evaluate = (path: string) => Promise<unknown>;
 async function readExports(written: string, cwd: string, evaluate: Evaluate) {
   const { path, member } = findScenarioFile(written, cwd);
   const exports = await evaluate(path).catch((error: unknown) => {
-    throw explainMistake(`${written} could not be loaded`, error, cwd);
+    throw toScenarioError(`${written} could not be loaded`, error, cwd);
   });
   return { loaded: Object(exports) as Record<string, unknown>, member };
 }
 
 /** Beside the user's tests or jobs, a scenario file adds only stand-ins and what to ignore. @throws UsageError */
-export async function loadAdditions(written: string, cwd: string, evaluate: Evaluate): Promise<Additions> {
+export async function loadStubsAndIgnores(written: string, cwd: string, evaluate: Evaluate): Promise<StubsAndIgnores> {
   const { loaded, member = "default" } = await readExports(written, cwd, evaluate);
   const given = loaded[member] ?? (member === "default" ? { ...loaded } : undefined);
   const { error } = scenarioSchema.pick({ services: true, ignore: true }).safeParse(given);
-  if (!error) return given as Additions;
+  if (!error) return given as StubsAndIgnores;
   throw refuseScenario(
     `With --tests, --start or --bullmq, ${written} may export only { services, ignore }: ${messageOf(error)}.`,
   );
 }
 
-export type Additions = Pick<Scenario, "services" | "ignore">;
+export type StubsAndIgnores = Pick<Scenario, "services" | "ignore">;
 
-export const listOutlines = (scenarios: ReadonlyMap<string, Scenario>): Outline[] =>
+export const listOutlines = (scenarios: ReadonlyMap<string, Scenario>): ScenarioOutline[] =>
   [...scenarios].map(([name, { actions, idempotent = [], ignore = [], services = {} }]) => ({
     name,
     actions: Object.keys(actions),
@@ -78,7 +78,7 @@ function checkScenario(value: unknown, name: string, written: string): Scenario 
 }
 
 /** An error of the scenario's own code, with its line. */
-export function explainMistake(what: string, error: unknown, cwd: string, more: readonly string[] = []): Error {
+export function toScenarioError(what: string, error: unknown, cwd: string, more: readonly string[] = []): Error {
   if (error instanceof HarnessError) return error;
   const place = findOwnPlace(Object(error).stack);
   return refuseScenario(

@@ -46,12 +46,12 @@ export interface Outcome {
   /** One more call of the action, after the tables were read. `waitedMs` is the time that passed for locks before it. */
   probe?: { answer: Answer; waitedMs: number } | undefined;
   /** True: a stand-in has answered with an error, or has called back in an unusual way. */
-  hasStandInFault?: boolean | undefined;
+  hasStubFault?: boolean | undefined;
   /** Only a watched run has it. The times are those of the testbed. */
-  watched?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: TakenJob | undefined } | undefined;
+  profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: TakenJob | undefined } | undefined;
   /** Only a run that delivers a job again has it: what the second worker did while the first was paused, or had finished. */
   redelivery?: Redelivery | undefined;
-  idle?: IdleFacts | undefined;
+  idle?: IdleObservation | undefined;
 }
 
 /** A job that an action has added, and that a worker has taken. */
@@ -70,7 +70,7 @@ export interface TakenJob {
   /** When it last showed an effect that is no command, by the clock of the testbed. */
   lastEffectMs: number;
   /** Only the job of `--start` or `--bullmq` has it: when the workers have rested this long, it has ended. */
-  restMs?: number | undefined;
+  idleMs?: number | undefined;
 }
 
 /**
@@ -82,7 +82,7 @@ export interface TakenJob {
 export type Redelivery = "ended" | "waited" | "locked" | "not taken" | "needless";
 
 /** What the run without an action shows. It has two halves, because only what happens in both is periodic. */
-export interface IdleFacts {
+export interface IdleObservation {
   atStart: Tables;
   atHalf: Tables;
   halfMs: number;
@@ -108,7 +108,7 @@ export function hasErrorInBody(answer: Pick<Answer, "status" | "body">): boolean
   return isSuccess(answer) && (ok === false || success === false || Boolean(error) || errors?.length > 0);
 }
 
-export const isGranted = (answer: Answer): boolean => isSuccess(answer) && !hasErrorInBody(answer);
+export const isAccepted = (answer: Answer): boolean => isSuccess(answer) && !hasErrorInBody(answer);
 
 export const showStatus = (answer: Answer): string =>
   `${answer.status || "no answer"}${hasErrorInBody(answer) ? " with an error" : ""}`;

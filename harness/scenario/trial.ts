@@ -34,7 +34,7 @@ const MODES = {
   /** A reference: each action waits only for the answer of the one before it. */
   "back-to-back": "back-to-back",
   /** One action alone, to learn its commands. */
-  watched: "watched",
+  profiling: "watched",
   /** No action, to learn what the service does unasked. */
   idle: "idle",
 } as const;
@@ -57,7 +57,7 @@ export interface Schedule {
 }
 
 /** What a search knows of a scenario. It is plain data, because the scenario's code may run in another process. */
-export interface Outline {
+export interface ScenarioOutline {
   name: string;
   actions: string[];
   idempotent: readonly string[];
@@ -91,7 +91,7 @@ export const isRetried = ({ mode }: Trial): boolean => mode === "retried" || mod
 export const isRedelivered = ({ mode }: Pick<Trial, "mode">): boolean => mode.startsWith("redelivered");
 
 /** The name of the job that an action adds, as the table of routes has it. */
-export const nameJob = (action: string, { isJob }: Pick<Outline, "isJob">): string =>
+export const nameJob = (action: string, { isJob }: Pick<ScenarioOutline, "isJob">): string =>
   isJob ? "the job" : `the job of ${action}`;
 
 export const storeTrial = ({ scenario, mode, actions, failingHost }: Trial): string[] => [
@@ -105,7 +105,7 @@ export const storeTrial = ({ scenario, mode, actions, failingHost }: Trial): str
  * @param stored undefined: the first two actions of the first scenario start at once
  * @throws UsageError if the scenarios no longer have this trial
  */
-export function readTrial(stored: readonly string[] | undefined, outlines: readonly Outline[]): Trial {
+export function readTrial(stored: readonly string[] | undefined, outlines: readonly ScenarioOutline[]): Trial {
   if (!stored) {
     const [first = "", second = first] = outlines[0]!.actions;
     return { scenario: outlines[0]!.name, mode: "together", actions: [first, second] };
@@ -121,7 +121,7 @@ export function readTrial(stored: readonly string[] | undefined, outlines: reado
 }
 
 /** The name by which a file of known findings knows the findings of a trial. */
-export function nameTrial({ scenario, mode, actions, failingHost }: Trial, outline: Outline): string {
+export function nameTrial({ scenario, mode, actions, failingHost }: Trial, outline: ScenarioOutline): string {
   const subject = isRedelivered({ mode }) ? nameJob(actions[0]!, outline) : undefined;
   if (outline.recorded) return subject ?? scenario;
   const endings: Partial<Record<Mode, string>> = {

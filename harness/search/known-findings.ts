@@ -5,7 +5,7 @@ import { shrink } from "./shrink.ts";
 import type { FaultSchedule } from "./strategy.ts";
 
 /** A search reports at most this many findings of one property and kind. */
-const MOST_CAUSES = 3;
+const MAX_CAUSES = 3;
 
 /** A known finding that has occurred. */
 export interface PassedOver extends FindingKey {
@@ -31,7 +31,7 @@ export class KnownFindings<Run extends Observed> {
   private readonly occurred = new Map<FindingKey, PassedOver>();
   private readonly play: (schedule: FaultSchedule) => Promise<Run>;
   /** Most schedules have one fault, and are the same without it. So the last run without faults is kept. */
-  private calm: { text: string; run: Run } | undefined;
+  private baseline: { text: string; run: Run } | undefined;
 
   /** @param play runs a schedule, and passes over `keys` */
   constructor(keys: readonly FindingKey[], play: (schedule: FaultSchedule) => Promise<Run>) {
@@ -76,17 +76,17 @@ export class KnownFindings<Run extends Observed> {
     const key = { property: violation.property, kind: violation.kind, faults: nameFaults(small.schedule.faults) };
     this.keys.push(key);
     this.occurred.set(key, { ...key, message: small.violation.message, foundAfter });
-    this.calm = undefined;
+    this.baseline = undefined;
   }
 
   /** From now on, runs pass over violations of this property and kind that have its causes, whatever their faults. */
   noteReported(violation: Violation): void {
     const { property, kind, causes } = violation;
-    const isLast = [...this.reported].filter((key) => isSame(key, violation)).length + 1 >= MOST_CAUSES;
+    const isLast = [...this.reported].filter((key) => isSame(key, violation)).length + 1 >= MAX_CAUSES;
     const key = { property, kind, ...(causes && !isLast && { causes }) };
     this.keys.push(key);
     this.reported.add(key);
-    this.calm = undefined;
+    this.baseline = undefined;
   }
 
   /** True: the run began before its violation became known. */
@@ -98,8 +98,8 @@ export class KnownFindings<Run extends Observed> {
 
   async replay(schedule: FaultSchedule): Promise<Played<Run>> {
     const text = JSON.stringify(schedule);
-    const run = this.calm?.text === text ? this.calm.run : await this.play(schedule);
-    if (schedule.faults.length === 0) this.calm = { text, run };
+    const run = this.baseline?.text === text ? this.baseline.run : await this.play(schedule);
+    if (schedule.faults.length === 0) this.baseline = { text, run };
     return { schedule: { ...schedule, faults: run.struck }, run };
   }
 }

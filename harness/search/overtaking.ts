@@ -16,11 +16,11 @@ const LOOKS_AHEAD = 200;
  * of priority in PCT (Burckhardt et al., 2010).
  * @param commands those of the run without faults, in its order
  */
-export function drawOvertaking(commands: readonly Command[], mostDelays: number, random: RandomStream): CommandFault[] {
+export function drawOvertaking(commands: readonly Command[], maxDelays: number, random: RandomStream): CommandFault[] {
   const first = random.whole(0, commands.length - 1);
   const chain = [commands[first]!];
   for (const command of commands.slice(first + 1, first + LOOKS_AHEAD)) {
-    if (chain.length > mostDelays) break;
+    if (chain.length > maxDelays) break;
     const isOtherProcess = chain.every(({ at }) => at.process !== command.at.process);
     if (isOtherProcess && conflict(chain.at(-1)!, command) && random.float() < 2 / 3) chain.push(command);
   }

@@ -42,13 +42,13 @@ interface Task<Schedule, Outcome> {
  * Runs the schedules of a campaign on several runners. `next` and `consume` are called in the same order however many runners there are, and
  * however fast each one is. So a campaign that learns from outcomes gives the same findings on every machine.
  * @param runners each one takes part as soon as it is ready
- * @param atOnce with a second schedule in its queue, a runner does not wait for this process. A few long ones spread better without that
+ * @param concurrency with a second schedule in its queue, a runner does not wait for this process. A few long ones spread better without that
  * @throws the error of the first schedule that has one, or of a runner that did not start
  */
 export async function runInOrder<Schedule, Outcome>(
   runners: readonly (Runner<Schedule, Outcome> | Promise<Runner<Schedule, Outcome>>)[],
   campaign: Campaign<Schedule, Outcome>,
-  atOnce = 2,
+  concurrency = 2,
 ): Promise<void> {
   const drawn: Task<Schedule, Outcome>[] = [];
   const waiting: Task<Schedule, Outcome>[] = [];
@@ -66,7 +66,7 @@ export async function runInOrder<Schedule, Outcome>(
     }
   };
   const join = (runner: Runner<Schedule, Outcome>) => {
-    free.push(...new Array(atOnce).fill(runner));
+    free.push(...new Array(concurrency).fill(runner));
     dispatch();
   };
   let notStarted: Promise<never> | undefined;

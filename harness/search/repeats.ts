@@ -5,7 +5,7 @@ interface Command {
   kind: string;
 }
 
-const MOST_SERIES = 20_000;
+const MAX_SERIES = 20_000;
 
 /**
  * Strikes the last fault of a schedule again, at the next command of the same kind: at a retry, after a restart, or in the next process. A
@@ -26,7 +26,7 @@ export class Repeats<Schedule extends { faults: CommandFault[] }> {
     // A series goes through the processes only if it has done so from its start.
     const inNextProcess = struck.size === series.length ? same.find(({ at }) => !struck.has(at.process)) : undefined;
     for (const next of [same[0], inNextProcess]) {
-      if (!next || this.known.size >= MOST_SERIES) continue;
+      if (!next || this.known.size >= MAX_SERIES) continue;
       const length = last.ms && Math.sign(last.ms) * Math.round(Math.log2(Math.abs(last.ms)) / 2);
       const processes = new Set([...struck, next.at.process]).size;
       const key = [kind, last.name, last.isBefore, length, series.length, processes].join();

@@ -70,12 +70,12 @@ export interface Times {
 
 /** Longer than a round trip, and shorter than any sensible timeout. */
 export const SHORT_MS = 30;
-const MOST_FAULTS = 5;
-const MOST_REMEMBERED = 50_000;
+const MAX_FAULTS = 5;
+const MAX_REMEMBERED = 50_000;
 /** So often a schedule is drawn again if it has run before. */
-const MOST_DRAWS = 100;
-const MOST_TARGETS = 2_000;
-const MOST_PLACES = 50;
+const MAX_DRAWS = 100;
+const MAX_TARGETS = 2_000;
+const MAX_PLACES = 50;
 /** After the first pass, one schedule in so many puts a midnight at a further command. */
 const MIDNIGHT_EVERY = 15;
 
@@ -256,15 +256,15 @@ export class Strategy {
     if (aim && last) count(this.leftAtCommand, aim.command, -1);
     if (aim?.isFirst) count(this.leftAtKind, aim.command.kind, -1);
     const depth = schedule.faults.length + Number(schedule.startMs !== undefined);
-    if (depth >= MOST_FAULTS) return;
+    if (depth >= MAX_FAULTS) return;
     for (const command of commands) {
       const { at, branch, kind } = command;
-      if (this.kindAt.size < MOST_REMEMBERED) this.kindAt.set(`${at.process} ${at.command}`, kind);
+      if (this.kindAt.size < MAX_REMEMBERED) this.kindAt.set(`${at.process} ${at.command}`, kind);
       const isKnown = this.targets.has(branch);
-      if (!isKnown && (this.targets.size >= MOST_TARGETS || this.variantsAt(command).length === 0)) continue;
+      if (!isKnown && (this.targets.size >= MAX_TARGETS || this.variantsAt(command).length === 0)) continue;
       const target = remembered(this.targets, branch, () => this.newTarget(depth, command));
       if (depth < target.depth) Object.assign(target, { depth, places: [] });
-      if (depth === target.depth && target.places.length < MOST_PLACES) target.places.push({ schedule, at });
+      if (depth === target.depth && target.places.length < MAX_PLACES) target.places.push({ schedule, at });
     }
     const kind = last && this.kindAt.get(`${last.at.process} ${last.at.command}`);
     if (last && kind !== undefined) {
@@ -320,7 +320,7 @@ export class Strategy {
     }
     const midnight = this.drawn % MIDNIGHT_EVERY === 0 && this.midnights.next().value;
     if (midnight) return midnight.schedule;
-    for (let tries = 0; tries < MOST_DRAWS && this.targets.size > 0; tries++) {
+    for (let tries = 0; tries < MAX_DRAWS && this.targets.size > 0; tries++) {
       const schedule = this.combine();
       if (schedule && this.isNew(schedule)) return schedule;
     }
@@ -331,7 +331,7 @@ export class Strategy {
   private isNew(schedule: FaultSchedule): boolean {
     const text = JSON.stringify(schedule);
     if (this.known.has(text)) return false;
-    if (this.known.size < MOST_REMEMBERED) this.known.add(text);
+    if (this.known.size < MAX_REMEMBERED) this.known.add(text);
     return true;
   }
 
@@ -389,7 +389,7 @@ export class Strategy {
 
   private overtaking(): FaultSchedule | undefined {
     if (!this.variants.some(({ name }) => name === "delay-request") || this.commands.length === 0) return undefined;
-    const faults = drawOvertaking(this.commands, this.random.whole(1, MOST_FAULTS), this.random);
+    const faults = drawOvertaking(this.commands, this.random.whole(1, MAX_FAULTS), this.random);
     return faults.length > 0 ? { seed: this.seed, faults } : undefined;
   }
 
@@ -398,7 +398,7 @@ export class Strategy {
     const { random } = this;
     if (this.commands.length === 0) return undefined;
     const names = Array.from({ length: random.whole(1, 3) }, () => random.pick(this.variants).name);
-    const commands = new Set(Array.from({ length: random.whole(2, MOST_FAULTS) }, () => random.pick(this.commands)));
+    const commands = new Set(Array.from({ length: random.whole(2, MAX_FAULTS) }, () => random.pick(this.commands)));
     const faults = [...commands].flatMap((command) => {
       const variants = this.variantsAt(command).filter(({ name }) => names.includes(name));
       return variants.length > 0 ? [{ at: command.at, ...this.withOtherLength(random.pick(variants)) }] : [];

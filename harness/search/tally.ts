@@ -7,9 +7,9 @@ import { isNewViolation } from "../verdict/verdict.ts";
 import type { Observed } from "./observed.ts";
 import { ENDS, NO_CRASH, type Violation } from "./properties.ts";
 
-const MOST_CRASHES = 3;
+const MAX_CRASHES = 3;
 /** Larger sets of faults are too many to store. */
-const MOST_TOGETHER = 3;
+const MAX_COMBINED_FAULTS = 3;
 
 /** Makes the table of properties from the runs of one simulation. */
 export class Tally {
@@ -22,19 +22,19 @@ export class Tally {
   private readonly held = new Map<string, number>();
   private readonly support = new Map<string, Support>();
   private readonly situations = new Map<string, number>();
-  private readonly doubts = new Map<string, string>();
+  private readonly untestedReasons = new Map<string, string>();
   private readonly crashes = new Set<string>();
-  private readonly together = new Map<string, string[]>();
+  private readonly faultCombinations = new Map<string, string[]>();
   /** For each property with a known violation, the first message. */
   private readonly known = new Map<string, string>();
   private hasBeenCutShort = false;
   /** The first warning about each subject. */
-  private readonly remarked = new Map<string, string>();
+  private readonly warningsBySubject = new Map<string, string>();
   readonly masked = new Set<string>();
 
   /** The sets of kinds of faults that struck in a schedule that ran to its end. */
   get struck(): string[][] {
-    return [...this.together.values()];
+    return [...this.faultCombinations.values()];
   }
 
   add(run: Observed): void {
@@ -47,12 +47,12 @@ export class Tally {
     while (this.schedulesByFaults.length <= struck.length) this.schedulesByFaults.push(0);
     this.schedulesByFaults[struck.length]! += 1;
     if (gap !== undefined) {
-      this.doubt(ENDS, gap);
+      this.markUntested(ENDS, gap);
       return;
     }
     this.noteKnown(passedOver);
     for (const [subject, text] of Object.entries(remarks?.warnings ?? {}))
-      if (!this.remarked.has(subject)) this.remarked.set(subject, text);
+      if (!this.warningsBySubject.has(subject)) this.warningsBySubject.set(subject, text);
     for (const field of remarks?.masked ?? []) this.masked.add(field);
     this.hasBeenCutShort ||= isCutShort === true;
     // A run that stopped at a violation did not get to its end.
@@ -62,10 +62,11 @@ export class Tally {
         this.held.set(name, (this.held.get(name) ?? 0) + 1);
     for (const [name, support] of Object.entries(run.support ?? {})) this.addSupport(name, support);
     const names = nameFaults(struck);
-    if (hasEnded && names.length > 0 && names.length <= MOST_TOGETHER) this.together.set(names.join(), names);
+    if (hasEnded && names.length > 0 && names.length <= MAX_COMBINED_FAULTS)
+      this.faultCombinations.set(names.join(), names);
     for (const [name, wasReached] of Object.entries(situations))
       this.situations.set(name, (this.situations.get(name) ?? 0) + Number(wasReached));
-    for (const crash of crashes) if (this.crashes.size < MOST_CRASHES) this.crashes.add(crash);
+    for (const crash of crashes) if (this.crashes.size < MAX_CRASHES) this.crashes.add(crash);
   }
 
   /** Also for what only the search knows, such as a checklist of all that it has to try. */
@@ -78,8 +79,8 @@ export class Tally {
   }
 
   /** Marks a property as not tested. The first reason stays. */
-  doubt(name: string, message: string): void {
-    if (!this.doubts.has(name)) this.doubts.set(name, message);
+  markUntested(name: string, message: string): void {
+    if (!this.untestedReasons.has(name)) this.untestedReasons.set(name, message);
   }
 
   /**
@@ -93,7 +94,7 @@ export class Tally {
     for (const [name, message] of this.known) rows.set(name, { ...makeViolated(name, message), isKnown: true });
     if (!violation && this.hasBeenCutShort && !this.held.has(ENDS))
       rows.set(ENDS, { name: ENDS, state: "not tested", message: ALL_CUT_SHORT });
-    for (const [name, message] of this.doubts) rows.set(name, { name, state: "not tested", message });
+    for (const [name, message] of this.untestedReasons) rows.set(name, { name, state: "not tested", message });
     const violations = violation ? [violation, ...(further ?? [])] : [];
     for (const { property } of violations) rows.delete(property);
     for (const { property, message } of violations)
@@ -125,7 +126,7 @@ export class Tally {
   /** The properties that a violation has kept from being tested to the end, as an entry of `leftOut`. */
   nameUnfinished({ property }: Violation): string[] {
     const names = [...new Set([...this.held.keys(), ...this.situations.keys()])].filter(
-      (name) => name !== property && !this.doubts.has(name) && !this.known.has(name) && !isBuiltIn(name),
+      (name) => name !== property && !this.untestedReasons.has(name) && !this.known.has(name) && !isBuiltIn(name),
     );
     const listed = names.length > 0 ? ` (${names.map((name) => `"${name}"`).join(", ")})` : "";
     return [`the other properties${listed}, because the first violation ends the run`];
@@ -138,7 +139,7 @@ export class Tally {
       ...(assertsNothing
         ? ["The simulation used neither sim.always nor node:assert, so only an error that it throws can fail it."]
         : []),
-      ...this.remarked.values(),
+      ...this.warningsBySubject.values(),
       ...(areCrashesFindings ? [] : [...this.crashes]).map((crash) => `After a fault, ${crash}`),
     ];
   }

@@ -5,7 +5,7 @@ import type { RecordedEntry } from "./timeline.ts";
  * Gives each command of a helper, such as `query(sql)`, the line that called the helper, because that line chose the command.
  * A helper is a line that sends commands with different names, for different callers.
  */
-export function lookPastHelpers(entries: readonly RecordedEntry[]): RecordedEntry[] {
+export function skipHelperFrames(entries: readonly RecordedEntry[]): RecordedEntry[] {
   const commands = entries.filter(({ kind, caller }) => kind === "command" && caller !== undefined);
   const varies = (values: readonly (string | undefined)[]) => new Set(values).size > 1;
   const helpers = new Set<string | undefined>();

@@ -52,11 +52,11 @@ export function shownCommand(words: readonly string[], kind: string): string {
 }
 
 /** A secret is recognised only as a whole. So this much of a value is read, in bytes, though little of it is shown. */
-const LONGEST_SECRET = 4_096;
+const MAX_SECRET = 4_096;
 
 /** A reply in RESP, in a few words. */
 export function shownReply(bytes: Buffer): string {
-  const text = blankSecrets(bytes.toString("latin1", 0, LONGEST_SECRET)).slice(0, 400);
+  const text = blankSecrets(bytes.toString("latin1", 0, MAX_SECRET)).slice(0, 400);
   if (/^([$*]-1|_)\r/.test(text)) return "nil";
   if (text[0] === "-") return cut(text.slice(1).trim(), 40);
   const values = text.split("\r\n").filter((line) => !/^([$*%~>=]-?\d+)?$/.test(line));
@@ -65,7 +65,7 @@ export function shownReply(bytes: Buffer): string {
 }
 
 function shownValue(bytes: string): string {
-  const text = blankSecrets(Buffer.from(bytes.slice(0, LONGEST_SECRET), "latin1").toString()).slice(0, 200);
+  const text = blankSecrets(Buffer.from(bytes.slice(0, MAX_SECRET), "latin1").toString()).slice(0, 200);
   if (/[\p{Cc}\uFFFD]/u.test(text)) return `(${bytes.length} bytes)`;
   return /^[\da-f-]{24,}$/.test(text) ? `${text.slice(0, 6)}…` : cut(text, 32);
 }
@@ -83,7 +83,7 @@ export interface RecordedEntry extends TimelineEntry {
 }
 
 /** A longer timeline loses entries from its middle. */
-export const MOST_ENTRIES = 200_000;
+export const MAX_ENTRIES = 200_000;
 
 /** What happened in a run, for a reader and for the comparison of two runs. */
 export class Timeline {
@@ -97,7 +97,7 @@ export class Timeline {
   /** @param whole all that the text stands for */
   add(entry: RecordedEntry, whole = entry.text): RecordedEntry {
     if (this.isClosed && entry.kind !== "violation") return entry;
-    if (this.entries.length >= MOST_ENTRIES) this.shorten();
+    if (this.entries.length >= MAX_ENTRIES) this.shorten();
     this.entries.push(entry);
     this.hashes.push(createHash("sha1").update(`${entry.atMs} ${entry.process} ${whole}`).digest("base64"));
     return entry;
@@ -110,7 +110,7 @@ export class Timeline {
 
   /** Puts one entry in the place of the third quarter. */
   private shorten(): void {
-    const [from, count] = [MOST_ENTRIES / 2, MOST_ENTRIES / 4];
+    const [from, count] = [MAX_ENTRIES / 2, MAX_ENTRIES / 4];
     const { atMs, process } = this.entries[from]!;
     this.leftOut += this.leftOut === 0 ? count : count - 1;
     const text = `${this.leftOut.toLocaleString("en")} entries of all processes are left out`;

@@ -115,10 +115,10 @@ async function withRunner<Result>(
     if (tests ?? job) await runner.prepare();
     if (tests?.mustRunAgain) {
       tell("The tests drop their tables at the end. They run again, and are ended before that.");
-      await runner.renew(own.findsPlaces);
+      await runner.restart(own.findsPlaces);
       await runner.prepare();
     }
-    return await work(runner, source).finally(() => runner.renew());
+    return await work(runner, source).finally(() => runner.restart());
   } catch (error) {
     if (runner.spentMs === 0 && !signal.aborted && !(error instanceof UntestableJob) && !isBeforeTrials)
       keepOutput(error, run.folder, cwd);

@@ -49,8 +49,8 @@ export function findAddresses(variables: Variables): Address[] {
 /** Services that speak HTTP in front of a database, and settings that only their own client understands. */
 function readUnsupported(variable: string, value: string): Address | undefined {
   const isRedis = /(REDIS|KV)_REST(_API)?_URL$/.test(variable) && /^https?:/.test(value);
-  const isOfDotNet = /(^|;) ?Host=/i.test(value) && /; ?(Database|Username)=/i.test(value);
-  const isPostgres = /^prisma(\+postgres)?:\/\//.test(value) || isOfDotNet;
+  const isDotNetFormat = /(^|;) ?Host=/i.test(value) && /; ?(Database|Username)=/i.test(value);
+  const isPostgres = /^prisma(\+postgres)?:\/\//.test(value) || isDotNetFormat;
   if (!isRedis && !isPostgres) return undefined;
   return { variable, kind: isRedis ? "redis" : "postgres", isUrl: false, endpoints: [], redirect: undefined };
 }

@@ -34,8 +34,9 @@ function findUnguarded(words: readonly string[], cwd: string): string | undefine
   if (words.some((word) => /^NODE_OPTIONS=(?!.*\$NODE_OPTIONS)/.test(word))) return "a command that sets NODE_OPTIONS";
   const name = basename(words.find((word) => !PREFIX.test(word)) ?? "true");
   if (NEVER_CONNECTS.test(name)) return undefined;
-  const isOfNode = RUNS_IN_NODE.test(name) || words.includes("npx") || existsSync(join(cwd, "node_modules/.bin", name));
-  return isOfNode ? words.find((word) => NATIVE.test(word)) : name;
+  const runsInNode =
+    RUNS_IN_NODE.test(name) || words.includes("npx") || existsSync(join(cwd, "node_modules/.bin", name));
+  return runsInNode ? words.find((word) => NATIVE.test(word)) : name;
 }
 
 /** The words of each simple command in a line. */

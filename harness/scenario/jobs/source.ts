@@ -7,13 +7,13 @@ import { measureSlowdown } from "../../program/clock.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
-import { type Additions, loadAdditions, type Scenario } from "../load.ts";
+import { loadStubsAndIgnores, type Scenario, type StubsAndIgnores } from "../load.ts";
 import type { TakenJob } from "../outcome.ts";
-import { nameKey } from "../search/access.ts";
-import { isOfQueue, listOwnKeys, listQueueTables } from "../search/job.ts";
-import type { Outline } from "../trial.ts";
+import { toKeyResource } from "../search/access.ts";
+import { isQueueCommand, listOwnKeys, listQueueTables } from "../search/job.ts";
+import type { ScenarioOutline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
-import type { OwnJob } from "../warm/deliveries.ts";
+import type { RecordedJob } from "../warm/deliveries.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
 import { addJob } from "./producer.ts";
@@ -22,27 +22,27 @@ const SCENARIO = "default";
 const ACTION = "job";
 /** A worker may be slow to start, and may poll seldom. */
 const FIRST_TAKE_WITHIN_MS = 30_000;
-const LONG_REST_MS = 500;
+const LONG_IDLE_MS = 500;
 /** After so long a rest, a job has ended. Timers are late on a busy machine, and a rest may be a wait for a server that the run does not see. */
-const addMargin = (longestRestMs: number): number => 1.5 * longestRestMs + 40;
+const addMargin = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
 
 /** The job cannot be tested. The message is whole sentences. */
 export class UntestableJob extends UsageError {}
 
 export class JobSource implements ActionSource {
-  readonly watchMs = 3_000;
-  outlines: Outline[] = [];
-  private readonly additions: Additions;
+  readonly backgroundWindowMs = 3_000;
+  outlines: ScenarioOutline[] = [];
+  private readonly additions: StubsAndIgnores;
   private facts: TakenJob | undefined;
   /** The longest time for which the job rests between two steps. The first deployment learns it. */
-  private longestRestMs: number | undefined;
+  private longestIdleMs: number | undefined;
 
   /** @throws UsageError */
   static async open({ scenario }: AppPlan, cwd: string): Promise<JobSource> {
-    return new JobSource(scenario === undefined ? {} : await loadAdditions(scenario, cwd, importTypeScript));
+    return new JobSource(scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript));
   }
 
-  private constructor(additions: Additions) {
+  private constructor(additions: StubsAndIgnores) {
     this.additions = additions;
   }
 
@@ -65,8 +65,8 @@ export class JobSource implements ActionSource {
 
   /** Adds the job and lets it run once, which shows its queue and its length. The checkpoint has all that the producer stored but the job. @throws UsageError */
   async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
-    const { data, traffic, bed, player, processes, options } = deployment;
-    const { deliveries } = bed;
+    const { data, traffic, testbed, player, processes, options } = deployment;
+    const { deliveries } = testbed;
     await deployment.startService();
     await player.setUp();
     const started = await data.makeCheckpoint();
@@ -82,7 +82,7 @@ export class JobSource implements ActionSource {
     // What the workers send before they have the job is their routine, too.
     traffic.begin([], []);
     traffic.isStarting = true;
-    traffic.isOpen = true;
+    traffic.isRecording = true;
     const offeredMs = performance.now();
     const sources = await deliveries.offer(
       added,
@@ -95,22 +95,22 @@ export class JobSource implements ActionSource {
         `No worker took the job, which is in ${added.names.slice(0, 5).join(", ")}. Check the name of the queue. For a slow worker, add --start-within.${processes.quoteOutput()}`,
       );
     const job = added.narrowTo(sources);
-    const seemsBusy = deliveries.end.watchWorker(job);
+    const seemsBusy = deliveries.completion.trackWorker(job);
     await deliveries.freeWorkers();
     const facts = await deliveries.describe(job, sources, waitedMs);
-    const knownMs = this.longestRestMs;
-    const restMs = await deliveries.end.wait(
+    const knownMs = this.longestIdleMs;
+    const idleMs = await deliveries.completion.wait(
       facts,
-      knownMs === undefined ? options.watchMs : addMargin(knownMs),
+      knownMs === undefined ? options.backgroundWindowMs : addMargin(knownMs),
       seemsBusy,
     );
-    this.longestRestMs ??= restMs;
-    facts.restMs = addMargin(this.longestRestMs);
+    this.longestIdleMs ??= idleMs;
+    facts.idleMs = addMargin(this.longestIdleMs);
     if (!this.facts) this.outlines = [await this.describeOutline(deployment, facts, queued)];
     this.facts = facts;
-    deliveries.own = { job, facts, ...this.findLastCommands(deployment, facts) };
+    deliveries.recordedJob = { job, facts, ...this.findLastCommands(deployment, facts) };
 
-    player.standIns.received.length = 0;
+    player.stubs.received.length = 0;
     await deliveries.holdWorkers();
     await data.restore(queued);
     await job.remove();
@@ -122,13 +122,16 @@ export class JobSource implements ActionSource {
   }
 
   /** Call it when the job has run once. */
-  private findLastCommands({ traffic, effects }: Deployment, facts: TakenJob): Pick<OwnJob, "lastStep" | "ending"> {
-    const sent = traffic.log.commands.filter(({ kind }) => !traffic.isIdle(kind));
+  private findLastCommands(
+    { traffic, effects }: Deployment,
+    facts: TakenJob,
+  ): Pick<RecordedJob, "lastStep" | "ending"> {
+    const sent = traffic.log.commands.filter(({ kind }) => !traffic.isBackgroundKind(kind));
     const { kind, atMs = 0 } = sent.at(-1) ?? {};
     const isEnding = atMs > effects.lastMs && sent.filter((other) => other.kind === kind).length === 1;
     return {
-      lastStep: sent.findLast((command) => !isOfQueue(command, facts))?.kind,
-      ending: isEnding && facts.restMs! > LONG_REST_MS ? kind : undefined,
+      lastStep: sent.findLast((command) => !isQueueCommand(command, facts))?.kind,
+      ending: isEnding && facts.idleMs! > LONG_IDLE_MS ? kind : undefined,
     };
   }
 
@@ -137,9 +140,9 @@ export class JobSource implements ActionSource {
     { data, traffic, player, processes }: Deployment,
     facts: TakenJob,
     before: Checkpoint,
-  ): Promise<Outline> {
+  ): Promise<ScenarioOutline> {
     const keys = traffic.log.commands
-      .filter(({ kind }) => !traffic.isIdle(kind))
+      .filter(({ kind }) => !traffic.isBackgroundKind(kind))
       .flatMap((command) => listOwnKeys(command, facts));
     keys.push(...(await listOtherQueues(data.redis, before, facts)));
     const queueTables = listQueueTables(facts, await data.readCatalog());
@@ -155,7 +158,7 @@ export class JobSource implements ActionSource {
       idempotent: [],
       ignore: [...(this.additions.ignore ?? []), ...queueTables],
       hosts: this.hosts,
-      comparedKeys: [...new Set(keys.map(nameKey))],
+      comparedKeys: [...new Set(keys.map(toKeyResource))],
       isJob: true,
     };
   }

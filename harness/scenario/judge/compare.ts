@@ -29,7 +29,7 @@ export interface Difference extends MaskedRow {
 /** Foreign keys are followed this far. They may run in a circle. */
 const LINK_DEPTH = 2;
 /** A shorter text may equal a primary key by chance. */
-const SHORTEST_ID = 12;
+const MIN_ID_LENGTH = 12;
 
 export const isIgnored = (name: string, { host }: Table, { ignored }: Masks): boolean =>
   ignored.some((entry) => entry === name || entry.replace(/:\d+$/, "") === host);
@@ -59,7 +59,7 @@ export const joinCells = (cells: MaskedRow["cells"]): string =>
     .join(" ");
 
 /** Masks the rows of one outcome. A foreign key, or a copy of a random primary key, stands for the row that it points to. */
-function makeMasker(tables: Tables, schema: Tables, masks: Masks, mostDepth: number) {
+function makeMasker(tables: Tables, schema: Tables, masks: Masks, maxDepth: number) {
   const indexes = new Map<string, Map<unknown, Row>>();
   const findRow = (name: string, column: string, value: unknown) => {
     if (!indexes.has(`${name}.${column}`)) {
@@ -74,10 +74,10 @@ function makeMasker(tables: Tables, schema: Tables, masks: Masks, mostDepth: num
     const follow = (table: string, column: string | undefined, value: unknown) => {
       const target = column === undefined || masks.ignored.includes(table) ? undefined : findRow(table, column, value);
       if (!target || target === row) return undefined;
-      return depth < mostDepth ? `${table}(${mask(table, target, depth + 1).text})` : `${table}(…)`;
+      return depth < maxDepth ? `${table}(${mask(table, target, depth + 1).text})` : `${table}(…)`;
     };
     const resolve = (id: unknown) => {
-      if (typeof id !== "string" || id.length < SHORTEST_ID) return undefined;
+      if (typeof id !== "string" || id.length < MIN_ID_LENGTH) return undefined;
       return Object.entries(tables).flatMap(([table, { key }]) => follow(table, key, id) ?? [])[0];
     };
     const columns = Object.keys(row).filter((column) => !masks.ignored.includes(`${name}.${column}`));
@@ -96,18 +96,18 @@ function makeMasker(tables: Tables, schema: Tables, masks: Masks, mostDepth: num
 /** The rows, calls and reads in which two outcomes differ, as multisets. */
 export function findDifferences(
   { tables: seen }: Pick<Outcome, "tables">,
-  { tables: reference }: Pick<Outcome, "tables">,
+  { tables: baseline }: Pick<Outcome, "tables">,
   masks: Masks,
 ): Difference[] {
-  const schema = { ...seen, ...reference };
+  const schema = { ...seen, ...baseline };
   const compared = Object.entries(schema).filter(([name, table]) => !isIgnored(name, table, masks));
   // A changed row also changes all that point to it. So links are followed only if the rows themselves agree.
   for (const depth of [0, LINK_DEPTH]) {
-    const [maskOwn, maskOther] = [makeMasker(seen, schema, masks, depth), makeMasker(reference, schema, masks, depth)];
+    const [maskOwn, maskOther] = [makeMasker(seen, schema, masks, depth), makeMasker(baseline, schema, masks, depth)];
     const differences = compared.flatMap(([table, { source, host }]): Difference[] => {
-      const rows = listRows(table, seen, reference).map((row) => maskOwn(table, row));
-      const expected = listRows(table, reference, seen).map((row) => maskOther(table, row));
-      const written = new Set(expected.slice(0, reference[table]?.rows.length ?? 0).map(({ text }) => text));
+      const rows = listRows(table, seen, baseline).map((row) => maskOwn(table, row));
+      const expected = listRows(table, baseline, seen).map((row) => maskOther(table, row));
+      const written = new Set(expected.slice(0, baseline[table]?.rows.length ?? 0).map(({ text }) => text));
       const about = { table, source, host };
       return [
         ...subtract(expected, rows).map((row) => ({ ...about, ...row, isExtra: false })),

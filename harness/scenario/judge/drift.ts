@@ -2,7 +2,7 @@
 import { isLongNumber } from "../exact-json.ts";
 import { type Outcome, showStatus } from "../outcome.ts";
 import { findDifferences, type Masks } from "./compare.ts";
-import { nameChanges } from "./harm.ts";
+import { listChangedFields } from "./harm.ts";
 import { compareAnswers, describeStatus, type Rules } from "./judge.ts";
 import { findClockFields, learnNoise, readTimeMs } from "./noise.ts";
 
@@ -17,7 +17,7 @@ export function findDrift(runs: readonly Outcome[], rules: DriftRules): string |
     if (compareAnswers(other, first, describeStatus).length > 0) return `got ${was} in one run, and ${is} in another`;
     const differences = findDifferences(other, first, masks);
     if (differences[0])
-      return `left different ${differences[0].source} (${nameChanges(differences).join(", ")}) in two runs`;
+      return `left different ${differences[0].source} (${listChangedFields(differences).join(", ")}) in two runs`;
   }
   return undefined;
 }

@@ -2,23 +2,24 @@
 import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
-import { type Answer, isGranted, type Outcome, showStatus } from "../outcome.ts";
+import { type Answer, isAccepted, type Outcome, showStatus } from "../outcome.ts";
 import { isRedelivered, isRetried, type Trial } from "../trial.ts";
 import { type Difference, joinCells } from "./compare.ts";
 import { isRepeatedCall, type Ruling } from "./judge.ts";
 import type { Order } from "./orders.ts";
-import { describeLength } from "./times.ts";
+import { formatDuration } from "./times.ts";
 
-const MOST_LINES = 8;
-const MOST_COLUMNS = 5;
+const MAX_LINES = 8;
+const MAX_COLUMNS = 5;
 const LABEL_COLUMNS = 2;
 /** Each missing row is compared with each extra one, so only the first of a table are. */
-const MOST_PAIRED = 50;
-const TIMES = ["not at all", "once", "twice", "three times"];
-const KEYS_DIFFER = "Each call had another Idempotency-Key. Make it from a value that exists before the request.";
+const MAX_PAIRED_ROWS = 50;
+const COUNT_WORDS = ["not at all", "once", "twice", "three times"];
+const IDEMPOTENCY_KEY_ADVICE =
+  "Each call had another Idempotency-Key. Make it from a value that exists before the request.";
 
 /** For each action, the table of each row. */
-export type Additions = Readonly<Record<string, readonly string[]>>;
+export type InsertedTablesByAction = Readonly<Record<string, readonly string[]>>;
 
 /** A row that has other values than in the reference, or that only one side has. */
 interface Change {
@@ -30,9 +31,9 @@ interface Change {
   columns: string[];
 }
 
-interface Background {
+interface ExplanationContext {
   /** The rows that each action adds when it runs alone. */
-  additions?: Additions;
+  additions?: InsertedTablesByAction;
   /** The name of the job that the first action adds. */
   job?: string;
 }
@@ -41,48 +42,49 @@ export function explainRuling(
   trial: Trial,
   seen: Outcome,
   ruling: Ruling,
-  { additions = {}, job = "the job" }: Background = {},
+  { additions = {}, job = "the job" }: ExplanationContext = {},
 ): string[] {
   const { grade, nearest } = ruling;
   const subject = describeSubject(trial, job);
   if (grade === "blocked") {
     const { answer, waitedMs } = seen.probe!;
     return [
-      `${subject} no longer works: it gets ${listStatuses([answer])}${waitedMs > 0 ? `, even ${describeLength(waitedMs)} later` : ""}.`,
+      `${subject} no longer works: it gets ${listStatuses([answer])}${waitedMs > 0 ? `, even ${formatDuration(waitedMs)} later` : ""}.`,
       "Without the fault, the same call succeeds. Look for a lock without a TTL, or a connection that is never given back.",
     ];
   }
   const changes = pairRows(nearest.data);
   const harm =
     changes.length > 0
-      ? (describeEmptySuccess(isRedelivered(trial) ? [] : seen.answers, changes, additions) ?? describeHarm(changes))
-      : `got ${listStatuses(seen.answers)}. One after the other, they get ${listStatuses(nearest.reference.answers)}`;
+      ? (describeSuccessWithoutRows(isRedelivered(trial) ? [] : seen.answers, changes, additions) ??
+        describeHarm(changes))
+      : `got ${listStatuses(seen.answers)}. One after the other, they get ${listStatuses(nearest.baseline.answers)}`;
   return [
     `${subject} ${harm}.`,
     ...(isRetried(trial) ? [describeTries(seen.answers, ruling)] : []),
     `+ is this run, and - ${isRedelivered(trial) ? "one delivery" : `the nearest serial run (${describeOrder(nearest.order)})`}:`,
     ...describeDifferences([...nearest.data, ...nearest.statuses]),
     ...(changes.some(({ row }) => isRepeatedCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
-      ? [KEYS_DIFFER]
+      ? [IDEMPOTENCY_KEY_ADVICE]
       : []),
-    ...(isRetried(trial) ? describeMissingHalf(ruling) : []),
+    ...(isRetried(trial) ? describeMissingEffects(ruling) : []),
     ...advise(trial, changes, ruling),
   ];
 }
 
 /** Undefined: the missing rows are not just those that one successful request adds to their tables. */
-function describeEmptySuccess(
+function describeSuccessWithoutRows(
   answers: readonly Answer[],
   changes: readonly Change[],
-  additions: Additions,
+  additions: InsertedTablesByAction,
 ): string | undefined {
   if (!changes.every(({ row, expected }) => row.source === "rows" && !row.isExtra && !expected)) return undefined;
   const missing = [...groupBy(changes, ({ row }) => row.table)];
-  const successes = answers.filter(isGranted);
+  const successes = answers.filter(isAccepted);
   const addsThem = ({ action }: Answer) =>
     missing.every(([table, rows]) => additions[action]?.filter((name) => name === table).length === rows.length);
   if (!successes.some(addsThem)) return undefined;
-  const tables = new Intl.ListFormat("en-GB").format(missing.map(([table]) => table).slice(0, MOST_LINES));
+  const tables = new Intl.ListFormat("en-GB").format(missing.map(([table]) => table).slice(0, MAX_LINES));
   return `got ${listStatuses(answers)}, but ${successes.length > 1 ? "one" : "the"} success stored nothing in ${tables}`;
 }
 
@@ -103,13 +105,13 @@ const listStatuses = (answers: readonly Answer[], between = " and "): string => 
 
 /** Example: `It got no answer, then 200. So the result must be as if it had been called once or twice, without a fault.` */
 function describeTries(tries: readonly Answer[], { comparisons }: Ruling): string {
-  const counts = TIMES.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
+  const counts = COUNT_WORDS.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
   return `It got ${listStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
 }
 
 /** Beside no request at all, a half-done one shows only what it has done. The harm is what it has not. */
-function describeMissingHalf({ nearest, comparisons }: Ruling): string[] {
+function describeMissingEffects({ nearest, comparisons }: Ruling): string[] {
   const whole = comparisons.find(({ order }) => order.actions.length === 1);
   if (nearest.order.actions.length > 0 || !whole) return [];
   return [`Compared with a whole call, it ${describeHarm(pairRows(whole.data))}.`];
@@ -127,7 +129,7 @@ function pairRows(differences: readonly Difference[]): Change[] {
       .filter(({ isExtra }) => !isExtra)
       .map((expected): Change => {
         const [best] = extras
-          .slice(0, MOST_PAIRED)
+          .slice(0, MAX_PAIRED_ROWS)
           .map((row) => ({ row, expected, columns: findUnequalColumns(row, expected) }))
           .sort((a, b) => a.columns.length - b.columns.length);
         if (best) extras.splice(extras.indexOf(best.row), 1);
@@ -138,11 +140,11 @@ function pairRows(differences: readonly Difference[]): Change[] {
 }
 
 /** Where rows differ, as `ignore` would name it: a table, or one of its columns. */
-export function nameChanges(differences: readonly Difference[]): string[] {
+export function listChangedFields(differences: readonly Difference[]): string[] {
   const names = pairRows(differences).flatMap(({ row: { table, source }, columns }) =>
     source === "rows" && columns.length > 0 ? columns.map((column) => `${table}.${column}`) : table,
   );
-  return [...new Set(names)].slice(0, MOST_COLUMNS);
+  return [...new Set(names)].slice(0, MAX_COLUMNS);
 }
 
 const findUnequalColumns = (row: Difference, other: Difference): string[] =>
@@ -156,7 +158,7 @@ function describeHarm(changes: readonly Change[]): string {
   // The first two by name may be the logs of the third.
   const doubled = tables.filter(([first]) => rank(first!) === 1).map(([first]) => first!.row.table);
   if (doubled.length > 1 && doubled.length === tables.length)
-    return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MOST_LINES))}`;
+    return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MAX_LINES))}`;
   return tables.slice(0, 2).map(describeChanges).join(", and ");
 }
 
@@ -172,7 +174,7 @@ function describeChanges(changes: readonly Change[]): string {
   }
   const alike = changes.filter((change) => !change.expected).length;
   if (source === "calls")
-    return isExtra ? `sent ${table} ${TIMES[alike] ?? `${alike} times`} too often` : `left out a ${table}`;
+    return isExtra ? `sent ${table} ${COUNT_WORDS[alike] ?? `${alike} times`} too often` : `left out a ${table}`;
   if (isRepeat) return `stored the same row twice in ${table}`;
   return `left ${count(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
 }
@@ -185,17 +187,13 @@ export function describeDifferences(differences: readonly Difference[]): string[
     // A few equal columns say which row it is.
     const labels = telling.filter((column) => !columns.includes(column)).slice(0, LABEL_COLUMNS);
     const all = Object.keys(row.cells);
-    const shown = expected
-      ? [...labels, ...columns]
-      : all.length <= MOST_COLUMNS
-        ? all
-        : telling.slice(0, MOST_COLUMNS);
+    const shown = expected ? [...labels, ...columns] : all.length <= MAX_COLUMNS ? all : telling.slice(0, MAX_COLUMNS);
     return [...(expected ? [expected] : []), row].map(({ table, cells, text, isExtra }) => {
       const kept = Object.entries(cells).filter(([column]) => shown.includes(column));
       return cut(`${isExtra ? "+" : "-"} ${table}: ${joinCells(Object.fromEntries(kept)) || text}`, 240);
     });
   });
-  return lines.length > MOST_LINES ? [...lines.slice(0, MOST_LINES), `and ${lines.length - MOST_LINES} more`] : lines;
+  return lines.length > MAX_LINES ? [...lines.slice(0, MAX_LINES), `and ${lines.length - MAX_LINES} more`] : lines;
 }
 
 /** Only the user can tell a log from data, and a counter of tries from a sum that was added twice. */
@@ -213,7 +211,7 @@ function advise(trial: Trial, changes: readonly Change[], { comparisons, nearest
   if (host !== undefined && changes.every(({ row }) => row.host === host))
     advice.push(`That is a bug, unless ${host} only collects logs or metrics. Then add: ignore: ["${host}"]`);
   if (!isRepeated || !changes.every(({ row }) => row.table === table && row.source === "rows")) return advice;
-  const isOnlyAddedTo = !nearest.reference.tables[table]?.before?.length;
+  const isOnlyAddedTo = !nearest.baseline.tables[table]?.before?.length;
   if (isOnlyAddedTo && changes.every(({ row, expected }) => row.isExtra && !expected))
     advice.push(`That is a bug, unless ${table} is a mere log. For a log, add: ignore: ["${table}"]`);
   const [column] = first.columns;

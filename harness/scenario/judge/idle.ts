@@ -2,7 +2,7 @@
 import type { Outcome, Row, Tables } from "../outcome.ts";
 import { isObject, listValues } from "./noise.ts";
 
-export interface Habits {
+export interface IdleActivity {
   /** Each is an address with the names in its body, because a poll and a write may go to one address. */
   calls: string[];
   /** The tables that grow by themselves. */
@@ -15,20 +15,20 @@ const nameCall = (address: string, { body, subject }: Row): string =>
   `${address}${subject ? ` "${subject}"` : ""}${isObject(body) ? ` {${Object.keys(body).sort().join(", ")}}` : ""}`;
 
 /** @param outcome that of the idle run */
-export function learnHabits(outcome: Outcome): Habits {
+export function learnIdleActivity(outcome: Outcome): IdleActivity {
   const { atStart, atHalf } = outcome.idle!;
   const [start, half] = [atStart, atHalf].map((tables) => ({ ...outcome, tables })) as [Outcome, Outcome];
   const [first, second] = [findChanges(start, half), findChanges(half, outcome)];
-  const inBoth = (kind: keyof Habits) => [...new Set(first[kind])].filter((name) => second[kind].includes(name));
+  const inBoth = (kind: keyof IdleActivity) => [...new Set(first[kind])].filter((name) => second[kind].includes(name));
   return { calls: inBoth("calls"), tables: inBoth("tables"), fields: inBoth("fields") };
 }
 
-function findChanges(earlier: Outcome, later: Outcome): Habits {
+function findChanges(earlier: Outcome, later: Outcome): IdleActivity {
   const count = ({ tables }: Outcome, name: string) =>
     (tables[name]?.rows.length ?? 0) - (tables[name]?.before?.length ?? 0);
   const [was, is] = [listValues(earlier, later), listValues(later, earlier)];
   const hasChanged = (field: string) => String(was.get(field)?.toSorted()) !== String(is.get(field)!.toSorted());
-  const changes: Habits = { calls: [], tables: [], fields: [] };
+  const changes: IdleActivity = { calls: [], tables: [], fields: [] };
   for (const [name, { source, rows }] of Object.entries(later.tables)) {
     const growth = count(later, name) - count(earlier, name);
     if (source === "calls") changes.calls.push(...rows.slice(count(earlier, name)).map((row) => nameCall(name, row)));
@@ -39,7 +39,7 @@ function findChanges(earlier: Outcome, later: Outcome): Habits {
   return changes;
 }
 
-export function dropIdleCalls(outcome: Outcome, { calls }: Habits): Outcome {
+export function dropIdleCalls(outcome: Outcome, { calls }: IdleActivity): Outcome {
   const tables: Tables = {};
   for (const [name, table] of Object.entries(outcome.tables)) {
     if (table.source !== "calls") tables[name] = table;

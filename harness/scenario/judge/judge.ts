@@ -1,14 +1,14 @@
 // Judges one outcome by its references. It knows no testbed, and starts no run.
 
-import { type Answer, isGranted, isServerError, type Outcome, showStatus } from "../outcome.ts";
+import { type Answer, isAccepted, isServerError, type Outcome, showStatus } from "../outcome.ts";
 import { type Difference, describeValue, findDifferences, type Masks, subtract } from "./compare.ts";
-import { findClockFields, learnNoise, nameAnswer } from "./noise.ts";
+import { findClockFields, learnNoise, toResponseField } from "./noise.ts";
 import type { Order } from "./orders.ts";
-import { findSharedValues } from "./repeats.ts";
+import { findDuplicatedUniqueValues } from "./repeats.ts";
 import { findTimeDifferences } from "./times.ts";
 
 /** An order that the trial may equal, with its runs. */
-export interface References {
+export interface Baselines {
   order: Order;
   outcomes: readonly Outcome[];
 }
@@ -20,14 +20,14 @@ export interface Rules {
   /** True: an outside service may get the same call again. */
   allowsRepeats: boolean;
   /** True: nobody chose these requests, so another status alone is seldom a violation. */
-  isGraded: boolean;
+  isRecordedRequest: boolean;
   /** True: two requests have overlapped. */
   isRace: boolean;
 }
 
 export interface Comparison {
   order: Order;
-  reference: Outcome;
+  baseline: Outcome;
   /** Of rows, calls and reads. */
   data: Difference[];
   statuses: Difference[];
@@ -52,17 +52,17 @@ export interface Ruling {
 export const isViolation = ({ grade }: Ruling): boolean =>
   grade === "wrong data" || grade === "wrong answers" || grade === "blocked";
 
-export function judge(seen: Outcome, references: readonly References[], rules: Rules): Ruling {
-  const learned = learnNoise(references.map(({ outcomes }) => outcomes));
+export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Rules): Ruling {
+  const learned = learnNoise(baselines.map(({ outcomes }) => outcomes));
   const masks = { noise: new Set([...learned, ...findClockFields(seen), ...rules.noise]), ignored: rules.ignored };
-  const comparisons = references
+  const comparisons = baselines
     .flatMap(({ order, outcomes }) =>
-      outcomes.map((reference): Comparison => {
-        const rows = findDifferences(seen, reference, masks);
-        const times = rows.every(isRepeatedCall) ? findTimeDifferences(seen, reference, outcomes, masks) : [];
-        const shared = rules.isRace && rows.length === 0 ? findSharedValues(seen, outcomes, masks) : [];
+      outcomes.map((baseline): Comparison => {
+        const rows = findDifferences(seen, baseline, masks);
+        const times = rows.every(isRepeatedCall) ? findTimeDifferences(seen, baseline, outcomes, masks) : [];
+        const shared = rules.isRace && rows.length === 0 ? findDuplicatedUniqueValues(seen, outcomes, masks) : [];
         const data = [...rows, ...times, ...shared];
-        return { order, reference, data, statuses: compareAnswers(order, reference, describeStatus) };
+        return { order, baseline, data, statuses: compareAnswers(order, baseline, describeStatus) };
       }),
     )
     .sort((a, b) => a.data.length - b.data.length || a.statuses.length - b.statuses.length);
@@ -74,7 +74,7 @@ export function judge(seen: Outcome, references: readonly References[], rules: R
   if (!nearest) return rule("wrong data");
   if (isBlocked(seen, right)) return rule("blocked", nearest);
   if (nearest.data.length > 0) return rule("repeated call", nearest);
-  if (rules.isGraded && nearest.order.answers) return rule(gradeAnswers(seen.answers, right));
+  if (rules.isRecordedRequest && nearest.order.answers) return rule(gradeAnswers(seen.answers, right));
   return rule(nearest.statuses.length === 0 ? "held" : "wrong answers");
 }
 
@@ -84,17 +84,17 @@ export const isRepeatedCall = ({ source, isRepeat }: Difference): boolean => sou
 /** True: one more call is refused, though it succeeds after each serial run that has left the same data. */
 const isBlocked = ({ probe }: Outcome, right: readonly Comparison[]): boolean =>
   probe !== undefined &&
-  !isGranted(probe.answer) &&
-  right.every(({ reference }) => reference.probe !== undefined && isGranted(reference.probe.answer));
+  !isAccepted(probe.answer) &&
+  right.every(({ baseline }) => baseline.probe !== undefined && isAccepted(baseline.probe.answer));
 
 /** Two successes where a serial run refuses one are how a single-use token is used twice. Two DELETEs that succeed harm nobody. */
 function gradeAnswers(answers: readonly Answer[], right: readonly Comparison[]): Grade {
   if (right.some(({ order, statuses }) => order.actions.length === answers.length && statuses.length === 0))
     return "held";
   if (answers.some((answer) => isServerError(answer) && !answer.isBusy)) return "only an error";
-  const isHarmless = (answer: Answer) => isGranted(answer) || answer.action.startsWith("DELETE ");
-  const isRefusedSerially = right.every(({ reference }) => !reference.answers.every(isHarmless));
-  return answers.every(isGranted) && isRefusedSerially ? "wrong answers" : "held";
+  const isHarmless = (answer: Answer) => isAccepted(answer) || answer.action.startsWith("DELETE ");
+  const isRefusedSerially = right.every(({ baseline }) => !baseline.answers.every(isHarmless));
+  return answers.every(isAccepted) && isRefusedSerially ? "wrong answers" : "held";
 }
 
 export const describeStatus = (answer: Answer): string => `${answer.action} → ${showStatus(answer)}`;
@@ -102,16 +102,16 @@ export const describeStatus = (answer: Answer): string => `${answer.action} → 
 /** How the bodies of the answers differ from those of the equal serial runs. Empty if one of them has the same. */
 export function compareBodies({ comparisons, masks }: Ruling): Difference[] {
   const describe = ({ action, body }: Answer) =>
-    `${action} → ${describeValue(body, `${nameAnswer(action)}.body`, masks)}`;
+    `${action} → ${describeValue(body, `${toResponseField(action)}.body`, masks)}`;
   const bodies = comparisons
     .filter(({ data, statuses }) => data.length + statuses.length === 0)
-    .map(({ order, reference }) => compareAnswers(order, reference, describe));
+    .map(({ order, baseline }) => compareAnswers(order, baseline, describe));
   return bodies.find((differences) => differences.length === 0) ?? bodies[0] ?? [];
 }
 
 export function compareAnswers(
   { answers }: Pick<Order, "answers">,
-  reference: Outcome,
+  baseline: Outcome,
   describe: (answer: Answer) => string,
 ): Difference[] {
   if (!answers) return [];
@@ -119,6 +119,6 @@ export function compareAnswers(
     given.map(
       (answer): Difference => ({ table: "answer", source: "answers", text: describe(answer), cells: {}, isExtra }),
     );
-  const [seen, expected] = [list(answers, true), list(reference.answers, false)];
+  const [seen, expected] = [list(answers, true), list(baseline.answers, false)];
   return [...subtract(expected, seen), ...subtract(seen, expected)];
 }

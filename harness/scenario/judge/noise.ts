@@ -7,7 +7,7 @@ export type Noise = ReadonlySet<string>;
 /** A time in whole seconds may lie before the start of its run. */
 export const ROUNDING_MS = 2_000;
 
-export const nameAnswer = (action: string): string => `answer of ${action}`;
+export const toResponseField = (action: string): string => `answer of ${action}`;
 export const isObject = (value: unknown): value is Row => typeof value === "object" && value !== null;
 
 /** @param groups each has runs of the same requests, with other random numbers and another clock */
@@ -64,7 +64,7 @@ export function listValues({ tables, answers }: Outcome, other?: Outcome): Map<s
   };
   for (const name of Object.keys({ ...tables, ...other?.tables }))
     visit(listRows(name, tables, other?.tables ?? {}), name);
-  for (const { action, body, location } of answers) visit({ body, location }, nameAnswer(action));
+  for (const { action, body, location } of answers) visit({ body, location }, toResponseField(action));
   return values;
 }
 
@@ -83,18 +83,19 @@ export function readTimeMs(value: unknown): number | undefined {
 }
 
 /** A shorter text may come twice by chance. */
-const SHORTEST_UNIQUE_TEXT = 8;
+const MIN_UNIQUE_TEXT_LENGTH = 8;
 
 /** The noisy fields in which this run has one text twice, and no reference has. Times do not count. */
-export function findRepeatedNoise(seen: Outcome, references: readonly Outcome[], noise: Noise): string[] {
+export function findRepeatedNoise(seen: Outcome, baselines: readonly Outcome[], noise: Noise): string[] {
   const listRepeated = (outcome: Outcome) =>
     [...listValues({ ...outcome, answers: [] })].flatMap(([field, values]) => {
       const texts = values.filter(
-        (value) => typeof value === "string" && value.length >= SHORTEST_UNIQUE_TEXT && readTimeMs(value) === undefined,
+        (value) =>
+          typeof value === "string" && value.length >= MIN_UNIQUE_TEXT_LENGTH && readTimeMs(value) === undefined,
       );
       return noise.has(field) && new Set(texts).size < texts.length ? field : [];
     });
   const repeated = listRepeated(seen);
-  const usual = repeated.length > 0 ? references.flatMap(listRepeated) : [];
+  const usual = repeated.length > 0 ? baselines.flatMap(listRepeated) : [];
   return repeated.filter((field) => !usual.includes(field));
 }

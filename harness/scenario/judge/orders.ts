@@ -1,8 +1,8 @@
 // Says which serial runs a trial may equal.
-import { type Answer, hasErrorInBody, isGranted, isServerError, isSuccess, type Outcome } from "../outcome.ts";
+import { type Answer, hasErrorInBody, isAccepted, isServerError, isSuccess, type Outcome } from "../outcome.ts";
 import type { Mode } from "../trial.ts";
 import { describeValue } from "./compare.ts";
-import { learnNoise, nameAnswer } from "./noise.ts";
+import { learnNoise, toResponseField } from "./noise.ts";
 
 /** Actions one after the other, and the answers that they must give. Without `answers`, only their effects count. */
 export interface Order {
@@ -26,8 +26,8 @@ export function listOrdersOfPair(pair: readonly Answer[], mayBeUnsent: (answer: 
 const REFUSALS = [412, 422];
 
 /** True: the request was told to come again, or was refused in favour of the other. */
-export const hasGivenWay = (answer: Answer, pair: readonly Answer[]): boolean =>
-  answer.isBusy || ((REFUSALS.includes(answer.status) || hasErrorInBody(answer)) && pair.some(isGranted));
+export const lostConflict = (answer: Answer, pair: readonly Answer[]): boolean =>
+  answer.isBusy || ((REFUSALS.includes(answer.status) || hasErrorInBody(answer)) && pair.some(isAccepted));
 
 /** A service may refuse a request because the work of another is still under way, as with a reservation that expires later. */
 export const listOrdersOfRefusal = (pair: readonly Answer[]): Order[] =>
@@ -61,7 +61,7 @@ export function listOrdersOfTries(tries: readonly Answer[], successes: number): 
 export function countSuccesses(tries: readonly Answer[], twice: readonly Outcome[]): number {
   const masks = { noise: learnNoise([twice]), ignored: [] };
   const describe = ({ action, status, body, location }: Answer) =>
-    `${status} ${describeValue({ body, location }, nameAnswer(action), masks).replace(/-?\d[\d.]*/g, "0")}`;
+    `${status} ${describeValue({ body, location }, toResponseField(action), masks).replace(/-?\d[\d.]*/g, "0")}`;
   // Only a later try can get the answer to a second call.
   const isUsual = (answer: Answer, index: number) =>
     twice.some(({ answers }) => answers.slice(0, index + 1).some((usual) => describe(usual) === describe(answer)));

@@ -7,7 +7,7 @@ import { findRepeatedNoise, listValues, readTimeMs } from "./noise.ts";
  * The fields in which two overlapping requests have stored one value twice, although it is new each time in a serial run.
  * @param peers the references of one order, the oldest first
  */
-export function findSharedValues(seen: Outcome, peers: readonly Outcome[], masks: Masks): Difference[] {
+export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcome[], masks: Masks): Difference[] {
   // A text that is made from the second, as a signed token is, comes twice only in a serial run that fits into one second.
   const texts = peers.some(isWithinOneSecond) ? findRepeatedNoise(seen, peers, masks.noise) : [];
   return [...texts, ...findRepeatedCounters(seen, peers, masks)].flatMap((field) => {

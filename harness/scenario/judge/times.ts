@@ -16,26 +16,24 @@ interface Gap {
 /** @param peers the references of the same order as `reference` */
 export function findTimeDifferences(
   seen: Outcome,
-  reference: Outcome,
+  baseline: Outcome,
   peers: readonly Outcome[],
   masks: Masks,
 ): Difference[] {
-  const gaps = findGaps(seen, reference, masks);
+  const gaps = findGaps(seen, baseline, masks);
   if (gaps.size === 0) return [];
-  const amongPeers = peers.map((peer) => findGaps(peer, reference, masks));
+  const amongPeers = peers.map((peer) => findGaps(peer, baseline, masks));
   return [...gaps].flatMap(([field, gap]) => {
     const spreadMs = Math.max(0, ...amongPeers.map((found) => measure(found.get(field))));
     if (spreadMs > 0 && measure(gap) <= Math.max(SPREAD_FACTOR * spreadMs, SPREAD_SHARE * gap.otherMs)) return [];
-    const owner = Object.entries({ ...seen.tables, ...reference.tables }).find(([name]) =>
-      field.startsWith(`${name}.`),
-    );
+    const owner = Object.entries({ ...seen.tables, ...baseline.tables }).find(([name]) => field.startsWith(`${name}.`));
     if (!owner || isIgnored(...owner, masks) || masks.ignored.some((entry) => `${field}.`.startsWith(`${entry}.`)))
       return [];
     const [table, { source, host, generated = [] }] = owner;
     const column = field.slice(table.length + 1);
     if (generated.includes(column)) return [];
     return [gap.otherMs, gap.ownMs].map((ms, index): Difference => {
-      const cells = { [column]: ms === 0 ? "(past)" : `(now + ${describeLength(ms)})` };
+      const cells = { [column]: ms === 0 ? "(past)" : `(now + ${formatDuration(ms)})` };
       return { table, source, host, cells, text: joinCells(cells), isExtra: index === 1 };
     });
   });
@@ -72,7 +70,7 @@ const listDistances = (times: readonly { ms: number }[], { clock }: Outcome): nu
 
 const UNITS = Object.entries({ days: 86_400_000, h: 3_600_000, min: 60_000 });
 
-export function describeLength(ms: number): string {
+export function formatDuration(ms: number): string {
   const [unit, unitMs] = UNITS.find(([, size]) => ms >= 2 * size) ?? ["s", 1_000];
   return `${Number((ms / unitMs).toFixed(1))} ${unit}`;
 }

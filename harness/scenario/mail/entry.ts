@@ -5,7 +5,7 @@ import { SMTPServer, type SMTPServerOptions } from "smtp-server";
 import { SMTPConnection } from "smtp-server/lib/smtp-connection.js";
 import type { ReceivedCall } from "../../contracts/app-scenario.ts";
 import type { Certificate } from "../../core/tls/certificate.ts";
-import type { Mailbox } from "../play/stand-ins.ts";
+import type { Mailbox } from "../play/stubs.ts";
 
 /** The longest time of a timer. A client's idle connection must outlast each wait of a schedule. */
 const IDLE_TIMEOUT_MS = 2 ** 31 - 1;
@@ -14,7 +14,7 @@ const IDLE_TIMEOUT_MS = 2 ** 31 - 1;
  * The library waits 100 ms before its greeting, and has no option against that. The warm testbed would take a service
  * that waits so long for idle, and in virtual time the wait would move the events of stored counterexamples.
  */
-class PromptConnection extends SMTPConnection {
+class NoDelayConnection extends SMTPConnection {
   override init(): void {
     this._setListeners(() => this.connectionReady());
   }
@@ -28,7 +28,7 @@ class PromptConnection extends SMTPConnection {
 }
 
 /** In a simulation, `tls.connect` gives a plain connection. So the dialogue goes on in plain text after STARTTLS. */
-class SimulatedConnection extends PromptConnection {
+class SimulatedConnection extends NoDelayConnection {
   override upgrade(done: () => void): void {
     this.secure = true;
     done();
@@ -37,7 +37,7 @@ class SimulatedConnection extends PromptConnection {
 
 /** Returns the function that takes a client's connection. @param certificate undefined: the clients run in a simulation */
 export function serveMail(mailbox: Mailbox, certificate?: Certificate): (socket: Socket) => void {
-  const Connection = certificate ? PromptConnection : SimulatedConnection;
+  const Connection = certificate ? NoDelayConnection : SimulatedConnection;
   let server: SMTPServer | undefined;
   return (socket) => {
     server ??= new SMTPServer({ ...makeOptions(mailbox), ...certificate });
@@ -47,7 +47,7 @@ export function serveMail(mailbox: Mailbox, certificate?: Certificate): (socket:
 }
 
 /** Any login is right, and so is none. */
-const makeOptions = ({ offersStartTls, failsNow, add }: Mailbox): SMTPServerOptions => ({
+const makeOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox): SMTPServerOptions => ({
   name: "localhost",
   logger: false,
   disableReverseLookup: true,
@@ -61,7 +61,7 @@ const makeOptions = ({ offersStartTls, failsNow, add }: Mailbox): SMTPServerOpti
   allowInsecureAuth: true,
   onAuth: (_login, _session, done) => done(null, { user: "anyone" }),
   onMailFrom: (_sender, _session, done) =>
-    done(failsNow() ? Object.assign(new Error("try again later"), { responseCode: 451 }) : null),
+    done(shouldInjectFailure() ? Object.assign(new Error("try again later"), { responseCode: 451 }) : null),
   onData(stream, { envelope }, done) {
     const recipients = envelope.rcptTo.map(({ address }) => address);
     stream

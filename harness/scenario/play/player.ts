@@ -3,11 +3,11 @@ import { cut } from "../../core/secrets.ts";
 import { learnFields } from "../../core/seen-secrets.ts";
 import { withoutIds } from "../../core/words.ts";
 import { refuseScenario } from "../file.ts";
-import { explainMistake, type Scenario } from "../load.ts";
+import { type Scenario, toScenarioError } from "../load.ts";
 import { type Answer, type Outcome, parseBody, type Tables } from "../outcome.ts";
-import { ANSWER_WITHIN_MS, type ScenarioBed } from "./bed.ts";
 import { type Cookies, createClient, makeCookies, type Send } from "./client.ts";
-import { StandIns } from "./stand-ins.ts";
+import { Stubs } from "./stubs.ts";
+import { ANSWER_WITHIN_MS, type Testbed } from "./testbed.ts";
 
 const BUSY_STATUSES = [409, 423, 429];
 
@@ -15,46 +15,46 @@ const BUSY_STATUSES = [409, 423, 429];
 export class Player {
   /** The requests of the setup that got an error, each with its answer. */
   readonly refusals: string[] = [];
-  readonly standIns: StandIns;
-  readonly bed: ScenarioBed;
+  readonly stubs: Stubs;
+  readonly testbed: Testbed;
   private readonly scenario: Scenario;
   private readonly cwd: string;
   /** The errors of requests that got no answer. Any other error of an action is a mistake in the scenario. */
   private readonly networkErrors = new WeakSet<object>();
   private readonly routes = new WeakMap<Response, string>();
-  private readonly cookiesOfSetup: Cookies[] = [];
+  private readonly setupCookies: Cookies[] = [];
   private state: unknown;
   private isInSetup = true;
 
-  constructor(scenario: Scenario, bed: ScenarioBed, cwd: string) {
+  constructor(scenario: Scenario, testbed: Testbed, cwd: string) {
     this.scenario = scenario;
-    this.bed = bed;
+    this.testbed = testbed;
     this.cwd = cwd;
-    this.standIns = new StandIns(scenario, bed);
+    this.stubs = new Stubs(scenario, testbed);
   }
 
   async setUp(): Promise<void> {
     const tools: ScenarioTools = {
       client: (defaults) => {
         const cookies = makeCookies();
-        if (this.isInSetup) this.cookiesOfSetup.push(cookies);
+        if (this.isInSetup) this.setupCookies.push(cookies);
         return createClient(this.send, defaults, cookies);
       },
-      received: this.standIns.received,
+      received: this.stubs.received,
     };
     try {
       this.state = this.scenario.setup ? await this.scenario.setup(tools) : tools;
     } catch (error) {
-      throw explainMistake("The setup of the scenario failed", error, this.cwd, this.refusals);
+      throw toScenarioError("The setup of the scenario failed", error, this.cwd, this.refusals);
     }
     this.isInSetup = false;
   }
 
   /** Returns the function that gives each client the cookies that it has now. */
   keepCookies(): () => void {
-    const jars = this.cookiesOfSetup.map(({ jar }) => jar);
+    const jars = this.setupCookies.map(({ jar }) => jar);
     return () => {
-      for (const [index, jar] of jars.entries()) this.cookiesOfSetup[index]!.jar = jar.cloneSync()!;
+      for (const [index, jar] of jars.entries()) this.setupCookies[index]!.jar = jar.cloneSync()!;
     };
   }
 
@@ -62,7 +62,7 @@ export class Player {
     // A mistake in the request must not look like a failure of the network.
     new Request(`http://service${path}`, init);
     try {
-      const response = await this.bed.send(path, { signal: AbortSignal.timeout(ANSWER_WITHIN_MS), ...init });
+      const response = await this.testbed.send(path, { signal: AbortSignal.timeout(ANSWER_WITHIN_MS), ...init });
       const text = await response.clone().text();
       learnFields(parseBody(text));
       this.routes.set(response, `${init.method ?? "GET"} ${withoutIds(path.split("?", 1)[0]!)}`);
@@ -75,7 +75,7 @@ export class Player {
       this.networkErrors.add(Object(error));
       throw error;
     } finally {
-      await this.standIns.callBack();
+      await this.stubs.callBack();
     }
   };
 
@@ -85,7 +85,7 @@ export class Player {
       response = await this.scenario.actions[action]!(this.state);
     } catch (error) {
       if (this.networkErrors.has(Object(error))) return { action, status: 0, isBusy: false, body: null };
-      throw explainMistake(`The action "${action}" failed`, error, this.cwd);
+      throw toScenarioError(`The action "${action}" failed`, error, this.cwd);
     }
     if (!isResponse(response))
       throw refuseScenario(
@@ -99,12 +99,17 @@ export class Player {
 
   /** The rows and the outside calls. It sends the service no request. */
   async readEffects(): Promise<Tables> {
-    return { ...(await this.bed.readTables()), ...this.standIns.listCalls() };
+    return { ...(await this.testbed.readTables()), ...this.stubs.listCalls() };
   }
 
   async readOutcome(answers: Answer[]): Promise<Outcome> {
     const tables = { ...(await this.readEffects()), ...(await this.observe()) };
-    return { answers, tables, clock: { fromMs: this.bed.startedAtMs, untilMs: Date.now() }, tookMs: this.bed.nowMs() };
+    return {
+      answers,
+      tables,
+      clock: { fromMs: this.testbed.startedAtMs, untilMs: Date.now() },
+      tookMs: this.testbed.nowMs(),
+    };
   }
 
   private async observe(): Promise<Tables> {
@@ -114,7 +119,7 @@ export class Player {
       const rows = [Object.fromEntries(reads.map((read, index) => [`read${index + 1}`, read]))];
       return { observe: { source: "reads", rows } };
     } catch (error) {
-      if (!this.networkErrors.has(Object(error))) throw explainMistake("observe failed", error, this.cwd);
+      if (!this.networkErrors.has(Object(error))) throw toScenarioError("observe failed", error, this.cwd);
       return { observe: { source: "reads", rows: [{ read1: "no answer" }] } };
     }
   }

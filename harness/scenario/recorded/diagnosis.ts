@@ -38,7 +38,7 @@ export interface TestFacts {
   hasFailed: boolean;
 }
 
-const ROLLS_BACK =
+const ROLLBACK_ADVICE =
   "The tests roll their transactions back, as those of Django and Rails do. Another process cannot see those rows, so such tests cannot drive the service. " +
   "Use tests that commit their data, or write a scenario.";
 
@@ -46,12 +46,12 @@ const list = (names: Iterable<string>): string => cut([...names].join(", "), 200
 
 export function explainUselessTests({ notes, statements, followed, statuses, requests, hasFailed }: TestFacts): string {
   const { rollbacks, madeDatabases } = statements;
-  const reasons = requests === 0 ? explainSilence(notes) : [];
+  const reasons = requests === 0 ? explainNoRequests(notes) : [];
   if (statuses.size === 1 && statuses.has(404))
     reasons.push(
       "Each writing request got 404. The application of the tests may have other paths than the started one, such as no prefix.",
     );
-  if (rollbacks > 0) reasons.push(ROLLS_BACK);
+  if (rollbacks > 0) reasons.push(ROLLBACK_ADVICE);
   if (madeDatabases.size > 0 && followed.length === 0 && requests > 0)
     reasons.push(
       `The tests made the database ${list(madeDatabases)}, and the service stayed on its own. It follows the tests only to a database that has at least half of its tables.`,
@@ -65,7 +65,7 @@ export function explainUselessTests({ notes, statements, followed, statuses, req
     : `They passed, but ${unknown}`;
 }
 
-function explainSilence({ refused, mock }: Notes): string[] {
+function explainNoRequests({ refused, mock }: Notes): string[] {
   return [
     ...(refused.length > 0
       ? [
@@ -86,7 +86,7 @@ export const guessWhyTestsFail = ({ statements }: TestFacts): string =>
     : "One cause may be that a test patches its own process.";
 
 /** The guesses of the run, which can change a verdict. */
-export const describeGuesses = ({ notes: { forwarded, mock }, followed, deadlocks }: TestFacts): string[] => [
+export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestFacts): string[] => [
   ...(deadlocks > 0
     ? [
         `Holdfast cancelled ${count(deadlocks, "statement")} of the service that seemed to wait for an open transaction of a test.`,

@@ -40,7 +40,7 @@ export interface RecordedRequest extends Exchange, Footprint {
 
 export const LIMITS = { requests: 500, overlapped: 2_000, bodyBytes: 10e6, allBodiesBytes: 200e6, variants: 12 };
 /** So many overlapped requests of one route and status are sent again. A further one needs a new kind of statement. */
-const OVERLAPPED_OF_A_KIND = 3;
+const MAX_OVERLAPPED_PER_KIND = 3;
 /** A guess: three digits or 21 characters make an id. A wrong guess merges two routes, and then only their statements tell them apart. */
 const LOOKS_LIKE_ID = /^\d+$|\d.*\d.*\d|^[^-_]{21,}$|^.{41,}$|[@%]/;
 
@@ -59,7 +59,7 @@ export class DistinctRequests {
   /** These variants are kept whatever their statements, because a search or a counterexample has them already. */
   private readonly wanted: readonly string[];
   private readonly refused = new Set<string>();
-  private readonly writeShapes = new Set<string>();
+  private readonly writeSignatures = new Set<string>();
   /** For each route and result, the statements of the requests that were looked at. */
   private readonly shapes = new Map<string, string[][]>();
   /** The paths that end in a value. A longer route may have that value, and not use it. */
@@ -92,9 +92,11 @@ export class DistinctRequests {
   /** True: an earlier request of its route has sent the same statements, reads included. */
   isKnown(exchange: Exchange): boolean {
     return (
-      this.writeShapes.has(nameWriteShape(exchange)) &&
+      this.writeSignatures.has(toWriteSignature(exchange)) &&
       !this.wanted.includes(nameVariant(exchange)) &&
-      (this.shapes.get(nameResult(exchange)) ?? []).some((statements) => this.areSame(statements, exchange.statements))
+      (this.shapes.get(toRouteOutcomeKey(exchange)) ?? []).some((statements) =>
+        this.areSame(statements, exchange.statements),
+      )
     );
   }
 
@@ -107,13 +109,13 @@ export class DistinctRequests {
   add(exchange: Exchange, footprint: Footprint): void {
     const { route, method, status, writes, statements } = exchange;
     const hasChanged = footprint.fields.length > 0;
-    const hasNewWrites = !this.writeShapes.has(nameWriteShape(exchange));
+    const hasNewWrites = !this.writeSignatures.has(toWriteSignature(exchange));
     if (isRead(method)) this.reads.set(route, footprint.fields);
     else if (isRefused(exchange)) this.refused.add(route);
     // The same statements may change something for a later request.
-    if (hasChanged || writes.length === 0) this.writeShapes.add(nameWriteShape(exchange));
+    if (hasChanged || writes.length === 0) this.writeSignatures.add(toWriteSignature(exchange));
     if (hasChanged || (writes.length === 0 && !exchange.mayHideWrites))
-      remembered(this.shapes, nameResult(exchange), (): string[][] => []).push(statements);
+      remembered(this.shapes, toRouteOutcomeKey(exchange), (): string[][] => []).push(statements);
     if (status === 0 || (!hasChanged && (isRefused(exchange) || isRead(method)))) return;
     const ofRoute = this.kept.filter((other) => other.route === route);
     // Stored findings have these numbers, so a variant takes none of them.
@@ -137,13 +139,13 @@ export class DistinctRequests {
   }
 
   private keep(request: RecordedRequest): void {
-    if (this.takeRoom(request, this.kept.length, LIMITS.requests)) this.kept.push(request);
+    if (this.reserveCapacity(request, this.kept.length, LIMITS.requests)) this.kept.push(request);
   }
 
   /** The kept requests, without the variants whose own statements have turned out to be background work. */
   listDistinct(): RecordedRequest[] {
     const repeats = (request: RecordedRequest, earlier: RecordedRequest) =>
-      nameResult(earlier) === nameResult(request) &&
+      toRouteOutcomeKey(earlier) === toRouteOutcomeKey(request) &&
       String(earlier.fields) === String(request.fields) &&
       this.areSame(earlier.statements, request.statements);
     return this.kept.filter(
@@ -159,8 +161,8 @@ export class DistinctRequests {
     if (status === 0 || (!body && isRefused(exchange))) return;
     const twins = this.overlapped.filter((other) => other.route === route && other.status === status);
     const hasNewKind = statements.some((kind) => !twins.some((twin) => twin.statements.includes(kind)));
-    if (twins.length >= OVERLAPPED_OF_A_KIND && !hasNewKind) return;
-    if (this.takeRoom(exchange, this.overlapped.length, LIMITS.overlapped)) this.overlapped.push(exchange);
+    if (twins.length >= MAX_OVERLAPPED_PER_KIND && !hasNewKind) return;
+    if (this.reserveCapacity(exchange, this.overlapped.length, LIMITS.overlapped)) this.overlapped.push(exchange);
   }
 
   /** The routes that may write, but got only errors. */
@@ -177,7 +179,7 @@ export class DistinctRequests {
   }
 
   /** Returns false, and leaves the route out, if the request is beyond a limit. */
-  private takeRoom({ route, body }: Exchange, used: number, most: number): boolean {
+  private reserveCapacity({ route, body }: Exchange, used: number, most: number): boolean {
     if (!body) {
       this.leaveOut(route, `Its body was not read whole, or has more than ${LIMITS.bodyBytes / 1e6} MB.`);
       return false;
@@ -194,8 +196,9 @@ export class DistinctRequests {
   }
 }
 
-const nameResult = (exchange: Exchange): string => `${exchange.route} ${isRefused(exchange)}`;
-const nameWriteShape = (exchange: Exchange): string => JSON.stringify([nameResult(exchange), ...exchange.writes]);
+const toRouteOutcomeKey = (exchange: Exchange): string => `${exchange.route} ${isRefused(exchange)}`;
+const toWriteSignature = (exchange: Exchange): string =>
+  JSON.stringify([toRouteOutcomeKey(exchange), ...exchange.writes]);
 const nameVariant = ({ route, place }: Exchange): string => `${route} (request ${place.inRoute})`;
 
 /** Says which request a name with a number stands for. Undefined: its name is its route. */
@@ -212,7 +215,7 @@ export function describeOrigin({ name, route, method, url, body, place, fields }
 }
 
 /** The operation of a GraphQL request, since all of them have one route. */
-export function nameOperation(body: Buffer): string | undefined {
+export function readGraphQlOperation(body: Buffer): string | undefined {
   if (body[0] !== "{".charCodeAt(0)) return undefined;
   const { query } = Object(parseBody(body.toString()));
   return typeof query === "string" ? /^[^{]{0,2000}\{\s*(?:\w+\s*:\s*)?(\w+)/.exec(query)?.[1] : undefined;

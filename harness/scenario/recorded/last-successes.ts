@@ -4,10 +4,10 @@ import { hasErrorInBody } from "../outcome.ts";
 import { type Exchange, isRead, isRefused, type RecordedRequest } from "./distinct.ts";
 
 /** Tests may also be refused for bad input, so several such requests of a route are kept. */
-export const MOST_OF_A_ROUTE = 5;
+export const MAX_PER_ROUTE = 5;
 /** Each address that may still be refused keeps its request in memory. */
-export const MOST_ADDRESSES = 1_000;
-export const MOST_BODY_BYTES = 50_000;
+export const MAX_ADDRESSES = 1_000;
+export const MAX_BODY_BYTES = 50_000;
 
 const mayWrite = ({ writes, wroteElsewhere, mayHideWrites }: Exchange): boolean =>
   writes.length > 0 || wroteElsewhere || mayHideWrites;
@@ -32,16 +32,16 @@ export class LastSuccesses {
     if (!isRefusal && !mayWrite(exchange)) return;
     this.byAddress.delete(address);
     if (isRefusal) {
-      if (last && this.beforeRefusals.filter(({ route }) => route === last.route).length < MOST_OF_A_ROUTE)
+      if (last && this.beforeRefusals.filter(({ route }) => route === last.route).length < MAX_PER_ROUTE)
         this.beforeRefusals.push(last);
-    } else if (body && body.length <= MOST_BODY_BYTES) {
+    } else if (body && body.length <= MAX_BODY_BYTES) {
       this.byAddress.set(address, exchange);
-      if (this.byAddress.size > MOST_ADDRESSES) this.byAddress.delete(this.byAddress.keys().next().value!);
+      if (this.byAddress.size > MAX_ADDRESSES) this.byAddress.delete(this.byAddress.keys().next().value!);
     }
   }
 
   /** Those that are not among the distinct requests. Each changes the same fields as the first of its route. */
-  listBeside(distinct: readonly RecordedRequest[]): RecordedRequest[] {
+  listAdditional(distinct: readonly RecordedRequest[]): RecordedRequest[] {
     const listed: RecordedRequest[] = [];
     for (const exchange of this.beforeRefusals) {
       const isOfRoute = ({ route }: Exchange) => route === exchange.route;

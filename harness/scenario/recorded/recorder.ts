@@ -5,7 +5,7 @@ import { remembered } from "../../core/remembered.ts";
 import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
-import { ANSWER_WITHIN_MS } from "../play/bed.ts";
+import { ANSWER_WITHIN_MS } from "../play/testbed.ts";
 import { listRewrittenKeys, readAccess, writesRows } from "../search/access.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
@@ -17,13 +17,13 @@ import {
   isRead,
   isRefused,
   LIMITS,
-  nameOperation,
   type RecordedRequest,
+  readGraphQlOperation,
 } from "./distinct.ts";
-import { LastSuccesses, MOST_BODY_BYTES } from "./last-successes.ts";
+import { LastSuccesses, MAX_BODY_BYTES } from "./last-successes.ts";
 
 /** A request under way. */
-interface Watched {
+interface InFlightRequest {
   method: string;
   /** True: the changes since its checkpoint may not be its own. */
   isOverlapped: boolean;
@@ -32,14 +32,17 @@ interface Watched {
 }
 
 /** What the commands of a request tell of it. */
-type Seen = Pick<Exchange, "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys">;
+type CommandSummary = Pick<
+  Exchange,
+  "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys"
+>;
 
 /** A request that rests this long is a long poll or a stream. A writing one may sleep on its way, as for a slow provider. */
-const LONGEST_REST_MS = { read: 250, write: 3_000 };
+const MAX_IDLE_MS = { read: 250, write: 3_000 };
 /** The next request waits this long at most for the work that a new route does after its answer. */
 const AFTER_ANSWER_MS = 100;
 /** `fetch` sets these itself, or refuses them. */
-const OF_THE_CONNECTION =
+const CONNECTION_HEADERS =
   /^(host|connection|keep-alive|content-length|transfer-encoding|accept-encoding|upgrade|http2-settings|expect)$/;
 
 export interface RecorderHooks {
@@ -51,7 +54,7 @@ export interface RecorderHooks {
 
 export class Recorder {
   readonly requests: DistinctRequests;
-  seen = 0;
+  requestCount = 0;
   /** The statuses of the requests whose method may write. */
   readonly writingStatuses = new Set<number>();
   private readonly lastSuccesses = new LastSuccesses();
@@ -63,16 +66,16 @@ export class Recorder {
   /** It is read before the first request that is watched, because tests may make their own tables and functions. */
   private catalog = NO_CATALOG;
   /** How many requests pass unwatched just now. */
-  private passing = 0;
-  private readonly seenOfRoute = new Map<string, number>();
+  private unrecordedInFlight = 0;
+  private readonly countByRoute = new Map<string, number>();
   /** One of each kind of writing statement and outside call that the service has sent during the tests. */
   private readonly writes = new Map<string, WarmCommand>();
   /** Those that came after the answer to a request that ran alone, by the body of that request. */
   private readonly lateWrites = new WeakMap<Buffer, string[]>();
   /** How many commands of the present log had come when the last request under way ended. */
-  private restsFrom: number | undefined;
-  private readonly underWay = new Set<Watched>();
-  private readonly watches = new Set<Promise<void>>();
+  private idleFromIndex: number | undefined;
+  private readonly inFlight = new Set<InFlightRequest>();
+  private readonly recordings = new Set<Promise<void>>();
   /** A checkpoint empties the journal, so it waits until the changes of the last request are read. */
   private lastStep: Promise<unknown> = Promise.resolve();
   private nextCheckpoint: Promise<Checkpoint> | undefined;
@@ -87,24 +90,25 @@ export class Recorder {
 
   /** Resolves when the request may go on to the service. */
   admit(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    this.seen += 1;
+    this.requestCount += 1;
     learnHeaders(listHeaders(request));
-    if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!))) return this.pass(response);
+    if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!)))
+      return this.passUnrecorded(response);
     return new Promise((go) => {
-      const watch = this.watch(request, response, go)
+      const recording = this.recordRequest(request, response, go)
         .catch((error: unknown) => {
           this.error ??= error;
           go();
         })
-        .finally(() => this.watches.delete(watch));
-      this.watches.add(watch);
+        .finally(() => this.recordings.delete(recording));
+      this.recordings.add(recording);
     });
   }
 
   /** A known read is not watched. It may still write, so it waits until the changes of the last request are read. */
-  private async pass(response: ServerResponse): Promise<void> {
-    this.passing += 1;
-    response.once("close", () => this.passing--);
+  private async passUnrecorded(response: ServerResponse): Promise<void> {
+    this.unrecordedInFlight += 1;
+    response.once("close", () => this.unrecordedInFlight--);
     await this.enqueue(this.hooks.beforeRequest).catch((error: unknown) => (this.error ??= error));
     this.noteBackground();
   }
@@ -112,17 +116,17 @@ export class Recorder {
   /** The requests that the search gets. */
   listChosen(): RecordedRequest[] {
     const distinct = this.requests.listDistinct();
-    return [...distinct, ...this.lastSuccesses.listBeside(distinct)];
+    return [...distinct, ...this.lastSuccesses.listAdditional(distinct)];
   }
 
   /** One of each kind of write that came during the tests, and that none of these requests has sent. */
-  listStrayWrites(tested: readonly RecordedRequest[]): WarmCommand[] {
+  listUntestedWrites(tested: readonly RecordedRequest[]): WarmCommand[] {
     const own = new Set(tested.flatMap(({ writes, body }) => [...writes, ...(this.lateWrites.get(body!) ?? [])]));
     return [...this.writes.values()].filter(({ plainKind }) => !own.has(plainKind));
   }
 
   async finish(): Promise<void> {
-    await Promise.all(this.watches);
+    await Promise.all(this.recordings);
     this.endLog();
     if (this.error !== undefined) throw this.error;
   }
@@ -133,10 +137,10 @@ export class Recorder {
     const failures = new Map<string, number>();
     for (const first of requests.overlapped.toSorted((a, b) => a.checkpoint.number - b.checkpoint.number)) {
       if (requests.isKnown(first) || failures.get(first.route) === 0) continue;
-      await this.deployment.bed.reset(first.checkpoint);
+      await this.deployment.testbed.reset(first.checkpoint);
       const commands = this.beginLog();
       const again = this.describe({ ...first, status: await this.sendAgain(first) }, commands);
-      await this.deployment.processes.awaitRest();
+      await this.deployment.processes.waitUntilIdle();
       if (isRefused(again) && !isRefused(first)) failures.set(first.route, again.status);
       else if (this.isNew(again, commands)) await this.add(again);
     }
@@ -145,41 +149,46 @@ export class Recorder {
         requests.leaveOut(route, `It succeeded beside other requests, but alone it got ${status || "no answer"}.`);
   }
 
-  private async watch(request: IncomingMessage, response: ServerResponse, go: () => void): Promise<void> {
-    const { requests, underWay } = this;
+  private async recordRequest(request: IncomingMessage, response: ServerResponse, go: () => void): Promise<void> {
+    const { requests, inFlight } = this;
     const { method = "", url = "" } = request;
-    const inTests = this.seen;
+    const inTests = this.requestCount;
     const ended = new Promise((resolve) => response.once("close", resolve));
     const readBody = copyBody(request, LIMITS.bodyBytes);
     let readAnswer: ReturnType<typeof copyBody> | undefined;
-    response.once("pipe", (answer) => (readAnswer = copyBody(answer, MOST_BODY_BYTES)));
-    const watched: Watched = { method, isOverlapped: [...underWay].some((other) => !isRead(other.method)), logs: [] };
-    for (const other of underWay) other.isOverlapped = true;
-    underWay.add(watched);
+    response.once("pipe", (answer) => (readAnswer = copyBody(answer, MAX_BODY_BYTES)));
+    const tracked: InFlightRequest = {
+      method,
+      isOverlapped: [...inFlight].some((other) => !isRead(other.method)),
+      logs: [],
+    };
+    for (const other of inFlight) other.isOverlapped = true;
+    inFlight.add(tracked);
     const checkpoint = await this.makeCheckpoint();
     go();
     const hasEnded = await this.awaitEnd(method, ended);
-    underWay.delete(watched);
-    if (underWay.size + this.passing === 0 && hasEnded) this.restsFrom = this.deployment.traffic.log.commands.length;
-    const [body, commands] = [readBody(), watched.logs.flat()];
+    inFlight.delete(tracked);
+    if (inFlight.size + this.unrecordedInFlight === 0 && hasEnded)
+      this.idleFromIndex = this.deployment.traffic.log.commands.length;
+    const [body, commands] = [readBody(), tracked.logs.flat()];
     learnFields(new URLSearchParams(url.split("?")[1]));
     learnFields(parseBody(String(body), request.headers["content-type"]));
     const status = response.headersSent ? response.statusCode : 0;
     if (!isRead(method)) this.writingStatuses.add(status);
     const sent = this.describe({ method, url, headers: listHeaders(request), body, status, checkpoint }, commands);
-    const inRoute = (this.seenOfRoute.get(sent.route) ?? 0) + 1;
-    this.seenOfRoute.set(sent.route, inRoute);
+    const inRoute = (this.countByRoute.get(sent.route) ?? 0) + 1;
+    this.countByRoute.set(sent.route, inRoute);
     const exchange = { ...sent, place: { inRoute, inTests } };
     if (isRead(method) && !(hasEnded && isRefused(exchange))) this.knownReads.add(requests.nameRoute(method, url));
     if (!hasEnded && !isRead(method))
       requests.leaveOut(
         exchange.route,
-        `It had not ended after ${LONGEST_REST_MS.write / 1_000} s in which the service rested.`,
+        `It had not ended after ${MAX_IDLE_MS.write / 1_000} s in which the service rested.`,
       );
     if (!hasEnded) return;
     this.lastSuccesses.note(exchange, parseBody(String(readAnswer?.() ?? "")));
     if (!this.isNew(exchange, commands)) return this.hooks.onAdded();
-    if (watched.isOverlapped) requests.addOverlapped(exchange);
+    if (tracked.isOverlapped) requests.addOverlapped(exchange);
     else await this.enqueue(() => this.add(exchange));
   }
 
@@ -198,7 +207,7 @@ export class Recorder {
       if (this.catalog === NO_CATALOG) this.catalog = await this.deployment.data.readCatalog();
       const checkpoint = await this.deployment.data.makeCheckpoint();
       const commands = this.beginLog();
-      for (const { logs } of this.underWay) logs.push(commands);
+      for (const { logs } of this.inFlight) logs.push(commands);
       return checkpoint;
     });
     return this.nextCheckpoint;
@@ -208,9 +217,9 @@ export class Recorder {
   private beginLog(): WarmCommand[] {
     const { traffic, processes } = this.deployment;
     this.endLog();
-    processes.forget();
+    processes.beginSchedule();
     traffic.begin([], []);
-    traffic.isOpen = true;
+    traffic.isRecording = true;
     return traffic.log.commands;
   }
 
@@ -223,18 +232,18 @@ export class Recorder {
 
   private noteBackground(): void {
     const { commands } = this.deployment.traffic.log;
-    for (const command of commands.slice(this.restsFrom ?? commands.length))
-      this.requests.background.add(nameKind(command));
-    this.restsFrom = undefined;
+    for (const command of commands.slice(this.idleFromIndex ?? commands.length))
+      this.requests.background.add(toCommandKind(command));
+    this.idleFromIndex = undefined;
   }
 
   /** Resolves with false if the request rests too long. */
   private async awaitEnd(method: string, end: Promise<unknown>): Promise<boolean> {
-    const { read, write } = LONGEST_REST_MS;
+    const { read, write } = MAX_IDLE_MS;
     const ended = end.then(() => true);
-    for (let restedMs = 0; !(await withinTime(read, ended, () => false)); ) {
-      if (await this.deployment.processes.rests()) restedMs += read;
-      if (restedMs >= (isRead(method) ? read : write)) return await withinTime(0, ended, () => false);
+    for (let idleForMs = 0; !(await withinTime(read, ended, () => false)); ) {
+      if (await this.deployment.processes.isIdle()) idleForMs += read;
+      if (idleForMs >= (isRead(method) ? read : write)) return await withinTime(0, ended, () => false);
     }
     return true;
   }
@@ -243,7 +252,10 @@ export class Recorder {
   private async sendAgain(exchange: Exchange): Promise<number> {
     const giveUp = new AbortController();
     const send = async () => {
-      const response = await this.deployment.bed.send(exchange.url, { ...makeInit(exchange), signal: giveUp.signal });
+      const response = await this.deployment.testbed.send(exchange.url, {
+        ...makeInit(exchange),
+        signal: giveUp.signal,
+      });
       await response.body?.pipeTo(new WritableStream());
       return response.status;
     };
@@ -253,19 +265,19 @@ export class Recorder {
     return await status;
   }
 
-  private describe<Sent extends Omit<Exchange, keyof Seen | "place">>(
+  private describe<Sent extends Omit<Exchange, keyof CommandSummary | "place">>(
     sent: Sent,
     commands: WarmCommand[],
-  ): Sent & Seen {
+  ): Sent & CommandSummary {
     const { method, url, body } = sent;
     const route = this.requests.nameRoute(method, url, (part) => hasValue(commands, part));
-    const operation = body && nameOperation(body);
+    const operation = body && readGraphQlOperation(body);
     const writes = commands.filter((command) => this.isWrite(command));
     return {
       ...sent,
       route: operation ? `${route} ${operation}` : route,
       writes: [...new Set(writes.filter(({ words }) => !words).map(({ plainKind }) => plainKind))].sort(),
-      statements: [...new Set(commands.map(nameKind))].sort(),
+      statements: [...new Set(commands.map(toCommandKind))].sort(),
       mayHideWrites: commands.some((command) => this.mayWrite(command)),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
       rewrittenKeys: listRewrittenKeys(commands),
@@ -289,7 +301,7 @@ export class Recorder {
   /** Adds the request that has just run alone. */
   private async add(exchange: Exchange): Promise<void> {
     const { processes, data, traffic } = this.deployment;
-    await processes.awaitRest(AFTER_ANSWER_MS);
+    await processes.waitUntilIdle(AFTER_ANSWER_MS);
     const { wroteElsewhere, rewrittenKeys, writes } = this.describe(exchange, traffic.log.commands);
     if (exchange.body) this.lateWrites.set(exchange.body, writes);
     const footprint = readFootprint(await data.readChanges(), Date.now());
@@ -304,21 +316,21 @@ export const makeInit = ({ method, headers, body }: Exchange): RequestInit => ({
 });
 
 /** A key may have the name of a user, which would make each request one of its own kind. */
-const nameKind = ({ words, plainKind }: WarmCommand): string =>
+const toCommandKind = ({ words, plainKind }: WarmCommand): string =>
   words && !plainKind.startsWith("EVAL ") ? plainKind.split(" ", 1)[0]! : plainKind;
 
 const listHeaders = ({ headers }: IncomingMessage): [string, string][] =>
-  Object.entries(headers).flatMap(([name, value]) => (OF_THE_CONNECTION.test(name) ? [] : [[name, String(value)]]));
+  Object.entries(headers).flatMap(([name, value]) => (CONNECTION_HEADERS.test(name) ? [] : [[name, String(value)]]));
 
 /** Copies a body as it passes. The returned function gives undefined if the body is too large or incomplete. */
-function copyBody(message: Readable, mostBytes: number): () => Buffer | undefined {
+function copyBody(message: Readable, maxBytes: number): () => Buffer | undefined {
   const chunks: Buffer[] = [];
   let bytes = 0;
   message.pause().on("data", (chunk: Buffer) => {
     bytes += chunk.length;
-    if (bytes <= mostBytes) chunks.push(chunk);
+    if (bytes <= maxBytes) chunks.push(chunk);
   });
-  return () => (message.readableEnded && bytes <= mostBytes ? Buffer.concat(chunks) : undefined);
+  return () => (message.readableEnded && bytes <= maxBytes ? Buffer.concat(chunks) : undefined);
 }
 
 const hasValue = (commands: readonly WarmCommand[], part: string): boolean =>

@@ -12,16 +12,16 @@ import { connectTo, startBalancer } from "../../program/http.ts";
 import { outputFile, quotedLines, runCommand } from "../../program/shell.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
-import { type Additions, loadAdditions, type Scenario } from "../load.ts";
+import { loadStubsAndIgnores, type Scenario, type StubsAndIgnores } from "../load.ts";
 import { NO_CATALOG } from "../outcome.ts";
-import { ANY_KEY, readAccess, writesBeyond } from "../search/access.ts";
-import type { Outline } from "../trial.ts";
+import { ANY_KEY, readAccess, writesUnignoredData } from "../search/access.ts";
+import type { ScenarioOutline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
 import { findBookkeeping } from "./changes.ts";
 import {
-  describeGuesses,
+  describeAssumptions,
   explainUselessTests,
   guessWhyTestsFail,
   readFailedTests,
@@ -33,7 +33,7 @@ import { makeInit, Recorder } from "./recorder.ts";
 import { TestsDatabase } from "./tests-database.ts";
 
 /** It stands between the names of two requests that meet. */
-const PAIR = " + ";
+const PAIR_SEPARATOR = " + ";
 
 const refuseTests = (message: string): UsageError => new UsageError(message, { code: "BAD_TESTS" });
 
@@ -48,8 +48,8 @@ interface Recording {
 
 export class TestsSource implements ActionSource {
   /** Tests have many routes, and each is watched. */
-  readonly watchMs = 300;
-  outlines: Outline[] = [];
+  readonly backgroundWindowMs = 300;
+  outlines: ScenarioOutline[] = [];
   unrecorded: RouteRow[] = [];
   bookkeeping: string[] | undefined;
   /** True: the tests have dropped tables at their end. They must run again, and will then be ended before that. */
@@ -57,13 +57,13 @@ export class TestsSource implements ActionSource {
   /** With it, the tests are ended when they drop anything after so many requests. */
   private teardownAfter: number | undefined;
   private refused: string[] = [];
-  private strayWrites: string[] = [];
+  private untestedWrites: string[] = [];
   /** Such as "2 tests". Undefined: all have passed. */
   private failedTests: string | undefined;
   /** The error for a last run of the tests that gave the search nothing. */
   private refuseRun = (problem: string): UsageError => refuseTests(problem);
   private readonly command: string;
-  private readonly additions: Additions;
+  private readonly additions: StubsAndIgnores;
   private readonly tell: (sentence: string) => void;
   /** The player has this object before the requests are known. */
   private actions: Scenario["actions"] = {};
@@ -82,12 +82,12 @@ export class TestsSource implements ActionSource {
     await loadSqlParser();
     return new TestsSource(
       command,
-      scenario === undefined ? {} : await loadAdditions(scenario, cwd, importTypeScript),
+      scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript),
       tell,
     );
   }
 
-  private constructor(command: string, additions: Additions, tell: (sentence: string) => void) {
+  private constructor(command: string, additions: StubsAndIgnores, tell: (sentence: string) => void) {
     this.command = command;
     this.additions = additions;
     this.tell = tell;
@@ -96,17 +96,17 @@ export class TestsSource implements ActionSource {
   /** Runs the tests only up to the requests of a stored schedule. If it lacks the bookkeeping, only all tests can tell that. */
   stopAt({ trial = [], bookkeeping }: FaultSchedule): void {
     this.bookkeeping = bookkeeping;
-    this.replayed = trial[0]?.split(PAIR) ?? [];
-    this.lastActions = bookkeeping && trial[0]?.split(PAIR);
+    this.replayed = trial[0]?.split(PAIR_SEPARATOR) ?? [];
+    this.lastActions = bookkeeping && trial[0]?.split(PAIR_SEPARATOR);
   }
 
   /** What the table of routes does not show, for the report. */
   get leftOut(): string[] {
-    const { refused, strayWrites, failedTests, bookkeeping = [] } = this;
+    const { refused, untestedWrites, failedTests, bookkeeping = [] } = this;
     return [
       "races between different requests, unless they follow each other and change the same row (a scenario has them)",
       "requests that repeat the statements of an earlier one, except the last success before a refusal",
-      ...(strayWrites.length > 0 ? [`writes that no tested request sent (${strayWrites.join(", ")})`] : []),
+      ...(untestedWrites.length > 0 ? [`writes that no tested request sent (${untestedWrites.join(", ")})`] : []),
       ...(failedTests ? [`the further requests of ${failedTests} that failed`] : []),
       ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
       ...(bookkeeping.length > 0 ? [`bookkeeping, which reading requests write, too (${bookkeeping.join(", ")})`] : []),
@@ -130,7 +130,7 @@ export class TestsSource implements ActionSource {
       .toSorted((a, b) => a.checkpoint.number - b.checkpoint.number)
       .filter(({ method, status, fields }) => fields.some(counts) || (!isRead(method) && status < 400));
     const common = { idempotent: [], ignore, hosts: Object.keys(this.additions.services ?? {}) };
-    const outlines: Outline[] = [];
+    const outlines: ScenarioOutline[] = [];
     const checkpoints = new Map<string, Checkpoint>();
     for (const [index, request] of requests.entries()) {
       const { name, status, checkpoint, fields, wroteElsewhere } = request;
@@ -138,7 +138,7 @@ export class TestsSource implements ActionSource {
       const later = requests.slice(index + 1).filter((other) => kept.includes(other));
       // Beside rows, most keys are a queue's or a session's, and change in their own time.
       const comparedKeys = wroteElsewhere && !fields.some(counts) ? [ANY_KEY] : request.rewrittenKeys;
-      const own: Outline[] = [{ ...common, name, actions: [name], recorded, comparedKeys }];
+      const own: ScenarioOutline[] = [{ ...common, name, actions: [name], recorded, comparedKeys }];
       const isCounted = (row: string) =>
         fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
       // A variant between two requests does not keep them from meeting.
@@ -146,7 +146,7 @@ export class TestsSource implements ActionSource {
         if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row)))
           own.push({
             ...common,
-            name: name + PAIR + next.name,
+            name: name + PAIR_SEPARATOR + next.name,
             actions: [name, next.name],
             recorded: { ...recorded, origin: undefined },
             isPairOnly: true,
@@ -157,26 +157,27 @@ export class TestsSource implements ActionSource {
     }
     if (!isFirst) return checkpoints;
     const last = requests.at(-1);
-    this.mustRunAgain = last !== undefined && (await deployment.bed.reset(last.checkpoint)).tables.length > 0;
-    if (this.mustRunAgain) this.teardownAfter = recorder.seen;
+    this.mustRunAgain = last !== undefined && (await deployment.testbed.reset(last.checkpoint)).tables.length > 0;
+    if (this.mustRunAgain) this.teardownAfter = recorder.requestCount;
     this.outlines = outlines;
     this.refused = recorder.requests.listRefused();
     const ignoredTables = this.bookkeeping.map((field) => field.split(".", 1)[0]!).concat(ignore);
-    this.strayWrites = recorder
-      .listStrayWrites(requests)
+    this.untestedWrites = recorder
+      .listUntestedWrites(requests)
       .filter(
-        (command) => !isTelemetry(command.plainKind) && writesBeyond(readAccess(command, NO_CATALOG), ignoredTables),
+        (command) =>
+          !isTelemetry(command.plainKind) && writesUnignoredData(readAccess(command, NO_CATALOG), ignoredTables),
       )
       .map(({ plainKind }) => plainKind);
     this.unrecorded = [...leftOut.values()];
     // A refused request may still write, as into a log. That is too little if the tests have failed.
     const usable = requests.filter(({ status }) => !this.failedTests || status < 400);
     if (usable.length + this.unrecorded.length > 0) return checkpoints;
-    throw this.refuseRun(`sent ${count(recorder.seen, "request")}, and none that succeeded wrote anything`);
+    throw this.refuseRun(`sent ${count(recorder.requestCount, "request")}, and none that succeeded wrote anything`);
   }
 
   private async record(deployment: Deployment): Promise<Recorder> {
-    const { processes, data, player, bed, signal } = deployment;
+    const { processes, data, player, testbed, signal } = deployment;
     const enough = new AbortController();
     const statements = new TestStatements();
     const recorder = new Recorder(deployment, [...this.replayed, ...this.outlines.map(({ name }) => name)], {
@@ -190,7 +191,7 @@ export class TestsSource implements ActionSource {
       followConnection: () => statements.follow(),
       inTurn: (step) => recorder.enqueue(step),
       mayDrop: () => {
-        if (recorder.seen === this.teardownAfter) enough.abort();
+        if (recorder.requestCount === this.teardownAfter) enough.abort();
         return !enough.signal.aborted;
       },
     });
@@ -199,11 +200,11 @@ export class TestsSource implements ActionSource {
       workers: 1,
       // The tests get one process, as they do without Holdfast.
       connect() {
-        const server = bed.frontUrl ? processes.nextServer() : processes.servers[0];
+        const server = testbed.frontUrl ? processes.nextServer() : processes.servers[0];
         return server && connectTo(server.port, [server.host!]);
       },
       admit: (request, response) => (isRecording ? recorder.admit(request, response) : undefined),
-      onAnswer: () => void (isRecording && player.standIns.callBack()),
+      onAnswer: () => void (isRecording && player.stubs.callBack()),
     });
     signal.addEventListener("abort", proxy.close);
     const variables = { BASE_URL: proxy.url };
@@ -216,10 +217,10 @@ export class TestsSource implements ActionSource {
     );
     isRecording = false;
     await recorder.finish();
-    await bed.watch("idle");
+    await testbed.observe("idle");
     await data.makeCheckpoint();
     // Through the proxy, a request has the host that its Origin and its cookies name.
-    bed.frontUrl = proxy.url;
+    testbed.frontUrl = proxy.url;
     await recorder.repeatOverlapped();
     return recorder;
   }
@@ -249,7 +250,7 @@ export class TestsSource implements ActionSource {
       },
     );
     await output.close();
-    const [notes, sent] = [readNotes(), count(recorder.seen, "request")];
+    const [notes, sent] = [readNotes(), count(recorder.requestCount, "request")];
     const followed = [...new Set(database.followed.values())];
     const facts = {
       notes,
@@ -257,7 +258,7 @@ export class TestsSource implements ActionSource {
       followed,
       deadlocks: database.deadlocks,
       statuses: recorder.writingStatuses,
-      requests: recorder.seen,
+      requests: recorder.requestCount,
       hasFailed: failure !== undefined,
     };
     this.refuseRun = (problem) =>
@@ -267,10 +268,10 @@ export class TestsSource implements ActionSource {
     if (enough.aborted)
       return this.tell(`The tests ran up to ${this.lastActions?.at(-1) ?? "their teardown"}, and sent ${sent}.`);
     deployment.signal.throwIfAborted();
-    if (recorder.seen === 0) throw this.refuseRun("sent no request to the service");
+    if (recorder.requestCount === 0) throw this.refuseRun("sent no request to the service");
     const seconds = ((performance.now() - startMs) / 1_000).toFixed(2);
     this.failedTests = failure && (counted ?? "tests");
-    if (this.outlines.length === 0) for (const sentence of describeGuesses(facts)) this.tell(sentence);
+    if (this.outlines.length === 0) for (const sentence of describeAssumptions(facts)) this.tell(sentence);
     this.tell(
       failure
         ? `The tests ${failure} after ${seconds} s, and sent ${sent}. ${counted ?? "Some"} failed. ${guessWhyTestsFail(facts)} output/tests.log in the run's folder has their lines.`

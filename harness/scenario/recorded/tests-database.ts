@@ -7,11 +7,11 @@ import { changeSql, Framer } from "../../postgres/protocol.ts";
 import type { AcceptFromTests, Deployment } from "../warm/deployment.ts";
 
 /** Each database that is set aside takes about 8 MB. Later ones are dropped, and their requests are left out. */
-const MOST_SET_ASIDE = 100;
+const MAX_PRESERVED_DATABASES = 100;
 
 /** A test that holds a lock for longer than this while the service waits is taken to wait for the service. */
 const DEADLOCK_AFTER_MS = 10_000;
-const LOOK_FOR_DEADLOCKS_MS = 1_000;
+const DEADLOCK_POLL_MS = 1_000;
 
 const NAME = String.raw`(?:"([^"]+)"|([\w$]+))`;
 const DROPS_DATABASE = new RegExp(String.raw`\bDROP\s+DATABASE\s+(?:IF\s+EXISTS\s+)?${NAME}`, "i");
@@ -103,21 +103,22 @@ export class TestsDatabase {
     const bytes = Buffer.concat(messages.map((message) => changeSql(message, read)));
     // A clean-up comes just after the answer to a request. It waits, so that its changes do not count as those of that request.
     if ([CHANGES_DATA, DROPS, COPIES_DATABASE].some((pattern) => pattern.test(text)))
-      await this.hooks.inTurn(() => this.makeWay(text));
+      await this.hooks.inTurn(() => this.prepareForDropOrCopy(text));
     if (CHANGES_DATA.test(text)) [this.lastUsed, this.isDue] = [database, true];
     if (bytes.length > 0) server.receive(bytes);
   }
 
   /** PostgreSQL neither drops nor copies a database to which the service is connected. */
-  private async makeWay(sql: string): Promise<void> {
-    const { data, bed } = this.deployment;
+  private async prepareForDropOrCopy(sql: string): Promise<void> {
+    const { data, testbed } = this.deployment;
     if (DROPS.test(sql) && !this.hooks.mayDrop()) throw new Error("The tests have been ended.");
     const [dropped, copied] = [findName(DROPS_DATABASE, sql), findName(COPIES_DATABASE, sql)];
-    if (data.served && [dropped, copied].includes(data.served.name)) await bed.serve(undefined);
+    if (data.served && [dropped, copied].includes(data.served.name)) await testbed.serve(undefined);
     if (copied) [this.lastUsed, this.isDue] = [findName(MAKES_DATABASE, sql)!, true];
     if (!dropped) return;
     const [oid] = [...(await data.listDatabases())].find(([, name]) => name === dropped) ?? [];
-    if (oid && [...this.followed.keys()].slice(0, MOST_SET_ASIDE).includes(oid)) await data.putAside(oid, dropped);
+    if (oid && [...this.followed.keys()].slice(0, MAX_PRESERVED_DATABASES).includes(oid))
+      await data.preserveBeforeDrop(oid, dropped);
   }
 
   /** A test may wait for an answer while the service waits for a row of that test's open transaction. PostgreSQL cannot see such a deadlock. */
@@ -126,7 +127,7 @@ export class TestsDatabase {
       const cancelling = this.deployment.data.cancelStuckStatements(DEADLOCK_AFTER_MS);
       // The tests may have ended all sessions. The next look connects again.
       cancelling.then((cancelled) => (this.deadlocks += cancelled)).catch(() => {});
-    }, LOOK_FOR_DEADLOCKS_MS);
+    }, DEADLOCK_POLL_MS);
     return await work.finally(() => clearInterval(timer));
   }
 
@@ -134,14 +135,14 @@ export class TestsDatabase {
   async follow(): Promise<void> {
     if (!this.isDue) return;
     this.isDue = false;
-    const { data, bed, namedDatabases } = this.deployment;
+    const { data, testbed, namedDatabases } = this.deployment;
     const { lastUsed } = this;
-    if (lastUsed === MAIN_DATABASE) return await bed.serve(undefined);
+    if (lastUsed === MAIN_DATABASE) return await testbed.serve(undefined);
     const [oid] = [...(await data.listDatabases())].find(([, name]) => name === lastUsed) ?? [];
     if (!oid || namedDatabases.has(lastUsed) || !(this.followed.has(oid) || (await this.replacesMain(lastUsed))))
       return;
     this.followed.set(oid, lastUsed);
-    await bed.serve(oid);
+    await testbed.serve(oid);
   }
 
   /**

@@ -17,7 +17,13 @@ export interface Access {
 const ANY_TABLE = "table:";
 export const ANY_KEY = "key:";
 const WRITES_ROWS = new Set(["InsertStmt", "UpdateStmt", "DeleteStmt", "MergeStmt"]);
-const TRANSPARENT = new Set([...WRITES_ROWS, "SelectStmt", "TransactionStmt", "VariableSetStmt", "VariableShowStmt"]);
+const ANALYSABLE_STATEMENTS = new Set([
+  ...WRITES_ROWS,
+  "SelectStmt",
+  "TransactionStmt",
+  "VariableSetStmt",
+  "VariableShowStmt",
+]);
 const CHANGES_SHARED_STATE = /^(setval|pg_notify)$/;
 /** All advisory locks are one subject, because their keys are values. */
 const ADVISORY_LOCKS = "lock:advisory";
@@ -41,11 +47,11 @@ function readRedisCommand([word = "", ...args]: readonly string[]): Access {
   // A script may use keys that it does not declare, and a message may lead to anything.
   if (!exists(name) || /^(eval|fcall|s?publish|flush)/.test(name)) return makeAccess([ANY_KEY], true);
   if (name === "scan" || name === "keys") return makeAccess([ANY_KEY], false);
-  const keys = findKeys(name.toUpperCase(), args).map(nameKey);
+  const keys = findKeys(name.toUpperCase(), args).map(toKeyResource);
   return makeAccess(keys, hasFlag(name, "write"));
 }
 
-export const nameKey = (key: string): string => ANY_KEY + withoutIds(key);
+export const toKeyResource = (key: string): string => ANY_KEY + withoutIds(key);
 
 /** The keys that one plain command reads and a later one writes. Another request can come between the two. */
 export function listRewrittenKeys(commands: readonly SeenCommand[]): string[] {
@@ -59,16 +65,16 @@ export function listRewrittenKeys(commands: readonly SeenCommand[]): string[] {
 }
 
 /** A statement may leave the schema out, so only the table's own name counts. */
-export const nameTable = (name: string): string => ANY_TABLE + name.split(".").at(-1);
+export const toTableResource = (name: string): string => ANY_TABLE + name.split(".").at(-1);
 
 function readStatement(sql: string, { tables, opaque }: Catalog): Access {
   const statements = parseSql(sql).map(({ node }) => node);
   const access: Access = { reads: [], writes: [], isWrite: false };
-  let isOpaque = !statements.every((node) => TRANSPARENT.has(Object.keys(node)[0]!));
+  let isOpaque = !statements.every((node) => ANALYSABLE_STATEMENTS.has(Object.keys(node)[0]!));
   const visit = (node: unknown): void => {
     if (typeof node !== "object" || node === null) return;
     for (const [name, inner] of Object.entries(node)) {
-      if (name === "relname") access.reads.push(opaque.includes(inner) ? ANY_TABLE : nameTable(inner));
+      if (name === "relname") access.reads.push(opaque.includes(inner) ? ANY_TABLE : toTableResource(inner));
       if (name === "TransactionStmt") access.isWrite ||= inner.kind === "TRANS_STMT_COMMIT";
       if (name === "funcname") {
         const called = inner.at(-1).String.sval;
@@ -78,9 +84,9 @@ function readStatement(sql: string, { tables, opaque }: Catalog): Access {
       if (WRITES_ROWS.has(name)) {
         const { relname } = inner.relation;
         isOpaque ||= opaque.includes(relname);
-        access.writes.push(nameTable(relname));
+        access.writes.push(toTableResource(relname));
         // PostgreSQL reads the rows that foreign keys point to.
-        access.reads.push(...Object.values(tables[relname]?.links ?? {}).map(({ table }) => nameTable(table)));
+        access.reads.push(...Object.values(tables[relname]?.links ?? {}).map(({ table }) => toTableResource(table)));
       }
       visit(inner);
     }
@@ -115,15 +121,15 @@ export const listLocked = ({ reads, writes, sql = "" }: Access & Pick<SeenComman
 export const writesRows = ({ writes }: Access): boolean => overlap(writes, [ANY_TABLE]);
 
 /** True: it writes more than the tables that `ignore` names as a whole. */
-export const writesBeyond = ({ writes }: Access, ignoredTables: readonly string[]): boolean =>
-  writes.some((subject) => !ignoredTables.some((table) => nameTable(table) === subject));
+export const writesUnignoredData = ({ writes }: Access, ignoredTables: readonly string[]): boolean =>
+  writes.some((subject) => !ignoredTables.some((table) => toTableResource(table) === subject));
 
 /** The last write that is worth a wait, or its commit. A commit of nothing but reads and ignored tables is none. */
 export function findLastEffect<Write extends Access & Pick<SeenCommand, "isInTransaction">>(
   commands: readonly Write[],
   ignoredTables: readonly string[],
 ): Write | undefined {
-  const isEffect = (command: Write) => writesBeyond(command, ignoredTables);
+  const isEffect = (command: Write) => writesUnignoredData(command, ignoredTables);
   // A write to another server, such as the release of a lock, may come between a transaction's last write and its commit.
   const lastInTransaction = commands.findLastIndex((command) => command.isInTransaction && isEffect(command));
   const commit =

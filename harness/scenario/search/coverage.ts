@@ -8,10 +8,10 @@ import type { Shard } from "../../results/shards.ts";
 import type { Tally } from "../../search/tally.ts";
 import { type Answer, isServerError, isSuccess } from "../outcome.ts";
 import { isRedelivered, LONG_PAUSE, qualify } from "../trial.ts";
-import { nameProperty } from "./finding.ts";
+import { findTestedProperty } from "./finding.ts";
+import { DriftError, type Profiler, RestoreFailedError } from "./profiler.ts";
 import type { Run } from "./runner.ts";
 import type { Task } from "./schedules.ts";
-import { Drifted, type Study, Unrestored } from "./study.ts";
 
 /** The pair or the action that a schedule tests. Shards split the search by it. */
 export const nameTarget = ({ trial }: Task): string =>
@@ -21,24 +21,25 @@ export const nameTarget = ({ trial }: Task): string =>
  * A shard gets whole pairs and actions by their names, because warm processes may send other commands on each machine.
  * One that would get nothing repeats the first pair, so that it has a verdict.
  */
-export function takeShare(tasks: Task[], shard: Shard | undefined): Task[] {
+export function selectShardTasks(tasks: Task[], shard: Shard | undefined): Task[] {
   if (!shard) return tasks;
-  const name = (task: Task) => `${task.study.outline.recorded ? "" : nameProperty(task.trial)} ${nameTarget(task)}`;
+  const name = (task: Task) =>
+    `${task.profiler.outline.recorded ? "" : findTestedProperty(task.trial)} ${nameTarget(task)}`;
   const own = tasks.filter(
     (task) => createHash("sha1").update(name(task)).digest().readUInt32BE() % shard.count === shard.index,
   );
   return own.length > 0 ? own : tasks.filter((task) => name(task) === name(tasks[0]!));
 }
 
-const STATE_OUTSIDE =
+const HIDDEN_STATE_MESSAGE =
   "So the service keeps state that a reset does not reach, as in memory or on disk, or it acts by chance.";
 
-const NO_EFFECT_OF_JOB =
+const JOB_WITHOUT_EFFECT_MESSAGE =
   "After a reset, the job changed nothing that is compared. A worker may remember it in memory, or in a file or a database that is not the run's.";
 
 export class Coverage {
   /** For each scenario, the actions that could not be tested, each with its reason. */
-  private readonly reasons = new Map<Study, Map<string, string>>();
+  private readonly reasons = new Map<Profiler, Map<string, string>>();
   private readonly planned: Task[] = [];
   private readonly tried = new Set<Task>();
   private readonly succeeded = new Set<string>();
@@ -49,8 +50,8 @@ export class Coverage {
 
   plan(tasks: readonly Task[]): void {
     // These may find nothing to act on: no call to that host, or no lease.
-    const isNeeded = ({ stage, trial, faults }: Task) =>
-      stage !== "further" &&
+    const isNeeded = ({ phase, trial, faults }: Task) =>
+      phase !== "further" &&
       trial.mode !== "refused" &&
       trial.mode !== "redelivered-late" &&
       faults[0]?.name !== LONG_PAUSE;
@@ -62,33 +63,33 @@ export class Coverage {
     const { trial, faults } = task;
     for (const answer of outcome?.answers.filter(isSuccess) ?? [])
       this.succeeded.add(qualify(trial.scenario, answer.action));
-    const needsStandIn = trial.mode === "refused" || trial.mode.endsWith("-callback");
+    const needsStub = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const cameAgain = !isRedelivered(trial) || ["ended", "waited", "locked"].includes(outcome?.redelivery ?? "");
-    const wasInjected = needsStandIn ? outcome?.hasStandInFault === true : struck.length === faults.length && cameAgain;
+    const wasInjected = needsStub ? outcome?.hasStubFault === true : struck.length === faults.length && cameAgain;
     // A second pause that never comes is no gap: the first request may rightly keep its rival out.
     if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
   }
 
-  leaveOut(study: Study, action: string, reason: string): void {
-    const reasons = this.reasons.get(study) ?? new Map<string, string>();
-    if (!reasons.has(action)) this.reasons.set(study, reasons.set(action, reason));
+  leaveOut(profiler: Profiler, action: string, reason: string): void {
+    const reasons = this.reasons.get(profiler) ?? new Map<string, string>();
+    if (!reasons.has(action)) this.reasons.set(profiler, reasons.set(action, reason));
   }
 
-  noteDrift(study: Study, action: string, drift: Drifted): void {
-    if (drift instanceof Unrestored) return void this.leaveOut(study, action, drift.message);
-    const advice = study.outline.recorded ? "" : " Switch that off for the run, or name mere bookkeeping in ignore.";
-    this.leaveOut(study, action, `On the same data, it ${drift.message}. ${STATE_OUTSIDE}${advice}`);
+  noteDrift(profiler: Profiler, action: string, drift: DriftError): void {
+    if (drift instanceof RestoreFailedError) return void this.leaveOut(profiler, action, drift.message);
+    const advice = profiler.outline.recorded ? "" : " Switch that off for the run, or name mere bookkeeping in ignore.";
+    this.leaveOut(profiler, action, `On the same data, it ${drift.message}. ${HIDDEN_STATE_MESSAGE}${advice}`);
   }
 
-  findReason(study: Study, actions: readonly string[] = study.outline.actions): string | undefined {
-    return actions.map((action) => this.reasons.get(study)?.get(action)).find(Boolean);
+  findReason(profiler: Profiler, actions: readonly string[] = profiler.outline.actions): string | undefined {
+    return actions.map((action) => this.reasons.get(profiler)?.get(action)).find(Boolean);
   }
 
   /** Leaves out what the runs of single actions show to be untestable. */
-  checkProfiles(study: Study): void {
-    const { profiles, outline, idle } = study;
+  checkProfiles(profiler: Profiler): void {
+    const { profiles, outline, idle } = profiler;
     const all = [...profiles.values()];
     const problems = [
       ...idle.refusals,
@@ -96,33 +97,33 @@ export class Coverage {
     ];
     const next = problems.join(" ") || "If the service keeps its state in Redis, read it with observe.";
     // A read may rightly ask for something that must never exist.
-    const failed = listRefusedReads(study).find((status) => status !== 404);
+    const failed = listRefusedReads(profiler).find((status) => status !== 404);
     if (failed !== undefined)
       this.leaveOut(
-        study,
+        profiler,
         "observe",
         `One of its reads always gets ${failed || "no answer"}, so what it should read was not compared.`,
       );
     for (const [action, { answer }] of profiles) {
       const { status } = (!outline.isPairOnly && outline.recorded) || answer;
       if (answer.status !== status)
-        this.noteDrift(study, action, new Drifted(`got ${status} in the tests, and ${answer.status} later`));
+        this.noteDrift(profiler, action, new DriftError(`got ${status} in the tests, and ${answer.status} later`));
       if (all.some(({ hasEffect }) => hasEffect)) continue;
       const reason = outline.isJob
-        ? NO_EFFECT_OF_JOB
+        ? JOB_WITHOUT_EFFECT_MESSAGE
         : outline.recorded
           ? "It changes only what is not compared, such as keys with a TTL, times or tokens."
           : `No action of the scenario "${outline.name}" changes a row, an outside service or a read, so nothing was tested. ${next}`;
-      this.leaveOut(study, action, reason);
+      this.leaveOut(profiler, action, reason);
     }
   }
 
   /** An action that is always refused agrees with every reference, and proves nothing. Call this after all pairs have run. */
-  checkAnswers(study: Study): void {
-    for (const [action, { answer, hasEffect }] of study.profiles) {
+  checkAnswers(profiler: Profiler): void {
+    for (const [action, { answer, hasEffect }] of profiler.profiles) {
       const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
-      if (!works && !this.succeeded.has(qualify(study.outline.name, action)))
-        this.leaveOut(study, action, `It succeeded in no run. ${describeRefusal(answer)}`);
+      if (!works && !this.succeeded.has(qualify(profiler.outline.name, action)))
+        this.leaveOut(profiler, action, `It succeeded in no run. ${describeRefusal(answer)}`);
     }
   }
 
@@ -130,7 +131,9 @@ export class Coverage {
   listTried(property: string, isWanted: (task: Task) => boolean = () => true): Record<string, boolean> {
     const own = this.planned.filter(
       (task) =>
-        nameProperty(task.trial) === property && isWanted(task) && !this.findReason(task.study, task.trial.actions),
+        findTestedProperty(task.trial) === property &&
+        isWanted(task) &&
+        !this.findReason(task.profiler, task.trial.actions),
     );
     const entries = [...groupBy(own, nameTarget)].map(([name, tasks]) => {
       const pauses = tasks.filter(({ faults }) => faults.length > 0 && property !== ATOMIC);
@@ -144,7 +147,7 @@ export class Coverage {
   addEvidence(tally: Tally, isCutShort: boolean): void {
     const pairs = this.listTried(
       SERIALIZABLE,
-      (task) => !isCutShort || task.stage === "itself" || this.tried.has(task),
+      (task) => !isCutShort || task.phase === "itself" || this.tried.has(task),
     );
     const actions = this.listTried(ATOMIC);
     if (Object.keys(pairs).length > 0)
@@ -155,7 +158,7 @@ export class Coverage {
       tally.addSupport(IDEMPOTENT, { claim: "scenario: idempotent", evidence: { jobs } });
     for (const [{ outline }, reasons] of this.reasons)
       for (const [reason, same] of outline.recorded ? [] : groupBy([...reasons], ([, text]) => text))
-        tally.doubt(
+        tally.markUntested(
           outline.isJob ? IDEMPOTENT : qualify(outline.name, same.map(([action]) => action).join(", ")),
           reason,
         );
@@ -166,7 +169,7 @@ export const describeRefusal = ({ action, status, body }: Answer): string =>
   `Even alone, ${action} → ${status || "no answer"}: ${cut(JSON.stringify(body), 200)}`;
 
 /** The status of each read of `observe` that succeeds neither before nor after any action. */
-export function listRefusedReads({ profiles }: Study): number[] {
+export function listRefusedReads({ profiles }: Profiler): number[] {
   const rows = [...profiles.values()].flatMap(({ reads }) => reads);
   const readStatus = (read: unknown): unknown =>
     read === "no answer" ? 0 : "body" in Object(read) && Object(read).status;

@@ -4,20 +4,20 @@ import { SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE } from "../trial.ts";
 
 /** Longer than the usual timeouts of HTTP clients. */
-const LATE_MS = 35_000;
+const LATE_REPLY_MS = 35_000;
 
-export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; isWarmToo?: true })[] = [
-  { name: "worker-kill", isWarmToo: true },
+export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; worksOnRealProcesses?: true })[] = [
+  { name: "worker-kill", worksOnRealProcesses: true },
   { name: "worker-kill", isBefore: true },
-  { name: "lose-reply", isWarmToo: true },
-  { name: "reset", isWarmToo: true },
+  { name: "lose-reply", worksOnRealProcesses: true },
+  { name: "reset", worksOnRealProcesses: true },
   { name: "postgres-restart", ms: SHORT_MS, closesPort: true },
   { name: "redis-restart", only: "redis" },
-  { name: "delay-reply", ms: LATE_MS, only: "outside" },
+  { name: "delay-reply", ms: LATE_REPLY_MS, only: "outside" },
 ];
 
 /** Only warm processes get the long pause, which lets a lease expire. */
 export function listScenarioFaults(testbed: "virtual" | "warm"): CommandFaultName[] {
   if (testbed === "virtual") return FAULTS.map(({ name }) => name);
-  return [...FAULTS.filter(({ isWarmToo }) => isWarmToo).map(({ name }) => name), LONG_PAUSE];
+  return [...FAULTS.filter(({ worksOnRealProcesses }) => worksOnRealProcesses).map(({ name }) => name), LONG_PAUSE];
 }

@@ -5,32 +5,32 @@ import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.t
 import { blankSecretsIn } from "../../core/secrets.ts";
 import type { Confirmed } from "../../search/explored.ts";
 import type { Violation } from "../../search/properties.ts";
-import { lookPastHelpers } from "../../traffic/helper-lines.ts";
+import { skipHelperFrames } from "../../traffic/helper-lines.ts";
 import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { explainRuling } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { isRedelivered, nameJob, nameTrial, type Trial } from "../trial.ts";
-import { nameTable, overlap } from "./access.ts";
-import type { Examined } from "./examine.ts";
+import { overlap, toTableResource } from "./access.ts";
 import { describeLock } from "./job-findings.ts";
-import type { Study } from "./study.ts";
+import type { JudgedRun } from "./judge-run.ts";
+import type { Profiler } from "./profiler.ts";
 
-export function nameProperty({ actions, mode }: Trial): string {
+export function findTestedProperty({ actions, mode }: Trial): string {
   if (isRedelivered({ mode })) return IDEMPOTENT;
   return actions.length === 2 || mode === "early-callback" || mode === "overtaken" ? SERIALIZABLE : ATOMIC;
 }
 
-const OVERTAKEN =
+const EARLY_JOB_ADVICE =
   "The request adds the job before its own data is stored. Add the job after the commit, or let it try again.";
 
-export function findViolation(study: Study, examined: Examined): Violation | undefined {
-  const { run, ruling } = examined;
-  const { trial } = examined.schedule;
+export function findViolation(profiler: Profiler, judged: JudgedRun): Violation | undefined {
+  const { run, ruling } = judged;
+  const { trial } = judged.schedule;
   if (!ruling || !isViolation(ruling)) return run.violation;
   const harmed = ruling.nearest.data.flatMap(({ source, table, host }) =>
-    source === "reads" ? [] : source === "rows" ? nameTable(table) : `host:${host}`,
+    source === "reads" ? [] : source === "rows" ? toTableResource(table) : `host:${host}`,
   );
-  const profiles = trial.actions.map((action) => study.profiles.get(action)!);
+  const profiles = trial.actions.map((action) => profiler.profiles.get(action)!);
   // Many requests write a time of last use. Such a statement would make all their findings one.
   const changed = [...harmed, ...profiles.flatMap(({ changedTables }) => changedTables)];
   const sent = profiles.flatMap(({ commands, steps }) => (isRedelivered(trial) ? steps : commands));
@@ -43,24 +43,26 @@ export function findViolation(study: Study, examined: Examined): Violation | und
   const written = causing.flatMap((command) => command.writes);
   const reads = sent.filter((command) => !command.isWrite && !command.isAfterWork && overlap(command.reads, written));
   const causes = [...causing, ...reads].map(({ kind }) => kind);
-  const kind = nameTrial(trial, study.outline);
+  const kind = nameTrial(trial, profiler.outline);
   const unprefix = (subjects: string[]) => [...new Set(subjects.map((subject) => subject.replace(/^\w+:/, "")))];
   const subjects = {
     harmed: unprefix(harmed),
     written: unprefix(writes.flatMap((command) => command.writes)),
   };
-  const pattern = trial.actions.length === 2 ? namePattern(run.timeline?.entries ?? []) : undefined;
-  const ofJob = isRedelivered(trial) ? describeLock(study, examined, ruling) : trial.mode === "overtaken" && OVERTAKEN;
-  const job = nameJob(trial.actions[0]!, study.outline);
-  const additions = Object.fromEntries([...study.profiles].map(([action, profile]) => [action, profile.additions]));
+  const pattern = trial.actions.length === 2 ? describeRacePattern(run.timeline?.entries ?? []) : undefined;
+  const ofJob = isRedelivered(trial)
+    ? describeLock(profiler, judged, ruling)
+    : trial.mode === "overtaken" && EARLY_JOB_ADVICE;
+  const job = nameJob(trial.actions[0]!, profiler.outline);
+  const additions = Object.fromEntries([...profiler.profiles].map(([action, profile]) => [action, profile.additions]));
   return blankSecretsIn({
-    property: nameProperty(trial),
+    property: findTestedProperty(trial),
     kind,
     message: [
       ...explainRuling(trial, run.outcome!, ruling, { additions, job }),
       pattern,
       ofJob,
-      study.outline.recorded?.origin,
+      profiler.outline.recorded?.origin,
     ]
       .filter(Boolean)
       .join("\n"),
@@ -78,9 +80,9 @@ export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
 
 /** True: two runs have sent their statements to the written tables from different lines of code. Without lines, that is not known. */
-export function haveOtherLines(one: Confirmed, other: Confirmed): boolean {
+export function comeFromDifferentLines(one: Confirmed, other: Confirmed): boolean {
   const listLines = ({ violation, timeline }: Confirmed) =>
-    lookPastHelpers(timeline.entries)
+    skipHelperFrames(timeline.entries)
       .filter(
         ({ kind, touches = [] }) =>
           kind === "command" && touches.some((name) => violation.subjects?.written.includes(name.split(".").at(-1)!)),
@@ -90,7 +92,7 @@ export function haveOtherLines(one: Confirmed, other: Confirmed): boolean {
   return own.length > 0 && others.length > 0 && !own.some((line) => others.includes(line));
 }
 
-export const harmsMore = ({ subjects }: Violation, other: Violation): boolean =>
+export const affectsOtherTables = ({ subjects }: Violation, other: Violation): boolean =>
   (subjects?.harmed ?? []).some((subject) => !other.subjects?.harmed.includes(subject));
 
 const FIXES: Readonly<Record<string, string>> = {
@@ -100,8 +102,8 @@ const FIXES: Readonly<Record<string, string>> = {
 };
 
 /** Names a pattern only if the statements show it: both requests have read the table of the paused write before either wrote it, and then both did. */
-function namePattern(entries: readonly RecordedEntry[]): string | undefined {
-  const commands = lookPastHelpers(entries).filter(({ kind }) => kind === "command");
+function describeRacePattern(entries: readonly RecordedEntry[]): string | undefined {
+  const commands = skipHelperFrames(entries).filter(({ kind }) => kind === "command");
   const { text: paused = "", touches: [table = ""] = [] } = commands.find(({ fault }) => fault) ?? {};
   const verb = paused.split(" ", 1)[0]!;
   const statements = commands.filter(({ touches }) => touches?.includes(table));

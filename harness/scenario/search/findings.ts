@@ -6,34 +6,34 @@ import type { Confirmed, SearchOptions } from "../../search/explored.ts";
 import type { PassedOver } from "../../search/known-findings.ts";
 import type { Violation } from "../../search/properties.ts";
 import { covers, type FindingKey, nameFaults, pickKey } from "../../verdict/finding-key.ts";
-import { nameChanges } from "../judge/harm.ts";
+import { listChangedFields } from "../judge/harm.ts";
 import { nameTrial, PAUSE, type Schedule } from "../trial.ts";
-import { type Examined, examine, examinePatiently, mayBeRepaired, prepareReferences } from "./examine.ts";
-import { findViolation, harmsMore, haveOtherLines, isSameBug, nameProperty } from "./finding.ts";
-import { Drifted, EndedEarly, type Study } from "./study.ts";
+import { affectsOtherTables, comeFromDifferentLines, findTestedProperty, findViolation, isSameBug } from "./finding.ts";
+import { type JudgedRun, judgeAfterRecovery, mayBeRepaired, playAndJudge, prepareBaselines } from "./judge-run.ts";
+import { BaselineFailedError, DriftError, type Profiler } from "./profiler.ts";
 
 /** Warm processes must show a finding again so often, before fresh ones show it once more. */
 const REPEATS = 2;
 /** Once a pause ends, both requests run freely. So a repeat may miss this often. */
-const MOST_MISSES = 2;
-const MOST_NAMED_ALIKE = 5;
+const MAX_MISSES = 2;
+const MAX_LISTED_DUPLICATES = 5;
 
-interface Sighting {
-  study: Study;
+interface Occurrence {
+  profiler: Profiler;
   schedule: Schedule;
   violation: Violation;
   foundAfter: number;
 }
 
-interface Finding extends Sighting {
+interface Finding extends Occurrence {
   confirmed: Confirmed;
   /** The other trials that fail by the same statements. */
-  alike: Sighting[];
+  alike: Occurrence[];
 }
 
 /** A recorded request has one name in all its scenarios. */
-const shareAction = (one: Sighting, other: Sighting): boolean =>
-  (one.study === other.study || one.study.outline.recorded !== undefined) &&
+const shareAction = (one: Occurrence, other: Occurrence): boolean =>
+  (one.profiler === other.profiler || one.profiler.outline.recorded !== undefined) &&
   one.schedule.trial.actions.some((action) => other.schedule.trial.actions.includes(action));
 
 export class Findings {
@@ -57,8 +57,8 @@ export class Findings {
       const { violation } = confirmed;
       const kinds = [...new Set(alike.map((other) => other.violation.kind))].filter((kind) => kind !== violation.kind);
       if (kinds.length === 0) return confirmed;
-      const more = kinds.length > MOST_NAMED_ALIKE ? `; and ${kinds.length - MOST_NAMED_ALIKE} more` : "";
-      const also = `The same statements also fail for: ${kinds.slice(0, MOST_NAMED_ALIKE).join("; ")}${more}.`;
+      const more = kinds.length > MAX_LISTED_DUPLICATES ? `; and ${kinds.length - MAX_LISTED_DUPLICATES} more` : "";
+      const also = `The same statements also fail for: ${kinds.slice(0, MAX_LISTED_DUPLICATES).join("; ")}${more}.`;
       return {
         ...confirmed,
         alike: kinds.map(String),
@@ -82,10 +82,10 @@ export class Findings {
   }
 
   /** True: the schedule could only show again what is reported or known. */
-  isSettled(study: Study, schedule: Schedule): boolean {
+  isAlreadyReported(profiler: Profiler, schedule: Schedule): boolean {
     const { trial } = schedule;
     const key = makeKey(
-      { property: nameProperty(trial), kind: blankSecretsIn(nameTrial(trial, study.outline)) },
+      { property: findTestedProperty(trial), kind: blankSecretsIn(nameTrial(trial, profiler.outline)) },
       schedule,
     );
     const settled = [...this.violations.filter(({ rank }) => !rank), ...this.passedOver.keys()];
@@ -93,8 +93,13 @@ export class Findings {
   }
 
   /** Resolves with true if the run shows a new finding. */
-  async take(study: Study, examined: Examined, violation: Violation, foundAfter: number): Promise<boolean> {
-    const { schedule } = examined;
+  async addViolation(
+    profiler: Profiler,
+    judged: JudgedRun,
+    violation: Violation,
+    foundAfter: number,
+  ): Promise<boolean> {
+    const { schedule } = judged;
     if (this.options.collects && !this.known.some((key) => covers(key, makeKey(violation, schedule))))
       this.known.push({ ...pickKey(violation), faults: nameFaults(schedule.faults).filter((name) => name !== PAUSE) });
     const known = this.known.find((key) => covers(key, makeKey(violation, schedule)));
@@ -102,60 +107,60 @@ export class Findings {
       this.passedOver.set(known, { ...pickKey(known), message: violation.message, rank: violation.rank, foundAfter });
       return false;
     }
-    const sighting = { study, schedule, violation, foundAfter };
+    const occurrence = { profiler, schedule, violation, foundAfter };
     // One statement alone, such as that of a helper which saves a row, does not explain the race of another action that also reads.
     const sharesEnough = ({ causes = [] }: Violation, other: Violation) =>
       causes.length > 1 || causes.length === other.causes?.length;
     // Many actions write one log. A race that shows only there says nothing of the other tables of another action.
-    const explains = (first: Sighting, second: Sighting) =>
+    const explains = (first: Occurrence, second: Occurrence) =>
       isSameBug(first.violation, second.violation) &&
       (shareAction(first, second) ||
-        (sharesEnough(first.violation, second.violation) && !harmsMore(second.violation, first.violation)));
-    const explaining = this.found.filter((other) => explains(other, sighting));
-    const same = explaining.find((other) => shareAction(other, sighting)) ?? explaining[0];
+        (sharesEnough(first.violation, second.violation) && !affectsOtherTables(second.violation, first.violation)));
+    const explaining = this.found.filter((other) => explains(other, occurrence));
+    const same = explaining.find((other) => shareAction(other, occurrence)) ?? explaining[0];
     // On warm processes, a single run may have met a timer.
-    if (same && study.runner.warm && !(await repeat(study, schedule, violation, 1)))
-      this.noteUnrepeated(study, examined, violation);
-    else same?.alike.push(sighting);
-    if (same || this.repaired.has(nameHalfDone(violation, schedule))) return false;
-    const shown = await this.confirm(study, examined, violation);
+    if (same && profiler.runner.warm && !(await repeat(profiler, schedule, violation, 1)))
+      this.noteUnrepeated(profiler, judged, violation);
+    else same?.alike.push(occurrence);
+    if (same || this.repaired.has(toPartialWorkKey(violation, schedule))) return false;
+    const shown = await this.confirm(profiler, judged, violation);
     if (!shown) return false;
     // Wrong data says more than wrong answers that come from the same statements.
-    const lesser = this.found.filter((other) => explains(sighting, other));
+    const lesser = this.found.filter((other) => explains(occurrence, other));
     const alike = lesser.flatMap((other) => [other, ...other.alike]);
     this.found = this.found.filter((other) => !lesser.includes(other));
-    this.found.push({ ...sighting, confirmed: { ...shown, foundAfter }, alike });
+    this.found.push({ ...occurrence, confirmed: { ...shown, foundAfter }, alike });
     return true;
   }
 
-  private async confirm(study: Study, examined: Examined, violation: Violation): Promise<Confirmed | undefined> {
-    const { schedule } = examined;
-    const { warm } = study.runner;
-    const shown = await repeat(study, schedule, violation, warm ? REPEATS : 1);
-    if (!shown) return void this.noteUnrepeated(study, examined, violation);
-    if (!warm || !mayBeRepaired(study, examined) || !examined.ruling) return shown;
-    if (findViolation(study, await examinePatiently(study, examined))) return shown;
-    this.repaired.add(nameHalfDone(violation, schedule));
+  private async confirm(profiler: Profiler, judged: JudgedRun, violation: Violation): Promise<Confirmed | undefined> {
+    const { schedule } = judged;
+    const { warm } = profiler.runner;
+    const shown = await repeat(profiler, schedule, violation, warm ? REPEATS : 1);
+    if (!shown) return void this.noteUnrepeated(profiler, judged, violation);
+    if (!warm || !mayBeRepaired(profiler, judged) || !judged.ruling) return shown;
+    if (findViolation(profiler, await judgeAfterRecovery(profiler, judged))) return shown;
+    this.repaired.add(toPartialWorkKey(violation, schedule));
     return undefined;
   }
 
-  private noteUnrepeated(study: Study, { ruling }: Examined, violation: Violation): void {
-    if (study.runner.warm && ruling && study.isWorkOfTimer(ruling))
+  private noteUnrepeated(profiler: Profiler, { ruling }: JudgedRun, violation: Violation): void {
+    if (profiler.runner.warm && ruling && profiler.isCausedByTimer(ruling))
       this.warnings.push(
-        `One run changed ${nameChanges(ruling.nearest.data).join(", ")}, and its repeats did not (${violation.kind}). No action writes there, so that was taken for the work of a timer.`,
+        `One run changed ${listChangedFields(ruling.nearest.data).join(", ")}, and its repeats did not (${violation.kind}). No action writes there, so that was taken for the work of a timer.`,
       );
     else this.seenOnce.push(violation);
   }
 
   /** Repeats each finding of warm processes on fresh ones, which no earlier schedule can have changed. Those also tell its lines of code. */
   async confirmOnFreshProcesses(): Promise<void> {
-    const warm = this.found[0]?.study.runner.warm;
-    await warm?.renew(true);
-    const sightings = this.found.flatMap((finding) => [finding, ...finding.alike]);
+    const warm = this.found[0]?.profiler.runner.warm;
+    await warm?.restart(true);
+    const occurrences = this.found.flatMap((finding) => [finding, ...finding.alike]);
     try {
-      await prepareReferences(sightings.map(({ study, schedule }) => ({ study, trial: schedule.trial })));
+      await prepareBaselines(occurrences.map(({ profiler, schedule }) => ({ profiler, trial: schedule.trial })));
       for (const finding of [...this.found]) {
-        const shown = warm ? await this.showAgain(finding) : finding.confirmed;
+        const shown = warm ? await this.reproduce(finding) : finding.confirmed;
         if (shown === "not again") this.found = this.found.filter((other) => other !== finding);
         else if (shown) finding.confirmed = shown;
         await this.splitByLines(finding);
@@ -169,40 +174,40 @@ export class Findings {
   /** Two routes may each have their own copy of a statement. That makes two races, which only the lines of code tell apart. */
   private async splitByLines(first: Finding): Promise<void> {
     const parts = this.found.includes(first) ? [first] : [];
-    const placed = parts.map((part): [Sighting, Finding] => [part, part]);
-    for (const sighting of [...first.alike]) {
-      let home = placed.find(([other]) => shareAction(other, sighting))?.[1];
-      const shown = home ? undefined : await this.showAgain(sighting);
-      first.alike = first.alike.filter((other) => other !== sighting);
+    const placed = parts.map((part): [Occurrence, Finding] => [part, part]);
+    for (const occurrence of [...first.alike]) {
+      let home = placed.find(([other]) => shareAction(other, occurrence))?.[1];
+      const shown = home ? undefined : await this.reproduce(occurrence);
+      first.alike = first.alike.filter((other) => other !== occurrence);
       if (shown === "not again") continue;
-      home ??= parts.find(({ confirmed }) => !shown || !haveOtherLines(confirmed, shown));
-      if (home) home.alike.push(sighting);
+      home ??= parts.find(({ confirmed }) => !shown || !comeFromDifferentLines(confirmed, shown));
+      if (home) home.alike.push(occurrence);
       else if (shown) {
-        home = { ...sighting, confirmed: shown, alike: [] };
+        home = { ...occurrence, confirmed: shown, alike: [] };
         parts.push(home);
         this.found.push(home);
-      } else this.seenOnce.push(sighting.violation);
-      if (home) placed.push([sighting, home]);
+      } else this.seenOnce.push(occurrence.violation);
+      if (home) placed.push([occurrence, home]);
     }
   }
 
   /** Undefined: it could not be tried. @throws HarnessError */
-  private async showAgain({
-    study,
+  private async reproduce({
+    profiler,
     schedule,
     violation,
     foundAfter,
-  }: Sighting): Promise<Confirmed | "not again" | undefined> {
+  }: Occurrence): Promise<Confirmed | "not again" | undefined> {
     try {
       // A process notes lines of code only once it has connected, which a pool does at its first request.
       for (const action of new Set(schedule.trial.actions))
-        await study.findReferences({ mode: "serial", actions: [action] }, study.runner.warm?.servers ?? 0);
-      const shown = await repeat(study, schedule, violation, 1);
+        await profiler.findBaselines({ mode: "serial", actions: [action] }, profiler.runner.warm?.servers ?? 0);
+      const shown = await repeat(profiler, schedule, violation, 1);
       if (shown) return { ...shown, foundAfter };
       this.seenOnce.push(violation);
       return "not again";
     } catch (error) {
-      if (!(error instanceof Drifted || error instanceof EndedEarly)) throw error;
+      if (!(error instanceof DriftError || error instanceof BaselineFailedError)) throw error;
       this.warnOfFreshProcesses(error);
       return undefined;
     }
@@ -223,20 +228,20 @@ const makeKey = ({ property, kind }: FindingKey, { faults }: Schedule): FindingK
 });
 
 /** A process may repair after a broken connection what it cannot after a kill, so the fault belongs to the name. */
-const nameHalfDone = ({ message }: Violation, { faults }: Schedule): string => `${nameFaults(faults)} ${message}`;
+const toPartialWorkKey = ({ message }: Violation, { faults }: Schedule): string => `${nameFaults(faults)} ${message}`;
 
 /** Resolves with the last run, if the schedule has shown the violation so many times. */
 async function repeat(
-  study: Study,
+  profiler: Profiler,
   schedule: Schedule,
   first: Violation,
   times: number,
 ): Promise<Confirmed | undefined> {
-  for (let hits = 0, misses = 0; misses <= (study.runner.warm ? MOST_MISSES : 0); ) {
-    const examined = await examine(study, schedule, { isShown: true });
-    const violation = findViolation(study, examined);
+  for (let hits = 0, misses = 0; misses <= (profiler.runner.warm ? MAX_MISSES : 0); ) {
+    const judged = await playAndJudge(profiler, schedule, { isForReport: true });
+    const violation = findViolation(profiler, judged);
     if (violation?.property !== first.property) misses += 1;
-    else if (++hits === times) return { schedule: examined.run.stored, violation, timeline: examined.run.timeline! };
+    else if (++hits === times) return { schedule: judged.run.stored, violation, timeline: judged.run.timeline! };
   }
   return undefined;
 }

@@ -4,9 +4,9 @@ import type { SeenCommand } from "../../search/strategy.ts";
 import { withTitles } from "../../traffic/timeline.ts";
 import type { Ruling } from "../judge/judge.ts";
 import { LONG_PAUSE, type Schedule } from "../trial.ts";
-import type { Examined } from "./examine.ts";
 import { findLock } from "./job.ts";
-import type { Study } from "./study.ts";
+import type { JudgedRun } from "./judge-run.ts";
+import type { Profiler } from "./profiler.ts";
 
 /** The fix depends on what was done twice, and on the servers that the job has. */
 function adviseFix({ nearest }: Ruling, steps: readonly SeenCommand[]): string {
@@ -18,10 +18,10 @@ function adviseFix({ nearest }: Ruling, steps: readonly SeenCommand[]): string {
   return `Claim the work by ${claim}, and go on only if that succeeded.`;
 }
 
-export function describeLock(study: Study, { schedule, run }: Examined, ruling: Ruling): string {
+export function describeLock(profiler: Profiler, { schedule, run }: JudgedRun, ruling: Ruling): string {
   const { mode, actions } = schedule.trial;
   const [pause] = schedule.faults;
-  const { steps } = study.profiles.get(actions[0]!)!;
+  const { steps } = profiler.profiles.get(actions[0]!)!;
   const lock = findLock(steps);
   const fix = adviseFix(ruling, steps);
   if (mode === "redelivered-and-killed")
@@ -44,7 +44,7 @@ export function describeLock(study: Study, { schedule, run }: Examined, ruling: 
   return `The first worker held ${lock.name}, and that did not keep the second out. Check the name of the lock, and what the job does if it is refused.`;
 }
 
-export interface Excuse {
+export interface ToleratedFailure {
   /** It continues `"idempotent" breaks`. */
   condition: string;
   /** How the user makes it a violation. Empty: the user has allowed it. */
@@ -52,17 +52,17 @@ export interface Excuse {
 }
 
 /** True: the queue's docs say that a job can come again, or the user has asked what would happen. */
-export const canComeAgain = (study: Study, action: string, named: readonly string[]): boolean =>
-  named.includes("redeliver") || study.profiles.get(action)?.pace.job?.library !== undefined;
+export const canBeRedelivered = (profiler: Profiler, action: string, named: readonly string[]): boolean =>
+  named.includes("redeliver") || profiler.profiles.get(action)?.timing.job?.library !== undefined;
 
 /** Undefined: the harm is a violation. @param named the faults of `--only-faults` */
-export function findExcuse(
-  study: Study,
+export function findToleratedFailure(
+  profiler: Profiler,
   { trial, faults }: Schedule,
   ruling: Ruling,
   named: readonly string[],
-): Excuse | undefined {
-  const { guarantee } = study.runner.subject;
+): ToleratedFailure | undefined {
+  const { guarantee } = profiler.runner.subject;
   const unlessNamed = (condition: string, ...names: string[]) =>
     names.every((name) => named.includes(name))
       ? undefined
@@ -74,7 +74,7 @@ export function findExcuse(
   if (isKilled) return unlessNamed("if a worker dies after another has skipped its job", "redeliver", "worker-kill");
   if (trial.mode === "redelivered-late" || faults[0]?.name === LONG_PAUSE)
     return unlessNamed("if the job's lease expires", "redeliver", LONG_PAUSE);
-  return canComeAgain(study, trial.actions[0]!, named)
+  return canBeRedelivered(profiler, trial.actions[0]!, named)
     ? undefined
     : unlessNamed("if your queue delivers the job again", "redeliver");
 }

@@ -4,25 +4,25 @@ import { hasRole } from "../../program/queues.ts";
 import { findKeys } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import type { Catalog, TakenJob } from "../outcome.ts";
-import { type Access, nameTable } from "./access.ts";
+import { type Access, toTableResource } from "./access.ts";
 
 type Sent = Pick<SeenCommand, "words">;
 
 const listKeys = ({ words: [name = "", ...args] = [] }: Sent): string[] => findKeys(name.toUpperCase(), args);
 
-function isKeyOfQueue(key: string, { keys }: TakenJob): boolean {
+function isQueueKey(key: string, { keys }: TakenJob): boolean {
   return hasRole("owns", key) || keys.some((own) => withoutIds(own) === withoutIds(key));
 }
 
 /** True for a command to Redis that names a key of the queue, or no key at all. */
-export function isOfQueue(command: Sent, job: TakenJob): boolean {
+export function isQueueCommand(command: Sent, job: TakenJob): boolean {
   if (!command.words) return false;
   const keys = listKeys(command);
-  return keys.length === 0 || keys.some((key) => isKeyOfQueue(key, job));
+  return keys.length === 0 || keys.some((key) => isQueueKey(key, job));
 }
 
 export const listOwnKeys = (command: Sent, job: TakenJob): string[] =>
-  command.words && !isOfQueue(command, job) ? listKeys(command) : [];
+  command.words && !isQueueCommand(command, job) ? listKeys(command) : [];
 
 /** A queue with a schema of its own keeps its books in all of that schema's tables. */
 export function listQueueTables({ tables }: TakenJob, catalog: Catalog): string[] {
@@ -37,7 +37,7 @@ export function listSteps<Command extends SeenCommand & Access>(
   job: TakenJob,
   catalog: Catalog,
 ): Command[] {
-  const queueTables = listQueueTables(job, catalog).map(nameTable);
+  const queueTables = listQueueTables(job, catalog).map(toTableResource);
   const steps: Command[] = [];
   for (const command of commands.filter(({ at }) => job.groups.includes(at.process))) {
     const { sql, reads, writes, isWrite, at } = command;
@@ -46,7 +46,8 @@ export function listSteps<Command extends SeenCommand & Access>(
       subjects.length > 0 && subjects.every((subject) => queueTables.includes(subject)) && job.library !== undefined;
     // A commit belongs to the statement before it.
     const isOwnCommit = isWrite && steps.some((step) => at.command.endsWith(` after ${step.at.command}`));
-    const isStep = sql === undefined ? !isOfQueue(command, job) : subjects.length > 0 ? !isBookkeeping : isOwnCommit;
+    const isStep =
+      sql === undefined ? !isQueueCommand(command, job) : subjects.length > 0 ? !isBookkeeping : isOwnCommit;
     if (isStep) steps.push(command);
   }
   return steps;

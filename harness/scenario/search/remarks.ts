@@ -6,23 +6,23 @@ import type { Remarks } from "../../search/observed.ts";
 import { describeDifferences, describeOrder } from "../judge/harm.ts";
 import { compareBodies } from "../judge/judge.ts";
 import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
-import { describeLength } from "../judge/times.ts";
+import { formatDuration } from "../judge/times.ts";
 import { isSuccess } from "../outcome.ts";
-import { isRetried, type Outline } from "../trial.ts";
+import { isRetried, type ScenarioOutline } from "../trial.ts";
 import { ANY_KEY, overlap, writesRows } from "./access.ts";
 import { describeRefusal, listRefusedReads } from "./coverage.ts";
-import type { Examined } from "./examine.ts";
+import type { JudgedRun } from "./judge-run.ts";
+import type { Profiler } from "./profiler.ts";
 import { changesNothing, onlyReads } from "./routes.ts";
-import type { Study } from "./study.ts";
 
 /** The name of a recorded request is its route. */
-function nameSource({ name, recorded }: Outline, routes: readonly string[]): string {
+function describeSource({ name, recorded }: ScenarioOutline, routes: readonly string[]): string {
   if (recorded) return recorded.origin ?? "";
   const parts = [...(name === "default" ? [] : [`scenario ${name}`]), ...routes];
   return parts.length > 0 ? `(${parts.join(", ")})` : "";
 }
 
-export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run, ruling }: Examined): Remarks {
+export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial }, run, ruling }: JudgedRun): Remarks {
   const remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
   if (!ruling) return remarks;
   const { grade, nearest, masks } = ruling;
@@ -30,7 +30,7 @@ export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run
   const played = trial.actions.toSorted().join(" and ");
   const routes = [...new Set(answers.flatMap(({ route }) => route ?? []))].sort();
   const warn = (subject: string, text: string) => {
-    remarks.warnings[`${outline.name} ${subject}`] = `${text} ${nameSource(outline, routes)}`.trim();
+    remarks.warnings[`${outline.name} ${subject}`] = `${text} ${describeSource(outline, routes)}`.trim();
   };
   const noteLimit = (text: string) =>
     remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.` });
@@ -40,13 +40,13 @@ export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run
   );
   const obvious = new Set([
     ...generated,
-    ...[run.outcome!, ...ruling.comparisons.map(({ reference }) => reference)].flatMap(findClockFields),
+    ...[run.outcome!, ...ruling.comparisons.map(({ baseline }) => baseline)].flatMap(findClockFields),
   ]);
   remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
   if (grade !== "held") return blankSecretsIn(remarks);
   if (probe && probe.waitedMs > 0)
-    noteLimit(`is refused until its lock expires. It worked again ${describeLength(probe.waitedMs)} later`);
+    noteLimit(`is refused until its lock expires. It worked again ${formatDuration(probe.waitedMs)} later`);
   const equal = ruling.comparisons.filter(({ data }) => data.length === 0);
   const seeming = answers.filter(isSuccess);
   if (isRetried(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
@@ -60,8 +60,8 @@ export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run
       `${played} refused`,
       `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. That was taken for the refusal of an optimistic lock.`,
     );
-  const references = equal.map(({ reference }) => reference);
-  for (const field of findRepeatedNoise(run.outcome!, references, masks.noise))
+  const baselines = equal.map(({ baseline }) => baseline);
+  for (const field of findRepeatedNoise(run.outcome!, baselines, masks.noise))
     warn(
       `repeats ${field}`,
       `${played} left the same value twice in ${field}, and no serial run does. If it must be unique, as an invoice number must, that is a race.`,
@@ -75,24 +75,24 @@ export function remarkOnRun({ outline, idle }: Study, { schedule: { trial }, run
   return blankSecretsIn(remarks);
 }
 
-export function warnOfScenario(study: Study): string[] {
-  const { idle, profiles, outline } = study;
+export function warnOfScenario(profiler: Profiler): string[] {
+  const { idle, profiles, outline } = profiler;
   const refused = outline.recorded ? [] : [...profiles.values()].filter(({ answer }) => !isSuccess(answer));
   return [
     ...idle.refusals,
     ...refused.map(({ answer }) =>
-      blankSecrets(`${describeRefusal(answer)} ${nameSource(outline, answer.route ? [answer.route] : [])}`.trim()),
+      blankSecrets(`${describeRefusal(answer)} ${describeSource(outline, answer.route ? [answer.route] : [])}`.trim()),
     ),
-    ...(listRefusedReads(study).includes(404)
-      ? [`A read of observe always gets 404. Check its path. ${nameSource(outline, [])}`.trim()]
+    ...(listRefusedReads(profiler).includes(404)
+      ? [`A read of observe always gets 404. Check its path. ${describeSource(outline, [])}`.trim()]
       : []),
     ...outline.ignore
-      .filter((entry) => !matchesAnything(entry, study))
+      .filter((entry) => !matchesAnything(entry, profiler))
       .map((entry) => `ignore has "${entry}", which is no table, column or host of this run. Check its spelling.`),
   ];
 }
 
-function matchesAnything(entry: string, { idle, outline, seenNames }: Study): boolean {
+function matchesAnything(entry: string, { idle, outline, seenNames }: Profiler): boolean {
   const { tables } = idle.catalog;
   const fields = [
     ...Object.entries(tables).flatMap(([name, { columns }]) => columns.map((column) => `${name}.${column}`)),
@@ -105,7 +105,7 @@ function matchesAnything(entry: string, { idle, outline, seenNames }: Study): bo
   );
 }
 
-const writesUnreadKeys = ({ profiles, outline }: Study): boolean =>
+const writesUnreadKeys = ({ profiles, outline }: Profiler): boolean =>
   !outline.isJob &&
   !outline.comparedKeys?.includes(ANY_KEY) &&
   [...profiles.values()].some(
@@ -115,15 +115,15 @@ const writesUnreadKeys = ({ profiles, outline }: Study): boolean =>
   );
 
 /** What the judge has left out of its comparisons. */
-export function listUncompared(studies: readonly Study[], masked: ReadonlySet<string>): string[] {
-  const idleRoutes = studies
-    .filter((study) => changesNothing(study) && !onlyReads(study))
+export function listUncompared(profilers: readonly Profiler[], masked: ReadonlySet<string>): string[] {
+  const idleRoutes = profilers
+    .filter((profiler) => changesNothing(profiler) && !onlyReads(profiler))
     .map(({ outline }) => outline.name);
   const unasked = new Set(
-    studies.flatMap(({ idle: { habits }, timerTables }) => [...habits.calls, ...habits.tables, ...timerTables]),
+    profilers.flatMap(({ idle: { activity }, timerTables }) => [...activity.calls, ...activity.tables, ...timerTables]),
   );
   const unpaused = new Set(
-    studies
+    profilers
       .flatMap(({ profiles }) => [...profiles.values()].flatMap(({ commands }) => commands))
       .filter((command) => command.autocommit === "unpausable" && writesRows(command))
       .map(({ at }) => at.command),
@@ -133,14 +133,14 @@ export function listUncompared(studies: readonly Study[], masked: ReadonlySet<st
       ? [`pauses inside statements that copy, or commit within their own text (${[...unpaused].join(", ")})`]
       : []),
     ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
-    ...(studies.some(writesUnreadKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
-    ...(studies.some(({ outline }) => outline.comparedKeys?.length)
-      ? [`keys in Redis that have a TTL${studies[0]!.outline.isJob ? " of a day or less" : ""}`]
+    ...(profilers.some(writesUnreadKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
+    ...(profilers.some(({ outline }) => outline.comparedKeys?.length)
+      ? [`keys in Redis that have a TTL${profilers[0]!.outline.isJob ? " of a day or less" : ""}`]
       : []),
     "the values of generated ids and past times",
     ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
     ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),
-    ...(studies.some(({ outline }) => outline.hosts.length > 0)
+    ...(profilers.some(({ outline }) => outline.hosts.length > 0)
       ? ["reports to Sentry, OpenTelemetry and Elastic APM"]
       : []),
   ];

@@ -3,14 +3,21 @@
 import { loadSqlParser } from "../../postgres/parser.ts";
 import type { Observed } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
-import { NO_HINTS } from "../play/bed.ts";
+import { NO_HINTS } from "../play/testbed.ts";
 import { readTrial } from "../trial.ts";
 import { Coverage } from "./coverage.ts";
-import { type Examined, examine, examinePatiently, judgeRun, mayBeRepaired } from "./examine.ts";
-import { findViolation, nameProperty } from "./finding.ts";
-import { remarkOnRun } from "./remarks.ts";
+import { findTestedProperty, findViolation } from "./finding.ts";
+import { type JudgedRun, judgeAfterRecovery, judgeRun, mayBeRepaired, playAndJudge } from "./judge-run.ts";
+import {
+  BaselineFailedError,
+  DriftError,
+  NoResponseError,
+  Profiler,
+  profileIdleService,
+  RestoreFailedError,
+} from "./profiler.ts";
+import { collectRemarks } from "./remarks.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
-import { Drifted, EndedEarly, learnIdle, Study, Unanswered, Unrestored } from "./study.ts";
 
 export interface Replayed {
   /** With its violation, if it has one. */
@@ -25,42 +32,42 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
   const trial = readTrial(stored.trial, outlines);
   const schedule = { trial, faults: stored.faults };
   const unjudged = (run: Run): Replayed => ({ run, judgeOther: async (observed) => observed });
-  let study: Study | undefined;
+  let profiler: Profiler | undefined;
   try {
     const outline = outlines.find(({ name }) => name === trial.scenario)!;
-    const own = new Study(runner, outline, await learnIdle(runner, trial.scenario));
-    study = own;
-    for (const action of new Set(trial.actions)) await own.learnAction(action);
-    let examined = await examine(own, schedule, { isShown: true });
-    if (runner.warm && mayBeRepaired(own, examined) && examined.ruling && findViolation(own, examined))
-      examined = await examinePatiently(own, examined);
+    const own = new Profiler(runner, outline, await profileIdleService(runner, trial.scenario));
+    profiler = own;
+    for (const action of new Set(trial.actions)) await own.profileAction(action);
+    let judged = await playAndJudge(own, schedule, { isForReport: true });
+    if (runner.warm && mayBeRepaired(own, judged) && judged.ruling && findViolation(own, judged))
+      judged = await judgeAfterRecovery(own, judged);
     return {
-      run: addRuling(own, examined),
+      run: addRuling(own, judged),
       judgeOther: async (observed) => addRuling(own, await judgeRun(own, schedule, { ...observed, stored } as Run)),
     };
   } catch (error) {
-    if (error instanceof EndedEarly) return unjudged(await error.show());
-    if (error instanceof Unrestored)
-      return unjudged({ ...(await runner.play(schedule, NO_HINTS, { isShown: true })), gap: error.message });
-    if (!(error instanceof Drifted || error instanceof Unanswered)) throw error;
-    const gap = error instanceof Drifted ? `On the same data, a serial run ${error.message}.` : error.message;
-    return unjudged({ ...(await study!.play(schedule, {}, { isShown: true })), gap });
+    if (error instanceof BaselineFailedError) return unjudged(await error.show());
+    if (error instanceof RestoreFailedError)
+      return unjudged({ ...(await runner.play(schedule, NO_HINTS, { isForReport: true })), gap: error.message });
+    if (!(error instanceof DriftError || error instanceof NoResponseError)) throw error;
+    const gap = error instanceof DriftError ? `On the same data, a serial run ${error.message}.` : error.message;
+    return unjudged({ ...(await profiler!.play(schedule, {}, { isForReport: true })), gap });
   }
 }
 
-function addRuling(study: Study, examined: Examined): Run {
-  const { run, schedule, ruling } = examined;
-  const violation = findViolation(study, examined);
+function addRuling(profiler: Profiler, judged: JudgedRun): Run {
+  const { run, schedule, ruling } = judged;
+  const violation = findViolation(profiler, judged);
   // A service that now refuses every request would agree with its references.
   const coverage = new Coverage();
-  coverage.checkProfiles(study);
-  const property = nameProperty(schedule.trial);
-  const tried = Number(coverage.noteRun({ ...schedule, study, stage: "itself" }, run));
+  coverage.checkProfiles(profiler);
+  const property = findTestedProperty(schedule.trial);
+  const tried = Number(coverage.noteRun({ ...schedule, profiler, phase: "itself" }, run));
   return {
     ...run,
     violation,
-    gap: run.gap ?? (violation ? undefined : coverage.findReason(study)),
-    remarks: remarkOnRun(study, examined),
+    gap: run.gap ?? (violation ? undefined : coverage.findReason(profiler)),
+    remarks: collectRemarks(profiler, judged),
     ...(ruling && {
       checked: [...run.checked, property],
       support: { ...run.support, [property]: { claim: "scenario: replay", evidence: { trials: tried } } },

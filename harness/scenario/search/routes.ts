@@ -3,30 +3,32 @@
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
-import type { Outline } from "../trial.ts";
-import { writesBeyond } from "./access.ts";
+import type { ScenarioOutline } from "../trial.ts";
+import { writesUnignoredData } from "./access.ts";
 import type { Coverage } from "./coverage.ts";
 import type { Findings } from "./findings.ts";
-import type { Study } from "./study.ts";
+import type { Profiler } from "./profiler.ts";
 
 /** True: it asks a server, and sends no write. One that sends nothing at all may write to its own memory. */
-export const onlyReads = ({ profiles, ignoredTables }: Study): boolean =>
-  [...profiles.values()].some(({ commands, access }) => commands.length > 0 && !writesBeyond(access, ignoredTables));
+export const onlyReads = ({ profiles, ignoredTables }: Profiler): boolean =>
+  [...profiles.values()].some(
+    ({ commands, access }) => commands.length > 0 && !writesUnignoredData(access, ignoredTables),
+  );
 
 /** True for a request that has changed nothing, whatever its method. */
-export const changesNothing = ({ outline, profiles }: Study): boolean =>
+export const changesNothing = ({ outline, profiles }: Profiler): boolean =>
   outline.recorded?.hasWritten === false && ![...profiles.values()].some(({ hasEffect }) => hasEffect);
 
 /** @param errors for each route whose loser got 5xx beside right data, the statuses */
 export function listRoutes(
-  studies: readonly Study[],
+  profilers: readonly Profiler[],
   coverage: Coverage,
   findings: Findings,
-  errors: ReadonlyMap<Study, string>,
+  errors: ReadonlyMap<Profiler, string>,
 ): RouteRow[] {
   const tried = coverage.listTried(SERIALIZABLE);
-  const gradeRoute = (study: Study): RouteRow | undefined => {
-    const route = blankSecrets(study.outline.name);
+  const gradeRoute = (profiler: Profiler): RouteRow | undefined => {
+    const route = blankSecrets(profiler.outline.name);
     const [found] = [...findings.violations, ...findings.passedOver.values()]
       .filter(({ kind }) => kind === route)
       .sort((a, b) => (a.rank ?? 0) - (b.rank ?? 0));
@@ -36,24 +38,24 @@ export function listRoutes(
       .replace(route, "it")
       .replace(/^.* and .* at once/, "Both at once");
     if (harm) return { route, grade: found!.rank ? "wrong answers" : "wrong data", detail: harm };
-    if (study.outline.isPairOnly || changesNothing(study)) return undefined;
-    const isDoubtful = findings.unconfirmed.some(({ kind }) => kind === route);
+    if (profiler.outline.isPairOnly || changesNothing(profiler)) return undefined;
+    const isUnconfirmed = findings.unconfirmed.some(({ kind }) => kind === route);
     const reason =
-      coverage.findReason(study) ?? (isDoubtful ? "One run went wrong, but its repeats did not." : undefined);
+      coverage.findReason(profiler) ?? (isUnconfirmed ? "One run went wrong, but its repeats did not." : undefined);
     if (reason) return { route, grade: "left out", detail: reason };
-    if (errors.has(study))
-      return { route, grade: "only an error", detail: `Two calls at once got ${errors.get(study)}.` };
-    if (tried[study.outline.name]) return { route, grade: "held" };
+    if (errors.has(profiler))
+      return { route, grade: "only an error", detail: `Two calls at once got ${errors.get(profiler)}.` };
+    if (tried[profiler.outline.name]) return { route, grade: "held" };
     // Without an entry, the route belongs to another shard.
-    return study.outline.name in tried ? { route, grade: "left out", detail: "No pause was tried." } : undefined;
+    return profiler.outline.name in tried ? { route, grade: "left out", detail: "No pause was tried." } : undefined;
   };
-  return studies.flatMap((study) => {
-    const [row, origin] = [gradeRoute(study), study.outline.recorded?.origin];
+  return profilers.flatMap((profiler) => {
+    const [row, origin] = [gradeRoute(profiler), profiler.outline.recorded?.origin];
     return row && origin ? { ...row, detail: [row.detail, origin].filter(Boolean).join(" ") } : (row ?? []);
   });
 }
 
-export const listUnstudied = (outlines: Iterable<Outline>): RouteRow[] =>
+export const listUnprofiled = (outlines: Iterable<ScenarioOutline>): RouteRow[] =>
   [...outlines]
     .filter(({ isPairOnly, recorded }) => !isPairOnly && recorded?.hasWritten)
     .map(({ name }) => ({ route: blankSecrets(name), grade: "left out", detail: "The search ended before its turn." }));

@@ -16,26 +16,26 @@ import { countShare, WHOLE } from "../../search/split.ts";
 import { Tally } from "../../search/tally.ts";
 import { medianOf } from "../../statistics/significance.ts";
 import { covers } from "../../verdict/finding-key.ts";
-import { LONG_PAUSE, type Outline } from "../trial.ts";
-import { Coverage, nameTarget, takeShare } from "./coverage.ts";
-import { type Examined, examine, playSchedule, prepareReferences } from "./examine.ts";
-import { findViolation, nameProperty } from "./finding.ts";
+import { LONG_PAUSE, type ScenarioOutline } from "../trial.ts";
+import { shortenBackgroundWindows } from "./background-windows.ts";
+import { Coverage, nameTarget, selectShardTasks } from "./coverage.ts";
+import { findTestedProperty, findViolation } from "./finding.ts";
 import { Findings } from "./findings.ts";
 import { type JobOptions, JobSearch } from "./job-search.ts";
-import { shortenWatches } from "./quiet-actions.ts";
-import { listUncompared, remarkOnRun, warnOfScenario } from "./remarks.ts";
-import { describeTooFewRoutes, listRoutes, listUnstudied, warnOfErrors } from "./routes.ts";
+import { type JudgedRun, playAndJudge, playSchedule, prepareBaselines } from "./judge-run.ts";
+import { BaselineFailedError, DriftError, NoResponseError, Profiler, profileIdleService } from "./profiler.ts";
+import { collectRemarks, listUncompared, warnOfScenario } from "./remarks.ts";
+import { describeTooFewRoutes, listRoutes, listUnprofiled, warnOfErrors } from "./routes.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
 import { listSecondPauses, listTasks, sortTasks, type Task } from "./schedules.ts";
-import { Drifted, EndedEarly, learnIdle, Study, Unanswered } from "./study.ts";
 
 const FIRST_PASS = "each pause and each fault";
 /** Without `--time`, the first pass may take this much processor time. On warm processes it has no limit. */
-const LONGEST_FIRST_PASS_MS = 300_000;
+const MAX_FIRST_PASS_MS = 300_000;
 /** After it, warm processes get a number of schedules for each scenario of a file, and no time. So a busy machine tries the same ones. */
 const FURTHER_WARM_SCHEDULES = 50;
 /** Warm processes that drift are replaced this often for one pair or action. */
-const MOST_RENEWALS = 3;
+const MAX_RESTARTS = 3;
 
 export interface ScenarioSearchOptions extends SearchOptions, JobOptions {
   /** The routes of the user's tests that could not be recorded. */
@@ -50,15 +50,15 @@ export class ScenarioSearch {
   private readonly faults: readonly CommandFaultName[];
   private readonly coverage = new Coverage();
   private readonly jobs: JobSearch;
-  private readonly studies: Study[] = [];
-  private readonly errors = new Map<Study, string>();
-  private readonly renewals = new Map<string, number>();
-  private readonly limited = new Set<string>();
+  private readonly profilers: Profiler[] = [];
+  private readonly errors = new Map<Profiler, string>();
+  private readonly restarts = new Map<string, number>();
+  private readonly toleratedTargets = new Set<string>();
   /** The pairs that have ended a warm process. Each further crash would cost a start. */
   private readonly crashed = new Set<string>();
   /** The schedules that have not run. */
-  private readonly open = { firstPass: new Set<Task>(), further: new Set<Task>() };
-  private readonly unstudied: Set<Outline>;
+  private readonly pending = { firstPass: new Set<Task>(), further: new Set<Task>() };
+  private readonly unprofiled: Set<ScenarioOutline>;
   private readonly timesMs: number[] = [];
   private isEnded = false;
   private crash: Confirmed | undefined;
@@ -70,171 +70,175 @@ export class ScenarioSearch {
     this.faults = options.faults ?? options.defaultFaults ?? COMMAND_FAULTS;
     this.findings = new Findings(options);
     this.jobs = new JobSearch(options, this.coverage, tally);
-    this.unstudied = new Set(runner.subject.outlines);
+    this.unprofiled = new Set(runner.subject.outlines);
   }
 
   async run(): Promise<void> {
     await loadSqlParser();
     const { outlines } = this.runner.subject;
     // On warm processes, each setup that sends requests needs processes of its own.
-    const needsOwn = ({ recorded, sharesStart }: Outline) => this.runner.warm && !recorded && !sharesStart;
+    const needsOwn = ({ recorded, sharesStart }: ScenarioOutline) => this.runner.warm && !recorded && !sharesStart;
     const groups = groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
     try {
       for (const group of groups) await this.search(group);
     } catch (error) {
-      if (!(error instanceof EndedEarly)) throw error;
+      if (!(error instanceof BaselineFailedError)) throw error;
       await this.endAt(error);
     }
     if (this.findings.violations.length > 0) this.showProgress("confirming");
     await this.findings.confirmOnFreshProcesses();
-    this.weigh();
+    this.addEvidence();
   }
 
-  private async search(outlines: readonly Outline[]): Promise<void> {
-    const { open, coverage, tally, options, runner } = this;
-    const studies = await this.study(outlines);
-    const listAll = (study: Study) => [
-      ...this.jobs.listTasks(study),
-      ...(study.outline.isJob ? [] : listTasks(study, this.faults)),
+  private async search(outlines: readonly ScenarioOutline[]): Promise<void> {
+    const { pending, coverage, tally, options, runner } = this;
+    const profilers = await this.profileActions(outlines);
+    const listAll = (profiler: Profiler) => [
+      ...this.jobs.listTasks(profiler),
+      ...(profiler.outline.isJob ? [] : listTasks(profiler, this.faults)),
     ];
-    const tasks = takeShare(sortTasks(studies.flatMap(listAll)), options.shard);
+    const tasks = selectShardTasks(sortTasks(profilers.flatMap(listAll)), options.shard);
     coverage.plan(tasks);
-    for (const task of tasks) open[task.stage === "further" ? "further" : "firstPass"].add(task);
-    if (!options.isTimeGiven) await prepareReferences(tasks);
-    await this.playAll([...open.firstPass], () => this.isSpent());
-    if (open.firstPass.size > 0) return;
+    for (const task of tasks) pending[task.phase === "further" ? "further" : "firstPass"].add(task);
+    if (!options.isTimeGiven) await prepareBaselines(tasks);
+    await this.playAll([...pending.firstPass], () => this.isBudgetSpent());
+    if (pending.firstPass.size > 0) return;
     // In a shard, the pair in which an action succeeds may belong to another.
-    for (const study of studies) if (!options.shard || study.profiles.size === 1) coverage.checkAnswers(study);
+    for (const profiler of profilers)
+      if (!options.shard || profiler.profiles.size === 1) coverage.checkAnswers(profiler);
     const [before, isBounded] = [tally.schedules, options.isTimeGiven || options.schedules !== undefined];
-    const mostFurther = FURTHER_WARM_SCHEDULES * (outlines[0]!.sharesStart ? outlines.length : 1);
+    const maxFurther = FURTHER_WARM_SCHEDULES * (outlines[0]!.sharesStart ? outlines.length : 1);
     const isDefaultSpent = () =>
-      runner.warm ? tally.schedules >= before + mostFurther : runner.spentMs >= options.timeMs;
-    const further = [...open.further].filter(({ study }) => studies.includes(study));
+      runner.warm ? tally.schedules >= before + maxFurther : runner.spentMs >= options.timeMs;
+    const further = [...pending.further].filter(({ profiler }) => profilers.includes(profiler));
     further.sort((a, b) => b.faults.length - a.faults.length);
-    await this.playAll(sortTasks(further), () => (isBounded ? this.isSpent() : isDefaultSpent()));
+    await this.playAll(sortTasks(further), () => (isBounded ? this.isBudgetSpent() : isDefaultSpent()));
   }
 
-  private async study(outlines: readonly Outline[]): Promise<Study[]> {
-    const from = this.studies.length;
-    const isOver = () => this.isEnded || this.isSpent();
+  private async profileActions(outlines: readonly ScenarioOutline[]): Promise<Profiler[]> {
+    const from = this.profilers.length;
+    const isOver = () => this.isEnded || this.isBudgetSpent();
     const { runner } = this;
     if (isOver()) return [];
     // The scenarios of a group on warm processes have one idle service.
-    const idle = runner.warm && (await learnIdle(runner, outlines[0]!.name));
-    const shared = idle ? outlines.map((outline) => new Study(runner, outline, idle)) : [];
-    await shortenWatches(shared, isOver);
+    const idle = runner.warm && (await profileIdleService(runner, outlines[0]!.name));
+    const shared = idle ? outlines.map((outline) => new Profiler(runner, outline, idle)) : [];
+    await shortenBackgroundWindows(shared, isOver);
     for (const [index, outline] of outlines.entries()) {
       if (isOver()) break;
-      const study = shared[index] ?? new Study(runner, outline, await learnIdle(runner, outline.name));
-      this.studies.push(study);
+      const profiler = shared[index] ?? new Profiler(runner, outline, await profileIdleService(runner, outline.name));
+      this.profilers.push(profiler);
       for (const action of outline.actions) {
-        if (this.isSpent()) return this.studies.slice(from);
+        if (this.isBudgetSpent()) return this.profilers.slice(from);
         this.showProgress("running each action alone");
-        await study.learnAction(action).catch((error: unknown) => {
-          if (error instanceof Unanswered) this.coverage.leaveOut(study, action, error.message);
-          else if (error instanceof Drifted) this.coverage.noteDrift(study, action, error);
+        await profiler.profileAction(action).catch((error: unknown) => {
+          if (error instanceof NoResponseError) this.coverage.leaveOut(profiler, action, error.message);
+          else if (error instanceof DriftError) this.coverage.noteDrift(profiler, action, error);
           else throw error;
         });
       }
-      this.coverage.checkProfiles(study);
-      this.unstudied.delete(outline);
+      this.coverage.checkProfiles(profiler);
+      this.unprofiled.delete(outline);
     }
-    return this.studies.slice(from);
+    return this.profilers.slice(from);
   }
 
-  private get mostSchedules(): number {
+  private get maxSchedules(): number {
     const { schedules, shard = WHOLE } = this.options;
     return schedules === undefined ? Number.POSITIVE_INFINITY : countShare(schedules, shard);
   }
 
-  private isSpent(): boolean {
+  private isBudgetSpent(): boolean {
     const { isTimeGiven, timeMs, schedules } = this.options;
-    const defaultMs = this.runner.warm || schedules !== undefined ? Number.POSITIVE_INFINITY : LONGEST_FIRST_PASS_MS;
-    return this.tally.schedules >= this.mostSchedules || this.runner.spentMs >= (isTimeGiven ? timeMs : defaultMs);
+    const defaultMs = this.runner.warm || schedules !== undefined ? Number.POSITIVE_INFINITY : MAX_FIRST_PASS_MS;
+    return this.tally.schedules >= this.maxSchedules || this.runner.spentMs >= (isTimeGiven ? timeMs : defaultMs);
   }
 
   private async playAll(tasks: Task[], isOver: () => boolean): Promise<void> {
-    const { open, runner } = this;
-    const close = (task: Task) => open.firstPass.delete(task) || open.further.delete(task);
-    let underWay = 0;
+    const { pending, runner } = this;
+    const close = (task: Task) => pending.firstPass.delete(task) || pending.further.delete(task);
+    let inFlight = 0;
     const campaign = {
       next: () => {
-        if (this.isEnded || underWay >= runner.atOnce) return undefined;
-        while (tasks[0] && this.isNeedless(tasks[0])) close(tasks.shift()!);
+        if (this.isEnded || inFlight >= runner.concurrency) return undefined;
+        while (tasks[0] && this.isRedundant(tasks[0])) close(tasks.shift()!);
         if (tasks.length === 0 || isOver()) return undefined;
-        underWay += 1;
+        inFlight += 1;
         return tasks.shift();
       },
       consume: async (task: Task, run: Run | undefined) => {
-        if (this.isEnded || this.tally.schedules >= this.mostSchedules) return true;
-        await this.takeDespiteDrift(task, run);
+        if (this.isEnded || this.tally.schedules >= this.maxSchedules) return true;
+        await this.judgeWithRestarts(task, run);
         close(task);
-        underWay -= 1;
+        inFlight -= 1;
         this.showProgress("searching");
         return this.isEnded;
       },
     };
     const play = (task: Task) =>
-      playSchedule(task.study, task).catch((error: unknown) =>
-        error instanceof Drifted ? undefined : Promise.reject(error),
+      playSchedule(task.profiler, task).catch((error: unknown) =>
+        error instanceof DriftError ? undefined : Promise.reject(error),
       );
-    await runInOrder<Task, Run | undefined>([play], campaign, runner.atOnce);
+    await runInOrder<Task, Run | undefined>([play], campaign, runner.concurrency);
   }
 
-  private isNeedless(task: Task): boolean {
-    const { study, trial, stage, faults } = task;
+  private isRedundant(task: Task): boolean {
+    const { profiler, trial, phase, faults } = task;
     if (trial.actions.length === 2 && this.crashed.has(nameTarget(task))) return true;
-    if ((stage === "kills" || trial.mode === "redelivered-and-killed") && !this.runner.warm!.canKill) return true;
-    if (trial.mode === "interleaved" && faults[0]?.name === LONG_PAUSE && this.limited.has(nameTarget(task)))
+    if ((phase === "kills" || trial.mode === "redelivered-and-killed") && !this.runner.warm!.canKill) return true;
+    if (trial.mode === "interleaved" && faults[0]?.name === LONG_PAUSE && this.toleratedTargets.has(nameTarget(task)))
       return true;
-    if (this.jobs.isNeedless(task)) return true;
-    return this.coverage.findReason(study, trial.actions) !== undefined || this.findings.isSettled(study, task);
+    if (this.jobs.isRedundant(task)) return true;
+    return (
+      this.coverage.findReason(profiler, trial.actions) !== undefined || this.findings.isAlreadyReported(profiler, task)
+    );
   }
 
   /** If warm processes have drifted, the schedule runs again on new ones. */
-  private async takeDespiteDrift(task: Task, run: Run | undefined): Promise<void> {
+  private async judgeWithRestarts(task: Task, run: Run | undefined): Promise<void> {
     try {
-      await this.take(task, await examine(task.study, task, undefined, run));
+      await this.recordResult(task, await playAndJudge(task.profiler, task, undefined, run));
     } catch (error) {
-      if (!(error instanceof Drifted)) throw error;
-      const renewals = this.renewals.get(nameTarget(task)) ?? 0;
-      if (!run || renewals >= MOST_RENEWALS) {
-        for (const action of task.trial.actions) this.coverage.noteDrift(task.study, action, error);
+      if (!(error instanceof DriftError)) throw error;
+      const restarts = this.restarts.get(nameTarget(task)) ?? 0;
+      if (!run || restarts >= MAX_RESTARTS) {
+        for (const action of task.trial.actions) this.coverage.noteDrift(task.profiler, action, error);
         return;
       }
-      this.renewals.set(nameTarget(task), renewals + 1);
-      await this.runner.warm!.renew();
-      await this.takeDespiteDrift(task, undefined);
+      this.restarts.set(nameTarget(task), restarts + 1);
+      await this.runner.warm!.restart();
+      await this.judgeWithRestarts(task, undefined);
     }
   }
 
-  private async take(task: Task, examined: Examined): Promise<void> {
-    const { study, trial, faults } = task;
-    const { run, ruling } = examined;
+  private async recordResult(task: Task, judged: JudgedRun): Promise<void> {
+    const { profiler, trial, faults } = task;
+    const { run, ruling } = judged;
     const isRefused = run.outcome?.answers.some(({ status }) => status === 429);
     // A limiter or a cache in memory lets a request end before its command. Such a run would agree with every reference.
     if (this.runner.warm && (isRefused || (faults.length > 0 && run.struck.length === 0)))
       for (const action of new Set(trial.actions))
-        await study.findReferences({ mode: "serial", actions: [action] }, "one more");
-    const violation = findViolation(study, examined);
-    const checked = this.coverage.noteRun(task, run) ? [...run.checked, nameProperty(trial)] : run.checked;
-    this.tally.add({ ...run, checked, remarks: remarkOnRun(study, examined) });
+        await profiler.findBaselines({ mode: "serial", actions: [action] }, "one more");
+    const violation = findViolation(profiler, judged);
+    const checked = this.coverage.noteRun(task, run) ? [...run.checked, findTestedProperty(trial)] : run.checked;
+    this.tally.add({ ...run, checked, remarks: collectRemarks(profiler, judged) });
     if (this.runner.warm && run.violation && trial.actions.length === 2) this.crashed.add(nameTarget(task));
     this.timesMs.push(run.spentMs ?? 0);
     this.isEnded ||= run.isOutOfTime === true;
     if (ruling?.grade === "only an error")
-      this.errors.set(study, run.outcome!.answers.map(({ status }) => status || "no answer").join(" and "));
+      this.errors.set(profiler, run.outcome!.answers.map(({ status }) => status || "no answer").join(" and "));
     if (violation) {
-      if (!this.jobs.excuse(task, examined, violation)) await this.report(study, examined, violation, nameTarget(task));
+      if (!this.jobs.tolerate(task, judged, violation))
+        await this.report(profiler, judged, violation, nameTarget(task));
       return;
     }
     const seconds = run.struck.length > 0 ? listSecondPauses(task, run.commands) : [];
-    for (const next of [...this.jobs.follow(task, examined), ...seconds]) this.open.further.add(next);
+    for (const next of [...this.jobs.listFollowUpTasks(task, judged), ...seconds]) this.pending.further.add(next);
   }
 
-  private async report(study: Study, examined: Examined, violation: Violation, target: string): Promise<void> {
+  private async report(profiler: Profiler, judged: JudgedRun, violation: Violation, target: string): Promise<void> {
     const { tally, options } = this;
-    const { run } = examined;
+    const { run } = judged;
     const { property, message } = violation;
     const hasLeaseExpired = run.struck[0]?.name === LONG_PAUSE;
     if (run.hasLoopEnded || (hasLeaseExpired && !options.namedFaults?.length)) {
@@ -245,9 +249,9 @@ export class ScenarioSearch {
         message.split("\n", 1)[0],
       ];
       if (hasLeaseExpired) sentences.push(`With --only-faults ${LONG_PAUSE}, this fails the run.`);
-      if (!this.limited.has(target)) tally.limits.push({ property, message: sentences.join(" ") });
-      this.limited.add(target);
-    } else if (await this.findings.take(study, examined, violation, tally.schedules)) {
+      if (!this.toleratedTargets.has(target)) tally.limits.push({ property, message: sentences.join(" ") });
+      this.toleratedTargets.add(target);
+    } else if (await this.findings.addViolation(profiler, judged, violation, tally.schedules)) {
       options.onConfirmed?.(this.findings.confirmed);
       // A crash or a busy loop would end most further simulations, too. On warm processes, only a race leads here.
       this.isEnded ||= !options.goesOn || (!run.outcome && !this.runner.warm);
@@ -255,44 +259,48 @@ export class ScenarioSearch {
   }
 
   /** Takes a run without faults that has crashed, or needs what the testbed lacks. */
-  private async endAt({ run, show }: EndedEarly): Promise<void> {
+  private async endAt({ run, show }: BaselineFailedError): Promise<void> {
     this.isEnded = true;
     this.tally.add(run);
     if (!run.violation) return;
     if (this.options.known?.some((key) => covers(key, run.violation!))) {
       this.tally.noteKnown([run.violation]);
-      return void this.tally.doubt(
+      return void this.tally.markUntested(
         FIRST_PASS,
         "A run without faults ends at a known finding, so nothing can be compared with it.",
       );
     }
     const { violation, stored, timeline } = run.timeline ? run : await show();
     if (violation) this.crash = { schedule: stored, violation, timeline: timeline! };
-    else this.tally.doubt(run.violation.property, describeUnconfirmed(run.violation));
+    else this.tally.markUntested(run.violation.property, describeUnconfirmed(run.violation));
   }
 
   private showProgress(phase: "running each action alone" | "searching" | "confirming"): void {
     const { onProgress, timeMs } = this.options;
-    const left = this.open.firstPass.size;
+    const left = this.pending.firstPass.size;
     onProgress?.({ phase, schedules: this.tally.schedules, cpuMs: this.runner.spentMs, budget: { timeMs }, left });
   }
 
   /** Gives the tally the evidence and the doubts of the whole search. */
-  private weigh(): void {
-    const { tally, findings, open, unstudied } = this;
-    const isCutShort = tally.schedules >= this.mostSchedules;
+  private addEvidence(): void {
+    const { tally, findings, pending, unprofiled } = this;
+    const isCutShort = tally.schedules >= this.maxSchedules;
     this.coverage.addEvidence(tally, isCutShort);
-    this.jobs.addDoubts();
+    this.jobs.reportUntested();
     tally.noteKnown([...findings.passedOver.values()]);
     const spent = { schedules: tally.schedules, cpuMs: this.runner.spentMs };
-    if (!this.isEnded && unstudied.size > 0)
-      tally.doubt(FIRST_PASS, "The search ended before each action had run alone. Leave --time and --schedules out.");
-    if (!this.isEnded && !isCutShort && open.firstPass.size > 0)
-      tally.doubt(FIRST_PASS, `The time was over. ${describeNeededTime(open.firstPass.size, spent)}`);
+    if (!this.isEnded && unprofiled.size > 0)
+      tally.markUntested(
+        FIRST_PASS,
+        "The search ended before each action had run alone. Leave --time and --schedules out.",
+      );
+    if (!this.isEnded && !isCutShort && pending.firstPass.size > 0)
+      tally.markUntested(FIRST_PASS, `The time was over. ${describeNeededTime(pending.firstPass.size, spent)}`);
     const routes = this.listRoutes();
     const tooFew = routes && (routes.length > 0 || !this.options.shard) && describeTooFewRoutes(routes);
-    if (tooFew) tally.doubt("routes", tooFew);
-    for (const violation of findings.unconfirmed) tally.doubt(violation.property, describeUnconfirmed(violation));
+    if (tooFew) tally.markUntested("routes", tooFew);
+    for (const violation of findings.unconfirmed)
+      tally.markUntested(violation.property, describeUnconfirmed(violation));
   }
 
   private listRoutes(): RouteRow[] | undefined {
@@ -300,20 +308,20 @@ export class ScenarioSearch {
     return (
       unrecorded &&
       sortRoutes([
-        ...listRoutes(this.studies, this.coverage, this.findings, this.errors),
+        ...listRoutes(this.profilers, this.coverage, this.findings, this.errors),
         ...this.jobs.listRoutes([...this.findings.violations, ...this.findings.passedOver.values()]),
-        ...listUnstudied(this.unstudied),
+        ...listUnprofiled(this.unprofiled),
         ...unrecorded,
       ])
     );
   }
 
   get result(): Explored {
-    const { tally, findings, studies, options } = this;
+    const { tally, findings, profilers, options } = this;
     const [confirmed, ...further] = [...findings.confirmed, ...(this.crash ? [this.crash] : [])];
     const routes = this.listRoutes();
     const isCutOff = confirmed && this.isEnded;
-    const ofOthers = options.shard
+    const otherShards = options.shard
       ? [`all but shard ${shardText(options.shard)} of the search, until harness merge joins them`]
       : [];
     // Tests that run in parallel send their requests in another order on each machine.
@@ -329,11 +337,11 @@ export class ScenarioSearch {
           further.map(({ violation }) => violation),
         )
         .filter(({ state }) => !isCutOff || state === "violated"),
-      leftOut: [...(isCutOff ? tally.nameUnfinished(confirmed.violation) : this.listLeftOut()), ...ofOthers],
+      leftOut: [...(isCutOff ? tally.nameUnfinished(confirmed.violation) : this.listLeftOut()), ...otherShards],
       limits: tally.limits,
       warnings: [
         ...new Set([
-          ...studies.flatMap(warnOfScenario),
+          ...profilers.flatMap(warnOfScenario),
           ...warnOfErrors(routes ?? []),
           ...findings.warnings,
           ...tally.warnings(),
@@ -347,29 +355,29 @@ export class ScenarioSearch {
       ...(further.length > 0 && { further }),
       ...(routes && { routes }),
       ...(options.shard && {
-        share: { fingerprint, kindsLeft: [], commandsLeft: [], unreached: [], leftOut: ofOthers },
+        share: { fingerprint, kindsLeft: [], commandsLeft: [], unreached: [], leftOut: otherShards },
       }),
     };
   }
 
   private listLeftOut(): string[] {
-    const { open, coverage } = this;
+    const { pending, coverage } = this;
     const hasFaults =
       this.faults.length > 0 && (this.options.shard || Object.keys(coverage.listTried(ATOMIC)).length > 0);
     const counted: [number, string][] = [
-      [open.firstPass.size, "with one pause or fault"],
+      [pending.firstPass.size, "with one pause or fault"],
       [coverage.missed.size, "whose command did not come"],
-      [open.further.size, "with two pauses or an unlikely one, which need more --time"],
+      [pending.further.size, "with two pauses or an unlikely one, which need more --time"],
     ];
     return [
       ...counted.filter(([size]) => size > 0).map(([size, what]) => `${count(size, "schedule")} ${what}`),
-      this.studies[0]?.outline.isJob
+      this.profilers[0]?.outline.isJob
         ? "three deliveries, and orders that need two pauses"
         : `orders that need three pauses, and ${hasFaults ? "two faults at once" : "faults"}`,
       ...this.jobs.listLeftOut(),
       ...((hasFaults && this.runner.warm?.faultsLeftOut) || []),
       ...this.runner.leftOut,
-      ...listUncompared(this.studies, this.tally.masked),
+      ...listUncompared(this.profilers, this.tally.masked),
     ];
   }
 }

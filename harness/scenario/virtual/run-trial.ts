@@ -7,13 +7,13 @@ import type { AppPlan } from "../../program/plan.ts";
 import { type AppPlace, loadBuiltFile } from "../../simulation/scene/app-driver.ts";
 import { Loader } from "../../simulation/scene/loader.ts";
 import { listOutlines, loadScenarios } from "../load.ts";
-import { NO_HINTS } from "../play/bed.ts";
 import { playTrial } from "../play/play.ts";
 import { Player } from "../play/player.ts";
-import { adviseStandIn, type StandIns } from "../play/stand-ins.ts";
+import { type Stubs, suggestStub } from "../play/stubs.ts";
+import { NO_HINTS } from "../play/testbed.ts";
 import { readTrial } from "../trial.ts";
-import { VirtualBed } from "./bed.ts";
 import type { VirtualHints } from "./runner.ts";
+import { VirtualTestbed } from "./testbed.ts";
 
 export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const { scene, host, file } = place;
@@ -23,30 +23,30 @@ export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace)
   scene.scenarios = { outlines, guarantee: plan.guarantee, recoverWithinMs: plan.recoverWithinMs };
   const trial = readTrial(scene.order.schedule.trial, outlines);
   const hints = (scene.order.hints ?? NO_HINTS) as VirtualHints;
-  const bed = new VirtualBed(sim, scene, plan, hints);
-  const player = new Player(scenarios.get(trial.scenario)!, bed, cwd);
-  connectStandIns(player.standIns, sim, place);
-  if (hints.beginsJournal) await bed.withDatabase((client) => client.query(beginJournal(LARGE_TABLE_ROWS)));
-  await bed.start(place);
+  const testbed = new VirtualTestbed(sim, scene, plan, hints);
+  const player = new Player(scenarios.get(trial.scenario)!, testbed, cwd);
+  connectStubs(player.stubs, sim, place);
+  if (hints.beginsJournal) await testbed.withDatabase((client) => client.query(beginJournal(LARGE_TABLE_ROWS)));
+  await testbed.start(place);
   await player.setUp();
-  await player.standIns.callBackAfter(bed.awaitSetup);
-  await bed.beginTrial(hints.variant ?? 0);
+  await player.stubs.callBackAfter(testbed.awaitSetup);
+  await testbed.beginTrial(hints.variant ?? 0);
   scene.outcome = await playTrial(player, trial, hints);
 }
 
-function connectStandIns(standIns: StandIns, sim: Sim, { scene, host: loaderHost }: AppPlace): void {
+function connectStubs(stubs: Stubs, sim: Sim, { scene, host: loaderHost }: AppPlace): void {
   const { switchboard } = scene;
-  switchboard.adviseStandIn = adviseStandIn;
-  for (const host of Object.keys(standIns.services)) {
-    if (!standIns.takesMail(host)) {
-      sim.service(host, (request) => standIns.answer(host, request));
+  switchboard.adviseStandIn = suggestStub;
+  for (const host of Object.keys(stubs.services)) {
+    if (!stubs.isMailHost(host)) {
+      sim.service(host, (request) => stubs.answer(host, request));
       continue;
     }
     const { serveMail } = loadBuiltFile<typeof import("../mail/entry.ts")>(
       loaderHost,
       "harness/scenario/mail/entry.js",
     );
-    const server = createServer(serveMail(standIns.openMailbox(host))).listen(0);
+    const server = createServer(serveMail(stubs.openMailbox(host))).listen(0);
     switchboard.addStandIn(host, (client) => switchboard.ownPorts.get((server.address() as AddressInfo).port)!(client));
   }
 }

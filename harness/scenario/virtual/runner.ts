@@ -5,13 +5,13 @@ import type { RunOrder } from "../../search/observed.ts";
 import type { EventBudget, FaultSchedule } from "../../search/strategy.ts";
 import type { SimulationProcess } from "../../simulation/explore/virtual-process.ts";
 import type { VirtualRun } from "../../simulation/virtual/runner.ts";
-import { describeLength } from "../judge/times.ts";
+import { formatDuration } from "../judge/times.ts";
 import type { Outcome } from "../outcome.ts";
-import { type Hints, RECOVERY_MS } from "../play/bed.ts";
+import { type PlayHints, RECOVERY_MS } from "../play/testbed.ts";
 import type { PlayOptions, Run, ScenarioRunner, Subject } from "../search/runner.ts";
 import { type Schedule, storeTrial } from "../trial.ts";
 
-export interface VirtualHints extends Hints {
+export interface VirtualHints extends PlayHints {
   variant?: number | undefined;
   /** True: the server is that of `replay --real`, which comes without the journal of its large tables. */
   beginsJournal?: boolean | undefined;
@@ -31,13 +31,15 @@ export interface VirtualRunnerOptions {
 }
 
 /** The clocks of the references. They differ in every part of a date, and none is near midnight. */
-const STARTS_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.789Z", "2026-03-11T13:27:41.321Z"].map(Date.parse);
+const BASELINE_START_TIMES_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.789Z", "2026-03-11T13:27:41.321Z"].map(
+  Date.parse,
+);
 /** A further process must first load the service and start its PostgreSQL. A shorter search gains nothing from it. */
 const MORE_CORES_AFTER_MS = 4_000;
 
 export class VirtualRunner implements ScenarioRunner {
   /** It does not depend on the cores, so that every machine plays the same schedules. */
-  readonly atOnce = 8;
+  readonly concurrency = 8;
   readonly subject: Subject;
   readonly leftOut: readonly string[];
   spentMs = 0;
@@ -50,15 +52,15 @@ export class VirtualRunner implements ScenarioRunner {
     this.options = options;
     this.subject = subject;
     this.leftOut = [
-      `work that comes more than ${describeLength(subject.recoverWithinMs ?? RECOVERY_MS)} after its request`,
+      `work that comes more than ${formatDuration(subject.recoverWithinMs ?? RECOVERY_MS)} after its request`,
     ];
     this.pool = [{ process: first, waiting: 0 }];
   }
 
-  async play({ trial, faults, variant }: Schedule, hints: Hints, { isShown }: PlayOptions = {}): Promise<Run> {
+  async play({ trial, faults, variant }: Schedule, hints: PlayHints, { isForReport }: PlayOptions = {}): Promise<Run> {
     const { seed, budget, show = this.showInFreshProcess } = this.options;
     const stored: FaultSchedule = {
-      ...(variant === undefined ? { seed } : { seed: variant + 1, startMs: STARTS_MS[variant] }),
+      ...(variant === undefined ? { seed } : { seed: variant + 1, startMs: BASELINE_START_TIMES_MS[variant] }),
       trial: storeTrial(trial),
       faults: [...faults],
     };
@@ -66,9 +68,9 @@ export class VirtualRunner implements ScenarioRunner {
       ...this.options.order,
       schedule: { ...stored, budget },
       hints: { ...hints, variant } satisfies VirtualHints,
-      keeps: ["idle", "watched", "interleaved"].includes(trial.mode) ? "commands" : undefined,
+      keeps: ["idle", "profiling", "interleaved"].includes(trial.mode) ? "commands" : undefined,
     };
-    const run = await (isShown ? show(order) : this.runInPool(order));
+    const run = await (isForReport ? show(order) : this.runInPool(order));
     if (run.violation?.property === NO_BUSY_LOOP) stored.budget = budget;
     if (run.hasWaitedForStart) stored.waitsForStarts = true;
     if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;

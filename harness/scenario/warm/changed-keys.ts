@@ -4,7 +4,7 @@ import type { Redis } from "ioredis";
 import { withoutIds } from "../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import { parseBody, type Tables } from "../outcome.ts";
-import { nameKey, overlap } from "../search/access.ts";
+import { overlap, toKeyResource } from "../search/access.ts";
 
 /**
  * The keys that are new, changed or gone, in one table for each pattern.
@@ -21,7 +21,7 @@ export async function readChangedKeys(
   for (const [id, { db, key, ttlMs }] of new Map([...before, ...now])) {
     const [was, is] = [before.get(id), now.get(id)];
     if ((ttlMs > 0 && ttlMs < leastTtlMs) || (was && is && was.dump.equals(is.dump))) continue;
-    if (!overlap([nameKey(String(key))], subjects)) continue;
+    if (!overlap([toKeyResource(String(key))], subjects)) continue;
     const name = `Redis ${withoutIds(String(key))}`;
     tables[name] ??= { source: "reads", rows: [] };
     tables[name].rows.push({ key: String(key), value: await readValue(redis, db, key) });

@@ -23,7 +23,7 @@ export interface Checkpoint {
 }
 
 /** What a restore has not brought back. */
-export interface Unrestored {
+export interface UnrestoredData {
   tables: string[];
   /** Those that were dropped, and were served or made again. Their journals went with them. */
   databases: string[];
@@ -38,7 +38,7 @@ const CANCEL_STUCK_STATEMENTS = `select pg_cancel_backend(pid) from pg_stat_acti
     where holder.pid = any(pg_blocking_pids(waiter.pid)) and holder.state = 'idle in transaction' and holder.state_change < now() - $1::interval)`;
 
 /** Longer than any pause. */
-const FROZEN_MS = 3_600_000;
+const FROZEN_TTL_MS = 3_600_000;
 
 export class WarmData {
   /** The database to which the service's logins to the main one lead. Undefined: they stay there. */
@@ -47,7 +47,7 @@ export class WarmData {
   /** Undefined: the run has no PostgreSQL. */
   private readonly server: { address: pg.ClientConfig; connection: pg.Pool } | undefined;
   private readonly databases = new Map<number, JournaledDatabase>();
-  private readonly setAside = new Map<number, JournaledDatabase>();
+  private readonly preserved = new Map<number, JournaledDatabase>();
   private newest = 0;
 
   constructor(redis: Redis, database: Database | undefined) {
@@ -60,12 +60,12 @@ export class WarmData {
 
   /** From now on, each changed row is noted, in each database that exists now. Resolves with their names. */
   async followDatabases(): Promise<Checkpoint["databases"]> {
-    const { server, databases, setAside, served } = this;
+    const { server, databases, preserved, served } = this;
     const names = await this.listDatabases(served?.oid);
     for (const [oid, database] of databases)
-      if (!names.has(oid) && databases.delete(oid) && !setAside.has(oid)) database.close();
+      if (!names.has(oid) && databases.delete(oid) && !preserved.has(oid)) database.close();
     for (const [oid, name] of names) {
-      const known = databases.get(oid) ?? setAside.get(oid);
+      const known = databases.get(oid) ?? preserved.get(oid);
       const database = known ?? new JournaledDatabase({ ...server!.address, database: name });
       database.prefix = name === (served?.name ?? MAIN_DATABASE) ? "" : `${name}.`;
       databases.set(oid, database);
@@ -95,12 +95,12 @@ export class WarmData {
   }
 
   /** Renames a database, so that its checkpoints outlive the tests that are about to drop it. An empty one takes its name. */
-  async putAside(oid: number, name: string): Promise<void> {
+  async preserveBeforeDrop(oid: number, name: string): Promise<void> {
     const { address, connection } = this.server!;
     const [database, keptName] = [this.databases.get(oid), `${KEPT_PREFIX}${oid}`];
     if (!database) return;
     database.moveTo({ ...address, database: keptName });
-    this.setAside.set(oid, database);
+    this.preserved.set(oid, database);
     await connection.query("select pg_terminate_backend(pid) from pg_stat_activity where datid = $1", [oid]);
     await connection.query(`alter database ${pg.escapeIdentifier(name)} rename to ${keptName}`);
     await connection.query(`create database ${pg.escapeIdentifier(name)}`);
@@ -117,12 +117,12 @@ export class WarmData {
     return { number, keys, databases, served: this.served?.oid };
   }
 
-  async restore({ number, keys, databases, served, spared }: Checkpoint): Promise<Unrestored> {
+  async restore({ number, keys, databases, served, spared }: Checkpoint): Promise<UnrestoredData> {
     const [present] = await Promise.all([this.followDatabases(), restoreChangedKeys(this.redis, keys, 0, spared)]);
     const tables = await this.inEachDatabase((database) => database.restore(number));
     const lost = [...databases].filter(
       ([oid, name]) =>
-        !present.has(oid) && !this.setAside.has(oid) && (oid === served || [...present.values()].includes(name)),
+        !present.has(oid) && !this.preserved.has(oid) && (oid === served || [...present.values()].includes(name)),
     );
     return { tables: tables.flat(), databases: lost.map(([, name]) => name) };
   }
@@ -175,7 +175,7 @@ export class WarmData {
   /** Keeps such keys from expiring. Resolves with the function that lets their time run on. */
   async freeze(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<() => Promise<void>> {
     const leases = await this.listLeases(checkpoint, isChosen);
-    await this.setTtls(leases, ({ ttlMs }) => ttlMs + FROZEN_MS);
+    await this.setTtls(leases, ({ ttlMs }) => ttlMs + FROZEN_TTL_MS);
     return () => this.setTtls(leases, ({ ttlMs }) => ttlMs);
   }
 
@@ -194,6 +194,6 @@ export class WarmData {
 
   close(): void {
     this.server?.connection.end().catch(() => {});
-    for (const database of new Map([...this.databases, ...this.setAside]).values()) database.close();
+    for (const database of new Map([...this.databases, ...this.preserved]).values()) database.close();
   }
 }

@@ -4,35 +4,35 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../../program/clock.ts";
 import { queueWith } from "../../program/queues.ts";
 import type { Answer, Redelivery, TakenJob } from "../outcome.ts";
-import type { Contender, JobBed, Pace, ScenarioBed } from "../play/bed.ts";
-import { isOfQueue } from "../search/job.ts";
+import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../play/testbed.ts";
+import { isQueueCommand } from "../search/job.ts";
 import { LONG_PAUSE, type Mode } from "../trial.ts";
-import type { BedParts } from "./bed-parts.ts";
-import { JobEnd } from "./job-end.ts";
+import { JobCompletion } from "./job-completion.ts";
 import { QueuedJob, takeSnapshot } from "./queued-job.ts";
+import type { TestbedParts } from "./testbed-parts.ts";
 import type { Pause, WarmCommand } from "./traffic.ts";
 
 /** A worker gets this long to take a job that is known to be one, beyond three times what it needed at first. */
 const TAKE_WITHIN_MS = 15_000;
 /** A request that rests this long while the workers wait is taken to wait for their result. */
-const AWAITS_WORKER_MS = 3_000;
+const BLOCKED_ON_WORKER_MS = 3_000;
 /** A worker that was refused a lock may ask again within this time. */
 const POLL_WITHIN_MS = 1_200;
 /** A worker that still asks for a lock after so many tries is left to it. */
-const MOST_TRIES = 40;
-const LOOK_EVERY_MS = 5;
+const MAX_TRIES = 40;
+const POLL_INTERVAL_MS = 5;
 
 /** What the deliveries need of the warm testbed. */
-interface Bed extends Pick<ScenarioBed, "withFaults" | "settle" | "watch"> {
+interface DeliveryTestbed extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
   duringPause: WarmCommand[] | undefined;
-  awaitBlocked(request: Promise<unknown>, pace: Pace): Promise<boolean>;
+  waitForRival(request: Promise<unknown>, timing: ActionTiming): Promise<"finished" | "blocked">;
   nextPause(): Promise<void>;
   expireLeases(pause: Pause | undefined, job?: TakenJob): Promise<boolean>;
   freezeLeases(): Promise<() => Promise<void>>;
 }
 
 /** The job of `--start` or `--bullmq`, which each action puts into its queue. */
-export interface OwnJob {
+export interface RecordedJob {
   job: QueuedJob;
   facts: TakenJob;
   /** The kind of the last command that is not the queue's. */
@@ -41,41 +41,41 @@ export interface OwnJob {
   ending: string | undefined;
 }
 
-export class Deliveries implements JobBed {
+export class Deliveries implements JobDelivery {
   /** Undefined: actions add their own jobs. */
-  own: OwnJob | undefined;
-  readonly end: JobEnd;
-  private readonly parts: BedParts;
-  private readonly bed: Bed;
+  recordedJob: RecordedJob | undefined;
+  readonly completion: JobCompletion;
+  private readonly parts: TestbedParts;
+  private readonly testbed: DeliveryTestbed;
   /** When a first delivery was last taken, by the clock of the schedule. */
   private takenMs = 0;
   /** How often the command that ends the job must have come, before the workers are done. */
-  private dueEndings = 0;
+  private expectedFinalCommands = 0;
   /** The commands after whose refusal a worker was seen to skip the job. */
-  private readonly finalRefusals = new Set<string>();
+  private readonly refusalsWithoutRetry = new Set<string>();
 
-  constructor(parts: BedParts, bed: Bed) {
+  constructor(parts: TestbedParts, testbed: DeliveryTestbed) {
     this.parts = parts;
-    this.bed = bed;
-    this.end = new JobEnd(parts);
+    this.testbed = testbed;
+    this.completion = new JobCompletion(parts);
   }
 
   /** True: each delivery that can end now has sent its last command. */
   get haveEnded(): boolean {
-    return this.own?.ending !== undefined && this.countEndings() >= this.dueEndings;
+    return this.recordedJob?.ending !== undefined && this.countFinalCommands() >= this.expectedFinalCommands;
   }
 
-  private countEndings(): number {
-    return this.parts.traffic.log.commands.filter(({ kind }) => kind === this.own?.ending).length;
+  private countFinalCommands(): number {
+    return this.parts.traffic.log.commands.filter(({ kind }) => kind === this.recordedJob?.ending).length;
   }
 
   /** No worker takes a job until the gate opens. */
   async holdWorkers(): Promise<void> {
     const { traffic, data } = this.parts;
-    traffic.gate.close(this.parts.processes.nameWorkers("any"));
+    traffic.gate.close(this.parts.processes.listWorkerNames("any"));
     await traffic.withdrawReads(() => data.unblockClients());
     // A poll that is under way could still see the job. One that waits for a lock of the first worker cannot.
-    for (let ms = 0; traffic.isWaiting() && ms < AWAITS_WORKER_MS && !(await data.hasLockWaiter()); ms += 1)
+    for (let ms = 0; traffic.hasPendingCommand() && ms < BLOCKED_ON_WORKER_MS && !(await data.hasLockWaiter()); ms += 1)
       await this.sleep(1);
   }
 
@@ -85,7 +85,7 @@ export class Deliveries implements JobBed {
     await this.holdWorkers();
     const before = await takeSnapshot(data);
     return async () => {
-      await processes.awaitRest();
+      await processes.waitUntilIdle();
       return await QueuedJob.read(data, before, traffic.log.notifications);
     };
   }
@@ -93,17 +93,17 @@ export class Deliveries implements JobBed {
   /** Runs an action while the workers are held. Without `added`, the action has waited for them, and they are free again. */
   private async enqueue(
     start: () => Promise<Answer>,
-    answerMs = AWAITS_WORKER_MS / 2,
+    answerMs = BLOCKED_ON_WORKER_MS / 2,
   ): Promise<{ answer: Answer; added?: QueuedJob }> {
-    if (this.own) {
-      this.dueEndings = 1;
+    if (this.recordedJob) {
+      this.expectedFinalCommands = 1;
       await this.holdWorkers();
-      await this.own.job.put();
-      return { answer: await start(), added: this.own.job };
+      await this.recordedJob.job.put();
+      return { answer: await start(), added: this.recordedJob.job };
     }
     const readAdded = await this.beginAdding();
     const answering = start();
-    if (await this.bed.awaitBlocked(answering, { answerMs, backgroundMs: 0 }))
+    if ((await this.testbed.waitForRival(answering, { answerMs, backgroundMs: 0 })) === "finished")
       return { answer: await answering, added: await readAdded() };
     this.parts.traffic.gate.open();
     return { answer: await answering };
@@ -115,14 +115,14 @@ export class Deliveries implements JobBed {
    */
   async offer(job: QueuedJob, delivery: "first" | "second", withinMs: number): Promise<string[]> {
     const { traffic } = this.parts;
-    const workers = this.parts.processes.nameWorkers(delivery);
-    const findTaken = await job.watch();
+    const workers = this.parts.processes.listWorkerNames(delivery);
+    const findTaken = await job.trackRemoval();
     for (const endMs = performance.now() + withinMs; performance.now() < endMs; ) {
       // A command that waits before the look proves that the reply to the one before it has come.
       const passNext = traffic.gate.findNext(workers);
       const sources = await findTaken();
       if (sources.length > 0) {
-        traffic.note(
+        traffic.addTimelineEntry(
           workers.length === 1 ? workers[0]! : "workers",
           "life",
           `takes the job${delivery === "second" ? " again" : ""}`,
@@ -132,7 +132,7 @@ export class Deliveries implements JobBed {
         return sources;
       }
       if (passNext) passNext();
-      else await this.sleep(LOOK_EVERY_MS);
+      else await this.sleep(POLL_INTERVAL_MS);
     }
     return [];
   }
@@ -150,7 +150,7 @@ export class Deliveries implements JobBed {
 
   /** Taking a job may need several commands, so the other workers are held until its worker rests. */
   async freeWorkers(): Promise<void> {
-    await this.parts.processes.awaitRest();
+    await this.parts.processes.waitUntilIdle();
     this.parts.traffic.gate.open();
   }
 
@@ -173,33 +173,37 @@ export class Deliveries implements JobBed {
 
   /** On a busy machine, a worker may seem to rest in the midst of a job. So a step that must come gets the whole time of a watch. */
   private async awaitStep(hasCome: () => boolean): Promise<void> {
-    const { processes, watchMs } = this.parts;
-    for (let restedMs = 0; this.own?.lastStep && !hasCome() && restedMs < watchMs; await this.sleep(LOOK_EVERY_MS))
-      if (await processes.rests()) restedMs += LOOK_EVERY_MS;
+    const { processes, backgroundWindowMs } = this.parts;
+    for (
+      let idleForMs = 0;
+      this.recordedJob?.lastStep && !hasCome() && idleForMs < backgroundWindowMs;
+      await this.sleep(POLL_INTERVAL_MS)
+    )
+      if (await processes.isIdle()) idleForMs += POLL_INTERVAL_MS;
   }
 
-  async discover(start: () => Promise<Answer>): ReturnType<JobBed["discover"]> {
-    const { traffic, watchMs, effects } = this.parts;
-    const { own } = this;
-    if (own) {
-      const answer = await this.deliver({ start, answerMs: 0, backgroundMs: 0, job: own.facts });
-      await this.end.wait(own.facts, own.facts.restMs!);
-      return { answer, answeredMs: this.takenMs, job: { ...own.facts, lastEffectMs: effects.lastMs } };
+  async discover(start: () => Promise<Answer>): ReturnType<JobDelivery["discover"]> {
+    const { traffic, backgroundWindowMs, effects } = this.parts;
+    const { recordedJob } = this;
+    if (recordedJob) {
+      const answer = await this.deliver({ start, answerMs: 0, backgroundMs: 0, job: recordedJob.facts });
+      await this.completion.wait(recordedJob.facts, recordedJob.facts.idleMs!);
+      return { answer, answeredMs: this.takenMs, job: { ...recordedJob.facts, lastEffectMs: effects.lastMs } };
     }
     const { answer, added } = await this.enqueue(start);
     const answeredMs = traffic.nowMs();
     const hasStored = added !== undefined && added.names.length > 0;
-    const sources = hasStored ? await this.offer(added, "first", watchMs) : [];
+    const sources = hasStored ? await this.offer(added, "first", backgroundWindowMs) : [];
     const waitedMs = traffic.nowMs() - answeredMs;
     await this.freeWorkers();
-    if (!hasStored) await this.bed.watch("background");
+    if (!hasStored) await this.testbed.observe("background");
     if (!added || sources.length === 0) return { answer, answeredMs, job: undefined };
     const job = await this.describe(added.narrowTo(sources), sources, waitedMs);
-    await this.end.wait(job, watchMs);
+    await this.completion.wait(job, backgroundWindowMs);
     return { answer, answeredMs, job };
   }
 
-  async deliver(action: Contender): Promise<Answer> {
+  async deliver(action: TimedAction): Promise<Answer> {
     return (await this.deliverFirst(action)).answer;
   }
 
@@ -208,25 +212,25 @@ export class Deliveries implements JobBed {
     start,
     answerMs,
     job: facts,
-  }: Contender): Promise<{ answer: Answer; job?: QueuedJob | undefined }> {
-    const { answer, added } = await this.enqueue(start, answerMs + AWAITS_WORKER_MS / 2);
+  }: TimedAction): Promise<{ answer: Answer; job?: QueuedJob | undefined }> {
+    const { answer, added } = await this.enqueue(start, answerMs + BLOCKED_ON_WORKER_MS / 2);
     const isTaken = await this.offerKnown(added, facts!, "first");
     this.takenMs = this.parts.traffic.nowMs();
     await this.freeWorkers();
     const { commands, pauses } = this.parts.traffic.log;
     if (isTaken)
-      await this.awaitStep(() => pauses.length > 0 || commands.some(({ kind }) => kind === this.own!.lastStep));
+      await this.awaitStep(() => pauses.length > 0 || commands.some(({ kind }) => kind === this.recordedJob!.lastStep));
     return { answer, job: isTaken ? added!.narrowTo(facts!.sources) : undefined };
   }
 
-  async redeliver(action: Contender, mode: Mode): ReturnType<JobBed["redeliver"]> {
-    const { bed } = this;
+  async redeliver(action: TimedAction, mode: Mode): ReturnType<JobDelivery["redeliver"]> {
+    const { testbed } = this;
     const { pauses } = this.parts.traffic.log;
-    let result!: Awaited<ReturnType<JobBed["redeliver"]>>;
-    await bed.withFaults(async () => {
-      const paused = bed.nextPause();
+    let result!: Awaited<ReturnType<JobDelivery["redeliver"]>>;
+    await testbed.withFaults(async () => {
+      const paused = testbed.nextPause();
       const { answer, job } = await this.deliverFirst(action);
-      await Promise.race([paused, bed.settle(action.backgroundMs)]);
+      await Promise.race([paused, testbed.waitForBackgroundWork(action.backgroundMs)]);
       const pause = pauses.shift();
       const isDue = job && (pause || mode === "redelivered-afterwards" || mode === "redelivered-late");
       this.parts.traffic.endFaults();
@@ -238,23 +242,23 @@ export class Deliveries implements JobBed {
 
   private async deliverAgain(
     job: QueuedJob,
-    action: Contender,
+    action: TimedAction,
     mode: Mode,
     pause: Pause | undefined,
   ): Promise<Redelivery> {
-    const { bed } = this;
+    const { testbed } = this;
     const { traffic, processes } = this.parts;
     const { commands } = traffic.log;
     const expires = mode === "redelivered-late" || pause?.fault.name === LONG_PAUSE;
-    if (expires && !(await bed.expireLeases(pause, action.job))) {
+    if (expires && !(await testbed.expireLeases(pause, action.job))) {
       pause?.release();
       return "needless";
     }
     // The pause is only an order of commands, so it must not outlast a lease.
-    const thaw = await bed.freezeLeases();
+    const thaw = await testbed.freezeLeases();
     await this.holdWorkers();
     const sentBefore = commands.length;
-    this.dueEndings = this.countEndings() + 1;
+    this.expectedFinalCommands = this.countFinalCommands() + 1;
     traffic.describesStatements = true;
     // The only process of a role has both deliveries, so the second needs a lane of its own.
     const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
@@ -263,58 +267,62 @@ export class Deliveries implements JobBed {
     const isTaken = isPut && (await this.offerKnown(job, action.job!, "second"));
     const hasBegun = () =>
       !isTaken ||
-      commands.slice(sentBefore).some((command) => !isOfQueue(command, action.job!) && !traffic.isIdle(command.kind));
+      commands
+        .slice(sentBefore)
+        .some((command) => !isQueueCommand(command, action.job!) && !traffic.isBackgroundKind(command.kind));
     const secondRun = this.freeWorkers()
       .then(() => this.awaitStep(hasBegun))
-      .then(() => bed.settle(action.backgroundMs));
+      .then(() => testbed.waitForBackgroundWork(action.backgroundMs));
     // The wait for the end of a job rests, too, and must not pass for a wait at a lock.
-    const pace = { answerMs: action.backgroundMs + POLL_WITHIN_MS, backgroundMs: action.backgroundMs };
-    const hasEnded = (await bed.awaitBlocked(secondRun, pace)) && !(await this.triesAgain());
-    bed.duringPause = commands.slice(sentBefore);
+    const timing = { answerMs: action.backgroundMs + POLL_WITHIN_MS, backgroundMs: action.backgroundMs };
+    const hasEnded = (await testbed.waitForRival(secondRun, timing)) === "finished" && !(await this.retriesLock());
+    testbed.duringPause = commands.slice(sentBefore);
     traffic.lane = undefined;
     traffic.gate.open();
     await thaw();
-    this.dueEndings = 2;
+    this.expectedFinalCommands = 2;
     if (mode === "redelivered-and-killed") {
-      traffic.note(pause!.sender, "life", "is killed");
+      traffic.addTimelineEntry(pause!.sender, "life", "is killed");
       pause!.kill();
     } else pause?.release();
     await secondRun;
-    for (let tries = 0; !hasEnded && tries < MOST_TRIES && (await this.triesAgain()); tries++);
+    for (let tries = 0; !hasEnded && tries < MAX_TRIES && (await this.retriesLock()); tries++);
     if (!isTaken) return isPut ? "not taken" : "locked";
     return hasEnded ? "ended" : "waited";
   }
 
   /** A worker that was refused a lock has either skipped the job, or sleeps until its next try. Only a wait tells which. */
-  private async triesAgain(): Promise<boolean> {
+  private async retriesLock(): Promise<boolean> {
     const { traffic, processes } = this.parts;
-    const refused = this.parts.processes.nameWorkers("second").flatMap((name) => traffic.findRefusedLock(name) ?? []);
-    if (refused.every((command) => this.finalRefusals.has(command))) return false;
-    const { work } = traffic;
-    for (let ms = 0; work === traffic.work && ms < POLL_WITHIN_MS; ms += 10) await this.sleep(10);
-    await processes.awaitRest();
-    if (work < traffic.work) return true;
-    for (const command of refused) this.finalRefusals.add(command);
+    const refused = this.parts.processes
+      .listWorkerNames("second")
+      .flatMap((name) => traffic.findRefusedLock(name) ?? []);
+    if (refused.every((command) => this.refusalsWithoutRetry.has(command))) return false;
+    const { workCount } = traffic;
+    for (let ms = 0; workCount === traffic.workCount && ms < POLL_WITHIN_MS; ms += 10) await this.sleep(10);
+    await processes.waitUntilIdle();
+    if (workCount < traffic.workCount) return true;
+    for (const command of refused) this.refusalsWithoutRetry.add(command);
     return false;
   }
 
-  async overtake(action: Contender): Promise<Answer> {
-    const { bed } = this;
-    const { traffic, watchMs } = this.parts;
+  async overtake(action: TimedAction): Promise<Answer> {
+    const { testbed } = this;
+    const { traffic, backgroundWindowMs } = this.parts;
     let answer!: Answer;
-    await bed.withFaults(async () => {
+    await testbed.withFaults(async () => {
       const readAdded = await this.beginAdding();
       const answering = action.start();
-      await Promise.race([answering, bed.nextPause()]);
+      await Promise.race([answering, testbed.nextPause()]);
       const pause = traffic.log.pauses.shift();
       traffic.endFaults();
       const isTaken = await this.offerKnown(await readAdded(), action.job!, "first");
-      const jobRun = this.freeWorkers().then(() => bed.settle(action.backgroundMs));
-      await bed.awaitBlocked(jobRun, action);
+      const jobRun = this.freeWorkers().then(() => testbed.waitForBackgroundWork(action.backgroundMs));
+      await testbed.waitForRival(jobRun, action);
       pause?.release();
       [answer] = await Promise.all([answering, jobRun]);
       // A job that has found nothing may sleep, and look again.
-      await this.end.wait(action.job!, isTaken ? watchMs : action.job!.waitedMs + watchMs);
+      await this.completion.wait(action.job!, isTaken ? backgroundWindowMs : action.job!.waitedMs + backgroundWindowMs);
     });
     return answer;
   }

@@ -20,16 +20,16 @@ import { type AppPlan, roleOf } from "../../program/plan.ts";
 import type { Environment } from "../../program/shell.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
-import { explainMistake, type Scenario } from "../load.ts";
+import { type Scenario, toScenarioError } from "../load.ts";
 import { Player } from "../play/player.ts";
-import { WarmBed } from "./bed.ts";
 import { WarmData } from "./data.ts";
 import { JobEffects } from "./job-effects.ts";
-import { Outside } from "./outside.ts";
-import { PlaceFinder } from "./places.ts";
+import { SourceLineFinder } from "./places.ts";
 import { LOOPBACK, Ports, relay } from "./ports.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
-import { type Member, Processes, type ProcessOptions } from "./processes.ts";
+import { Processes, type ProcessOptions, type ServiceProcess } from "./processes.ts";
+import { StubRouter } from "./stub-router.ts";
+import { WarmTestbed } from "./testbed.ts";
 import { WarmTraffic } from "./traffic.ts";
 
 /** The private PostgreSQL and the guard, as every real run has them. */
@@ -47,10 +47,10 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   redis: RedisInstallation;
   /** A further port for Redis. Default: 6379 in a private network. */
   listen: number | undefined;
-  watchMs: number;
+  backgroundWindowMs: number;
   findsPlaces: boolean;
   openSurroundings(): Promise<PrivateServers>;
-  onStranger(host: string): void;
+  onUnstubbedHost(host: string): void;
 }
 
 /** Takes a connection of the user's tests to PostgreSQL. `connect` leads it on to the server. */
@@ -60,15 +60,15 @@ const USUAL_REDIS_PORT = 6_379;
 
 export class Deployment {
   readonly traffic = new WarmTraffic();
-  readonly places = new PlaceFinder();
+  readonly places = new SourceLineFinder();
   readonly ports = new Ports();
   readonly effects = new JobEffects();
   readonly processes: Processes;
   readonly data: WarmData;
-  readonly bed: WarmBed;
+  readonly testbed: WarmTestbed;
   readonly player: Player;
   /** The players of the other scenarios that share these processes, by their names. */
-  readonly guests = new Map<string, Player>();
+  readonly playersByScenario = new Map<string, Player>();
   /** The databases to which the service has logged in by their own names. */
   readonly namedDatabases = new Set<string>();
   /** Aborts when the deployment ends or cannot go on. */
@@ -79,7 +79,7 @@ export class Deployment {
   private readonly stop = new AbortController();
   private readonly surroundings: PrivateServers;
   private readonly redis: RedisServer;
-  private readonly outside: Outside;
+  private readonly outside: StubRouter;
   private readonly logins = new Logins();
   private acceptFromTests: AcceptFromTests = (connect) => connect(this.logins);
 
@@ -101,7 +101,7 @@ export class Deployment {
     redis: RedisServer,
     surroundings: PrivateServers,
   ) {
-    const { plan, cwd, watchMs, supervisor, onStranger } = options;
+    const { plan, cwd, backgroundWindowMs, supervisor, onUnstubbedHost } = options;
     const { traffic, ports, stop, effects } = this;
     const { signal } = stop;
     const fail = (error: unknown) => {
@@ -125,21 +125,21 @@ export class Deployment {
     this.processes = new Processes({ ...options, traffic, signal, fail, onLine });
     this.data = new WarmData(redis.admin, surroundings.database);
     const { processes, data } = this;
-    this.bed = new WarmBed({
+    this.testbed = new WarmTestbed({
       processes,
       traffic,
       data,
       effects,
       signal,
-      watchMs,
+      backgroundWindowMs,
       recoverWithinMs: plan.recoverWithinMs,
     });
-    this.player = new Player(scenario, this.bed, cwd);
+    this.player = new Player(scenario, this.testbed, cwd);
     const folder = makeOwnedFolder(supervisor);
     chmodSync(folder, 0o755);
-    this.outside = new Outside({
-      ...{ standIns: this.player.standIns, traffic, ports, folder, onStranger },
-      fail: (error) => fail(explainMistake("A stand-in failed", error, cwd)),
+    this.outside = new StubRouter({
+      ...{ stubs: this.player.stubs, traffic, ports, folder, onUnstubbedHost },
+      fail: (error) => fail(toScenarioError("A stand-in failed", error, cwd)),
     });
   }
 
@@ -168,19 +168,19 @@ export class Deployment {
     for (const kind of routineKinds) if (!groups.includes(kind.split(" ", 1)[0]!)) routineKinds.delete(kind);
   }
 
-  private async prepare(member: Member, variables: Environment) {
+  private async prepare(member: ServiceProcess, variables: Environment) {
     const { plan, environment } = this.surroundings;
-    const { variables: toStandIns, redirects } = await this.outside.open(member, { ...environment, ...plan.env });
+    const { variables: stubVariables, redirects } = await this.outside.open(member, { ...environment, ...plan.env });
     const placesPort = this.options.findsPlaces
       ? await this.ports.listen((socket) => this.places.add(member.name, socket))
       : undefined;
-    const own = { ...variables, ...toStandIns, ...(await this.openServers(member)), PORT: String(await freePort()) };
+    const own = { ...variables, ...stubVariables, ...(await this.openServers(member)), PORT: String(await freePort()) };
     const { env, fill } = makeEnvironment(plan, member.worker, own, environment);
     const preload = (redirects.length > 0 || placesPort) && {
       [SETTINGS_VARIABLE]: JSON.stringify({ redirects, placesPort } satisfies PreloadSettings),
       NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(builtFile("harness/scenario/warm/preload/entry.js"))}`,
       // This file also has the certificate of PostgreSQL.
-      NODE_EXTRA_CA_CERTS: toStandIns.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
+      NODE_EXTRA_CA_CERTS: stubVariables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
     };
     return { command: roleOf(plan, member.worker).command.map(fill), env: { ...env, ...preload } };
   }
@@ -196,7 +196,7 @@ export class Deployment {
   }
 
   /** Each process has its own ports, so that each command has an owner. */
-  private async openServers(member: Member | undefined): Promise<Environment> {
+  private async openServers(member: ServiceProcess | undefined): Promise<Environment> {
     const redisPort = await this.serveRedis(() => member);
     const effectsUrl = this.effects.findUrl(member?.worker ?? 0);
     const postgresPort = await this.surroundings.gateway?.listen(this.toPostgres(member));
@@ -210,17 +210,20 @@ export class Deployment {
     };
   }
 
-  private async serveRedis(findSender: (socket: Socket) => Member | undefined, wantedPort?: number): Promise<number> {
+  private async serveRedis(
+    findSender: (socket: Socket) => ServiceProcess | undefined,
+    wantedPort?: number,
+  ): Promise<number> {
     const server = this.ports.dial(this.redis.port, this.redis.host);
     const port = await this.ports.listen((socket) => {
       const sender = findSender(socket);
-      relay(socket, sender ? this.traffic.watch(sender, server, {}) : server);
+      relay(socket, sender ? this.traffic.intercept(sender, server, {}) : server);
     }, wantedPort);
     this.surroundings.guard.allow({ host: LOOPBACK, port });
     return port;
   }
 
-  private toPostgres(member: Member | undefined): Accept {
+  private toPostgres(member: ServiceProcess | undefined): Accept {
     const connect = (client: Wire, logins: LoginResolver) =>
       this.surroundings.gateway!.server.acceptWith(logins, client);
     if (!member) return (client) => this.acceptFromTests((logins) => connect(client, logins));
@@ -229,14 +232,14 @@ export class Deployment {
       this.namedDatabases.add(database);
       return { user, database: database === MAIN_DATABASE ? (this.data.served?.name ?? database) : database };
     };
-    return this.traffic.watch(member, (client) => connect(client, { resolve }), {
+    return this.traffic.intercept(member, (client) => connect(client, { resolve }), {
       host: "postgres",
       isToPostgres: true,
     });
   }
 
   /** Rejects as soon as the deployment cannot go on, with the reason. */
-  async guard<Result>(work: () => Promise<Result>): Promise<Result> {
+  async runUntilAborted<Result>(work: () => Promise<Result>): Promise<Result> {
     const { signal } = this;
     signal.throwIfAborted();
     let onAbort = () => {};

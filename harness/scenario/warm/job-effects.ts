@@ -2,7 +2,7 @@
 import { type EffectWatch, watchEffects } from "../../program/effects.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Tables } from "../outcome.ts";
-import type { Member } from "./processes.ts";
+import type { ServiceProcess } from "./processes.ts";
 import type { WarmTraffic } from "./traffic.ts";
 
 const TABLE = "its effect";
@@ -14,14 +14,14 @@ export class JobEffects {
   private watch: EffectWatch | undefined;
 
   /** The rows of `--effect-sql` are compared like all others. */
-  async start({ effects, workers }: AppPlan, members: readonly Member[], traffic: WarmTraffic): Promise<void> {
+  async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: WarmTraffic): Promise<void> {
     if (effects === undefined || effects.in === "sql") return;
     this.watch = await watchEffects(effects, {
       workers,
       onEffect: (effect, worker) => {
         const member = members.find((one) => one.worker === worker);
-        this.lastMs = traffic.note(member?.name ?? "effects", "life", effect.text).atMs;
-        traffic.work += 1;
+        this.lastMs = traffic.addTimelineEntry(member?.name ?? "effects", "life", effect.text).atMs;
+        traffic.workCount += 1;
         // The receiver knows a repeat by its idempotency key.
         if (effect.key === undefined || !this.seen.some(({ key }) => key === effect.key)) this.seen.push(effect);
       },

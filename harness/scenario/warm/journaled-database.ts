@@ -6,7 +6,7 @@ import {
   type Digest,
   findUnequalTables,
   HAS_CHECKPOINTS,
-  HIDDEN,
+  JOURNAL_PREFIX,
   MAKE_CHECKPOINT,
   RAISE_SEQUENCES,
   READ_DIGEST,
@@ -19,9 +19,9 @@ import type { Catalog, Table, Tables } from "../outcome.ts";
 const END_OPEN_WRITERS = `select pg_terminate_backend(pid) from pg_stat_activity
   where backend_xid is not null and pid <> pg_backend_pid() and backend_type = 'client backend'`;
 const LOCK_ERRORS = ["55P03", "40P01"];
-const MOST_RESTORE_TRIES = 5;
+const MAX_RESTORE_TRIES = 5;
 /** PostgreSQL waits 5 s for the others to leave a database that tests drop or copy. So an idle connection ends before that. */
-const LEAVE_AFTER_MS = 3_000;
+const IDLE_DISCONNECT_MS = 3_000;
 const SETTINGS = "-c lock_timeout=2s -c statement_timeout=0 -c search_path=public";
 
 /** A row that has come (`n` > 0) or gone (`n` < 0). */
@@ -36,15 +36,15 @@ export interface JournalRow {
 }
 
 const LIST_JOURNAL = `select t as table, replace(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, '"', '') as name,
-  row_text as text, row_json as json, sum(sign)::int as n from ${HIDDEN}journal group by t, row_text, row_json having sum(sign) <> 0`;
+  row_text as text, row_json as json, sum(sign)::int as n from ${JOURNAL_PREFIX}journal group by t, row_text, row_json having sum(sign) <> 0`;
 
 const WRITE_ROWS = `select set_config('session_replication_role', 'replica', true), set_config('lock_timeout', '200ms', true),
-  ${HIDDEN}apply_changes($1::regclass, $2::text[], $3::text[], array(select -greatest(n, 0) from unnest($4::bigint[]) n)),
-  ${HIDDEN}apply_changes($1::regclass, $2::text[], $3::text[], $4::bigint[])`;
+  ${JOURNAL_PREFIX}apply_changes($1::regclass, $2::text[], $3::text[], array(select -greatest(n, 0) from unnest($4::bigint[]) n)),
+  ${JOURNAL_PREFIX}apply_changes($1::regclass, $2::text[], $3::text[], $4::bigint[])`;
 
 /** It takes one query at a time, and connects again if tests have ended all sessions. */
 export const openConnection = (address: pg.ClientConfig): pg.Pool =>
-  new pg.Pool({ ...address, max: 1, idleTimeoutMillis: LEAVE_AFTER_MS, options: SETTINGS }).on("error", () => {});
+  new pg.Pool({ ...address, max: 1, idleTimeoutMillis: IDLE_DISCONNECT_MS, options: SETTINGS }).on("error", () => {});
 
 export class JournaledDatabase {
   /** The start of the names of its tables in a report. It is empty for the database that the service gets by DATABASE_URL. */
@@ -94,7 +94,7 @@ export class JournaledDatabase {
   }
 
   async readChanges(): Promise<Tables> {
-    const read = () => readChangedRows(this.connection, this.tables, HIDDEN);
+    const read = () => readChangedRows(this.connection, this.tables, JOURNAL_PREFIX);
     const tables = await read();
     if (Object.values(tables).every(({ links }) => links)) return this.addPrefix(tables);
     this.tables = await listTables(this.connection);
@@ -161,7 +161,7 @@ export class JournaledDatabase {
       try {
         return await this.connection.query(query);
       } catch (error) {
-        if (tries >= MOST_RESTORE_TRIES || !LOCK_ERRORS.includes(Object(error).code)) throw error;
+        if (tries >= MAX_RESTORE_TRIES || !LOCK_ERRORS.includes(Object(error).code)) throw error;
         await this.connection.query(END_OPEN_WRITERS);
       }
     }

@@ -13,7 +13,7 @@ const ANSWER_WITHIN_MS = 20_000;
 /** A tag of sqlcommenter with a file and a line, as Rails writes it for `source_location`. */
 const COMMENTED_PLACE = /\b(?:file|source_location)='([^']+)'/;
 
-export class PlaceFinder {
+export class SourceLineFinder {
   private readonly processes = new Set<{ sender: string; socket: Socket; lines: AsyncIterator<string> }>();
 
   add(sender: string, socket: Socket): void {

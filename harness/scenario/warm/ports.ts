@@ -12,7 +12,7 @@ export class Ports {
 
   /** @param port default: a free one @throws UnavailableError if it is taken */
   async listen(onSocket: (socket: net.Socket) => void, port = 0): Promise<number> {
-    const listener = net.createServer({ noDelay: true }, (socket) => onSocket(this.own(socket)));
+    const listener = net.createServer({ noDelay: true }, (socket) => onSocket(this.track(socket)));
     this.listeners.push(listener);
     await once(listener.listen(port, LOOPBACK), "listening").catch((cause: unknown) => {
       throw new UnavailableError(`Port ${port} is taken. End what listens there.`, { code: "PORT_TAKEN", cause });
@@ -23,13 +23,13 @@ export class Ports {
   /** A connection that a fault has broken is only ended, so that the run still sees when its last command is carried out. */
   dial(port: number, host = LOOPBACK): Accept {
     return (client) => {
-      const socket = this.own(net.connect({ port, host, noDelay: true }));
+      const socket = this.track(net.connect({ port, host, noDelay: true }));
       pipe(socket, client);
       return { ...wireOf(socket), lost: () => void socket.end() };
     };
   }
 
-  private own(socket: net.Socket): net.Socket {
+  private track(socket: net.Socket): net.Socket {
     this.sockets.add(socket);
     return socket.on("error", () => {}).on("close", () => this.sockets.delete(socket));
   }

@@ -14,10 +14,10 @@ import { type AppPlan, listRoles } from "../../program/plan.ts";
 import type { ProgramOptions } from "../../program/program.ts";
 import { findLastError, quotable, quotedLines } from "../../program/shell.ts";
 import { startWorkers, type Workers } from "../../program/workers.ts";
-import { describeLength } from "../judge/times.ts";
+import { formatDuration } from "../judge/times.ts";
 import type { Sender, WarmTraffic } from "./traffic.ts";
 
-export interface Member extends Sender {
+export interface ServiceProcess extends Sender {
   worker: number;
   port: number;
   /** The address at which it has listened. Undefined: it takes no requests. */
@@ -49,14 +49,14 @@ export class CannotRestart extends UsageError {}
 
 const START_WITHIN_MS = 60_000;
 /** A process has started when it listens and has rested this long. A role that takes no requests shows that by a longer rest. */
-const STARTED_REST_MS = { listening: 100, silent: 1_500 };
+const STARTUP_IDLE_MS = { listening: 100, silent: 1_500 };
 /** A service may never rest, as with a busy poll. */
-const LONGEST_UNREST_MS = 3_000;
+const IDLE_TIMEOUT_MS = 3_000;
 /** So much output within one schedule is a loop. */
-const FLOOD_CHARACTERS = 50e6;
+const MAX_OUTPUT_CHARACTERS = 50e6;
 
 export class Processes {
-  readonly members: Member[];
+  readonly members: ServiceProcess[];
   /** How each process ended by itself, since `forget`. */
   crashes: string[] = [];
   /** The processor time that the slowest process took to start. */
@@ -71,7 +71,7 @@ export class Processes {
     this.members = listRoles(options.plan).flatMap(
       ({ name: group = options.plan.http ? "server" : "worker", workers }) =>
         workers.map((worker, index) => {
-          const member: Member = {
+          const member: ServiceProcess = {
             ...{ name: `${group}-${index + 1}`, group, worker, port: 0, isUp: false, ends: 0 },
             kill() {
               member.isUp = false;
@@ -83,24 +83,24 @@ export class Processes {
     );
   }
 
-  get servers(): Member[] {
+  get servers(): ServiceProcess[] {
     return this.members.filter(({ host }) => host !== undefined);
   }
 
   /** The processes that only do jobs. */
-  get workers(): Member[] {
+  get workers(): ServiceProcess[] {
     return this.members.filter(({ host }) => host === undefined || !this.options.plan.http);
   }
 
   /** The names of the workers that may get a first or a second delivery. The only process of a role gets both. */
-  nameWorkers(delivery: "first" | "second" | "any"): string[] {
+  listWorkerNames(delivery: "first" | "second" | "any"): string[] {
     const roles = [...groupBy(this.workers, ({ group }) => group).values()];
     const ranges = { first: [0, 1], second: [-1], any: [] };
     return roles.flatMap((members) => members.slice(...ranges[delivery])).map(({ name }) => name);
   }
 
   /** The processes of a role start one after the other, because each may migrate the database. @throws UsageError */
-  async start(prepare: (member: Member) => Promise<Launch>): Promise<void> {
+  async start(prepare: (member: ServiceProcess) => Promise<Launch>): Promise<void> {
     mkdirSync(this.options.outputFolder, { recursive: true });
     const groups = [...new Set(this.members.map(({ group }) => group))];
     const startGroup = async (group: string) => {
@@ -118,7 +118,7 @@ export class Processes {
     this.hasStarted = true;
   }
 
-  private launch(member: Member, launch: Launch): void {
+  private launch(member: ServiceProcess, launch: Launch): void {
     const { supervisor, cwd, outputFolder, traffic, onLine, fail, signal } = this.options;
     const { name } = member;
     signal.throwIfAborted();
@@ -133,8 +133,8 @@ export class Processes {
       onLine: (_, line) => {
         onLine?.(name, line);
         this.printedCharacters += line.length + 1;
-        if (this.printedCharacters < FLOOD_CHARACTERS || signal.aborted) return;
-        const problem = `${name} has printed more than ${FLOOD_CHARACTERS / 1e6} MB at once. Look for a loop, or lower its log level.`;
+        if (this.printedCharacters < MAX_OUTPUT_CHARACTERS || signal.aborted) return;
+        const problem = `${name} has printed more than ${MAX_OUTPUT_CHARACTERS / 1e6} MB at once. Look for a loop, or lower its log level.`;
         fail(new UsageError(problem + quotedLines(member.runner!.lastLines())));
       },
       recorder: {
@@ -147,48 +147,48 @@ export class Processes {
           const error = findLastError(lastLines) ?? quotable(lastLines.at(-1) ?? "");
           const how = `ended with ${endedBy ?? `code ${code}`}${error ? `, after it printed: ${error}` : ""}`;
           this.crashes.push(`${member.group} ${how}`);
-          traffic.note(name, "life", how);
+          traffic.addTimelineEntry(name, "life", how);
         },
       },
     });
     member.runner.broken.catch(fail);
   }
 
-  private async awaitUp(member: Member): Promise<void> {
+  private async awaitUp(member: ServiceProcess): Promise<void> {
     const { plan, signal, traffic } = this.options;
     const limitMs = plan.startWithinMs ?? START_WITHIN_MS * measureSlowdown();
     const endMs = performance.now() + limitMs;
     const mayBeSilent = () =>
       !plan.http || (this.servers.length > 0 && this.servers.every(({ group }) => group !== member.group));
     const quote = () => quotedLines(member.runner!.lastLines());
-    for (let hasRested = false; ; await sleep(10, undefined, { signal })) {
+    for (let hasBeenIdle = false; ; await sleep(10, undefined, { signal })) {
       const socket = member.runner!.isEnding(1) ? undefined : await connectTo(member.port);
       if (socket) member.host = socket.remoteAddress;
       socket?.destroy();
-      if (socket || hasRested) break;
+      if (socket || hasBeenIdle) break;
       if (member.ends > 1) throw new CannotRestart(`${member.name} does not start a second time.${quote()}`);
       if (performance.now() > endMs)
         throw new UsageError(
-          `${member.name} did not listen at the port in the variable PORT within ${describeLength(limitMs)}. ` +
+          `${member.name} did not listen at the port in the variable PORT within ${formatDuration(limitMs)}. ` +
             `If it needs longer: --start-within. If it reads another variable: --env 'NAME={http}'.${quote()}`,
           { code: "NEVER_CONNECTED" },
         );
-      hasRested = mayBeSilent();
+      hasBeenIdle = mayBeSilent();
       const asksForJobs = () => !plan.http && traffic.isBlocked(member.name);
-      for (let ms = 0; hasRested && ms < STARTED_REST_MS.silent && !asksForJobs(); ms += STARTED_REST_MS.listening)
-        await this.awaitStartedRest(STARTED_REST_MS.listening, endMs);
+      for (let ms = 0; hasBeenIdle && ms < STARTUP_IDLE_MS.silent && !asksForJobs(); ms += STARTUP_IDLE_MS.listening)
+        await this.waitUntilIdleFor(STARTUP_IDLE_MS.listening, endMs);
     }
     // Many servers listen before they have loaded their code, or migrated.
-    await this.awaitStartedRest(STARTED_REST_MS.listening, endMs);
+    await this.waitUntilIdleFor(STARTUP_IDLE_MS.listening, endMs);
     Object.assign(member, { isUp: true, ends: 0, pids: this.listPids([member]) });
   }
 
   /** Waits until the service rests at both ends of this time. */
-  private async awaitStartedRest(restMs: number, endMs: number): Promise<void> {
+  private async waitUntilIdleFor(idleMs: number, endMs: number): Promise<void> {
     do {
-      await this.awaitRest(endMs - performance.now());
-      await sleep(restMs, undefined, { signal: this.options.signal });
-    } while (!(await this.rests()) && performance.now() < endMs);
+      await this.waitUntilIdle(endMs - performance.now());
+      await sleep(idleMs, undefined, { signal: this.options.signal });
+    } while (!(await this.isIdle()) && performance.now() < endMs);
   }
 
   /** Waits for the processes that have ended to start again. @throws CannotRestart */
@@ -199,7 +199,7 @@ export class Processes {
   }
 
   /** Begins a schedule. @param turn which process gets its first request */
-  forget(turn = 0): void {
+  beginSchedule(turn = 0): void {
     this.crashes = [];
     this.printedCharacters = 0;
     this.turn = turn;
@@ -212,12 +212,12 @@ export class Processes {
     return lines.length > 0 ? `\n${name} may say why.${quotedLines(lines)}` : "";
   }
 
-  nextServer(): Member {
+  nextServer(): ServiceProcess {
     const { servers } = this;
     return servers[this.turn++ % servers.length]!;
   }
 
-  private listPids(members: readonly Member[] = this.members): number[] {
+  private listPids(members: readonly ServiceProcess[] = this.members): number[] {
     const firsts = members.flatMap(({ runner }) => identify(runner?.pidOf(1) ?? -1) ?? []);
     return [...firsts, ...descendantsOf(firsts)].map(({ pid }) => pid);
   }
@@ -226,27 +226,27 @@ export class Processes {
    * True: no server works on a command, and no thread of the service runs or waits for a processor. Only a timer or a request can wake it.
    * Unlike a time of silence, this means the same on a busy machine.
    */
-  async rests(): Promise<boolean> {
+  async isIdle(): Promise<boolean> {
     const { traffic } = this.options;
     // Listing the processes reads a file for each thread, and keeps the relay waiting.
-    if (traffic.isWaiting()) return false;
+    if (traffic.hasPendingCommand()) return false;
     // A process that ends is no longer listed, while its last threads still hold its port.
     const known = this.members.flatMap(({ pids = [], runner }) => [...pids, ...[runner?.pidOf(1) ?? []].flat()]);
     const pids = [...new Set([...(hasProc() ? this.listPids() : []), ...known])];
     const isComputing = () => (hasProc() ? pids.some(hasRunnableThread) : isTreeRunnable(pids));
-    const { packets } = traffic;
+    const { packetCount } = traffic;
     // The threads are read one by one, so one look can miss work that passes from one to another.
     for (let look = 0; look < 2; look++) {
-      if (traffic.isWaiting() || (await isComputing())) return false;
+      if (traffic.hasPendingCommand() || (await isComputing())) return false;
       await nextTurn();
       await nextTurn();
     }
-    return traffic.packets === packets;
+    return traffic.packetCount === packetCount;
   }
 
-  async awaitRest(mostMs = LONGEST_UNREST_MS * measureSlowdown()): Promise<void> {
+  async waitUntilIdle(maxMs = IDLE_TIMEOUT_MS * measureSlowdown()): Promise<void> {
     const startMs = performance.now();
-    for (let waitedMs = 0; !(await this.rests()) && waitedMs < mostMs; waitedMs = performance.now() - startMs)
+    for (let waitedMs = 0; !(await this.isIdle()) && waitedMs < maxMs; waitedMs = performance.now() - startMs)
       await sleep(Math.min(50, 1 + waitedMs / 5), undefined, { signal: this.options.signal });
   }
 

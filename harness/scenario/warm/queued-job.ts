@@ -40,7 +40,7 @@ for at = 1, #ARGV, 2 do
 end
 return sizes`;
 
-const nameRow = ({ table, text }: JournalRow): string => `${table} ${text}`;
+const toRowKey = ({ table, text }: JournalRow): string => `${table} ${text}`;
 
 /** `bull:` for `bull:mail:wait`. A name without a separator has none. */
 const findPrefix = (key: string): string | undefined => /^[^:.]+[:.]/.exec(key)?.[0];
@@ -50,7 +50,7 @@ export async function takeSnapshot(data: WarmData): Promise<Snapshot> {
     listKeyCopies(data.redis),
     data.inEachDatabase((one) => one.listJournal()),
   ]);
-  return { keys, rows: new Set(journals.flat().map(nameRow)) };
+  return { keys, rows: new Set(journals.flat().map(toRowKey)) };
 }
 
 export class QueuedJob {
@@ -65,7 +65,7 @@ export class QueuedJob {
       .map(([id, copy]) => ({ ...copy, name: copy.key.toString("latin1"), before: before.keys.get(id) }))
       .filter(({ dump, before: earlier }) => !earlier?.dump.equals(dump));
     const tables = await data.inEachDatabase(async (database) => {
-      const changed = (await database.listJournal()).filter((row) => !before.rows.has(nameRow(row)));
+      const changed = (await database.listJournal()).filter((row) => !before.rows.has(toRowKey(row)));
       return [...groupBy(changed, ({ table }) => table).values()].map((rows) => ({
         name: database.prefix + rows[0]!.name,
         database,
@@ -114,7 +114,7 @@ export class QueuedJob {
   }
 
   /** Returns a function that names the keys which have shrunk since now, and the tables whose rows were touched. A key with a TTL shrinks by itself. */
-  async watch(): Promise<() => Promise<string[]>> {
+  async trackRemoval(): Promise<() => Promise<string[]>> {
     const lasting = this.keys.filter(({ ttlMs }) => ttlMs < 0);
     const measure = async () =>
       (await this.data.redis.call("EVAL", MEASURE_KEYS, 0, ...lasting.flatMap(({ db, key }) => [db, key]))) as number[];

@@ -3,14 +3,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import { NO_CRASH } from "../../search/properties.ts";
 import { withTitles } from "../../traffic/timeline.ts";
-import { describeLength } from "../judge/times.ts";
+import { formatDuration } from "../judge/times.ts";
 import type { Scenario } from "../load.ts";
 import type { Outcome } from "../outcome.ts";
-import type { Hints } from "../play/bed.ts";
 import { playTrial } from "../play/play.ts";
-import type { PlayOptions, Run, ScenarioRunner, Subject, WarmControl } from "../search/runner.ts";
-import { Drifted } from "../search/study.ts";
-import { type Outline, PAUSE, type Schedule, storeTrial } from "../trial.ts";
+import type { PlayHints } from "../play/testbed.ts";
+import { DriftError } from "../search/profiler.ts";
+import type { PlayOptions, ProcessControl, Run, ScenarioRunner, Subject } from "../search/runner.ts";
+import { PAUSE, type ScenarioOutline, type Schedule, storeTrial } from "../trial.ts";
 import type { Checkpoint } from "./data.ts";
 import { Deployment, type DeploymentOptions } from "./deployment.ts";
 import { CannotRestart } from "./processes.ts";
@@ -18,9 +18,9 @@ import { CannotRestart } from "./processes.ts";
 /** Where the actions come from: a scenario file, or the user's tests. */
 export interface ActionSource {
   /** How long each action is watched for background work by default. */
-  readonly watchMs: number;
+  readonly backgroundWindowMs: number;
   /** They are known at the latest when one deployment is set up. */
-  readonly outlines: readonly Outline[];
+  readonly outlines: readonly ScenarioOutline[];
   /** What the tests have shown to be no data of any one request. */
   readonly bookkeeping?: string[] | undefined;
   /** What the verdict does not cover, for the report. */
@@ -30,7 +30,7 @@ export interface ActionSource {
   setUp(deployment: Deployment, scenario: string | undefined): Promise<Map<string, Checkpoint>>;
 }
 
-export interface WarmOptions extends Omit<DeploymentOptions, "watchMs" | "onStranger"> {
+export interface WarmOptions extends Omit<DeploymentOptions, "backgroundWindowMs" | "onUnstubbedHost"> {
   seed: number;
   /** True: the user has asked for kills, or given the time for them. */
   killsSlowStarters: boolean;
@@ -47,16 +47,16 @@ interface Running {
   restoreCookies(): void;
 }
 
-export class WarmRunner implements ScenarioRunner, WarmControl {
-  readonly atOnce = 1;
-  readonly warm: WarmControl = this;
+export class WarmRunner implements ScenarioRunner, ProcessControl {
+  readonly concurrency = 1;
+  readonly warm: ProcessControl = this;
   generation = 0;
   servers = 0;
   spentMs = 0;
   private readonly source: ActionSource;
   private readonly options: WarmOptions;
-  private readonly watchMs: number;
-  private readonly strangers = new Set<string>();
+  private readonly backgroundWindowMs: number;
+  private readonly unstubbedHosts = new Set<string>();
   private running: Running | undefined;
   private findsPlaces: boolean;
   private whyNoKills: string | undefined;
@@ -65,7 +65,7 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
     this.source = source;
     this.options = options;
     this.findsPlaces = options.findsPlaces;
-    this.watchMs = options.plan.backgroundWithinMs ?? source.watchMs;
+    this.backgroundWindowMs = options.plan.backgroundWithinMs ?? source.backgroundWindowMs;
   }
 
   get subject(): Subject {
@@ -80,10 +80,10 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
   get leftOut(): string[] {
     return [
       this.options.plan.http
-        ? `work that comes more than ${describeLength(this.watchMs)} after its answer (--background-within)`
-        : `what the job does after a rest of more than ${describeLength(this.watchMs)} (--background-within)`,
-      ...(this.strangers.size > 0
-        ? [`calls to hosts without a stand-in, which were refused (${[...this.strangers].join(", ")})`]
+        ? `work that comes more than ${formatDuration(this.backgroundWindowMs)} after its answer (--background-within)`
+        : `what the job does after a rest of more than ${formatDuration(this.backgroundWindowMs)} (--background-within)`,
+      ...(this.unstubbedHosts.size > 0
+        ? [`calls to hosts without a stand-in, which were refused (${[...this.unstubbedHosts].join(", ")})`]
         : []),
     ];
   }
@@ -98,16 +98,16 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
   /** @param scenario default: the first */
   async prepare(scenario?: string): Promise<void> {
     if (this.running && (scenario === undefined || this.running.checkpoints.has(scenario))) return;
-    await this.renew(this.findsPlaces);
-    const { source, options, watchMs, findsPlaces } = this;
-    const onStranger = (host: string) => this.strangers.add(host);
+    await this.restart(this.findsPlaces);
+    const { source, options, backgroundWindowMs, findsPlaces } = this;
+    const onUnstubbedHost = (host: string) => this.unstubbedHosts.add(host);
     const deployment = await Deployment.open(
-      { ...options, watchMs, findsPlaces, onStranger },
+      { ...options, backgroundWindowMs, findsPlaces, onUnstubbedHost },
       await source.load(scenario),
     );
     try {
-      const checkpoints = await deployment.guard(() => source.setUp(deployment, scenario));
-      const jars = [deployment.player, ...deployment.guests.values()].map((player) => player.keepCookies());
+      const checkpoints = await deployment.runUntilAborted(() => source.setUp(deployment, scenario));
+      const jars = [deployment.player, ...deployment.playersByScenario.values()].map((player) => player.keepCookies());
       const restoreCookies = () => {
         for (const restore of jars) restore();
       };
@@ -117,14 +117,14 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
       throw error;
     }
     if (scenario !== undefined && !this.running.checkpoints.has(scenario))
-      throw new Drifted("did not come again when the tests ran a second time");
+      throw new DriftError("did not come again when the tests ran a second time");
     const { servers, startCpuMs } = deployment.processes;
     this.servers = servers.length;
     if (this.generation === 0 && startCpuMs > QUICK_START_MS && !options.killsSlowStarters)
-      this.whyNoKills = `a start takes ${describeLength(startCpuMs)} of processor time (--time allows them)`;
+      this.whyNoKills = `a start takes ${formatDuration(startCpuMs)} of processor time (--time allows them)`;
   }
 
-  async renew(findsPlaces = false): Promise<void> {
+  async restart(findsPlaces = false): Promise<void> {
     const { running } = this;
     this.findsPlaces = findsPlaces;
     this.running = undefined;
@@ -136,21 +136,21 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
     return sleep(Math.max(0, sinceMs + SECOND_MS - Date.now()));
   }
 
-  async play(schedule: Schedule, hints: Hints, options: PlayOptions = {}): Promise<Run> {
+  async play(schedule: Schedule, hints: PlayHints, options: PlayOptions = {}): Promise<Run> {
     await this.prepare(schedule.trial.scenario);
     const running = this.running!;
     const startMs = performance.now();
-    if (options.isRepaired && !hints.outwaitsLocks)
+    if (options.isRepaired && !hints.waitsForLockExpiry)
       this.options.tell(
         `${schedule.trial.actions[0]} went wrong after a fault. Waiting whether the service repairs that (--recover-within).`,
       );
     try {
-      const run = await running.deployment.guard(() => this.playOn(running, schedule, hints, options));
+      const run = await running.deployment.runUntilAborted(() => this.playOn(running, schedule, hints, options));
       return { ...run, spentMs: performance.now() - startMs };
     } catch (error) {
       if (!(error instanceof CannotRestart) || schedule.faults.length === 0) throw error;
       this.whyNoKills = "the command does not start the service a second time";
-      await this.renew(this.findsPlaces);
+      await this.restart(this.findsPlaces);
       // A run without its fault counts as not tried.
       return await this.play({ ...schedule, faults: [] }, hints, options);
     } finally {
@@ -161,72 +161,69 @@ export class WarmRunner implements ScenarioRunner, WarmControl {
   private async playOn(
     running: Running,
     schedule: Schedule,
-    hints: Hints,
-    { isShown, isRepaired }: PlayOptions,
+    hints: PlayHints,
+    { isForReport, isRepaired }: PlayOptions,
   ): Promise<Run> {
     const { deployment, checkpoints, restoreCookies } = running;
-    const { bed, traffic, processes, places } = deployment;
+    const { testbed, traffic, processes, places } = deployment;
     const { trial, faults, variant } = schedule;
-    const player = deployment.guests.get(trial.scenario) ?? deployment.player;
-    bed.shortWatchMs = hints.watchMs;
-    const unrestored = await bed.reset(
+    const player = deployment.playersByScenario.get(trial.scenario) ?? deployment.player;
+    testbed.shortWindowMs = hints.backgroundWindowMs;
+    const unrestored = await testbed.reset(
       checkpoints.get(trial.scenario)!,
       isRepaired && (async () => isRepaired(await player.readOutcome([]))),
     );
     restoreCookies();
     // After a fault, a counter in Redis may rightly have counted each try. References for faults have a probe, too.
-    bed.comparedKeys = trial.mode !== "idle" && hints.probe === undefined ? (hints.comparedKeys ?? []) : [];
-    if (isShown) await places.begin();
-    processes.forget(variant);
+    testbed.comparedKeys = trial.mode !== "idle" && hints.probe === undefined ? (hints.comparedKeys ?? []) : [];
+    if (isForReport) await places.begin();
+    processes.beginSchedule(variant);
     traffic.begin(
       faults,
       hints.idleKinds,
-      trial.actions.flatMap((action) => hints.paces[action]?.polls ?? []),
+      trial.actions.flatMap((action) => hints.timings[action]?.polls ?? []),
     );
-    traffic.isOpen = isShown === true || trial.mode === "serial";
-    traffic.describesStatements = isShown === true;
+    traffic.isRecording = isForReport === true || trial.mode === "serial";
+    traffic.describesStatements = isForReport === true;
     const outcome = await playTrial(player, trial, hints);
     // The work of the probe and of `observe` must not reach the next schedule.
     if (hints.probe !== undefined || outcome.tables.observe)
-      await bed.settle(hints.paces[hints.probe ?? ""]?.backgroundMs ?? 0);
+      await testbed.waitForBackgroundWork(hints.timings[hints.probe ?? ""]?.backgroundMs ?? 0);
     await processes.awaitAllUp();
-    if (isShown) await places.finish(traffic.log.commands, this.options.cwd);
+    if (isForReport) await places.finish(traffic.log.commands, this.options.cwd);
     return {
-      ...this.describeRun(deployment, schedule, outcome, isShown),
+      ...this.describeRun(deployment, schedule, outcome, isForReport),
       unrestored,
       routineKinds: [...traffic.routineKinds],
     };
   }
 
   private describeRun(
-    { traffic, processes, bed }: Deployment,
+    { traffic, processes, testbed }: Deployment,
     { trial }: Schedule,
     outcome: Outcome,
-    isShown = false,
+    isForReport = false,
   ): Run {
     const { struck, commands, entries, requests } = traffic.log;
     const endMs = traffic.nowMs();
     const crashes = [...processes.crashes];
     // A pause is no fault: any two requests may overlap in this way.
     const hasCrashed =
-      crashes.length > 0 &&
-      struck.every(({ name }) => name === PAUSE) &&
-      !outcome.hasStandInFault &&
-      !outcome.redelivery;
+      crashes.length > 0 && struck.every(({ name }) => name === PAUSE) && !outcome.hasStubFault && !outcome.redelivery;
     const isRace = trial.mode === "interleaved" || trial.mode === "together";
     const message = `${isRace ? `When ${trial.actions.join(" and ")} overlapped, ` : ""}${crashes[0]}`;
     return {
       ...{ struck, endMs, situations: {}, shape: 0, checked: [NO_CRASH] },
       ...(hasCrashed ? { violation: blankSecretsIn({ property: NO_CRASH, message, atMs: endMs }) } : { outcome }),
       crashes: hasCrashed ? [] : crashes,
-      commands: bed.duringPause ?? [...commands],
+      commands: testbed.duringPause ?? [...commands],
       stored: {
         seed: this.options.seed,
         trial: storeTrial(trial),
         faults: struck,
         bookkeeping: this.source.bookkeeping,
       },
-      timeline: isShown
+      timeline: isForReport
         ? {
             entries: entries.map((entry) => ({ ...entry, text: withTitles(entry.text) })),
             ...{ faults: requests.listFaults(), hashes: [], order: [], starts: 0 },

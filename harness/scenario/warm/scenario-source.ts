@@ -4,7 +4,7 @@ import { listOutlines, loadScenarios, type Scenario } from "../load.ts";
 import { Player } from "../play/player.ts";
 import type { ActionSource } from "./runner.ts";
 
-const WATCH_MS = 2_000;
+const BACKGROUND_WINDOW_MS = 2_000;
 /** The setup's own background work must end before the checkpoint. It also lets a second pass, for times in whole seconds. */
 const AFTER_SETUP_MS = 1_100;
 
@@ -13,11 +13,11 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
   const scenarios = await loadScenarios(written, cwd, importTypeScript);
   const outlines = listOutlines(scenarios);
   for (const outline of outlines.length > 1 ? outlines : [])
-    outline.sharesStart = await leavesServiceAlone(scenarios.get(outline.name)!);
+    outline.sharesStart = await canShareDeployment(scenarios.get(outline.name)!);
   const sharing = outlines.filter(({ sharesStart }) => sharesStart).map(({ name }) => name);
   const first = outlines[0]!.name;
   return {
-    watchMs: WATCH_MS,
+    backgroundWindowMs: BACKGROUND_WINDOW_MS,
     outlines,
     load: async (scenario = first) => scenarios.get(scenario)!,
     async setUp(deployment, scenario = first) {
@@ -28,17 +28,17 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
         if (player.refusals.length > 0) error.message += processes.quoteOutput();
         throw error;
       });
-      await player.standIns.callBackAfter(async () => {
-        await processes.awaitRest();
+      await player.stubs.callBackAfter(async () => {
+        await processes.waitUntilIdle();
         if (scenarios.get(scenario)!.setup)
           await sleep(options.plan.backgroundWithinMs ?? AFTER_SETUP_MS, undefined, { signal });
-        await processes.awaitRest();
+        await processes.waitUntilIdle();
       });
       const names = sharing.includes(scenario) ? sharing : [scenario];
       for (const name of names.filter((other) => other !== scenario)) {
-        const guest = new Player(scenarios.get(name)!, deployment.bed, cwd);
+        const guest = new Player(scenarios.get(name)!, deployment.testbed, cwd);
         await guest.setUp();
-        deployment.guests.set(name, guest);
+        deployment.playersByScenario.set(name, guest);
       }
       const checkpoint = await data.makeCheckpoint();
       return new Map(names.map((name) => [name, checkpoint]));
@@ -47,7 +47,7 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
 }
 
 /** Tries the setup with clients that reach nobody. True: it needs no service, and the scenario has no stand-ins. */
-async function leavesServiceAlone({ setup, services = {} }: Scenario): Promise<boolean> {
+async function canShareDeployment({ setup, services = {} }: Scenario): Promise<boolean> {
   if (Object.keys(services).length > 0) return false;
   let onRequest = () => {};
   const hasSent = new Promise<false>((resolve) => (onRequest = () => resolve(false)));

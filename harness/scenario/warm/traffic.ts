@@ -54,9 +54,9 @@ interface Connection {
 }
 
 /** Of a longer run, the search aims only at the first commands. */
-const MOST_COMMANDS = 20_000;
+const MAX_COMMANDS = 20_000;
 /** A request that gets the same refusal this often polls for a lock. */
-const POLLS = 3;
+const MIN_REFUSALS_FOR_POLLING = 3;
 const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const REFUSAL = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
@@ -65,7 +65,7 @@ const NIL = /^(\*-1|\$-1|_)\r\n$/;
 /** A notification has the id of a backend before its channel. */
 const CHANNEL_OFFSET = 9;
 /** A read that Redis has not given back after so many tries is left where it is. */
-const MOST_UNBLOCKS = 200;
+const MAX_UNBLOCKS = 200;
 
 /** Each try for a lock in Redis may have a new token. */
 const withoutToken = (text: string): string => (/^(SET|EVAL)/.test(text) ? text.split(" ", 2).join(" ") : text);
@@ -93,13 +93,13 @@ export class TrafficLog {
 export class WarmTraffic {
   log = new TrafficLog();
   /** False: commands pass unnoted. */
-  isOpen = false;
+  isRecording = false;
   /** Putting each statement and its result into words is costly. Only a report and `isPolling` need it. */
   describesStatements = false;
   /** Counts the packets of all connections. */
-  packets = 0;
+  packetCount = 0;
   /** Counts the commands that the idle service does not send. */
-  work = 0;
+  workCount = 0;
   /** With one process, a lane of the timeline is a request. Undefined: each connection stays in its last lane. */
   lane: string | undefined;
   /** The polls that have not come since the last write. */
@@ -144,14 +144,14 @@ export class WarmTraffic {
   }
 
   /** True: a server works on a command. */
-  isWaiting(server?: "postgres"): boolean {
+  hasPendingCommand(server?: "postgres"): boolean {
     for (const { isWaiting, isBlocking, link } of this.connections)
       if (isWaiting && !isBlocking && (!server || link.isToPostgres)) return true;
     return false;
   }
 
   /** True: the service sends this kind of command unasked. */
-  isIdle(kind: string): boolean {
+  isBackgroundKind(kind: string): boolean {
     return this.idleKinds.includes(kind) || this.routineKinds.has(kind);
   }
 
@@ -184,7 +184,7 @@ export class WarmTraffic {
     const withdrawn: (() => void)[] = [];
     this.withdrawn = withdrawn;
     try {
-      for (let tries = 0; this.isBlocked() && tries < MOST_UNBLOCKS; tries++) {
+      for (let tries = 0; this.isBlocked() && tries < MAX_UNBLOCKS; tries++) {
         await unblock();
         await sleep(1);
       }
@@ -198,14 +198,14 @@ export class WarmTraffic {
     return [...this.connections].filter(({ link }) => link.isToRedis).length;
   }
 
-  note(process: string, kind: RecordedEntry["kind"], text: string): RecordedEntry {
+  addTimelineEntry(process: string, kind: RecordedEntry["kind"], text: string): RecordedEntry {
     const entry = { atMs: this.nowMs(), process, kind, text };
-    if (this.log.entries.length < 2 * MOST_COMMANDS) this.log.entries.push(entry);
+    if (this.log.entries.length < 2 * MAX_COMMANDS) this.log.entries.push(entry);
     return entry;
   }
 
   /** Puts a link between a process and a server. */
-  watch(sender: Sender, server: Accept, ends: Omit<LinkEnds, "actor">): Accept {
+  intercept(sender: Sender, server: Accept, ends: Omit<LinkEnds, "actor">): Accept {
     return (client) => {
       const connection = {
         sender,
@@ -216,7 +216,7 @@ export class WarmTraffic {
       } as Connection;
       const watcher: LinkWatcher = {
         admit: (_link, _kind, pass) => this.gate.admit({ sender: sender.name, connection, pass }),
-        sending: (_link, kind) => this.sending(connection, kind),
+        sending: (_link, kind) => this.onCommand(connection, kind),
         record: (_link, kind, text) => this.record(connection, kind, text),
         skipsStatements: () => !this.describesStatements,
         arriving() {},
@@ -225,14 +225,19 @@ export class WarmTraffic {
         closed: (link) => void (this.gate.drop(connection) && link.cut()),
       };
       this.connections.add(connection);
-      connection.link = new Link(client, this.watchPackets(connection, server), { ...ends, actor: undefined }, watcher);
+      connection.link = new Link(
+        client,
+        this.interceptPackets(connection, server),
+        { ...ends, actor: undefined },
+        watcher,
+      );
       return connection.link;
     };
   }
 
-  private watchPackets(connection: Connection, accept: Accept): Accept {
+  private interceptPackets(connection: Connection, accept: Accept): Accept {
     const pass = (isWaiting: boolean) => {
-      this.packets += 1;
+      this.packetCount += 1;
       connection.isWaiting = isWaiting;
       if (connection.mayLeaveWork) this.duePolls = new Set(this.polls);
     };
@@ -276,7 +281,7 @@ export class WarmTraffic {
     };
   }
 
-  private sending(connection: Connection, plainKind: string): CommandFault | undefined {
+  private onCommand(connection: Connection, plainKind: string): CommandFault | undefined {
     const { sender, link } = connection;
     const { log } = this;
     const { words, batch } = link.request!;
@@ -285,17 +290,17 @@ export class WarmTraffic {
     const command = commits ? `${plainKind} after ${connection.lastKind}` : plainKind;
     const kind = `${sender.group} ${command}`;
     if (this.isStarting) this.routineKinds.add(kind);
-    const isIdle = this.isIdle(kind);
+    const isIdle = this.isBackgroundKind(kind);
     connection.lastKind = plainKind;
     connection.isIdle = isIdle;
     connection.isInTransaction = begins || (connection.isInTransaction && !commits && plainKind !== "ROLLBACK");
     connection.isBlocking = link.isToRedis && BLOCKING.test(`${plainKind} `);
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
     // A poll may begin a transaction, too.
-    if (!isIdle && !begins && !connection.isBlocking) this.work += 1;
+    if (!isIdle && !begins && !connection.isBlocking) this.workCount += 1;
     connection.mayLeaveWork = link.isToPostgres && !isIdle && (commits || WRITES_ROWS.test(plainKind));
     this.duePolls.delete(kind);
-    if (connection.isBlocking || begins || !this.isOpen) return undefined;
+    if (connection.isBlocking || begins || !this.isRecording) return undefined;
     const at = {
       process: sender.group,
       command,
@@ -310,7 +315,7 @@ export class WarmTraffic {
       entries: [],
       listValues: () => words ?? (batch?.bind ? readBoundValues(batch.bind) : []),
     };
-    if (log.commands.length < MOST_COMMANDS) log.commands.push(sent);
+    if (log.commands.length < MAX_COMMANDS) log.commands.push(sent);
     this.commandOf.set(link.request!, sent);
     const due = this.faults[log.struck.length];
     if (due?.at.process !== at.process || due.at.command !== command || due.at.nth !== at.nth) return undefined;
@@ -320,7 +325,7 @@ export class WarmTraffic {
   private inject(fault: CommandFault, connection: Connection, sent: WarmCommand): CommandFault {
     const { link, sender, lane = sender.name } = connection;
     const { log } = this;
-    const entry = this.note(lane, "fault", `${fault.at.command}: ${effectOf(fault)}`);
+    const entry = this.addTimelineEntry(lane, "fault", `${fault.at.command}: ${effectOf(fault)}`);
     sent.entries.push(entry);
     log.struck.push(fault);
     log.requests.addFault(link, fault, entry);
@@ -348,12 +353,12 @@ export class WarmTraffic {
 
   private record(connection: Connection, kind: RecordedEntry["kind"], text: string): RecordedEntry {
     const { link, sender, isIdle, lane = sender.name } = connection;
-    const entry = this.note(lane, kind, text);
+    const entry = this.addTimelineEntry(lane, kind, text);
     if (kind === "command") {
       this.log.requests.addCommand(link, entry);
       this.commandOf.get(link.request!)?.entries.push(entry);
     } else if (!isIdle) {
-      this.lastReplies = [...this.lastReplies.slice(1 - POLLS), entry];
+      this.lastReplies = [...this.lastReplies.slice(1 - MIN_REFUSALS_FOR_POLLING), entry];
       if (!connection.isBlocking) this.lastReplyOf.set(sender.name, entry);
     }
     return entry;
@@ -363,6 +368,6 @@ export class WarmTraffic {
   isPolling(sinceMs: number): boolean {
     const refusals = this.lastReplies.filter(({ atMs, reply = "" }) => atMs >= sinceMs && REFUSAL.test(reply));
     const tries = refusals.map(({ text }) => withoutToken(text));
-    return tries.length === POLLS && new Set(tries).size === 1;
+    return tries.length === MIN_REFUSALS_FOR_POLLING && new Set(tries).size === 1;
   }
 }

@@ -80,7 +80,7 @@ export function judgeReplay(schedule: FaultSchedule, run: Observed, property: st
   const reason = missed
     ? `The command of this fault did not come: ${describeFault(missed)} If the code has changed, search again.`
     : doubt;
-  if (reason && !violation) tally.doubt(property, reason);
+  if (reason && !violation) tally.markUntested(property, reason);
   return {
     properties: tally.properties(violation),
     leftOut: violation ? tally.nameUnfinished(violation) : ["all other schedules"],

@@ -188,7 +188,7 @@ class Search {
     if (ofAll === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (ofAll === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0 && !plain.schedules)
-      return void tally.doubt(FIRST_PASS, NO_COMMANDS);
+      return void tally.markUntested(FIRST_PASS, NO_COMMANDS);
     const variants = variantsOf(names, lengthsOf(plain.times!));
     this.simpler = (faults) => simplerFaults(faults, names, Math.ceil(plain.times!.windowMs));
     const atCommands = variants.filter(({ name }) => !plain.schedules || name !== "worker-clock");
@@ -196,7 +196,7 @@ class Search {
     const followUps = new FollowUps(seed, plain, variants, shard);
     const needsCommands = !plain.schedules?.some(({ faults }) => faults.some(({ name }) => names.includes(name)));
     if (names.length > 0 && strategy.covered.variants === 0 && needsCommands)
-      return void tally.doubt(FIRST_PASS, noPlaceFor(names));
+      return void tally.markUntested(FIRST_PASS, noPlaceFor(names));
     this.strategy = names.length > 0 ? strategy : undefined;
     this.followUps = followUps;
     const isFirstPassOver = () => strategy.isFirstPassOver && followUps.left === 0;
@@ -235,13 +235,13 @@ class Search {
     if (tally.schedules !== schedules) {
       const missed = strategy.isFirstPassOver ? `${ofFollowUps} did not run` : describeMissed(strategy.covered);
       const needed = describeNeededTime(left, { schedules: tally.schedules, cpuMs });
-      return void tally.doubt(FIRST_PASS, `The time was over, and ${missed}. ${needed}`);
+      return void tally.markUntested(FIRST_PASS, `The time was over, and ${missed}. ${needed}`);
     }
     if (followUps.left > 0) this.leftOut.push(ofFollowUps);
     if (!strategy.isFirstPassOver) this.leftOut.push(describeTooFew(schedules, strategy.covered));
     // One shard may have no fault in its share.
     if (names.length > 0 && !options.shard && tally.schedulesByFaults.length === 1)
-      tally.doubt(FIRST_PASS, `No fault was injected. The first pass needs --schedules ${schedules + left}.`);
+      tally.markUntested(FIRST_PASS, `No fault was injected. The first pass needs --schedules ${schedules + left}.`);
   }
 
   /** Hands a simulation that plays scenarios over to their search. Whether its runs repeat is still asked here. */
@@ -428,7 +428,7 @@ class Search {
     }
     const difference = firstDifference(timeline, (await this.recorded(schedule, this.first)).timeline);
     this.needsFreshPackages = difference === undefined && !this.isFresh;
-    this.tally.doubt(
+    this.tally.markUntested(
       found.violation.property,
       `The search saw it violated, but a fresh process did not. ${run.gap ?? difference ?? KEEPS_STATE}`,
     );
@@ -444,7 +444,7 @@ class Search {
     const difference = one.gap ?? firstDifference(one.timeline, other.timeline);
     if (difference === undefined && one.shape === searched.shape && !one.violation) return;
     this.needsFreshPackages = difference === undefined && !this.isFresh;
-    this.tally.doubt(DETERMINISTIC, difference ?? KEEPS_STATE);
+    this.tally.markUntested(DETERMINISTIC, difference ?? KEEPS_STATE);
   }
 
   private async recorded(schedule: FaultSchedule, process: SimulationProcess, more?: Pick<RunOrder, "findsPlaces">) {

@@ -1,5 +1,5 @@
 import { UnavailableError } from "../../core/errors.ts";
-import { PATIENCE_MS } from "../../postgres/backend.ts";
+import { STATEMENT_TIMEOUT_MS } from "../../postgres/backend.ts";
 import type { Batch } from "../../postgres/batches.ts";
 import { ERRORS } from "../../postgres/errors.ts";
 import { findBlockers, findHolders, hasAdvisoryLock, isInCycle, isWaiting } from "../../postgres/locks.ts";
@@ -210,12 +210,19 @@ export class Lockstep {
   /** Waits until the backend has answered, or waits for a lock. When it is looked at changes nothing, since no other backend runs. */
   private async follow(session: Session): Promise<void> {
     const backend = session.backend!;
-    for (let [ms, totalMs] = [1, 0]; totalMs < PATIENCE_MS; [ms, totalMs] = [Math.min(2 * ms, 64), totalMs + ms]) {
+    for (
+      let [ms, totalMs] = [1, 0];
+      totalMs < STATEMENT_TIMEOUT_MS;
+      [ms, totalMs] = [Math.min(2 * ms, 64), totalMs + ms]
+    ) {
       const reply = await backend.reply(ms);
       if (reply) return await this.answer(session, reply);
       if (await isWaiting(this.cluster.observer, backend.pid)) return await this.park(session);
     }
-    this.refuse(session, `a statement that has neither ended nor waited for a lock in ${PATIENCE_MS / 1_000} s`);
+    this.refuse(
+      session,
+      `a statement that has neither ended nor waited for a lock in ${STATEMENT_TIMEOUT_MS / 1_000} s`,
+    );
   }
 
   private async park(session: Session): Promise<void> {
@@ -305,7 +312,8 @@ export class Lockstep {
     this.setClock(session);
     backend.signal("SIGINT");
     backend.signal("SIGCONT");
-    const reply = (await backend.reply(PATIENCE_MS)) ?? this.refuse(session, "a statement that cannot be cancelled");
+    const reply =
+      (await backend.reply(STATEMENT_TIMEOUT_MS)) ?? this.refuse(session, "a statement that cannot be cancelled");
     const isError = (message: Buffer) => wire.readType(message) === "E";
     if (error.code !== ERRORS.cancel.code) await this.refuseIfCaught(session, reply.find(isError), error);
     await this.answer(

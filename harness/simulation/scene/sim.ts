@@ -9,7 +9,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { learnSecrets } from "../../core/secrets.ts";
 import { POSTGRES_ENVIRONMENT } from "../../postgres/address.ts";
 import { ENDS } from "../../search/properties.ts";
-import { answerWith } from "../../search/stand-in-listener.ts";
+import { answerWith } from "../../search/stub-listener.ts";
 import { Actor, type ActorOptions } from "./actor.ts";
 import { resolveFile } from "./loader.ts";
 import { ENVIRONMENT, REDIS_ADDRESS } from "./redis-layout.ts";

@@ -16,7 +16,7 @@ import type { TimedCommand } from "../../search/observed.ts";
 import { canStrike, type SeenCommand } from "../../search/strategy.ts";
 import type { Link, LinkWatcher } from "../../traffic/link.ts";
 import { RequestLog } from "../../traffic/request-log.ts";
-import { MOST_ENTRIES, type RecordedEntry, type Timeline } from "../../traffic/timeline.ts";
+import { MAX_ENTRIES, type RecordedEntry, type Timeline } from "../../traffic/timeline.ts";
 import { commandHasFlag } from "../redis/commands/command.ts";
 import type { CommandLine } from "../redis/model.ts";
 import type { Actor } from "./actor.ts";
@@ -120,7 +120,7 @@ export class Traffic implements LinkWatcher<Actor> {
     this.counts.set(`${actor.name} ${command}`, nth);
     const at = { process: actor.name, command, nth };
     this.shape = (Math.imul(this.shape, 31) + Math.round(nowMs() * 1e3) + actor.number + command.length) | 0;
-    if (timeline && this.order.length < MOST_ENTRIES) this.order.push({ atMs: nowMs(), ...at });
+    if (timeline && this.order.length < MAX_ENTRIES) this.order.push({ atMs: nowMs(), ...at });
     const use = this.noteUse(link);
     use.kinds.add(command);
     if (command !== "ROLLBACK") use.last = { kind: command, wasStruck: false };

@@ -17,8 +17,8 @@ export interface SocketWatcher {
 // This file records these facts, and `match-requests.ts` joins them. It only watches: it makes no promise and no event.
 
 /** A stack takes some microseconds, and a busy loop has millions of promises. Beyond these counts, requests have no place. */
-const MOST_IN_AN_EVENT = 20_000;
-const MOST_IN_A_RUN = 500_000;
+const MAX_IN_AN_EVENT = 20_000;
+const MAX_IN_A_RUN = 500_000;
 
 const writes = new WeakMap<Buffer, { write: Write; requests: SentRequest[] }>();
 
@@ -60,7 +60,7 @@ export class Calls implements SocketWatcher {
   private inEvent = { event: 0, looks: 0 };
   /** Orders all that is recorded. */
   private tick = 0;
-  private looks = 0;
+  private captureCount = 0;
 
   constructor(time: Events, network: { watcher?: SocketWatcher | undefined }, onPacket?: OnPacket) {
     this.time = time;
@@ -81,7 +81,7 @@ export class Calls implements SocketWatcher {
 
   sending(socket: object, packet: Buffer): void {
     const ofHttp = this.origins.get(Reflect.get(socket, "_httpMessage") ?? socket);
-    const origin = ofHttp ?? this.look();
+    const origin = ofHttp ?? this.captureOrigin();
     if (!origin) return;
     const after = this.lastReceipts.get(socket);
     const write = {
@@ -102,16 +102,16 @@ export class Calls implements SocketWatcher {
     this.lastReceipts.set(socket, this.received);
   }
 
-  private look(): Origin | undefined {
+  private captureOrigin(): Origin | undefined {
     const { eventsRun: event, current } = this.time;
     if (current.name === "loader") return undefined;
     if (this.inEvent.event !== event) this.inEvent = { event, looks: 0 };
-    if (++this.inEvent.looks > MOST_IN_AN_EVENT || ++this.looks > MOST_IN_A_RUN) return undefined;
+    if (++this.inEvent.looks > MAX_IN_AN_EVENT || ++this.captureCount > MAX_IN_A_RUN) return undefined;
     return this.reader.read(event, this.running);
   }
 
   private noteOrigin(work: object): Origin | undefined {
-    const origin = this.look();
+    const origin = this.captureOrigin();
     if (origin) this.origins.set(work, origin);
     return origin;
   }
@@ -148,7 +148,7 @@ export class Calls implements SocketWatcher {
   private watchTicks(): () => unknown {
     const { nextTick } = process;
     process.nextTick = (callback, ...args) => {
-      const origin = this.stops.length > 0 ? this.look() : undefined;
+      const origin = this.stops.length > 0 ? this.captureOrigin() : undefined;
       if (!origin?.call) return nextTick(callback, ...args);
       nextTick(() => {
         this.running = origin;

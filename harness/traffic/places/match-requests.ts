@@ -47,7 +47,7 @@ export interface SentRequest {
 }
 
 /** Of the promises that wait at one time, only the oldest are compared with a request. */
-const MOST_CANDIDATES = 200;
+const MAX_CANDIDATES = 200;
 
 const waitsAt = (waiter: Waiter, { tick }: Write): boolean => waiter.tick < tick && tick < waiter.settledTick;
 
@@ -103,7 +103,7 @@ function matchResent(requests: readonly SentRequest[], matched: Matched): void {
   for (const same of groupBy(requests, ({ text }) => text).values()) {
     for (const [index, request] of same.entries()) {
       if (matched.has(request)) continue;
-      const near = same.slice(Math.max(0, index - MOST_CANDIDATES), index + MOST_CANDIDATES);
+      const near = same.slice(Math.max(0, index - MAX_CANDIDATES), index + MAX_CANDIDATES);
       const here = near.filter(({ write }) => write.socket === request.write.socket).map((one) => matched.get(one));
       const waiter = near
         .map((one) => matched.get(one))
@@ -134,7 +134,7 @@ function matchByWords(requests: readonly SentRequest[], matched: Matched, { free
     waiting = waiting.filter((waiter) => waitsAt(waiter, request.write));
     const words = new Set(splitWords(request.text));
     let [best, most]: [Waiter | undefined, number] = [undefined, 0];
-    for (const waiter of waiting.slice(0, MOST_CANDIDATES)) {
+    for (const waiter of waiting.slice(0, MAX_CANDIDATES)) {
       const { call, maker, isDirect } = waiter.origin;
       const written = new Set(call === undefined ? [] : splitWords(readLine(call)));
       const isNamed = isDirect && written.has(request.name.toLowerCase());

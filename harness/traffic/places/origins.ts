@@ -2,7 +2,7 @@ import { remembered } from "../../core/remembered.ts";
 import { findPackage, findPlace, isHoldfastFile, toPath } from "./places.ts";
 
 /** Deep enough to pass through a library and its client. */
-const MOST_FRAMES = 40;
+const MAX_FRAMES = 40;
 
 /** A call in the code as it runs, and the event in which it is made. Both are the same in each run of a schedule. */
 export interface Stop {
@@ -39,7 +39,7 @@ interface Frame {
 
 function takeCallSites(): NodeJS.CallSite[] {
   const { stackTraceLimit, prepareStackTrace } = Error;
-  Error.stackTraceLimit = MOST_FRAMES;
+  Error.stackTraceLimit = MAX_FRAMES;
   Error.prepareStackTrace = (_, sites) => sites;
   const holder = { stack: [] as NodeJS.CallSite[] };
   Error.captureStackTrace(holder);

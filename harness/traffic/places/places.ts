@@ -14,7 +14,7 @@ const PACKAGE = /.*[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)((?:
 const PRISMA_RUNTIME = /[/\\](generated|prisma)[/\\](\w+[/\\])?runtime[/\\](client|library)\.m?js\b/;
 const FRAME = /^ +at (?:(.*?) \(|async )?((?:file:|\/).*?):(\d+):(\d+)\)?$/gm;
 /** A longer line is minified. */
-const LONGEST_WRITTEN_LINE = 1_000;
+const MAX_WRITTEN_LINE = 1_000;
 
 export const isHoldfastFile = (path: string): boolean => HOLDFAST_FILE.test(path);
 /** The name of the package that a file belongs to. */
@@ -57,7 +57,7 @@ export function findPlace(file: string, line: number, column: number): string {
   const { lines, map } = readSource(file);
   const text = lines[line - 1];
   // The translation of an ES module moves its columns, and in a minified one only they tell the line.
-  if (!map || text === undefined || (text.length > LONGEST_WRITTEN_LINE && isEsm(file))) return `${file}:${line}`;
+  if (!map || text === undefined || (text.length > MAX_WRITTEN_LINE && isEsm(file))) return `${file}:${line}`;
   for (const at of [Math.max(column - 1, text.search(/\S/)), text.length]) {
     const entry = map.entries.findEntry(line - 1, at);
     if (!("originalSource" in entry) || entry.generatedLine !== line - 1 || !entry.originalSource) continue;
@@ -69,7 +69,7 @@ export function findPlace(file: string, line: number, column: number): string {
 
 export function readLine(place: string): string {
   const { file, line } = splitPlace(place);
-  return readSource(file).lines[line - 1]?.slice(0, LONGEST_WRITTEN_LINE) ?? "";
+  return readSource(file).lines[line - 1]?.slice(0, MAX_WRITTEN_LINE) ?? "";
 }
 
 /** The frames of the code under test in a stack, as that code runs. The innermost is the first. */

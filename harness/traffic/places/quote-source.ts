@@ -7,7 +7,7 @@ import type { SourceExcerpt } from "../../results/common-schema.ts";
 import { readLines, splitPlace } from "./places.ts";
 
 const LINES_AROUND = 3;
-const LONGEST_LINE = 200;
+const MAX_LINE = 200;
 
 /** A place that a report is to show. */
 export interface Mention {
@@ -74,10 +74,10 @@ const BASE64_LINE = /^\s*[A-Za-z\d+/=]{40,}\s*$/;
 
 function showLine(line: string): string {
   if (BASE64_LINE.test(line)) return "***";
-  const text = blankSecrets(line.slice(0, 10 * LONGEST_LINE))
+  const text = blankSecrets(line.slice(0, 10 * MAX_LINE))
     .replace(NAMED_LITERAL, (whole, before: string, name: string, source?: string) =>
       namesSecret(name) || namesSecret(source) ? `${before}***` : whole,
     )
     .replaceAll("\t", "  ");
-  return text.length > LONGEST_LINE ? `${text.slice(0, LONGEST_LINE - 1)}…` : text;
+  return text.length > MAX_LINE ? `${text.slice(0, MAX_LINE - 1)}…` : text;
 }

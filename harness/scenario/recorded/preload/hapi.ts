@@ -11,9 +11,9 @@ type InjectedResponse = ServerResponse & { _shot: { payloadChunks: Buffer[] } };
 
 export function forwardHapiInjections(settings: ForwardSettings): void {
   let request: InjectedRequest | undefined;
-  watchMember(Readable.prototype, (made) => (request = made as InjectedRequest));
+  onShotAssigned(Readable.prototype, (made) => (request = made as InjectedRequest));
   // The response is made just after its request.
-  watchMember(ServerResponse.prototype, (made) => {
+  onShotAssigned(ServerResponse.prototype, (made) => {
     const [own, response] = [request, made as InjectedResponse];
     if (typeof own?.prepare !== "function") return;
     const { prepare } = own;
@@ -25,7 +25,7 @@ export function forwardHapiInjections(settings: ForwardSettings): void {
   });
 }
 
-function watchMember(prototype: object, onSet: (subject: object) => void): void {
+function onShotAssigned(prototype: object, onSet: (subject: object) => void): void {
   Object.defineProperty(prototype, "_shot", {
     configurable: true,
     set(this: object, value: unknown) {

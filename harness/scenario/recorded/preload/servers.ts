@@ -9,7 +9,7 @@ import type { ForwardSettings } from "./settings.ts";
 
 export function forwardServers(settings: ForwardSettings): void {
   const origins = new ServerOrigins(settings.cwd);
-  const clients = watchClients(settings);
+  const clients = trackClientSockets(settings);
   const { emit } = http.Server.prototype;
   http.Server.prototype.emit = function (this: http.Server, name: string, ...args: unknown[]): boolean {
     const [request, response] = args as [IncomingMessage, ServerResponse];
@@ -25,7 +25,7 @@ export function forwardServers(settings: ForwardSettings): void {
 }
 
 /** Returns the open connections that this process has made. */
-function watchClients(settings: ForwardSettings): ReadonlySet<Socket> {
+function trackClientSockets(settings: ForwardSettings): ReadonlySet<Socket> {
   const clients = new Set<Socket>();
   subscribe("net.client.socket", (message) => {
     const { socket } = message as { socket: Socket };

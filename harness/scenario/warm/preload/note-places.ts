@@ -33,7 +33,7 @@ export function notePlaces(port: number): void {
     closed() {},
   };
 
-  function obey(line: string): void {
+  function handleControlLine(line: string): void {
     calls?.finish();
     control!.write(`${JSON.stringify(placed)}\n`);
     placed = [];
@@ -52,7 +52,7 @@ export function notePlaces(port: number): void {
     if (!control) {
       control = net.connect(port, "127.0.0.1").unref();
       createInterface({ input: control })
-        .on("line", obey)
+        .on("line", handleControlLine)
         .on("error", () => {});
     }
     return new Link(NOWHERE, () => NOWHERE, { ...ends, actor: undefined }, watcher);

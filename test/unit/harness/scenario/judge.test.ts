@@ -2,19 +2,19 @@ import { expect, test } from "vitest";
 import { findDifferences } from "../../../../harness/scenario/judge/compare.ts";
 import { findDrift } from "../../../../harness/scenario/judge/drift.ts";
 import { explainRuling } from "../../../../harness/scenario/judge/harm.ts";
-import { dropIdleCalls, learnHabits } from "../../../../harness/scenario/judge/idle.ts";
+import { dropIdleCalls, learnIdleActivity } from "../../../../harness/scenario/judge/idle.ts";
 import { compareBodies, isViolation, judge } from "../../../../harness/scenario/judge/judge.ts";
 import { findRepeatedNoise, learnNoise, readTimeMs } from "../../../../harness/scenario/judge/noise.ts";
 import {
   countSuccesses,
-  hasGivenWay,
   listOrdersOfPair,
   listOrdersOfRefusal,
   listOrdersOfTries,
+  lostConflict,
 } from "../../../../harness/scenario/judge/orders.ts";
 
 const [NOW, HOUR, DAY] = [Date.parse("2026-01-01T00:00:00Z"), 3_600_000, 86_400_000];
-const RULES = { ignored: [], noise: [], allowsRepeats: false, isGraded: false };
+const RULES = { ignored: [], noise: [], allowsRepeats: false, isRecordedRequest: false };
 const CALLS = { pay: { source: "calls", host: "pay.example" } };
 const outcome = (tables, more = {}) => ({
   answers: [],
@@ -214,8 +214,8 @@ test.each([
     ...outcome({}),
     answers: own.map((status) => answer(action, status)),
   }));
-  const rulings = [false, true].map((isGraded) =>
-    rule(seen, [reference], { isGraded }, { actions: [action, action], answers: seen.answers }),
+  const rulings = [false, true].map((isRecordedRequest) =>
+    rule(seen, [reference], { isRecordedRequest }, { actions: [action, action], answers: seen.answers }),
   );
   expect(rulings.map(({ grade }) => grade)).toEqual([chosen, recorded]);
   expect(rulings.map(isViolation)).toEqual([chosen, recorded].map((grade) => grade === "wrong answers"));
@@ -247,7 +247,7 @@ test("only what an idle service does in both halves is a habit", () => {
       },
       CALLS,
     );
-  const habits = learnHabits({ ...at(2, 1), idle: { atStart: at(0, 0).tables, atHalf: at(1, 1).tables } });
+  const habits = learnIdleActivity({ ...at(2, 1), idle: { atStart: at(0, 0).tables, atHalf: at(1, 1).tables } });
   expect(habits).toEqual({ calls: ["pay {wait}"], tables: ["log"], fields: ["node.beats"] });
   expect(dropIdleCalls(at(2, 1), habits).tables).toEqual({ ...at(2, 1).tables, pay: { ...CALLS.pay, rows: [send] } });
   expect(dropIdleCalls(at(2, 0), habits).tables).not.toHaveProperty("pay");
@@ -329,10 +329,10 @@ test.each([
 ])("two successes, where a serial run answers the second with 200 and %j: %s", (body, grade) => {
   const answers = [answer("a", 200), answer("a", 200)];
   const serial = { ...outcome({}), answers: [answers[0], { ...answers[1], body }] };
-  for (const isGraded of [false, true])
-    expect(rule({ ...outcome({}), answers }, [serial], { isGraded }, { actions: ["a", "a"], answers }).grade).toBe(
-      grade,
-    );
+  for (const isRecordedRequest of [false, true])
+    expect(
+      rule({ ...outcome({}), answers }, [serial], { isRecordedRequest }, { actions: ["a", "a"], answers }).grade,
+    ).toBe(grade);
 });
 
 test("a noisy text that only a race stores twice is found, unless it is short or a time", () => {
@@ -396,13 +396,13 @@ test.each([
 });
 
 test("412 and 422 give way only to a success", () => {
-  const gives = (status, other) => hasGivenWay(answer("a", status), [answer("a", status), answer("a", other)]);
+  const gives = (status, other) => lostConflict(answer("a", status), [answer("a", status), answer("a", other)]);
   expect([gives(412, 200), gives(422, 200), gives(422, 422), gives(400, 200)]).toEqual([true, true, false, false]);
 });
 
 test("an error in the body of a 200 gives way to a success, and not to another error", () => {
   const [refused, granted] = [{ ...answer("a", 200), body: { errors: ["Taken"] } }, answer("a", 200)];
-  expect([granted, refused].map((other) => hasGivenWay(refused, [refused, other]))).toEqual([true, false]);
+  expect([granted, refused].map((other) => lostConflict(refused, [refused, other]))).toEqual([true, false]);
 });
 
 test("a success that has stored none of its rows says so", () => {

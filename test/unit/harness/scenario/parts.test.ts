@@ -7,13 +7,9 @@ import {
   DistinctRequests,
   describeOrigin,
   LIMITS,
-  nameOperation,
+  readGraphQlOperation,
 } from "../../../../harness/scenario/recorded/distinct.ts";
-import {
-  LastSuccesses,
-  MOST_ADDRESSES,
-  MOST_OF_A_ROUTE,
-} from "../../../../harness/scenario/recorded/last-successes.ts";
+import { LastSuccesses, MAX_ADDRESSES, MAX_PER_ROUTE } from "../../../../harness/scenario/recorded/last-successes.ts";
 import { conflict, findLastEffect, readAccess } from "../../../../harness/scenario/search/access.ts";
 import { WarmTraffic } from "../../../../harness/scenario/warm/traffic.ts";
 
@@ -74,9 +70,9 @@ test("a route has no ids and no values, and GraphQL has one for each operation",
   requests.nameRoute("GET", "/api/v1/posts/my-title", (part) => part === "my-title");
   expect(requests.nameRoute("DELETE", "/api/v1/posts/my-title/comments/7")).toBe("DELETE /api/v1/posts/{}/comments/{}");
   expect(requests.nameRoute("POST", "/api/v1/posts/import")).toBe("POST /api/v1/posts/import");
-  expect(nameOperation(Buffer.from(JSON.stringify({ query: "mutation M($id: ID) { x: like(id: $id) { id } }" })))).toBe(
-    "like",
-  );
+  expect(
+    readGraphQlOperation(Buffer.from(JSON.stringify({ query: "mutation M($id: ID) { x: like(id: $id) { id } }" }))),
+  ).toBe("like");
 });
 
 const makeExchange = (route, more) => ({
@@ -105,7 +101,7 @@ test.each([
   [[201, 409], []],
   [[201, 201], []],
   [
-    Array(10 * MOST_OF_A_ROUTE)
+    Array(10 * MAX_PER_ROUTE)
       .fill([201, 201, 400])
       .flat(),
     [1, 4, 7, 10, 13],
@@ -113,10 +109,10 @@ test.each([
 ])("the last success before a refusal is tested, too, unless it is the first of its route (%#)", (statuses, chosen) => {
   const last = new LastSuccesses();
   const book = (more) => makeExchange("POST /{}/book", { url: "/7/book", writes: ["INSERT"], ...more });
-  for (let id = 0; id < 10 * MOST_ADDRESSES; id++) last.note(book({ url: `/other${id}/book` }));
+  for (let id = 0; id < 10 * MAX_ADDRESSES; id++) last.note(book({ url: `/other${id}/book` }));
   const bookings = statuses.map((status, checkpoint) => book({ status, checkpoint }));
   for (const booking of bookings) last.note(booking);
-  expect(last.listBeside([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
+  expect(last.listAdditional([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
 });
 
 test.each([
@@ -130,7 +126,7 @@ test.each([
     makeExchange("POST /rpc", { ...common, checkpoint, ...more }),
   );
   for (const call of calls) last.note(call, call === calls[2] ? answer : {});
-  expect(last.listBeside([calls[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
+  expect(last.listAdditional([calls[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
 });
 
 test("requests of a route are one only if their statements are, and a variant says which request it is", () => {
@@ -214,11 +210,11 @@ test("background work ends with the commit of its last write that is compared", 
 test("a stand-in works on a streamed request only after its last chunk", () => {
   const traffic = new WarmTraffic();
   const wire = { receive() {}, finished() {}, lost() {} };
-  const link = traffic.watch({ name: "server-1", group: "server" }, () => wire, { host: "apm.example" })(wire);
+  const link = traffic.intercept({ name: "server-1", group: "server" }, () => wire, { host: "apm.example" })(wire);
   const packets = ["POST /events HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "2\r\n{}\r\n", "0\r\n\r\n"];
   const waits = packets.map((text) => {
     link.receive(Buffer.from(text));
-    return traffic.isWaiting();
+    return traffic.hasPendingCommand();
   });
   expect(waits).toEqual([false, false, true]);
 });

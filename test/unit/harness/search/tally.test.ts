@@ -53,7 +53,7 @@ test("a situation must be reached once, unless a violation has ended the search"
 
 test("a violation stands in spite of a doubt", () => {
   const tally = tallied({ checked: [] });
-  tally.doubt("paid once", "Unsure.");
+  tally.markUntested("paid once", "Unsure.");
   expect(tally.properties(violation)).toEqual([violated]);
 });
 

@@ -3,13 +3,13 @@ import type { JobEffects } from "./job-effects.ts";
 import type { Processes } from "./processes.ts";
 import type { WarmTraffic } from "./traffic.ts";
 
-export interface BedParts {
+export interface TestbedParts {
   processes: Processes;
   traffic: WarmTraffic;
   data: WarmData;
   effects: JobEffects;
   signal: AbortSignal;
   /** How long an action is watched for background work. */
-  watchMs: number;
+  backgroundWindowMs: number;
   recoverWithinMs: number | undefined;
 }

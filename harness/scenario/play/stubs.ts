@@ -5,8 +5,8 @@ import { withoutIds } from "../../core/words.ts";
 import type { Scenario } from "../load.ts";
 import { parseBody, type Tables } from "../outcome.ts";
 import type { Trial } from "../trial.ts";
-import { ANSWER_WITHIN_MS, type ScenarioBed } from "./bed.ts";
 import { createClient } from "./client.ts";
+import { ANSWER_WITHIN_MS, type Testbed } from "./testbed.ts";
 
 type Callback = Parameters<StandInTools["callBack"]>;
 
@@ -18,44 +18,44 @@ export interface Mailbox {
    */
   offersStartTls: boolean;
   /** True: the server refuses the mail that begins now. */
-  failsNow(): boolean;
+  shouldInjectFailure(): boolean;
   add(mail: ReceivedCall): void;
 }
 
 /** A provider sends a callback again after these waits, until it gets a status of 2xx. */
 const RESEND_AFTER_MS = [2_000, 10_000, 60_000];
 /** A callback may lead to a further one, without end. */
-const MOST_CALLBACK_ROUNDS = 10;
+const MAX_CALLBACK_ROUNDS = 10;
 
-export const adviseStandIn = (host: string, speaksHttp: boolean): string =>
+export const suggestStub = (host: string, speaksHttp: boolean): string =>
   speaksHttp
     ? `Add to the scenario: services: { "${host}": () => Response.json({}) }.`
     : `If it is a mail server, add to the scenario: services: { "${host}": "smtp" }. Other protocols are not simulated.`;
 
 /** The outside services of a scenario. The testbed leads their connections here. */
-export class StandIns {
+export class Stubs {
   /** What they have carried out. */
   readonly received: ReceivedCall[] = [];
   readonly services: NonNullable<Scenario["services"]>;
   /** True: the trial's error, early callback or repeated callback has happened. */
   hasFault = false;
   hasCallback = false;
-  private readonly bed: ScenarioBed;
+  private readonly testbed: Testbed;
   private readonly mailHosts = new WeakMap<ReceivedCall, string>();
   private trial: Trial | undefined;
-  private callsOfSetup: number | undefined;
+  private setupCallCount: number | undefined;
   /** The callbacks that wait for the answer of the request that caused them. */
   private waiting: (() => Promise<void>)[] = [];
 
-  constructor({ services = {} }: Scenario, bed: ScenarioBed) {
+  constructor({ services = {} }: Scenario, testbed: Testbed) {
     this.services = services;
-    this.bed = bed;
+    this.testbed = testbed;
   }
 
   /** Forgets all that has happened since the setup. */
   begin(trial: Trial): void {
-    this.callsOfSetup ??= this.received.length;
-    this.received.length = this.callsOfSetup;
+    this.setupCallCount ??= this.received.length;
+    this.received.length = this.setupCallCount;
     this.trial = trial;
     this.hasFault = false;
     this.hasCallback = false;
@@ -64,7 +64,7 @@ export class StandIns {
 
   /** @param host a key of `services` */
   async answer(host: string, request: Request): Promise<Response> {
-    if (this.failsNow(host)) return Response.json({ error: "Service Unavailable" }, { status: 503 });
+    if (this.shouldInjectFailure(host)) return Response.json({ error: "Service Unavailable" }, { status: 503 });
     const { url, method, headers } = request;
     const call = { url, method, headers: Object.fromEntries(headers), body: await request.clone().text() };
     const isRepeated = this.isRepeated(call, this.received.push(call) - 1);
@@ -75,14 +75,14 @@ export class StandIns {
     return response;
   }
 
-  takesMail(host: string): boolean {
+  isMailHost(host: string): boolean {
     return typeof this.services[host] === "string";
   }
 
   openMailbox(host: string): Mailbox {
     return {
       offersStartTls: this.services[host] === "smtp-starttls",
-      failsNow: () => this.failsNow(host),
+      shouldInjectFailure: () => this.shouldInjectFailure(host),
       add: (mail) => {
         this.mailHosts.set(mail, host.split(":", 1)[0]!);
         this.received.push(mail);
@@ -90,23 +90,23 @@ export class StandIns {
     };
   }
 
-  private failsNow(host: string): boolean {
+  private shouldInjectFailure(host: string): boolean {
     if (this.trial?.failingHost !== host || this.hasFault) return false;
     this.hasFault = true;
     return true;
   }
 
   private async planCallback([path, init]: Callback): Promise<void> {
-    const { bed } = this;
+    const { testbed } = this;
     const mode = this.trial?.mode;
     const send = () =>
-      createClient(bed.send, { method: "POST", signal: AbortSignal.timeout(ANSWER_WITHIN_MS) })(path, init)
+      createClient(testbed.send, { method: "POST", signal: AbortSignal.timeout(ANSWER_WITHIN_MS) })(path, init)
         .then(async (response) => (await response.arrayBuffer()) && response.ok)
         .catch(() => false);
     const deliver = async (firstTry = send()) => {
       if (await firstTry) return;
       for (const ms of RESEND_AFTER_MS) {
-        await bed.backOff(ms);
+        await testbed.backOff(ms);
         if (await send()) return;
       }
     };
@@ -114,7 +114,7 @@ export class StandIns {
     this.hasFault ||= mode === "early-callback" || mode === "double-callback";
     if (mode === "early-callback") {
       const firstTry = send();
-      await bed.awaitBlocked(firstTry);
+      await testbed.waitForRival(firstTry);
       this.waiting.push(() => deliver(firstTry));
     } else this.waiting.push(...(mode === "double-callback" ? [deliver, deliver] : [deliver]));
   }
@@ -129,7 +129,7 @@ export class StandIns {
   /** Waits, sends the callbacks that background work has caused, and waits for their work, too. */
   async callBackAfter(wait: () => Promise<void>): Promise<void> {
     await wait();
-    for (let round = 0; this.waiting.length > 0 && round < MOST_CALLBACK_ROUNDS; round++) {
+    for (let round = 0; this.waiting.length > 0 && round < MAX_CALLBACK_ROUNDS; round++) {
       await this.callBack();
       await wait();
     }
@@ -150,7 +150,7 @@ export class StandIns {
       const { url, method, headers, body } = call;
       const { host, hostname, pathname, search } = new URL(url);
       const changesNothing = /^(GET|HEAD|OPTIONS)$/.test(method) || isTelemetry(pathname);
-      if (changesNothing || index < this.callsOfSetup! || this.isRepeated(call, index)) continue;
+      if (changesNothing || index < this.setupCallCount! || this.isRepeated(call, index)) continue;
       const isMail = method === "MAIL";
       const name = isMail ? "mail" : `${method} ${host}${withoutIds(pathname)}`;
       const row = isMail

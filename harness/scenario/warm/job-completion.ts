@@ -2,23 +2,23 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { hasRole } from "../../program/queues.ts";
 import type { TakenJob } from "../outcome.ts";
-import { isOfQueue } from "../search/job.ts";
-import type { BedParts } from "./bed-parts.ts";
+import { isQueueCommand } from "../search/job.ts";
 import type { QueuedJob } from "./queued-job.ts";
+import type { TestbedParts } from "./testbed-parts.ts";
 import type { WarmCommand } from "./traffic.ts";
 
 /** A job that never rests is watched this many times as long as the rest that would end it. */
-const MOST_RESTS = 40;
+const MAX_IDLE_PERIODS = 40;
 /** A command that comes after a longer rest is no part of a burst. */
-const TIMER_REST_MS = 300;
+const MIN_TIMER_GAP_MS = 300;
 /** A job that seems to be under way is given up after this rest. */
-const LONGEST_BUSY_REST_MS = 40_000;
-const LOOK_EVERY_MS = 10;
+const MAX_IDLE_WHILE_BUSY_MS = 40_000;
+const POLL_INTERVAL_MS = 10;
 
-export class JobEnd {
-  private readonly parts: BedParts;
+export class JobCompletion {
+  private readonly parts: TestbedParts;
 
-  constructor(parts: BedParts) {
+  constructor(parts: TestbedParts) {
     this.parts = parts;
   }
 
@@ -27,25 +27,25 @@ export class JobEnd {
    * Unlike a silence, a rest is as long on a busy machine.
    * @param seemsBusy while this is true, the job may rest for longer
    */
-  async wait(job: TakenJob, restMs: number, seemsBusy = async () => false): Promise<number> {
-    const { traffic, processes, effects, watchMs } = this.parts;
+  async wait(job: TakenJob, idleMs: number, seemsBusy = async () => false): Promise<number> {
+    const { traffic, processes, effects, backgroundWindowMs } = this.parts;
     const { commands } = traffic.log;
-    const workers = this.parts.processes.nameWorkers("any");
-    const endMs = traffic.nowMs() + MOST_RESTS * Math.max(restMs, watchMs);
-    let [restedMs, longestMs, seen, effectMs] = [0, 0, commands.length, effects.lastMs];
+    const workers = this.parts.processes.listWorkerNames("any");
+    const endMs = traffic.nowMs() + MAX_IDLE_PERIODS * Math.max(idleMs, backgroundWindowMs);
+    let [idleForMs, longestMs, seen, effectMs] = [0, 0, commands.length, effects.lastMs];
     const goesOn = async () =>
-      restedMs < restMs ||
+      idleForMs < idleMs ||
       traffic.hasOpenTransaction(workers) ||
-      (restedMs < LONGEST_BUSY_REST_MS && (await seemsBusy()));
+      (idleForMs < MAX_IDLE_WHILE_BUSY_MS && (await seemsBusy()));
     while ((await goesOn()) && traffic.nowMs() < endMs) {
-      const wasBusy = restedMs <= TIMER_REST_MS || (await seemsBusy());
-      const lookedMs = traffic.nowMs();
-      await sleep(LOOK_EVERY_MS, undefined, { signal: this.parts.signal });
-      if (await processes.rests()) restedMs += traffic.nowMs() - lookedMs;
+      const wasBusy = idleForMs <= MIN_TIMER_GAP_MS || (await seemsBusy());
+      const polledAtMs = traffic.nowMs();
+      await sleep(POLL_INTERVAL_MS, undefined, { signal: this.parts.signal });
+      if (await processes.isIdle()) idleForMs += traffic.nowMs() - polledAtMs;
       const fresh = commands.slice(seen);
-      if (restedMs > TIMER_REST_MS) this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
-      if (effects.lastMs > effectMs || fresh.some(({ kind }) => !traffic.isIdle(kind)))
-        [longestMs, restedMs] = [Math.max(longestMs, restedMs), 0];
+      if (idleForMs > MIN_TIMER_GAP_MS) this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
+      if (effects.lastMs > effectMs || fresh.some(({ kind }) => !traffic.isBackgroundKind(kind)))
+        [longestMs, idleForMs] = [Math.max(longestMs, idleForMs), 0];
       [seen, effectMs] = [seen + fresh.length, effects.lastMs];
     }
     return longestMs;
@@ -55,11 +55,11 @@ export class JobEnd {
    * Call it when the first worker has taken a job. Returns a function that tells whether that job is still under way: its queue says so, or its
    * worker has not asked for the next one. A worker that does several jobs at once asks at any time.
    */
-  watchWorker(job: QueuedJob): () => Promise<boolean> {
+  trackWorker(job: QueuedJob): () => Promise<boolean> {
     const { traffic } = this.parts;
     const { commands } = traffic.log;
-    const workers = this.parts.processes.nameWorkers("first");
-    const claims = commands.map(({ kind }) => kind).filter((kind) => traffic.isIdle(kind));
+    const workers = this.parts.processes.listWorkerNames("first");
+    const claims = commands.map(({ kind }) => kind).filter((kind) => traffic.isBackgroundKind(kind));
     const sentBefore = commands.length;
     // A worker that listens need not ask.
     const hasAsked = () =>
@@ -81,10 +81,10 @@ export class JobEnd {
   ): void {
     for (const command of fresh) {
       const same = earlier.filter(({ kind }) => kind === command.kind);
-      const isOfTimer = isOfQueue(command, job)
+      const isFromTimer = isQueueCommand(command, job)
         ? !wasBusy || same.length > 0
         : same.some(({ sender }) => sender !== command.sender);
-      if (isOfTimer) this.parts.traffic.routineKinds.add(command.kind);
+      if (isFromTimer) this.parts.traffic.routineKinds.add(command.kind);
     }
   }
 }

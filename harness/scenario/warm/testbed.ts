@@ -1,29 +1,29 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Answer, Catalog, Tables, TakenJob } from "../outcome.ts";
-import { type Contender, RECOVERY_MS, type ScenarioBed } from "../play/bed.ts";
 import type { Send } from "../play/client.ts";
-import { isOfQueue } from "../search/job.ts";
+import { RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
+import { isQueueCommand } from "../search/job.ts";
 import { mayTakeLease } from "../search/schedules.ts";
 import { LONG_PAUSE } from "../trial.ts";
-import type { BedParts } from "./bed-parts.ts";
-import type { Checkpoint, Unrestored } from "./data.ts";
+import type { Checkpoint, UnrestoredData } from "./data.ts";
 import { Deliveries } from "./deliveries.ts";
+import type { TestbedParts } from "./testbed-parts.ts";
 import type { Pause, WarmCommand } from "./traffic.ts";
 
-const IDLE_HALF_MS = 1_100;
+const IDLE_WINDOW_MS = 1_100;
 /** A request that rests this much longer than it takes alone waits for a lock within its process, or blocks in Redis. */
-const INNER_LOCK_MS = 250;
+const IN_PROCESS_LOCK_WAIT_MS = 250;
 /** A service that never stops sending is read after this time. */
-const LONGEST_SETTLE_MS = 12_000;
+const MAX_SETTLE_MS = 12_000;
 /** A client of Redis may send a command again when it has reconnected, which it does after a delay of its own. */
 const RECONNECT_MS = 500;
 /** A key that a job keeps for more than a day, such as a monthly quota, is data. */
-const LEAST_TTL_OF_DATA_MS = 25 * 3_600_000;
-const LOOK_FOR_END_MS = 50;
-const LOOK_FOR_REPAIR_MS = 1_000;
+const MIN_TTL_OF_DATA_MS = 25 * 3_600_000;
+const JOB_END_POLL_MS = 50;
+const REPAIR_POLL_MS = 1_000;
 
 /** The user's service on real processes, which outlive a schedule. */
-export class WarmBed implements ScenarioBed {
+export class WarmTestbed implements Testbed {
   readonly startedAtMs = Date.now();
   /** With it, requests go to this proxy, which chooses the process. */
   frontUrl: string | undefined;
@@ -32,14 +32,14 @@ export class WarmBed implements ScenarioBed {
   /** The values of these keys in Redis are read with the tables. */
   comparedKeys: readonly string[] = [];
   /** With it, an action is watched for less than the usual time. */
-  shortWatchMs: number | undefined;
+  shortWindowMs: number | undefined;
   readonly deliveries: Deliveries;
-  private readonly parts: BedParts;
+  private readonly parts: TestbedParts;
   private checkpoint: Checkpoint | undefined;
   private isRepaired: (() => Promise<boolean>) | undefined;
   private redisConnections = 0;
 
-  constructor(parts: BedParts) {
+  constructor(parts: TestbedParts) {
     this.parts = parts;
     this.deliveries = new Deliveries(parts, this);
   }
@@ -49,7 +49,7 @@ export class WarmBed implements ScenarioBed {
   }
 
   /** @param isRepaired with it, the service gets its whole time to recover, until this is true */
-  async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<Unrestored> {
+  async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<UnrestoredData> {
     const { processes, data, traffic, effects } = this.parts;
     await processes.awaitAllUp();
     await effects.forget();
@@ -76,10 +76,10 @@ export class WarmBed implements ScenarioBed {
     // A kept connection could break by a kill before this request.
     const headers = new Headers(init.headers);
     if (!headers.has("connection")) headers.set("connection", "close");
-    return fetch((this.frontUrl ?? this.nameNextServer()) + path, { ...init, headers });
+    return fetch((this.frontUrl ?? this.nextServerUrl()) + path, { ...init, headers });
   };
 
-  private nameNextServer(): string {
+  private nextServerUrl(): string {
     const { host = "", port } = this.parts.processes.nextServer();
     return `http://${host.includes(":") ? `[${host}]` : host}:${port}`;
   }
@@ -90,8 +90,8 @@ export class WarmBed implements ScenarioBed {
 
   async withFaults(work: () => Promise<void>): Promise<void> {
     const { traffic } = this.parts;
-    traffic.isOpen = true;
-    await work().finally(() => (traffic.isOpen = false));
+    traffic.isRecording = true;
+    await work().finally(() => (traffic.isRecording = false));
   }
 
   get faultWasInjected(): boolean {
@@ -102,15 +102,15 @@ export class WarmBed implements ScenarioBed {
     return new Promise((resolve) => (this.parts.traffic.onPause = resolve));
   }
 
-  async interleave(first: Contender, second: Contender): Promise<Answer[]> {
+  async interleave(first: TimedAction, second: TimedAction): Promise<Answer[]> {
     const { traffic, processes } = this.parts;
     const { pauses, commands } = traffic.log;
     const useLane = (lane?: string) => (traffic.lane = processes.members.length === 1 ? lane : undefined);
     const answers: Promise<Answer>[] = [];
-    const run = async ({ start, backgroundMs }: Contender) => {
+    const run = async ({ start, backgroundMs }: TimedAction) => {
       answers.push(start());
       await answers.at(-1)!.catch(() => {});
-      if (backgroundMs > 0) await this.settle(backgroundMs).catch(() => {});
+      if (backgroundMs > 0) await this.waitForBackgroundWork(backgroundMs).catch(() => {});
     };
     await this.withFaults(async () => {
       useLane("request 1");
@@ -121,12 +121,13 @@ export class WarmBed implements ScenarioBed {
       if (pause.fault.name === LONG_PAUSE) await this.expireLeases(pause);
       const sentBefore = commands.length;
       useLane("request 2");
-      const isOutOfTheWay = await this.awaitBlocked(Promise.race([run(second), this.nextPause()]), second);
+      const rival = await this.waitForRival(Promise.race([run(second), this.nextPause()]), second);
       this.duringPause = commands.slice(sentBefore);
       traffic.endFaults();
-      useLane(isOutOfTheWay ? "request 1" : undefined);
+      useLane(rival === "finished" ? "request 1" : undefined);
       pause.release();
-      if (pauses.length > 0) useLane((await this.awaitBlocked(firstRun, first)) ? "request 2" : undefined);
+      if (pauses.length > 0)
+        useLane((await this.waitForRival(firstRun, first)) === "finished" ? "request 2" : undefined);
       pauses.shift()?.release();
       await Promise.all(answers);
     });
@@ -152,52 +153,52 @@ export class WarmBed implements ScenarioBed {
 
   private findLeases(job?: TakenJob): (key: string) => boolean {
     const taking = this.parts.traffic.log.commands.filter(
-      (command) => mayTakeLease(command) && !(job && isOfQueue(command, job)),
+      (command) => mayTakeLease(command) && !(job && isQueueCommand(command, job)),
     );
     const words = new Set(taking.flatMap((command) => command.words!));
     return (key) => words.has(key);
   }
 
   /** Resolves with true if the request has ended, and with false if it waits for another. */
-  async awaitBlocked(
+  async waitForRival(
     request: Promise<unknown>,
     { answerMs, backgroundMs } = { answerMs: 0, backgroundMs: 0 },
-  ): Promise<boolean> {
+  ): Promise<"finished" | "blocked"> {
     const { traffic, processes, data } = this.parts;
     traffic.describesStatements = true;
     const ended = request.then(() => true);
     const startMs = this.nowMs();
-    let [restedMs, kinds] = [0, traffic.log.counts.size];
-    while (restedMs < INNER_LOCK_MS + 2 * (answerMs + backgroundMs)) {
-      const { packets } = traffic;
-      const lookAfterMs = Math.min(25, 3 + (this.nowMs() - startMs) / 10);
-      if (await Promise.race([ended, this.sleep(lookAfterMs)])) return true;
-      if (traffic.isPolling(startMs)) return false;
+    let [idleForMs, kinds] = [0, traffic.log.counts.size];
+    while (idleForMs < IN_PROCESS_LOCK_WAIT_MS + 2 * (answerMs + backgroundMs)) {
+      const { packetCount } = traffic;
+      const pollAfterMs = Math.min(25, 3 + (this.nowMs() - startMs) / 10);
+      if (await Promise.race([ended, this.sleep(pollAfterMs)])) return "finished";
+      if (traffic.isPolling(startMs)) return "blocked";
       // A poll that is not recognised sends nothing new, so it counts as a rest.
-      if (kinds < traffic.log.counts.size) [restedMs, kinds] = [0, traffic.log.counts.size];
+      if (kinds < traffic.log.counts.size) [idleForMs, kinds] = [0, traffic.log.counts.size];
       if (
-        traffic.isWaiting("postgres") &&
-        (traffic.packets === packets || lookAfterMs > 10) &&
+        traffic.hasPendingCommand("postgres") &&
+        (traffic.packetCount === packetCount || pollAfterMs > 10) &&
         (await data.hasLockWaiter())
       )
-        return false;
-      if (lookAfterMs > 10 && (await processes.rests())) restedMs += lookAfterMs;
+        return "blocked";
+      if (pollAfterMs > 10 && (await processes.isIdle())) idleForMs += pollAfterMs;
     }
-    return false;
+    return "blocked";
   }
 
   /** A rest shows that all work has ended but that of timers. Those get as long as they took in the watched run. */
-  async settle(backgroundMs: number): Promise<void> {
+  async waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const { traffic, processes } = this.parts;
-    const endMs = performance.now() + LONGEST_SETTLE_MS + 2 * backgroundMs;
-    await processes.awaitRest();
+    const endMs = performance.now() + MAX_SETTLE_MS + 2 * backgroundMs;
+    await processes.waitUntilIdle();
     await this.awaitPolls(endMs);
-    for (let work = -1; backgroundMs > 0 && work < traffic.work && performance.now() < endMs; ) {
-      work = traffic.work;
+    for (let work = -1; backgroundMs > 0 && work < traffic.workCount && performance.now() < endMs; ) {
+      work = traffic.workCount;
       const untilMs = performance.now() + 1.2 * backgroundMs + 5;
       while (performance.now() < untilMs && !this.deliveries.haveEnded)
-        await this.sleep(Math.min(LOOK_FOR_END_MS, Math.max(1, untilMs - performance.now())));
-      await processes.awaitRest();
+        await this.sleep(Math.min(JOB_END_POLL_MS, Math.max(1, untilMs - performance.now())));
+      await processes.waitUntilIdle();
       await this.awaitPolls(endMs);
     }
   }
@@ -207,21 +208,21 @@ export class WarmBed implements ScenarioBed {
     const { traffic, processes } = this.parts;
     while (traffic.duePolls.size > 0 && performance.now() < endMs) {
       await this.sleep(10);
-      if (traffic.duePolls.size === 0) await processes.awaitRest();
+      if (traffic.duePolls.size === 0) await processes.waitUntilIdle();
     }
   }
 
-  awaitRest(backgroundMs: number): Promise<void> {
-    return this.settle(backgroundMs);
+  waitBeforeReading(backgroundMs: number): Promise<void> {
+    return this.waitForBackgroundWork(backgroundMs);
   }
 
   async awaitRecovery(backgroundMs: number): Promise<void> {
     await this.awaitReconnect();
-    await this.settle(backgroundMs);
+    await this.waitForBackgroundWork(backgroundMs);
     const endMs = performance.now() + (this.parts.recoverWithinMs ?? RECOVERY_MS);
     while (this.isRepaired && performance.now() < endMs && !(await this.isRepaired())) {
-      await this.sleep(LOOK_FOR_REPAIR_MS);
-      await this.settle(0);
+      await this.sleep(REPAIR_POLL_MS);
+      await this.waitForBackgroundWork(0);
     }
   }
 
@@ -232,34 +233,36 @@ export class WarmBed implements ScenarioBed {
 
   private async awaitReconnect(): Promise<void> {
     const { traffic, processes } = this.parts;
-    await processes.awaitRest();
+    await processes.waitUntilIdle();
     await processes.awaitAllUp();
     for (
-      let restedMs = 0;
-      restedMs < RECONNECT_MS && traffic.redisConnections < this.redisConnections;
-      restedMs += 10
+      let idleForMs = 0;
+      idleForMs < RECONNECT_MS && traffic.redisConnections < this.redisConnections;
+      idleForMs += 10
     ) {
       await this.sleep(10);
-      await processes.awaitRest();
+      await processes.waitUntilIdle();
     }
     this.redisConnections = traffic.redisConnections;
   }
 
-  async watch(subject: "idle" | "background"): Promise<void> {
-    await this.parts.processes.awaitRest();
+  async observe(subject: "idle" | "background"): Promise<void> {
+    await this.parts.processes.waitUntilIdle();
     await this.sleep(
-      subject === "idle" ? IDLE_HALF_MS : Math.min(this.parts.watchMs, this.shortWatchMs ?? this.parts.watchMs),
+      subject === "idle"
+        ? IDLE_WINDOW_MS
+        : Math.min(this.parts.backgroundWindowMs, this.shortWindowMs ?? this.parts.backgroundWindowMs),
     );
-    await this.parts.processes.awaitRest();
+    await this.parts.processes.waitUntilIdle();
   }
 
   /** Leases in Redis expire with no real wait. Any other lock gets the time to recover, in the run that has it. */
-  async *outwaitLocks(): AsyncIterable<number> {
+  async *waitForLockExpiry(): AsyncIterable<number> {
     const leftMs = await this.parts.data.expire(this.checkpoint!, () => true);
     if (leftMs > 0) yield leftMs;
     const limitMs = this.isRepaired ? (this.parts.recoverWithinMs ?? RECOVERY_MS) : 0;
     for (let waitedMs = 0; waitedMs < limitMs; ) {
-      const stepMs = Math.min(limitMs - waitedMs, Math.max(LOOK_FOR_REPAIR_MS, waitedMs));
+      const stepMs = Math.min(limitMs - waitedMs, Math.max(REPAIR_POLL_MS, waitedMs));
       await this.sleep(stepMs);
       waitedMs += stepMs;
       yield waitedMs;
@@ -269,7 +272,7 @@ export class WarmBed implements ScenarioBed {
   async readTables(): Promise<Tables> {
     const { data, effects } = this.parts;
     const { comparedKeys } = this;
-    const leastTtlMs = this.deliveries.own && LEAST_TTL_OF_DATA_MS;
+    const leastTtlMs = this.deliveries.recordedJob && MIN_TTL_OF_DATA_MS;
     const rows = { ...(await data.readChanges()), ...(await effects.readTables()) };
     return {
       ...rows,

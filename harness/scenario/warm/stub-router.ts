@@ -7,20 +7,20 @@ import { LOCAL } from "../../core/host-names.ts";
 import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
 import { pipe, wireOf } from "../../core/wire.ts";
 import type { Environment } from "../../program/shell.ts";
-import { answerWith } from "../../search/stand-in-listener.ts";
-import type { StandIns } from "../play/stand-ins.ts";
+import { answerWith } from "../../search/stub-listener.ts";
+import type { Stubs } from "../play/stubs.ts";
 import { LOOPBACK, type Ports, relay } from "./ports.ts";
 import type { Redirect } from "./preload/settings.ts";
 import type { Sender, WarmTraffic } from "./traffic.ts";
 
-export interface OutsideOptions {
-  standIns: StandIns;
+export interface StubRouterOptions {
+  stubs: Stubs;
   traffic: WarmTraffic;
   ports: Ports;
   /** Every user may read it. */
   folder: string;
   /** Is told of a host without a stand-in. */
-  onStranger(host: string): void;
+  onUnstubbedHost(host: string): void;
   /** Gets the mistakes in the code of a stand-in. */
   fail(error: unknown): void;
 }
@@ -39,24 +39,24 @@ const NO_PROXY = "localhost,127.0.0.1,::1";
 
 const readHost = (place: string): string => place.split(":", 1)[0]!;
 
-export class Outside {
-  private readonly options: OutsideOptions;
-  private readonly places: string[];
+export class StubRouter {
+  private readonly options: StubRouterOptions;
+  private readonly stubAddresses: string[];
   private readonly tls: TlsTermination;
   /** The ports at which the stand-ins themselves listen. */
-  private readonly inner = new Map<string, number>();
+  private readonly stubPorts = new Map<string, number>();
 
-  constructor(options: OutsideOptions) {
+  constructor(options: StubRouterOptions) {
     this.options = options;
-    this.places = Object.keys(options.standIns.services);
-    this.tls = terminateTls(this.places.map(readHost));
+    this.stubAddresses = Object.keys(options.stubs.services);
+    this.tls = terminateTls(this.stubAddresses.map(readHost));
   }
 
   /** @param findSender gives the process behind a connection to a port that all share */
   async start(findSender: (socket: Socket) => Sender): Promise<void> {
     const { ports } = this.options;
-    for (const place of this.places) {
-      this.inner.set(place, await ports.listen(await this.makeServer(place)));
+    for (const place of this.stubAddresses) {
+      this.stubPorts.set(place, await ports.listen(await this.makeServer(place)));
       const [host = "", port] = place.split(":");
       if (LOCAL.test(host) && port)
         await ports.listen((socket) => this.accept(socket, findSender(socket), place), Number(port));
@@ -64,27 +64,27 @@ export class Outside {
   }
 
   private async makeServer(place: string): Promise<(socket: Socket) => void> {
-    const { standIns, fail } = this.options;
-    if (standIns.takesMail(place)) {
+    const { stubs, fail } = this.options;
+    if (stubs.isMailHost(place)) {
       const { serveMail } = await import("../mail/entry.ts");
-      return serveMail(standIns.openMailbox(place), this.tls.certificate);
+      return serveMail(stubs.openMailbox(place), this.tls.certificate);
     }
-    const http = createServer(answerWith((request) => standIns.answer(place, request), fail));
+    const http = createServer(answerWith((request) => stubs.answer(place, request), fail));
     return (socket) => http.emit("connection", socket);
   }
 
   /** Opens the ways of one process to the stand-ins. */
   async open(sender: Sender, inherited: Environment): Promise<{ variables: Environment; redirects: Redirect[] }> {
-    const { standIns, ports, folder } = this.options;
+    const { stubs, ports, folder } = this.options;
     const redirects: Redirect[] = [];
-    if (this.places.length === 0) return { variables: {}, redirects };
-    for (const place of this.places.filter((other) => !LOCAL.test(readHost(other)))) {
+    if (this.stubAddresses.length === 0) return { variables: {}, redirects };
+    for (const place of this.stubAddresses.filter((other) => !LOCAL.test(readHost(other)))) {
       const plainPort = await ports.listen((socket) => this.accept(socket, sender, place));
       const tlsPort = await ports.listen((socket) => this.accept(this.decrypt(socket), sender, place));
       redirects.push({ place, plainPort, tlsPort });
     }
     const proxyUrl = `http://${LOOPBACK}:${await ports.listen((socket) => this.accept(socket, sender))}`;
-    const mail = redirects.find(({ place }) => standIns.takesMail(place));
+    const mail = redirects.find(({ place }) => stubs.isMailHost(place));
     const [file, others = ""] = [join(folder, `${sender.name}.pem`), inherited.NODE_EXTRA_CA_CERTS];
     writeFileSync(file, this.tls.ca + (existsSync(others) ? readFileSync(others, "utf8") : ""));
     const variables = {
@@ -102,10 +102,10 @@ export class Outside {
 
   /** @param place undefined: the client speaks to a proxy, and names the host itself */
   private accept(socket: Socket, sender: Sender, place?: string): void {
-    const { standIns, traffic, ports, onStranger } = this.options;
-    const link = (to: string) => traffic.watch(sender, ports.dial(this.inner.get(to)!), { host: readHost(to) });
+    const { stubs, traffic, ports, onUnstubbedHost } = this.options;
+    const link = (to: string) => traffic.intercept(sender, ports.dial(this.stubPorts.get(to)!), { host: readHost(to) });
     // A mail server speaks first.
-    if (place !== undefined && standIns.takesMail(place)) return void relay(socket, link(place));
+    if (place !== undefined && stubs.isMailHost(place)) return void relay(socket, link(place));
     socket.once("data", (first: Buffer) => {
       if (first[0] === TLS_HANDSHAKE) {
         socket.pause().unshift(first);
@@ -113,9 +113,10 @@ export class Outside {
       }
       const [, method, authority = ""] =
         /^([A-Z]+) (?:https?:\/\/)?([^/ ]*)/.exec(first.toString("latin1", 0, 300)) ?? [];
-      const wanted = place ?? [authority, `${authority}:80`, readHost(authority)].find((name) => this.inner.has(name));
+      const wanted =
+        place ?? [authority, `${authority}:80`, readHost(authority)].find((name) => this.stubPorts.has(name));
       if (wanted === undefined) {
-        onStranger(readHost(authority));
+        onUnstubbedHost(readHost(authority));
         return void socket.end("HTTP/1.1 502 No stand-in\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
       }
       if (method === "CONNECT") {

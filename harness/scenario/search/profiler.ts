@@ -6,15 +6,23 @@ import { cut } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { findDifferences } from "../judge/compare.ts";
 import { findDrift, findDriftingTables } from "../judge/drift.ts";
-import { dropIdleCalls, type Habits, learnHabits } from "../judge/idle.ts";
+import { dropIdleCalls, type IdleActivity, learnIdleActivity } from "../judge/idle.ts";
 import type { Rules, Ruling } from "../judge/judge.ts";
 import { learnNoise } from "../judge/noise.ts";
 import type { Order } from "../judge/orders.ts";
-import { describeLength, findTimeDifferences } from "../judge/times.ts";
-import { type Answer, type IdleFacts, isGranted, type Outcome, type Row } from "../outcome.ts";
-import { type Hints, NO_HINTS, type Pace } from "../play/bed.ts";
-import type { Mode, Outline, Schedule } from "../trial.ts";
-import { type Access, findLastEffect, joinAccesses, nameTable, overlap, readAccess, writesBeyond } from "./access.ts";
+import { findTimeDifferences, formatDuration } from "../judge/times.ts";
+import { type Answer, type IdleObservation, isAccepted, type Outcome, type Row } from "../outcome.ts";
+import { type ActionTiming, NO_HINTS, type PlayHints } from "../play/testbed.ts";
+import type { Mode, ScenarioOutline, Schedule } from "../trial.ts";
+import {
+  type Access,
+  findLastEffect,
+  joinAccesses,
+  overlap,
+  readAccess,
+  toTableResource,
+  writesUnignoredData,
+} from "./access.ts";
 import { listQueueTables, listSteps } from "./job.ts";
 import type { PlayOptions, Run, ScenarioRunner } from "./runner.ts";
 
@@ -26,7 +34,7 @@ export interface Command extends SeenCommand, Access {
 /** One action, as it runs alone. */
 export interface Profile {
   answer: Answer;
-  pace: Pace;
+  timing: ActionTiming;
   commands: Command[];
   /** Those that a worker sends for the job that it adds. */
   steps: Command[];
@@ -42,13 +50,13 @@ export interface Profile {
   hasCallback: boolean;
 }
 
-export interface Idle extends Pick<IdleFacts, "refusals" | "catalog"> {
+export interface IdleProfile extends Pick<IdleObservation, "refusals" | "catalog"> {
   kinds: string[];
-  habits: Habits;
+  activity: IdleActivity;
 }
 
 /** A run without faults has ended early, so nothing can be compared with it. */
-export class EndedEarly extends Error {
+export class BaselineFailedError extends Error {
   readonly run: Run;
   /** Plays it again, for a report. */
   readonly show: () => Promise<Run>;
@@ -62,23 +70,23 @@ export class EndedEarly extends Error {
 
 async function requireOutcome(play: (options?: PlayOptions) => Promise<Run>): Promise<Run & { outcome: Outcome }> {
   const run = await play();
-  if (!run.outcome) throw new EndedEarly(run, () => play({ isShown: true }));
+  if (!run.outcome) throw new BaselineFailedError(run, () => play({ isForReport: true }));
   return { ...run, outcome: run.outcome };
 }
 
 /** Equal runs have left different results. */
-export class Drifted extends Error {}
+export class DriftError extends Error {}
 
 /** The data that an action uses could not be put back. The message is whole sentences. */
-export class Unrestored extends Drifted {}
+export class RestoreFailedError extends DriftError {}
 
 /** An action gets no answer even alone. On warm processes, each further run of it would cost the whole wait. */
-export class Unanswered extends Error {}
+export class NoResponseError extends Error {}
 
 /** Warm processes are watched a second time if an action seems to work on for this long, because a rare poll looks the same. */
-const DOUBTFUL_BACKGROUND_MS = 100;
+const RECHECK_BACKGROUND_ABOVE_MS = 100;
 
-export async function learnIdle(runner: ScenarioRunner, scenario: string): Promise<Idle> {
+export async function profileIdleService(runner: ScenarioRunner, scenario: string): Promise<IdleProfile> {
   const schedule: Schedule = { trial: { scenario, mode: "idle", actions: [] }, faults: [] };
   const run = await requireOutcome((options) => runner.play(schedule, NO_HINTS, options));
   const { halfMs, refusals, catalog } = run.outcome.idle!;
@@ -86,36 +94,36 @@ export async function learnIdle(runner: ScenarioRunner, scenario: string): Promi
     new Set(run.commands.filter(({ atMs = 0 }) => atMs > halfMs === isLate).map(({ kind }) => kind));
   const late = listKinds(true);
   const kinds = [...listKinds(false)].filter((kind) => late.has(kind));
-  return { kinds, habits: learnHabits(run.outcome), refusals, catalog };
+  return { kinds, activity: learnIdleActivity(run.outcome), refusals, catalog };
 }
 
-export class Study {
+export class Profiler {
   readonly runner: ScenarioRunner;
-  readonly outline: Outline;
-  readonly idle: Idle;
+  readonly outline: ScenarioOutline;
+  readonly idle: IdleProfile;
   readonly profiles = new Map<string, Profile>();
   /** The kinds of commands of the idle service, and the rarer ones that workers send without a job. */
-  readonly routine: Set<string>;
+  readonly backgroundKinds: Set<string>;
   /** The names of the tables, calls and reads that any run had. */
   readonly seenNames = new Set<string>();
   /** For an action that is known to have no work later than this, the time for which it is watched. */
-  readonly shortWatches = new Map<string, number | undefined>();
-  private readonly paces: Record<string, Pace> = {};
-  private readonly references = new Map<string, Outcome[]>();
+  readonly shortWindowsMs = new Map<string, number | undefined>();
+  private readonly timings: Record<string, ActionTiming> = {};
+  private readonly baselines = new Map<string, Outcome[]>();
   private readonly commandsOf = new WeakMap<Outcome, readonly SeenCommand[]>();
   /** What the actions write, as subjects of an access. */
   private readonly writes: string[] = [];
   private readonly driftingTables = new Set<string>();
 
-  constructor(runner: ScenarioRunner, outline: Outline, idle: Idle) {
+  constructor(runner: ScenarioRunner, outline: ScenarioOutline, idle: IdleProfile) {
     this.runner = runner;
     this.outline = outline;
     this.idle = idle;
-    this.routine = new Set(idle.kinds);
+    this.backgroundKinds = new Set(idle.kinds);
   }
 
   get rules(): Pick<Rules, "ignored" | "noise"> {
-    const { tables, fields } = this.idle.habits;
+    const { tables, fields } = this.idle.activity;
     return { ignored: [...this.outline.ignore, ...tables, ...this.timerTables], noise: fields };
   }
 
@@ -129,11 +137,11 @@ export class Study {
   }
 
   isWritten(table: string): boolean {
-    return this.writes.includes(nameTable(table));
+    return this.writes.includes(toTableResource(table));
   }
 
   /** True: the run differs from its reference only in tables that no action writes. */
-  isWorkOfTimer({ nearest: { data, statuses } }: Ruling): boolean {
+  isCausedByTimer({ nearest: { data, statuses } }: Ruling): boolean {
     return (
       statuses.length === 0 &&
       data.length > 0 &&
@@ -143,12 +151,12 @@ export class Study {
 
   /** A queue notes each delivery in its own tables. */
   listQueueTables(action: string): string[] {
-    const { job } = this.paces[action] ?? {};
+    const { job } = this.timings[action] ?? {};
     return job ? listQueueTables(job, this.idle.catalog) : [];
   }
 
   awaitsPolls(actions: readonly string[]): boolean {
-    return actions.some((action) => this.paces[action]?.polls?.length);
+    return actions.some((action) => this.timings[action]?.polls?.length);
   }
 
   private checkForDrift(runs: readonly Outcome[]): string | undefined {
@@ -157,25 +165,25 @@ export class Study {
     const commands = runs.flatMap((run) => this.commandsOf.get(run)!);
     const { writes } = joinAccesses(commands.map((command) => readAccess(command, this.idle.catalog)));
     for (const table of findDriftingTables(runs, this.rules))
-      if (writes.includes(nameTable(table))) this.driftingTables.add(table);
+      if (writes.includes(toTableResource(table))) this.driftingTables.add(table);
     return findDrift(runs, this.rules);
   }
 
-  async play(schedule: Schedule, hints?: Partial<Hints>, options?: PlayOptions): Promise<Run> {
-    const { paces, idle } = this;
+  async play(schedule: Schedule, hints?: Partial<PlayHints>, options?: PlayOptions): Promise<Run> {
+    const { timings, idle } = this;
     const { comparedKeys } = this.outline;
-    const run = await this.runner.play(schedule, { paces, idleKinds: idle.kinds, comparedKeys, ...hints }, options);
+    const run = await this.runner.play(schedule, { timings, idleKinds: idle.kinds, comparedKeys, ...hints }, options);
     this.checkRestore(run);
-    for (const kind of run.routineKinds ?? []) this.routine.add(kind);
+    for (const kind of run.routineKinds ?? []) this.backgroundKinds.add(kind);
     for (const name of Object.keys(run.outcome?.tables ?? {})) this.seenNames.add(name);
-    return { ...run, outcome: run.outcome && dropIdleCalls(run.outcome, idle.habits) };
+    return { ...run, outcome: run.outcome && dropIdleCalls(run.outcome, idle.activity) };
   }
 
   /** A table that no action uses may be wrong. @throws Unrestored */
   private checkRestore({ unrestored, commands }: Run): void {
     const { tables = [], databases = [] } = unrestored ?? {};
     if (databases.length > 0)
-      throw new Unrestored(
+      throw new RestoreFailedError(
         `The database ${databases[0]} was dropped and made again, so its earlier rows could not be put back. Empty its tables instead.`,
       );
     if (tables.length === 0) return;
@@ -183,61 +191,69 @@ export class Study {
       ...[...this.profiles.values()].map(({ access }) => access),
       ...commands.map((command) => readAccess(command, this.idle.catalog)),
     ]);
-    const used = tables.filter((table) => overlap([nameTable(table)], [...reads, ...writes]));
+    const used = tables.filter((table) => overlap([toTableResource(table)], [...reads, ...writes]));
     if (used.length > 0)
-      throw new Unrestored(
+      throw new RestoreFailedError(
         `The rows of ${cut(used.join(", "), 200)} could not be put back. A table was dropped for good, renamed or given other columns, or was written with Holdfast's triggers off.`,
       );
   }
 
-  /** @throws EndedEarly */
-  private async playCalmly(mode: Mode, actions: readonly string[], variant?: number, hints?: Partial<Hints>) {
+  /** @throws BaselineFailedError */
+  private async playWithoutFaults(
+    mode: Mode,
+    actions: readonly string[],
+    variant?: number,
+    hints?: Partial<PlayHints>,
+  ) {
     const trial = { scenario: this.outline.name, mode, actions };
     const run = await requireOutcome((options) => this.play({ trial, faults: [], variant }, hints, options));
     if (this.runner.warm) this.commandsOf.set(run.outcome, run.commands);
     return run;
   }
 
-  /** @throws EndedEarly, Drifted, Unanswered */
-  async learnAction(action: string): Promise<Profile> {
+  /** @throws BaselineFailedError, DriftError, NoResponseError */
+  async profileAction(action: string): Promise<Profile> {
     const { warm } = this.runner;
-    let watched = await this.watch(action);
+    let profiled = await this.runProfilingTrial(action);
     // One step of late work may lead to another.
-    const isLate = ({ atMs = 0 }: Command) => atMs > watched.outcome.watched!.answeredMs;
-    if (this.shortWatches.get(action) !== undefined && watched.commands.some(isLate)) {
-      this.shortWatches.delete(action);
-      watched = await this.watch(action);
+    const isLate = ({ atMs = 0 }: Command) => atMs > profiled.outcome.profiling!.answeredMs;
+    if (this.shortWindowsMs.get(action) !== undefined && profiled.commands.some(isLate)) {
+      this.shortWindowsMs.delete(action);
+      profiled = await this.runProfilingTrial(action);
     }
-    if (warm && watched.outcome.answers[0]!.status === 0) {
+    if (warm && profiled.outcome.answers[0]!.status === 0) {
       // The request may still hold a lock, or write during a later schedule.
-      await warm.renew();
-      throw new Unanswered(`Even alone, it got no answer after ${describeLength(watched.pace.answerMs)}.`);
+      await warm.restart();
+      throw new NoResponseError(`Even alone, it got no answer after ${formatDuration(profiled.timing.answerMs)}.`);
     }
-    if (warm && !this.outline.isJob && watched.pace.backgroundMs > DOUBTFUL_BACKGROUND_MS) {
-      const again = await this.watch(action, watched.commands);
-      if (again.pace.backgroundMs < watched.pace.backgroundMs / 2) watched = again;
+    if (warm && !this.outline.isJob && profiled.timing.backgroundMs > RECHECK_BACKGROUND_ABOVE_MS) {
+      const again = await this.runProfilingTrial(action, profiled.commands);
+      if (again.timing.backgroundMs < profiled.timing.backgroundMs / 2) profiled = again;
     }
-    const own = watched.commands.filter(({ isAfterWork }) => !isAfterWork);
-    this.paces[action] = { ...watched.pace, ...(warm && { polls: this.findPolls(watched.commands, watched.pace) }) };
+    const own = profiled.commands.filter(({ isAfterWork }) => !isAfterWork);
+    this.timings[action] = {
+      ...profiled.timing,
+      ...(warm && { polls: this.findPolls(profiled.commands, profiled.timing) }),
+    };
     this.writes.push(...joinAccesses(own).writes);
     // On warm processes, each must get the action twice, or what it remembers would not show.
-    const alone = await this.findReferences({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
-    const drift = this.checkForDrift([watched.outcome, ...alone]);
-    if (drift) throw new Drifted(drift);
-    const none = await this.findReferences({ mode: "serial", actions: [] }, 2);
+    const alone = await this.findBaselines({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
+    const drift = this.checkForDrift([profiled.outcome, ...alone]);
+    if (drift) throw new DriftError(drift);
+    const none = await this.findBaselines({ mode: "serial", actions: [] }, 2);
     const masks = { ...this.rules, noise: new Set([...learnNoise([alone, none]), ...this.rules.noise]) };
     const changes = findDifferences(alone[0]!, none[0]!, masks);
     // A cascade or a trigger writes tables that no statement names.
-    const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => nameTable(table));
+    const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => toTableResource(table));
     this.writes.push(...writes);
     // The first call also fills caches and opens connections. No schedule would reach those commands.
-    const places = alone.map((run) => new Set(this.commandsOf.get(run)?.map(namePlace)));
-    const comesAgain = (command: Command) => places.every((sent) => sent.has(namePlace(command)));
-    const commands = warm ? watched.commands.filter(comesAgain) : watched.commands;
-    const { job } = watched.pace;
+    const places = alone.map((run) => new Set(this.commandsOf.get(run)?.map(toCommandKey)));
+    const comesAgain = (command: Command) => places.every((sent) => sent.has(toCommandKey(command)));
+    const commands = warm ? profiled.commands.filter(comesAgain) : profiled.commands;
+    const { job } = profiled.timing;
     const ofJob = commands.filter(({ isAfterWork, kind }) => !isAfterWork && !this.idle.kinds.includes(kind));
     const profile = {
-      ...watched,
+      ...profiled,
       commands,
       steps: job ? listSteps(ofJob, job, this.idle.catalog) : [],
       answer: alone[0]!.answers[0]!,
@@ -259,40 +275,42 @@ export class Study {
   /** A recorded request may change only a token or a key, which is not compared. That shows if a second call is refused. */
   private async isSingleUse(action: string): Promise<boolean> {
     if (!this.outline.recorded?.hasWritten) return false;
-    const twice = await this.findReferences({ mode: "serial", actions: [action, action] }, 2);
-    return twice.every(({ answers: [first, second] }) => isGranted(first!) && !isGranted(second!));
+    const twice = await this.findBaselines({ mode: "serial", actions: [action, action] }, 2);
+    return twice.every(({ answers: [first, second] }) => isAccepted(first!) && !isAccepted(second!));
   }
 
   /** The statements of the idle service that read what an action has written, and then lead to a write. */
-  private findPolls(commands: readonly Command[], { backgroundMs }: Pace): string[] {
+  private findPolls(commands: readonly Command[], { backgroundMs }: ActionTiming): string[] {
     const isIdle = ({ kind }: Command) => this.idle.kinds.includes(kind);
     const { writes } = joinAccesses(commands.filter((command) => !command.isAfterWork && !isIdle(command)));
-    const matters = (poll: Command) => backgroundMs > 0 || writesBeyond(poll, this.ignoredTables);
+    const matters = (poll: Command) => backgroundMs > 0 || writesUnignoredData(poll, this.ignoredTables);
     const polls = commands.filter((one) => isIdle(one) && one.sql && overlap(one.reads, writes) && matters(one));
     return [...new Set(polls.map(({ kind }) => kind))];
   }
 
   /** @param earlier the commands of an earlier watch. A late write that it lacks is that of a timer */
-  private async watch(action: string, earlier?: readonly Command[]) {
+  private async runProfilingTrial(action: string, earlier?: readonly Command[]) {
     const {
       outcome,
       commands: seen,
       times,
-    } = await this.playCalmly("watched", [action], undefined, { watchMs: this.shortWatches.get(action) });
-    const { sentMs, answeredMs, hasCallback, job } = outcome.watched!;
+    } = await this.playWithoutFaults("profiling", [action], undefined, {
+      backgroundWindowMs: this.shortWindowsMs.get(action),
+    });
+    const { sentMs, answeredMs, hasCallback, job } = outcome.profiling!;
     const sent = seen
       .filter(({ kind }) => !isTelemetry(kind))
       .map((command) => ({ ...command, ...readAccess(command, this.idle.catalog) }));
     const writes = sent.filter(
       ({ isWrite, kind }) =>
-        isWrite && !this.routine.has(kind) && (earlier?.some((other) => other.kind === kind) ?? true),
+        isWrite && !this.backgroundKinds.has(kind) && (earlier?.some((other) => other.kind === kind) ?? true),
     );
     const lastWrite = this.runner.warm ? findLastEffect(writes, this.ignoredTables) : writes.at(-1);
     const endMs = Math.max(answeredMs, lastWrite?.atMs ?? 0, job?.lastEffectMs ?? 0);
     return {
       outcome,
       hasCallback,
-      pace: { answerMs: answeredMs - sentMs, backgroundMs: job?.restMs ?? endMs - answeredMs, ...(job && { job }) },
+      timing: { answerMs: answeredMs - sentMs, backgroundMs: job?.idleMs ?? endMs - answeredMs, ...(job && { job }) },
       commands: sent.map((command): Command => ({ ...command, isAfterWork: command.atMs! > endMs })),
       shortestTtlMs: Math.min(...(times?.ttlsMs ?? [])),
     };
@@ -301,24 +319,25 @@ export class Study {
   /**
    * At least so many runs of an order. With "one more", a new run comes beside the first ones.
    * @param probe the action that each run calls once more at its end
-   * @throws EndedEarly, Drifted
+   * @throws BaselineFailedError, DriftError
    */
-  async findReferences({ mode, actions }: Order, count: number | "one more", probe?: string): Promise<Outcome[]> {
+  async findBaselines({ mode, actions }: Order, count: number | "one more", probe?: string): Promise<Outcome[]> {
     const { warm } = this.runner;
     await warm?.prepare(this.outline.name);
     const key = JSON.stringify([warm?.generation, mode, actions, probe]);
-    const known = remembered(this.references, key, (): Outcome[] => []);
+    const known = remembered(this.baselines, key, (): Outcome[] => []);
     const wanted = count === "one more" ? Math.max(2, known.length + 1) : count;
     if (known.length >= wanted) return known;
-    while (known.length < wanted) known.push((await this.playCalmly(mode, actions, known.length, { probe })).outcome);
-    if (known.length > MOST_REFERENCES) known.splice(1, 1);
+    while (known.length < wanted)
+      known.push((await this.playWithoutFaults(mode, actions, known.length, { probe })).outcome);
+    if (known.length > MAX_BASELINES) known.splice(1, 1);
     const drift = this.checkForDrift(known);
     if (!drift) return known;
-    this.references.delete(key);
-    throw new Drifted(drift);
+    this.baselines.delete(key);
+    throw new DriftError(drift);
   }
 }
 
-const MOST_REFERENCES = 4;
+const MAX_BASELINES = 4;
 
-const namePlace = ({ kind, at }: SeenCommand): string => `${kind} ${at.nth}`;
+const toCommandKey = ({ kind, at }: SeenCommand): string => `${kind} ${at.nth}`;

@@ -12,8 +12,8 @@ import { TEST } from "../../simulation/scene/traffic.ts";
 import { listTables, readCatalog, readChangedRows, readWholeTables, skipIds } from "../database.ts";
 import { refuseScenario } from "../file.ts";
 import { type Answer, type Catalog, NO_CATALOG, type Tables } from "../outcome.ts";
-import { type Contender, type Hints, RECOVERY_MS, type ScenarioBed } from "../play/bed.ts";
 import type { Send } from "../play/client.ts";
+import { type PlayHints, RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
 
 /** The run looks into PostgreSQL by this name, so that its statements stay out of the timeline. */
 const ADMIN_HOST = "holdfast-rows";
@@ -22,24 +22,24 @@ const QUIET_MS = 6_000;
 /** Packets take other times in each run, so a wait lasts this much longer than what a reference has shown. */
 const MARGIN_MS = 50;
 /** Each half of the idle run is longer than a trial, so a timer that can fire in a trial fires in both. */
-const IDLE_HALF_MS = 130_000;
+const IDLE_WINDOW_MS = 130_000;
 /** A request that has no answer after this time waits for a lock. */
 const BLOCKED_MS = 1_000;
 /** Locks get an hour to expire, and more than a day if the service sends few commands meanwhile. */
-const LOCK_WAITS = { firstMs: 60_000, leastMs: 3_600_000, mostMs: 90_000_000, mostCommands: 10_000 };
+const LOCK_WAITS = { firstMs: 60_000, leastMs: 3_600_000, maxMs: 90_000_000, mostCommands: 10_000 };
 
 /** The user's service in a simulation. It lives for one schedule. */
-export class VirtualBed implements ScenarioBed {
+export class VirtualTestbed implements Testbed {
   readonly startedAtMs = Date.now();
   private readonly sim: Sim;
   private readonly scene: Scene;
   private readonly plan: AppPlan;
-  private readonly hints: Hints;
+  private readonly hints: PlayHints;
   private workers: readonly Actor[] = [];
   private servers: readonly Actor[] = [];
   private turn = 0;
 
-  constructor(sim: Sim, scene: Scene, plan: AppPlan, hints: Hints) {
+  constructor(sim: Sim, scene: Scene, plan: AppPlan, hints: PlayHints) {
     this.sim = sim;
     this.scene = scene;
     this.plan = plan;
@@ -91,7 +91,7 @@ export class VirtualBed implements ScenarioBed {
     return this.scene.traffic.struck.length > 0;
   }
 
-  async interleave(first: Contender, second: Contender): Promise<Answer[]> {
+  async interleave(first: TimedAction, second: TimedAction): Promise<Answer[]> {
     const { sim } = this;
     const answers: Promise<Answer>[] = [];
     await sim.run(async () => {
@@ -107,18 +107,18 @@ export class VirtualBed implements ScenarioBed {
     return await Promise.all(answers);
   }
 
-  async awaitBlocked(request: Promise<unknown>): Promise<void> {
+  async waitForRival(request: Promise<unknown>): Promise<void> {
     await Promise.race([request, this.sim.sleep(BLOCKED_MS)]);
   }
 
   /** A longer wait than needed would let short TTLs expire between two actions. But work that a timer picks up may wait a whole period. */
-  settle(backgroundMs: number): Promise<void> {
+  waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const mayAwaitTimer = backgroundMs > MARGIN_MS && (this.hints.idleKinds.length > 0 || backgroundMs > QUIET_MS);
     return this.sim.sleep(mayAwaitTimer ? this.recoveryMs : 2 * backgroundMs + MARGIN_MS);
   }
 
-  async awaitRest(backgroundMs: number): Promise<void> {
-    await this.settle(backgroundMs);
+  async waitBeforeReading(backgroundMs: number): Promise<void> {
+    await this.waitForBackgroundWork(backgroundMs);
     const before = this.countCommands();
     await this.sim.sleep(QUIET_MS);
     if (this.countCommands() > before) await this.sim.sleep(QUIET_MS);
@@ -136,15 +136,15 @@ export class VirtualBed implements ScenarioBed {
     return this.sim.sleep(ms);
   }
 
-  watch(subject: "idle" | "background"): Promise<void> {
-    return this.sim.sleep(Math.max(this.recoveryMs, subject === "idle" ? IDLE_HALF_MS : 0));
+  observe(subject: "idle" | "background"): Promise<void> {
+    return this.sim.sleep(Math.max(this.recoveryMs, subject === "idle" ? IDLE_WINDOW_MS : 0));
   }
 
-  async *outwaitLocks(): AsyncIterable<number> {
+  async *waitForLockExpiry(): AsyncIterable<number> {
     // A replay on real processes would really wait for hours.
     if (this.scene.steering) return;
-    const { firstMs, leastMs, mostMs, mostCommands } = LOCK_WAITS;
-    for (let waitedMs = 0; waitedMs < (this.countCommands() < mostCommands ? mostMs : leastMs); ) {
+    const { firstMs, leastMs, maxMs, mostCommands } = LOCK_WAITS;
+    for (let waitedMs = 0; waitedMs < (this.countCommands() < mostCommands ? maxMs : leastMs); ) {
       const stepMs = Math.max(firstMs, waitedMs);
       await this.sim.sleep(stepMs);
       waitedMs += stepMs;

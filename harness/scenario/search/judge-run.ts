@@ -1,0 +1,173 @@
+// Takes one run to its ruling. It fetches the references that the judge needs, and asks again before an alarm.
+
+import { dropIdleCalls } from "../judge/idle.ts";
+import { type Baselines, isViolation, judge, type Ruling } from "../judge/judge.ts";
+import {
+  countSuccesses,
+  listOrdersOfPair,
+  listOrdersOfRefusal,
+  listOrdersOfTries,
+  lostConflict,
+  type Order,
+} from "../judge/orders.ts";
+import { isAccepted, isSuccess, type Outcome } from "../outcome.ts";
+import type { PlayHints } from "../play/testbed.ts";
+import { isRedelivered, isRetried, type Schedule, type Trial } from "../trial.ts";
+import { mayHaveAskedForRetry } from "./job-schedules.ts";
+import { BaselineFailedError, DriftError, type Profiler } from "./profiler.ts";
+import type { PlayOptions, Run } from "./runner.ts";
+
+export interface JudgedRun {
+  schedule: Schedule;
+  run: Run;
+  /** Undefined: the run has no outcome. */
+  ruling: Ruling | undefined;
+  /** Judges another outcome of the same schedule by the same references. */
+  judgeAgain?(outcome: Outcome): Ruling;
+}
+
+const findProbe = (trial: Trial): string | undefined => (isRetried(trial) ? trial.actions[0] : undefined);
+
+export const playSchedule = (
+  profiler: Profiler,
+  schedule: Schedule,
+  options?: PlayOptions,
+  hints?: Partial<PlayHints>,
+): Promise<Run> => profiler.play(schedule, { probe: findProbe(schedule.trial), ...hints }, options);
+
+/** @param played its run, if it has been played @throws BaselineFailedError, DriftError */
+export async function playAndJudge(
+  profiler: Profiler,
+  schedule: Schedule,
+  options?: PlayOptions,
+  played?: Run,
+): Promise<JudgedRun> {
+  const first = await judgeRun(profiler, schedule, played ?? (await playSchedule(profiler, schedule, options)));
+  if (profiler.runner.warm && schedule.trial.mode === "together")
+    return await playUnpausedPairs(profiler, first, options);
+  if (first.ruling?.grade !== "blocked") return first;
+  return await judgeRun(
+    profiler,
+    schedule,
+    await playSchedule(profiler, schedule, options, { waitsForLockExpiry: true }),
+  );
+}
+
+/** A pair of long requests costs more, and has had more pauses. So it is sent less often: until it has sent about so many commands. */
+const UNPAUSED_PAIRS = { least: 6, most: 24, commands: 600 };
+/** A race that plain pairs show only now and then needs more of them to be shown again. */
+const REPRODUCTION_FACTOR = 8;
+/** Each run of an action with later work than this is mostly a wait. */
+const LONG_BACKGROUND_MS = 50;
+
+function countUnpausedPairs(profiler: Profiler, { actions }: Trial): number {
+  const { least, most, commands } = UNPAUSED_PAIRS;
+  const profiles = actions.map((action) => profiler.profiles.get(action)!);
+  if (profiles.some(({ timing }) => timing.backgroundMs > LONG_BACKGROUND_MS) || profiler.awaitsPolls(actions))
+    return least;
+  const sent = profiles.flatMap((profile) => profile.commands).filter(({ isAfterWork }) => !isAfterWork).length;
+  return Math.max(least, Math.min(most, Math.floor(commands / sent)));
+}
+
+/**
+ * A second opinion, which knows nothing of commands: both requests start at once, again and again, with no pause.
+ * Resolves with the first run that no serial order explains, or else with the one that says most. @throws BaselineFailedError, DriftError
+ */
+async function playUnpausedPairs(profiler: Profiler, first: JudgedRun, options?: PlayOptions): Promise<JudgedRun> {
+  const { schedule } = first;
+  const { actions } = schedule.trial;
+  const most = countUnpausedPairs(profiler, schedule.trial) * (options?.isForReport ? REPRODUCTION_FACTOR : 1);
+  let telling = first;
+  for (let [pairs, judged] = [1, first]; ; pairs++) {
+    const { ruling, run } = judged;
+    if (!ruling) return judged;
+    // A limiter in memory would refuse all further pairs.
+    if (run.outcome!.answers.some(({ status }) => status === 429)) return isViolation(ruling) ? judged : telling;
+    // Among so many runs, some meet a timer.
+    if (isViolation(ruling) && !profiler.isCausedByTimer(ruling)) {
+      // A service that acts by chance goes wrong as often in serial runs. Those then drift.
+      for (let runs = 1; runs < pairs; runs++) await profiler.findBaselines({ mode: "serial", actions }, "one more");
+      return judged;
+    }
+    if (!isViolation(ruling) && (ruling.grade !== "held" || isViolation(telling.ruling!))) telling = judged;
+    if (pairs >= most) return telling;
+    judged = await judgeRun(profiler, schedule, await playSchedule(profiler, { ...schedule, variant: pairs }, options));
+  }
+}
+
+/**
+ * An alarm waits until its references are a second old. Scenarios that share their processes make all of them first, and so wait only once.
+ * What goes wrong here shows again at the schedule that needs the reference.
+ */
+export async function prepareBaselines(trials: readonly { profiler: Profiler; trial: Trial }[]): Promise<void> {
+  for (const { profiler, trial } of trials) {
+    if (!profiler.outline.sharesStart || trial.actions.length < 2) continue;
+    for (const actions of [trial.actions, trial.actions.toReversed()])
+      await profiler.findBaselines({ mode: "serial", actions }, 2).catch((error: unknown) => {
+        if (!(error instanceof DriftError || error instanceof BaselineFailedError)) throw error;
+      });
+  }
+}
+
+/** True: the service may still finish what the run has left half done. */
+export function mayBeRepaired(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
+  return (
+    isRetried(trial) || (trial.mode === "overtaken" && mayHaveAskedForRetry(profiler, trial.actions[0]!, run.commands))
+  );
+}
+
+/** On warm processes, repair takes real time. So only a schedule that looks half done is played again with that time. */
+export function judgeAfterRecovery(profiler: Profiler, { schedule, run, judgeAgain }: JudgedRun): Promise<JudgedRun> {
+  const isRepaired = (outcome: Outcome) =>
+    !isViolation(judgeAgain!({ ...dropIdleCalls(outcome, profiler.idle.activity), answers: run.outcome!.answers }));
+  return playAndJudge(profiler, schedule, { isForReport: true, isRepaired });
+}
+
+export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run): Promise<JudgedRun> {
+  const { outcome } = run;
+  if (!outcome) return { schedule, run, ruling: undefined };
+  const { trial } = schedule;
+  const { warm, subject } = profiler.runner;
+  const isJobTrial = isRedelivered(trial) || trial.mode === "overtaken";
+  const rules = {
+    ...profiler.rules,
+    ignored: [...profiler.rules.ignored, ...(isJobTrial ? profiler.listQueueTables(trial.actions[0]!) : [])],
+    allowsRepeats: isRetried(trial) && subject.guarantee === "at-least-once",
+    isRecordedRequest: profiler.outline.recorded !== undefined,
+    isRace: trial.actions.length === 2,
+  };
+  const gather = async (orders: readonly Order[], count: number | "one more") => {
+    const found: Baselines[] = [];
+    for (const order of orders)
+      found.push({ order, outcomes: await profiler.findBaselines(order, count, findProbe(trial)) });
+    return found;
+  };
+  const orders = await listOrders(profiler, trial, outcome);
+  let baselines = await gather(orders, 2);
+  let ruling = judge(outcome, baselines, rules);
+  if (isViolation(ruling)) {
+    // Two references may agree by chance, as in a time of whole seconds. So a further one comes before an alarm.
+    await warm?.awaitNextSecond(Math.max(...baselines.map(({ outcomes }) => outcomes[0]!.clock.untilMs)));
+    const hasBackground = trial.actions.some((action) => profiler.profiles.get(action)!.timing.backgroundMs > 0);
+    const refusals = hasBackground && trial.actions.length === 2 ? listOrdersOfRefusal(outcome.answers) : [];
+    baselines = [
+      ...(await gather(orders, warm ? "one more" : 3)),
+      // Such a run is no serial one if both requests were taken, because their background work then races.
+      ...(await gather(refusals, 2)).filter(({ outcomes }) => outcomes.every(({ answers }) => !isSuccess(answers[1]!))),
+    ];
+    ruling = judge(outcome, baselines, rules);
+  }
+  return { schedule, run, ruling, judgeAgain: (other) => judge(other, baselines, rules) };
+}
+
+async function listOrders(profiler: Profiler, trial: Trial, { answers }: Outcome): Promise<Order[]> {
+  const { actions } = trial;
+  if (isRetried(trial)) {
+    const twice = await profiler.findBaselines({ mode: "serial", actions: [...actions, ...actions] }, 2);
+    return listOrdersOfTries(answers, countSuccesses(answers, twice));
+  }
+  if (actions.length === 1) return [{ mode: "serial", actions }];
+  return listOrdersOfPair(answers, (answer) =>
+    profiler.outline.recorded ? !isAccepted(answer) : lostConflict(answer, answers),
+  );
+}
