@@ -348,6 +348,25 @@ export const fullLoadSchema = z.object({
   jobsPerSecond: z.number(),
   /** Absent for the baseline, and before 0.5. */
   slices: fullLoadSlicesSchema.optional(),
+  /** The length of one slice. Absent for the baseline, and before 0.6. */
+  sliceMs: z.number().optional(),
+  /** How busy the machine and the workers were during the slices with the lock. Absent for the baseline, and before 0.6. */
+  machine: machineUsageSchema.optional(),
+});
+
+const timedCallsSchema = z.object({ acquire: latencySchema, release: latencySchema, reference: referenceSchema });
+
+/** The latency benchmark of one lock: warm workers acquire free keys at a fixed average rate, while nothing else runs. */
+export const latencyBenchmarkSchema = timedCallsSchema.extend({
+  arm: z.string(),
+  /** Acquires per second, for all workers together. */
+  perSecond: z.number(),
+  /** Acquires that were refused, failed or never returned. They are not in the distributions. */
+  notGranted: z.int().optional(),
+  /** The same calls in consecutive parts of equal length. Their spread shows how noisy the machine was. */
+  slices: z.array(timedCallsSchema),
+  /** A separate phase with one Redis pause. Latency counts from each request's scheduled time, so it includes queueing. */
+  underPause: z.object({ pauseMs: z.number(), phaseMs: z.number(), acquire: latencySchema }).optional(),
 });
 
 export const lockResultSchema = z.object({
@@ -390,6 +409,8 @@ export const lockResultSchema = z.object({
   explored: z.array(exploredLockSchema).optional(),
   /** How many jobs a second each arm did with a queue that never ran dry, jobs that take no time, and no faults. */
   fullLoad: z.array(fullLoadSchema).optional(),
+  /** One entry for each lock. Absent if the run had no benchmark phase, and before 0.6. */
+  latency: z.array(latencyBenchmarkSchema).optional(),
   /** What looks wrong, and did no harm. */
   suspicions: z.array(findingSchema).optional(),
   warnings: z.array(z.string()),
@@ -398,6 +419,7 @@ export const lockResultSchema = z.object({
 });
 
 export type Latency = z.infer<typeof latencySchema>;
+export type LatencyBenchmark = z.infer<typeof latencyBenchmarkSchema>;
 export type FullLoad = z.infer<typeof fullLoadSchema>;
 export type FullLoadSlices = z.infer<typeof fullLoadSlicesSchema>;
 export type Backlog = z.infer<typeof backlogSchema>;

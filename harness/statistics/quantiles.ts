@@ -5,6 +5,12 @@ export function quantile(sorted: ArrayLike<number>, share: number): number | nul
   return sorted[Math.min(rank, sorted.length) - 1]!;
 }
 
+const MIN_SAMPLES_BEYOND = 10;
+
+/** Whether at least ten samples lie beyond the quantile: a p99 needs 1,000. With fewer, single outliers decide its value. */
+export const hasEnoughSamples = (count: number, share: number): boolean =>
+  count - Math.ceil(share * count - 1e-9) >= MIN_SAMPLES_BEYOND;
+
 /** Like `quantile`, but null if there are too few values. For example, the P99 of two values is only their maximum. */
 export function tailQuantile(sorted: ArrayLike<number>, share: number): number | null {
   const beyond = sorted.length - Math.ceil(share * sorted.length - 1e-9);
