@@ -87,7 +87,7 @@ export class Backend {
     return backend;
   }
 
-  /** True: a reply is still to come. */
+  /** True if a reply is still to come. */
   get isBusy(): boolean {
     return this.isLast !== undefined && !this.isClosed;
   }
@@ -101,7 +101,7 @@ export class Backend {
     this.socket.write(bytes);
   }
 
-  /** The whole reply. Undefined: it has not come within this real time. */
+  /** The whole reply. Undefined if it has not come within this real time. */
   async reply(withinMs: number): Promise<Buffer[] | undefined> {
     if (this.isBusy) {
       let timer: NodeJS.Timeout | undefined;

@@ -12,7 +12,7 @@ import type { PostgresInstallation } from "./find.ts";
 export interface Runnable {
   bin: string;
   env: NodeJS.ProcessEnv;
-  /** Undefined: the user of this process. */
+  /** Undefined if the user of this process. */
   user: { uid: number; gid: number } | undefined;
   /** The same for the same programs, wherever they lie now. */
   identity: string;

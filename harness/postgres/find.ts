@@ -74,7 +74,7 @@ export const HOW_TO_INSTALL = `Install its programs with the line for your syste
   Without root:    conda create --prefix ./pg --channel conda-forge postgresql && export HARNESS_POSTGRES_BIN="$PWD/pg/bin"`;
 
 /**
- * Like `findPostgres`, but fetches nothing. Undefined: this machine has none.
+ * Like `findPostgres`, but fetches nothing. Undefined if this machine has none.
  * @param tried gets a line for each way that gave nothing
  */
 export async function findInstalledPostgres(

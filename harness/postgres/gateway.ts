@@ -19,7 +19,7 @@ type AcceptFrom = (client: Wire, clientPort: number) => Wire;
 export interface GatewayOptions extends Omit<PlainOptions, "password"> {
   /** That of DATABASE_URL. */
   scheme?: string | undefined;
-  /** Is told of each port of the gateway. */
+  /** Is notified of each port of the gateway. */
   onListen?(address: { host: string; port: number }): void;
 }
 

@@ -19,7 +19,7 @@ const READY_BYTES = 6;
 
 /** Follows whether a connection is within a transaction. It looks only at the end of each packet, which costs nearly nothing. */
 export class TransactionStatus {
-  /** That of the last ReadyForQuery. Undefined: a reply is still to come. */
+  /** That of the last ReadyForQuery. Undefined if a reply is still to come. */
   private status: string | undefined;
   private hasPipelined = false;
 
@@ -34,18 +34,18 @@ export class TransactionStatus {
       this.status = String.fromCharCode(bytes[at + 5]!);
   }
 
-  /** True: the batch that is sent next may be outside a transaction. */
+  /** True if the batch that is sent next may be outside a transaction. */
   get mayBeIdle(): boolean {
     return this.status === undefined || this.status === "I";
   }
 
-  /** True: the next reply will be that to the batch that is sent next. */
+  /** True if the next reply will be that to the batch that is sent next. */
   get isInStep(): boolean {
     return this.status !== undefined && !this.hasPipelined;
   }
 }
 
-/** Of a batch that was sent outside a transaction. Undefined: it commits nothing. */
+/** Of a batch that was sent outside a transaction. Undefined if it commits nothing. */
 export function findAutocommit({ sql, type }: Batch, isInStep: boolean): Autocommit | undefined {
   if (sql === undefined) return undefined;
   const code = sql.slice(0, MAX_READ_TEXT).replace(NOT_CODE, " ");
@@ -56,9 +56,9 @@ export function findAutocommit({ sql, type }: Batch, isInStep: boolean): Autocom
 
 export interface HeldCommitEnds {
   toServer(bytes: Buffer): void;
-  /** Is called once, when the statement has done its writes. */
+  /** Called once, when the statement has done its writes. */
   onWritten(): void;
-  /** Is called once. From then on, the connection is the client's again. */
+  /** Called once. From then on, the connection is the client's again. */
   onEnd(reply: Buffer): void;
 }
 

@@ -1,4 +1,4 @@
-// A journal of changed rows, kept by triggers. With it, reading the changes and putting them back cost as much as the change, whatever the
+// A journal of changed rows, kept by triggers. If set, reading the changes and putting them back cost as much as the change, whatever the
 // size of the tables. Each entry adds a row or takes one away, so the order of concurrent transactions does not matter.
 //
 // A checkpoint moves the committed entries to a second table, under its number. An entry names its table, so it also fits one that was dropped
@@ -115,5 +115,5 @@ export const readChanges = (own = IN_OWN_SCHEMA): string => `
 select coalesce(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, t) as name, row_json as row, sum(sign)::int as n
   from ${own}journal group by t, row_json having sum(sign) <> 0 order by 1, row_json`;
 
-/** In virtual time, a smaller table is read whole and filled anew, because that also repeats the order of its rows. */
+/** In virtual time, a smaller table is read whole and filled again, because that also repeats the order of its rows. */
 export const LARGE_TABLE_ROWS = 1_000;

@@ -1,7 +1,7 @@
 // What an observing connection can tell about the locks of the others.
 import type { Backend } from "./backend.ts";
 
-/** True: it sleeps until it gets a lock, and holds no inner lock of the server. So it may be stopped. */
+/** True if it sleeps until it gets a lock, and holds no inner lock of the server. So it may be stopped. */
 export async function isWaiting(observer: Backend, pid: number): Promise<boolean> {
   const [row] = await observer.query(
     `select case when pg_blocking_pids(${pid}) <> '{}' then (select wait_event_type from pg_stat_get_activity(${pid})) end`,

@@ -2,7 +2,7 @@ import { UnavailableError } from "../core/errors.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import { Backend } from "./backend.ts";
 
-/** The copies from which databases are made anew have such names. */
+/** The copies from which databases are made again have such names. */
 export const KEPT_PREFIX = "holdfast_kept_";
 
 /** The databases and the roles of a server. */

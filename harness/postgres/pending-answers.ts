@@ -19,13 +19,13 @@ const ANSWER_ENDS: Readonly<Record<string, readonly string[]>> = {
   [Execute]: [CommandComplete, SERVER.EmptyQueryResponse, SERVER.PortalSuspended, CopyInResponse, ErrorResponse],
 };
 
-/** Is asked about each message of a reply in turn. */
+/** Called about each message of a reply in turn. */
 export type IsLast = (message: Buffer) => boolean;
 
 /** Follows one connection, and knows which messages of the client the server has still to answer. */
 export class PendingAnswers {
   private readonly pending: string[] = [];
-  /** True: after an error, the server passes over all until Sync. */
+  /** True if after an error, the server passes over all until Sync. */
   private skips = false;
   /** The message that began the COPY whose rows the server is reading. */
   private copyBegunBy: string | undefined;

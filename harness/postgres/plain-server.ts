@@ -14,11 +14,11 @@ const MAX_TURN_MS = 500;
 const POLL_INTERVAL_MS = 2;
 
 export interface PlainOptions {
-  /** With it, clients must log in. Without it, a request for TLS that no gateway has answered is granted, as within a simulation. */
+  /** If set, clients must log in. Without it, a request for TLS that no gateway has answered is granted, as within a simulation. */
   password?: string | undefined;
-  /** True: statements are sent as they come, and so those of different connections run at the same time. */
+  /** True if statements are sent as they come, and so those of different connections run at the same time. */
   isParallel?: boolean;
-  /** True: the clients set the database up. They may pass row-level security, as the owner of the tables does. */
+  /** True if the clients set the database up. They may pass row-level security, as the owner of the tables does. */
   isSetup?: boolean;
   /** Not for a parallel server. */
   rewrite?(sql: string): string;
@@ -39,7 +39,7 @@ interface Connection {
 }
 
 /**
- * Leads connections to a server whose backends run freely, under any name of a user or a database. Unless it is parallel, it keeps the order of
+ * Routes connections to a server whose backends run freely, under any name of a user or a database. Unless it is parallel, it keeps the order of
  * the statements: each is sent when the one before it has been answered, or waits for a lock.
  */
 export class PlainServer {

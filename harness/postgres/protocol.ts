@@ -180,7 +180,7 @@ export class Framer {
   /** What is kept of the unfinished message. */
   private parts: Buffer[] = [];
   private seenBytes = 0;
-  /** Undefined: its header has not come yet. */
+  /** Undefined if its header has not come yet. */
   private wholeBytes: number | undefined;
 
   /** @param keptBytes a longer message may be cut after this length, for a reader that passes the bytes on by itself */

@@ -13,7 +13,7 @@ export interface AnsweredBatch {
   /** The last tags of the reply, such as `UPDATE 1`. */
   tags: string[];
   hasFailed: boolean;
-  /** True: a transaction is open after it. */
+  /** True if a transaction is open after it. */
   isInTransaction: boolean;
 }
 

@@ -6,8 +6,8 @@ import type { Catalog, Row, Table, Tables } from "./outcome.ts";
 
 type Client = pg.Client | pg.Pool;
 
-// Each statement about the catalog returns one row. The simulation takes several rows from the catalog for a service that lists its
-// tables, and then switches to slow resets.
+// Catalog queries here return a single row. If one returned several, the simulation would assume that the service inspects its schema, and use slower
+// resets.
 const LIST_TABLES = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tables FROM (SELECT c.oid::regclass::text AS name,
   ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
   ARRAY(SELECT attname::text FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
@@ -34,7 +34,7 @@ const SKIP_IDS = `SELECT count(setval(c.oid, nextval(c.oid) + $1)) FROM pg_class
   WHERE relkind = 'S' AND ${IN_USER_SCHEMA}`;
 
 export interface ListedTable {
-  /** As SQL writes it. */
+  /** The table name, quoted for use in SQL. */
   name: string;
   columns: string[];
   generated: string[];
@@ -92,7 +92,7 @@ export async function readChangedRows(client: Client, listed: readonly ListedTab
   return tables;
 }
 
-/** Lets every sequence skip some numbers, as a rollback does. So the columns that copy such a number show as noise. */
+/** Advances every sequence, so that generated ids differ between baseline runs and columns that copy them are recognised as noise. */
 export async function skipIds(client: Client, count: number): Promise<void> {
   await client.query(SKIP_IDS, [count]);
 }

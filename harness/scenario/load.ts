@@ -31,7 +31,7 @@ async function readExports(written: string, cwd: string, evaluate: Evaluate) {
   return { loaded: Object(exports) as Record<string, unknown>, member };
 }
 
-/** Beside the user's tests or jobs, a scenario file adds only stand-ins and what to ignore. @throws UsageError */
+/** Loads a scenario file that accompanies `--tests` or a job. Such a file may export only `services` and `ignore`. @throws UsageError */
 export async function loadStubsAndIgnores(written: string, cwd: string, evaluate: Evaluate): Promise<StubsAndIgnores> {
   const { loaded, member = "default" } = await readExports(written, cwd, evaluate);
   const given = loaded[member] ?? (member === "default" ? { ...loaded } : undefined);
@@ -53,7 +53,7 @@ export const listOutlines = (scenarios: ReadonlyMap<string, Scenario>): Scenario
     hosts: Object.keys(services),
   }));
 
-/** Evaluates the file anew, and gives its scenarios by the names of their exports. @throws UsageError */
+/** Evaluates the file again, and gives its scenarios by the names of their exports. @throws UsageError */
 export async function loadScenarios(written: string, cwd: string, evaluate: Evaluate): Promise<Map<string, Scenario>> {
   const { loaded, member } = await readExports(written, cwd, evaluate);
   const exports = "actions" in loaded ? { default: loaded } : loaded;
@@ -77,7 +77,7 @@ function checkScenario(value: unknown, name: string, written: string): Scenario 
   return scenario;
 }
 
-/** An error of the scenario's own code, with its line. */
+/** Wraps an error thrown by the user's scenario code in a usage error that names the source line. */
 export function toScenarioError(what: string, error: unknown, cwd: string, more: readonly string[] = []): Error {
   if (error instanceof HarnessError) return error;
   const place = findOwnPlace(Object(error).stack);

@@ -2,11 +2,11 @@ import { parseExactly } from "./exact-json.ts";
 
 export type Row = Record<string, unknown>;
 
-/** The rows of a table, the calls to one outside address, or the answers of `observe`. */
+/** The rows of a table, the calls to one external address, or the answers of `observe`. */
 export interface Table {
   source: "rows" | "calls" | "reads";
   rows: Row[];
-  /** With it, `rows` has only the new and the changed rows, and this has the changed and the deleted ones as they were. */
+  /** The previous versions of updated and deleted rows. If present, `rows` has only inserted and updated rows instead of the whole table. */
   before?: Row[] | undefined;
   /** The columns that the database fills with a counter or a random value. */
   generated?: readonly string[];
@@ -14,9 +14,9 @@ export interface Table {
   key?: string | undefined;
   /** The foreign keys, by their column. */
   links?: Readonly<Record<string, { table: string; column: string }>>;
-  /** Only calls have it. */
+  /** The external host, if `source` is "calls". */
   host?: string | undefined;
-  /** True: each of the calls has an idempotency key of its own. */
+  /** True if each of the calls has an idempotency key of its own. */
   hasIdempotencyKeys?: boolean | undefined;
 }
 
@@ -26,7 +26,7 @@ export interface Answer {
   action: string;
   /** 0: no answer came. */
   status: number;
-  /** True: the status tells the client to try again later. */
+  /** True if the status tells the client to try again later. */
   isBusy: boolean;
   body: unknown;
   /** The header `Location`, without its host and its ids. */
@@ -35,21 +35,21 @@ export interface Answer {
   route?: string | undefined;
 }
 
-/** What a run has left when the service is quiet. It is plain data. */
+/** The responses and data of a run, read after the service has become idle. */
 export interface Outcome {
   answers: Answer[];
   tables: Tables;
   /** The service's clock at its start and at this reading, ms since the Unix epoch. */
   clock: { fromMs: number; untilMs: number };
-  /** The length of the run. Warm processes have started long before it. */
+  /** The duration of this run alone, excluding the service's start-up. */
   tookMs: number;
-  /** One more call of the action, after the tables were read. `waitedMs` is the time that passed for locks before it. */
+  /** A follow-up call that checks whether the action still works. `waitedMs` is how long locks were given to expire first. */
   probe?: { answer: Answer; waitedMs: number } | undefined;
-  /** True: a stand-in has answered with an error, or has called back in an unusual way. */
+  /** True if a stub has answered with an error, or has called back in an unusual way. */
   hasStubFault?: boolean | undefined;
-  /** Only a watched run has it. The times are those of the testbed. */
+  /** Set by profiling runs only. Times are on the testbed's clock. */
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: TakenJob | undefined } | undefined;
-  /** Only a run that delivers a job again has it: what the second worker did while the first was paused, or had finished. */
+  /** Set by redelivery runs only: how the second worker handled the job. */
   redelivery?: Redelivery | undefined;
   idle?: IdleObservation | undefined;
 }
@@ -65,11 +65,11 @@ export interface TakenJob {
   library: string | undefined;
   /** The roles of the workers. */
   groups: string[];
-  /** From the answer until it was taken. */
+  /** The time from the action's response until a worker took the job. */
   waitedMs: number;
-  /** When it last showed an effect that is no command, by the clock of the testbed. */
+  /** The testbed time of the job's last `--effect` event. */
   lastEffectMs: number;
-  /** Only the job of `--start` or `--bullmq` has it: when the workers have rested this long, it has ended. */
+  /** For the job of `--start` or `--bullmq`: the idle time after which it counts as finished. */
   idleMs?: number | undefined;
 }
 
@@ -81,7 +81,7 @@ export interface TakenJob {
  */
 export type Redelivery = "ended" | "waited" | "locked" | "not taken" | "needless";
 
-/** What the run without an action shows. It has two halves, because only what happens in both is periodic. */
+/** Snapshots from a run without requests. Only changes that occur in both halves of that run count as periodic. */
 export interface IdleObservation {
   atStart: Tables;
   atHalf: Tables;

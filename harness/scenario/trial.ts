@@ -3,39 +3,39 @@ import { refuseScenario } from "./file.ts";
 
 /** The ways to play actions, each with its name in stored counterexamples. */
 const MODES = {
-  /** Two actions start at once. Warm processes play it many times. */
+  /** Two actions start concurrently. Reused processes play it many times. */
   together: "together",
   /** The second action starts while a command of the first is paused. */
   interleaved: "during",
-  /** One action meets a fault, and its client tries again. */
+  /** One action is hit by a fault, and its client retries. */
   retried: "retried",
-  /** The same, and the fault is an error of an outside service. */
+  /** An external service returns an error to the action, and the client retries. */
   refused: "refused",
   /** An idempotent action is called twice. */
   twice: "twice",
-  /** A stand-in calls back before its own answer. */
+  /** A stub calls back before its own answer. */
   "early-callback": "early-callback",
-  /** A stand-in sends each callback twice at once. */
+  /** A stub sends each callback twice concurrently. */
   "double-callback": "double-callback",
   /** The job of an action goes to a second worker, while a command of the first is paused. */
   redelivered: "redelivered",
-  /** The same, and the first worker is killed when the second has skipped the job. */
+  /** Like `redelivered`, but the first worker is killed after the second has skipped the job. */
   "redelivered-and-killed": "redelivered-and-killed",
-  /** The job of an action comes again after its end. */
+  /** The job is delivered again after it has finished. */
   "redelivered-afterwards": "redelivered-afterwards",
-  /** The same, after the leases that it has left have expired. */
+  /** The job is delivered again after it has finished and its leases have expired. */
   "redelivered-late": "redelivered-late",
   /** The job of an action runs while a later command of that action is paused. */
   overtaken: "overtaken",
-  /** A reference: each action waits for the background work of the one before it. */
+  /** A baseline: each action waits for the background work of the one before it. */
   serial: "serial",
-  /** A reference that waits as long as `retried` does. */
+  /** A baseline that waits as long as `retried` does. */
   "serial-after-recovery": "serial-patient",
-  /** A reference: each action waits only for the answer of the one before it. */
+  /** A baseline: each action waits only for the answer of the one before it. */
   "back-to-back": "back-to-back",
   /** One action alone, to learn its commands. */
   profiling: "watched",
-  /** No action, to learn what the service does unasked. */
+  /** No action, to learn what the service does while idle. */
   idle: "idle",
 } as const;
 
@@ -45,14 +45,14 @@ export interface Trial {
   scenario: string;
   mode: Mode;
   actions: readonly string[];
-  /** Only `refused` has it. */
+  /** In mode `refused`, the host whose stub returns the error. */
   failingHost?: string | undefined;
 }
 
 export interface Schedule {
   trial: Trial;
   faults: readonly CommandFault[];
-  /** Only a reference or a plain pair has it. Runs with different numbers begin at different processes, and get other ids, random values and times. */
+  /** Distinguishes repeated runs of one trial. Each number starts at a different process, and gets different ids, random values and times. */
   variant?: number | undefined;
 }
 
@@ -63,27 +63,27 @@ export interface ScenarioOutline {
   idempotent: readonly string[];
   ignore: readonly string[];
   hosts: string[];
-  /** True: only the two different actions meet, because other scenarios test each of them. */
+  /** If true, the two actions race only with each other. Other scenarios race each with itself. */
   isPairOnly?: boolean | undefined;
-  /** True: its setup sends no request, and it has no stand-ins. On warm processes, all such scenarios of a file run on the same ones. */
+  /** True if its setup sends no request, and it has no stubs. On reused processes, all such scenarios of a file run on the same ones. */
   sharesStart?: boolean | undefined;
-  /** The keys in Redis whose values are compared, as subjects of an access. */
+  /** The Redis keys whose values are compared, as `key:` resources. */
   comparedKeys?: readonly string[] | undefined;
-  /** True: its one action only puts a job of `--start` or `--bullmq` into its queue. */
+  /** True if its one action only puts a job of `--start` or `--bullmq` into its queue. */
   isJob?: boolean | undefined;
-  /** Only a request of the user's tests has it. Nobody chose such a request, so its findings are graded. */
+  /** Present if the action was recorded from the user's tests. */
   recorded?: Recorded | undefined;
 }
 
 export interface Recorded {
   status: number;
   hasWritten: boolean;
-  /** If its name has a number, this sentence says which request of the tests it is. */
+  /** For a numbered name such as `POST /orders (2)`, a sentence that identifies the test request. */
   origin?: string | undefined;
 }
 
 export const PAUSE = "delay-request";
-/** On warm processes, this pause lets the leases of its process expire. */
+/** On reused processes, this pause lets the leases of its process expire. */
 export const LONG_PAUSE = "worker-stop";
 
 export const isRetried = ({ mode }: Trial): boolean => mode === "retried" || mode === "refused";
@@ -102,7 +102,7 @@ export const storeTrial = ({ scenario, mode, actions, failingHost }: Trial): str
 ];
 
 /**
- * @param stored undefined: the first two actions of the first scenario start at once
+ * @param stored undefined: the first two actions of the first scenario start concurrently
  * @throws UsageError if the scenarios no longer have this trial
  */
 export function readTrial(stored: readonly string[] | undefined, outlines: readonly ScenarioOutline[]): Trial {
@@ -120,7 +120,7 @@ export function readTrial(stored: readonly string[] | undefined, outlines: reado
   throw refuseScenario(`There is no longer a scenario "${scenario}" with ${actions.join(" and ")}. Search again.`);
 }
 
-/** The name by which a file of known findings knows the findings of a trial. */
+/** The name under which a trial's findings appear in the known-findings file. */
 export function nameTrial({ scenario, mode, actions, failingHost }: Trial, outline: ScenarioOutline): string {
   const subject = isRedelivered({ mode }) ? nameJob(actions[0]!, outline) : undefined;
   if (outline.recorded) return subject ?? scenario;

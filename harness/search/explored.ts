@@ -28,9 +28,9 @@ export interface SearchOptions {
   shard?: Shard | undefined;
   /** The search goes on past these. */
   known?: readonly FindingKey[] | undefined;
-  /** True: each violation becomes a known one. */
+  /** True if each violation becomes a known one. */
   collects?: boolean | undefined;
-  /** True: the search goes on for its time after a violation, and reports one for each property, kind and cause. */
+  /** True if the search goes on for its time after a violation, and reports one for each property, kind and cause. */
   goesOn?: boolean | undefined;
   /** Warnings name lines of code from here. */
   cwd?: string | undefined;
@@ -64,13 +64,13 @@ export interface Explored {
   covered?: Covered | undefined;
   struck?: string[][] | undefined;
   passedOver?: PassedOver[] | undefined;
-  /** The gravest violation. */
+  /** The most severe violation. */
   confirmed?: Confirmed | undefined;
-  /** The other violations of a search that went on, the gravest first. */
+  /** The other violations of a search that went on, the most severe first. */
   further?: Confirmed[] | undefined;
   share?: Share | undefined;
   scheduleMs?: number | undefined;
   routes?: RouteRow[] | undefined;
-  /** What happened in a replay, also if nothing was violated. */
+  /** What happened in a replay, even if nothing was violated. */
   timeline?: RecordedTimeline | undefined;
 }

@@ -89,7 +89,7 @@ export class KnownFindings<Run extends Observed> {
     this.baseline = undefined;
   }
 
-  /** True: the run began before its violation became known. */
+  /** True if the run began before its violation became known. */
   isOutdated({ violation, struck }: Observed): boolean {
     return (
       violation !== undefined && this.keys.some((key) => covers(key, { ...violation, faults: nameFaults(struck) }))

@@ -12,23 +12,23 @@ export type TimedCommand = CommandPlace & { atMs: number };
 /** What to run, and how much to keep of it. */
 export interface RunOrder {
   schedule: FaultSchedule;
-  /** True: every process loads its own copy of every package. */
+  /** True if every process loads its own copy of every package. */
   isFresh?: boolean | undefined;
-  /** True: `group.fetch` passes a starting process over at once. Stored schedules without `waitsForStarts` need this. */
+  /** True if `group.fetch` passes a starting process over at once. Stored schedules without `waitsForStarts` need this. */
   skipsStarting?: boolean | undefined;
-  /** True: each HTTP request has a connection of its own, and a closed port resets it. Stored schedules without `keepsHttpAlive` need this. */
+  /** True if each HTTP request has a connection of its own, and a closed port resets it. Stored schedules without `keepsHttpAlive` need this. */
   closesHttp?: boolean | undefined;
-  /** True: two undeclared addresses of Redis are one server. Stored schedules need this, since 0.2.0 found them so. */
+  /** True if two undeclared addresses of Redis are one server. Stored schedules need this, since 0.2.0 found them so. */
   joinsAddresses?: boolean | undefined;
   /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
   keeps?: "commands" | "timeline" | undefined;
-  /** True: the entries of the timeline get their lines of code. This takes a stack for each promise. */
+  /** True if the entries of the timeline get their lines of code. This takes a stack for each promise. */
   findsPlaces?: boolean | undefined;
   /** A debugger stops at these calls. */
   stopsAt?: readonly Stop[] | undefined;
-  /** True: an event of this run may never end, so its steps are counted. */
+  /** True if an event of this run may never end, so its steps are counted. */
   isSuspect?: boolean | undefined;
-  /** True: an error of the simulation does not keep the run from saying what happened. */
+  /** True if an error of the simulation does not keep the run from saying what happened. */
   ignoresError?: boolean | undefined;
   /** The run is given up when it has used this much processor time. */
   mostCpuMs?: number | undefined;
@@ -73,11 +73,11 @@ export interface Observed {
   violation?: Violation | undefined;
   /** The known violations, each with the names of the faults before it. */
   passedOver?: (Violation & { faults: string[] })[] | undefined;
-  /** True: the run could not go on after a known violation. */
+  /** True if the run could not go on after a known violation. */
   isCutShort?: boolean | undefined;
   /** Why the run could not go on: the code needs something that is not simulated. */
   gap?: string | undefined;
-  /** True: the reason is `mostCpuMs`. */
+  /** True if the reason is `mostCpuMs`. */
   isOutOfTime?: boolean | undefined;
   /** How many events the processes had. */
   events?: number | undefined;
@@ -94,14 +94,14 @@ export interface Observed {
   /** The commands after the last fault. */
   commands: SeenCommand[];
   times?: Times | undefined;
-  /** True: a process has connected to Redis, also if it sent no command while faults could strike. */
+  /** True if a process has connected to Redis, even if it sent no command while faults could strike. */
   usesRedis?: boolean | undefined;
   /** A hash of who sent which kind of command when. */
   shape: number;
   timeline?: RecordedTimeline | undefined;
-  /** True: `skipsStarting` would have made another run of it. */
+  /** True if `skipsStarting` would have made another run of it. */
   hasWaitedForStart?: boolean | undefined;
-  /** The answer of a real run that tries a program out. Undefined: it has none. */
+  /** The answer of a real run that tries a program out. Undefined if it has none. */
   works?: boolean | undefined;
   endMs: number;
 }

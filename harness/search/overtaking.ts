@@ -40,7 +40,7 @@ function conflict(one: Command, other: Command): boolean {
 
 const mayWrite = ({ traits = [] }: Command): boolean => traits.includes("write") || !traits.includes("redis");
 
-/** Undefined: it may use anything, as a script or an HTTP request does. */
+/** Undefined if it may use anything, as a script or an HTTP request does. */
 function readKey({ at, traits }: Command): string | undefined {
   const [name, key] = at.command.split(" ");
   return traits?.includes("redis") && name !== "EVAL" ? key : undefined;

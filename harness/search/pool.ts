@@ -23,7 +23,7 @@ export interface SearchProgress {
 }
 
 export interface Campaign<Schedule, Outcome> {
-  /** The next schedule. Undefined: there is none, unless a later outcome gives rise to one. */
+  /** The next schedule. Undefined if there is none, unless a later outcome gives rise to one. */
   next(): Schedule | undefined;
   /** Gets the outcomes in the order of their schedules. Returns true to end the campaign. */
   consume(schedule: Schedule, outcome: Outcome): boolean | Promise<boolean>;

@@ -17,7 +17,7 @@ export interface Violation {
   /** `file:line` of the assertion or the error. */
   place?: string | undefined;
   atMs: number;
-  /** Orders the findings of one search: 0 is the gravest. Default: 0. */
+  /** Orders the findings of one search: 0 is the most severe. Default: 0. */
   rank?: number | undefined;
   /** The words that name the job to which it happened, and those of all other jobs. They choose the excerpt. */
   jobs?: { own: string[]; others: string[] } | undefined;

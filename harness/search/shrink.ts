@@ -3,7 +3,7 @@ import type { CommandFault } from "../contracts/command-fault.ts";
 /**
  * Makes a schedule smaller until no single change keeps its finding.
  * @param smallerThan the schedules that are one change smaller, the boldest change first
- * @param findAgain runs a schedule. Undefined: it does not show the finding
+ * @param findAgain runs a schedule. Undefined if it does not show the finding
  */
 export async function shrink<Schedule, Found extends { schedule: Schedule }>(
   found: Found,

@@ -54,7 +54,7 @@ export interface SeenCommand extends Moment {
   /** Only the commands of a scenario have their text: that of a statement, or the words of a command to Redis. */
   sql?: string | undefined;
   words?: readonly string[] | undefined;
-  /** Only warm processes tell it. True: its transaction is still open after it. */
+  /** Only reused processes tell it. True: its transaction is still open after it. */
   isInTransaction?: boolean | undefined;
   /** Only a statement of a scenario has it, if it was sent outside a transaction. */
   autocommit?: Autocommit | undefined;
@@ -186,7 +186,7 @@ export class Strategy {
   private readonly longestMs: number;
   private readonly seed: number;
   private drawn = 0;
-  /** True: `next` has given all schedules of the first pass. */
+  /** True if `next` has given all schedules of the first pass. */
   isFirstPassDrawn = false;
 
   /**

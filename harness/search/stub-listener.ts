@@ -12,7 +12,7 @@ function bodyOf(stream: NodeJS.ReadableStream): Promise<Buffer> {
 const pairsOf = (raw: readonly string[]): [string, string][] =>
   raw.flatMap((name, index) => (index % 2 === 0 ? [[name, raw[index + 1]!] as [string, string]] : []));
 
-/** Makes a listener for `node:http` of a stand-in. @param failed gets the assertions that fail in the handler */
+/** Makes a listener for `node:http` of a stub. @param failed gets the assertions that fail in the handler */
 export function answerWith(
   handler: (request: Request) => Response | Promise<Response>,
   failed: (error: unknown) => void,
@@ -37,7 +37,7 @@ export function answerWith(
       }
       outgoing.end();
     } catch (error) {
-      // Any other error is how a stand-in fails, unless it is a mistake in its code.
+      // Any other error is how a stub fails, unless it is a mistake in its code.
       if (isAssertion(error) || error instanceof TypeError || error instanceof ReferenceError) failed(error);
       outgoing.destroy();
     }

@@ -38,13 +38,13 @@ export interface Request {
   bytes: Buffer;
   /** Only in a run that finds places. */
   sent?: SentRequest | undefined;
-  /** Undefined: no fault is aimed at it. */
+  /** Undefined if no fault is aimed at it. */
   kind: string | undefined;
   /** Only a command has them. */
   words?: readonly string[];
   /** Only what goes to PostgreSQL has it. */
   batch?: Batch;
-  /** With it, the commit of this request waits. */
+  /** If set, the commit of this request waits. */
   heldCommit?: { commit: HeldCommit; openGate?(): void };
 }
 
@@ -65,7 +65,7 @@ export interface LinkEnds<From extends Sender = Sender> {
 
 /** What a link asks and tells. */
 export interface LinkWatcher<From extends Sender = Sender> {
-  /** True: `record` needs no statements of PostgreSQL now. */
+  /** True if `record` needs no statements of PostgreSQL now. */
   skipsStatements?(): boolean;
   /** Calls `go` when the request may be looked at. */
   admit(link: Link<From>, kind: string, go: () => void): void;
@@ -73,7 +73,7 @@ export interface LinkWatcher<From extends Sender = Sender> {
   sending(link: Link<From>, kind: string, name?: string): CommandFault | undefined;
   /** The server gets the request now. */
   arriving(link: Link<From>, kind: string): void;
-  /** Undefined: the run keeps no timeline. */
+  /** Undefined if the run keeps no timeline. */
   record: ((link: Link<From>, kind: TimelineEntry["kind"], text: string, whole?: string) => TimelineEntry) | undefined;
   /** The client gets bytes from the server now. */
   replying(link: Link<From>): void;
@@ -86,13 +86,13 @@ export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
 
 /** A connection between a client and a server. It cuts what the client sends into requests, so that a fault can strike at each one. */
 export class Link<From extends Sender = Sender> implements Wire {
-  /** Undefined: the client is the simulation itself. */
+  /** Undefined if the client is the simulation itself. */
   readonly actor: From | undefined;
   /** The index of its Redis server. That of the first one for HTTP. */
   readonly redisServer: number;
-  /** True: the process talks to its own port, with no network between. */
+  /** True if the process talks to its own port, with no network between. */
   readonly isToItself: boolean;
-  /** True: its requests are the effects of `harness app`. */
+  /** True if its requests are the effects of `harness app`. */
   readonly isToReceiver: boolean;
   /** Called once, in place of passing on what the client sends next. */
   onFirstBytes: (() => void) | undefined;
@@ -101,7 +101,7 @@ export class Link<From extends Sender = Sender> implements Wire {
   readonly down = new Gate();
   /** Called once, when the next reply has passed. */
   afterReply: (() => void) | undefined;
-  /** True: the server closes it after it has refused a write, as a demoted primary of ElastiCache does. */
+  /** True if the server closes it after it has refused a write, as a demoted primary of ElastiCache does. */
   closesAtReadOnly = false;
   /** The request that a fault may strike now, or that the server gets now. */
   request: Request | undefined;
@@ -109,7 +109,7 @@ export class Link<From extends Sender = Sender> implements Wire {
   private readonly client: Wire;
   private readonly server: Wire;
   private readonly watcher: LinkWatcher<From>;
-  /** The host of an HTTP server. Undefined: the server is Redis. */
+  /** The host of an HTTP server. Undefined if the server is Redis. */
   private readonly host: string | undefined;
   private readonly parser = new RequestParser();
   private readonly batcher: Batcher | undefined;

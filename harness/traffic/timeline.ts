@@ -28,7 +28,7 @@ function titleOf(script: string): string {
   return cut(comment?.trim() ?? [...new Set(calls)].join(", "), 32);
 }
 
-/** What a command does, without ids and values: `GET user:*`. Undefined: it belongs to the handshake. */
+/** What a command does, without ids and values: `GET user:*`. Undefined if it belongs to the handshake. */
 export function kindOfCommand([word = "", first = "", second = ""]: readonly string[]): string | undefined {
   const name = word.toUpperCase();
   if (HANDSHAKE.has(name)) return undefined;
@@ -76,9 +76,9 @@ export interface RecordedEntry extends TimelineEntry {
   touches?: readonly string[] | undefined;
   /** The line that called the function of `place`. */
   caller?: string | undefined;
-  /** True: this fault stands in the entry of its command. */
+  /** True if this fault stands in the entry of its command. */
   isWithCommand?: boolean | undefined;
-  /** True: it is a line of output that no property reads. So it may differ between two runs. */
+  /** True if it is a line of output that no property reads. So it may differ between two runs. */
   isUnread?: boolean | undefined;
 }
 
@@ -90,7 +90,7 @@ export class Timeline {
   readonly entries: RecordedEntry[] = [];
   /** For each entry, a hash of all its bytes. */
   readonly hashes: string[] = [];
-  /** True: it takes no entry but the violation. */
+  /** True if it takes no entry but the violation. */
   isClosed = false;
   private leftOut = 0;
 

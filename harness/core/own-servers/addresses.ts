@@ -24,7 +24,7 @@ export interface Address {
   scheme?: string | undefined;
   /** Each as `nameAddress` writes it. */
   endpoints: string[];
-  /** The variables that lead to a private server in its place. Undefined: a private server cannot serve this kind of address. */
+  /** The variables that lead to a private server in its place. Undefined if a private server cannot serve this kind of address. */
   redirect: ((to: PrivateServer) => Record<string, string>) | undefined;
 }
 

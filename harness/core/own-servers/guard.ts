@@ -29,7 +29,7 @@ export interface GuardOptions {
   addresses: readonly OwnAddress[];
   refusesOutside?: boolean | undefined;
   supervisor: Supervisor;
-  /** Is told once why the run must stop. */
+  /** Is notified once why the run must stop. */
   onRefusal(error: Error): void;
 }
 

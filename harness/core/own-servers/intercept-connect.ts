@@ -7,7 +7,7 @@ export interface Destination {
   path?: unknown;
 }
 
-/** What becomes of a connection. Undefined: it goes on as it is. A refusal makes its error in the next turn, when the socket fails. */
+/** What becomes of a connection. Undefined if it goes on as it is. A refusal makes its error in the next turn, when the socket fails. */
 export type Diversion = { to: { host: string; port: number } } | { refuse(): Error } | undefined;
 export type Interceptor = (socket: Socket, destination: Destination) => Diversion;
 

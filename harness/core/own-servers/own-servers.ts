@@ -12,7 +12,7 @@ import { type Address, findAddresses, type PrivateServer, type ServerKind, type 
 import { isInPrivateNetwork } from "./private-network.ts";
 
 export interface OwnAddress extends Address {
-  /** Undefined: it is in the environment. */
+  /** Undefined if it is in the environment. */
   file: EnvFile | undefined;
   /** For messages: `DIRECT_URL in .env`. */
   label: string;

@@ -9,9 +9,9 @@ export interface GuardSettings {
   named: readonly string[];
   /** The endpoints of servers that are known to be the user's. They are not even dialled. */
   own: Readonly<Record<string, ServerKind>>;
-  /** True: only a Unix socket can lead out of the run. */
+  /** True if only a Unix socket can lead out of the run. */
   isNetworkPrivate: boolean;
-  /** True: a connection to another machine fails, as it does in a private network. The run goes on. */
+  /** True if a connection to another machine fails, as it does in a private network. The run goes on. */
   refusesOutside: boolean;
   /** Has a line `IP:port` for each private server. It grows during the run. */
   allowedFile: string;
@@ -55,7 +55,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     return init.apply(this, args);
   };
 
-  /** Undefined: more bytes must tell. Until then, they are no whole command. */
+  /** Undefined if more bytes must tell. Until then, they are no whole command. */
   function recognise(sent: string): ServerKind | "other" | undefined {
     if (sent.startsWith("\0")) {
       if (sent.length < 8) return undefined;

@@ -23,7 +23,7 @@ export function listUnguarded({ commands, cwd }: Commands): string[] {
   return [...new Set(names)];
 }
 
-/** One line about those programs. Undefined: none is known. */
+/** One line about those programs. Undefined if none is known. */
 export function describeUnguarded(project: Commands): string | undefined {
   const names = isInPrivateNetwork() ? [] : listUnguarded(project);
   if (names.length === 0) return undefined;

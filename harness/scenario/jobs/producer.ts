@@ -25,7 +25,7 @@ export async function addJob(deployment: Deployment): Promise<void> {
     );
     await queue.add(JSON.parse(fillIds(work.data, { id, uuid: makeUuid(seed, id) }))).finally(queue.close);
   } else if ("command" in work) {
-    // Many scripts do not close their queue, and so never end.
+    // Many producer scripts never close their queue connection and so never exit. Stop them after a timeout.
     const signal = AbortSignal.any([
       deployment.signal,
       AbortSignal.timeout(Math.ceil(STAYS_AFTER_MS * measureSlowdown())),

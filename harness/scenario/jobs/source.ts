@@ -23,10 +23,10 @@ const ACTION = "job";
 /** A worker may be slow to start, and may poll seldom. */
 const FIRST_TAKE_WITHIN_MS = 30_000;
 const LONG_IDLE_MS = 500;
-/** After so long a rest, a job has ended. Timers are late on a busy machine, and a rest may be a wait for a server that the run does not see. */
+/** The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow external servers. */
 const addMargin = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
 
-/** The job cannot be tested. The message is whole sentences. */
+/** The job cannot be tested. The message is ready to show to the user. */
 export class UntestableJob extends UsageError {}
 
 export class JobSource implements ActionSource {
@@ -34,7 +34,7 @@ export class JobSource implements ActionSource {
   outlines: ScenarioOutline[] = [];
   private readonly additions: StubsAndIgnores;
   private facts: TakenJob | undefined;
-  /** The longest time for which the job rests between two steps. The first deployment learns it. */
+  /** The longest idle gap between two steps of the job, measured on its first run. */
   private longestIdleMs: number | undefined;
 
   /** @throws UsageError */
@@ -63,7 +63,7 @@ export class JobSource implements ActionSource {
     return { ...this.additions, actions: { [ACTION]: async () => new Response() } };
   }
 
-  /** Adds the job and lets it run once, which shows its queue and its length. The checkpoint has all that the producer stored but the job. @throws UsageError */
+  /** Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored except the job itself. @throws UsageError */
   async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
     const { data, traffic, testbed, player, processes, options } = deployment;
     const { deliveries } = testbed;
@@ -79,7 +79,7 @@ export class JobSource implements ActionSource {
       );
     const queued = await data.makeCheckpoint();
 
-    // What the workers send before they have the job is their routine, too.
+    // Commands that workers send before they receive the job count as background traffic.
     traffic.begin([], []);
     traffic.isStarting = true;
     traffic.isRecording = true;
@@ -121,7 +121,7 @@ export class JobSource implements ActionSource {
     return new Map([[SCENARIO, { ...checkpoint, spared }]]);
   }
 
-  /** Call it when the job has run once. */
+  /** Finds the commands that mark the end of the job, from the traffic of its first run. */
   private findLastCommands(
     { traffic, effects }: Deployment,
     facts: TakenJob,
@@ -135,7 +135,7 @@ export class JobSource implements ActionSource {
     };
   }
 
-  /** Call it when the job has run once. @throws UntestableJob */
+  /** Decides which tables and keys to compare, from the effects of the job's first run. @throws UntestableJob */
   private async describeOutline(
     { data, traffic, player, processes }: Deployment,
     facts: TakenJob,
@@ -164,7 +164,7 @@ export class JobSource implements ActionSource {
   }
 }
 
-/** The new lists that a job has left behind. They hold the jobs that it has added for workers outside the run. */
+/** Redis lists that the job created. They are assumed to be queues of follow-up jobs for workers outside this run. */
 async function listOtherQueues(redis: Redis, before: Checkpoint, { keys }: TakenJob): Promise<string[]> {
   const lists: string[] = [];
   for (const [id, { db, key }] of await listKeyCopies(redis)) {

@@ -1,4 +1,4 @@
-// Compares the tables of two outcomes without their noise.
+// Compares the tables of two runs, ignoring noise (ids, timestamps and tokens that differ in every run).
 import { isLongNumber } from "../exact-json.ts";
 import type { Outcome, Row, Table, Tables } from "../outcome.ts";
 import { isObject, listRows, type Noise } from "./noise.ts";
@@ -9,7 +9,7 @@ export interface Masks {
   ignored: readonly string[];
 }
 
-/** A row as it is compared. */
+/** A row with its noisy values replaced by `*`. */
 export interface MaskedRow {
   text: string;
   cells: Readonly<Record<string, string>>;
@@ -20,15 +20,15 @@ export interface Difference extends MaskedRow {
   table: string;
   source: Table["source"] | "answers";
   host?: string | undefined;
-  /** True: the run under test has it. False: the reference has it. */
+  /** True if only the run under test has this row; false if only the baseline has it. */
   isExtra: boolean;
-  /** True: it is extra, and the reference has an equal one. */
+  /** Whether this extra row duplicates a row of the baseline. */
   isRepeat?: boolean | undefined;
 }
 
-/** Foreign keys are followed this far. They may run in a circle. */
+/** How many levels of foreign keys to follow. The limit also stops cycles. */
 const LINK_DEPTH = 2;
-/** A shorter text may equal a primary key by chance. */
+/** Shorter strings are not treated as references to a primary key, because they could match by chance. */
 const MIN_ID_LENGTH = 12;
 
 export const isIgnored = (name: string, { host }: Table, { ignored }: Masks): boolean =>
@@ -58,13 +58,13 @@ export const joinCells = (cells: MaskedRow["cells"]): string =>
     .map(([column, text]) => `${column}=${text}`)
     .join(" ");
 
-/** Masks the rows of one outcome. A foreign key, or a copy of a random primary key, stands for the row that it points to. */
+/** Masks the noise in one outcome's rows. A foreign key is replaced by the content of the row that it references. */
 function makeMasker(tables: Tables, schema: Tables, masks: Masks, maxDepth: number) {
   const indexes = new Map<string, Map<unknown, Row>>();
   const findRow = (name: string, column: string, value: unknown) => {
     if (!indexes.has(`${name}.${column}`)) {
       const index = new Map(tables[name]?.rows.map((row) => [row[column], row]));
-      // A row from before the run has the same key in each outcome, but only some outcomes list it.
+      // Pre-existing rows have stable keys and appear only in outcomes that changed them, so compare references to them by key.
       for (const row of tables[name]?.before ?? []) index.delete(row[column]);
       indexes.set(`${name}.${column}`, index);
     }
@@ -101,7 +101,7 @@ export function findDifferences(
 ): Difference[] {
   const schema = { ...seen, ...baseline };
   const compared = Object.entries(schema).filter(([name, table]) => !isIgnored(name, table, masks));
-  // A changed row also changes all that point to it. So links are followed only if the rows themselves agree.
+  // Compare without following foreign keys first. Otherwise one changed row would also be reported for every row that references it.
   for (const depth of [0, LINK_DEPTH]) {
     const [maskOwn, maskOther] = [makeMasker(seen, schema, masks, depth), makeMasker(baseline, schema, masks, depth)];
     const differences = compared.flatMap(([table, { source, host }]): Difference[] => {

@@ -1,4 +1,5 @@
-// On warm processes, a reset reaches only the servers. State in memory or on disk shows as drift: equal runs leave different results.
+// Detects drift: identical runs that leave different results. It reveals state in the service's memory or on disk, which a database reset does not
+// clear.
 import { isLongNumber } from "../exact-json.ts";
 import { type Outcome, showStatus } from "../outcome.ts";
 import { findDifferences, type Masks } from "./compare.ts";
@@ -8,7 +9,7 @@ import { findClockFields, learnNoise, readTimeMs } from "./noise.ts";
 
 type DriftRules = Pick<Rules, "ignored" | "noise">;
 
-/** Says how runs of the same requests differ beyond their ids, times and tokens. Undefined: they do not. */
+/** Says how runs of the same requests differ beyond their ids, times and tokens. Undefined if they do not. */
 export function findDrift(runs: readonly Outcome[], rules: DriftRules): string | undefined {
   const masks = makeMasks(runs, rules);
   const [first, ...others] = runs as [Outcome, ...Outcome[]];
@@ -22,7 +23,7 @@ export function findDrift(runs: readonly Outcome[], rules: DriftRules): string |
   return undefined;
 }
 
-/** The tables whose rows differ in this way. */
+/** The tables whose rows differ between runs of the same requests. */
 export function findDriftingTables(runs: readonly Outcome[], rules: DriftRules): string[] {
   const masks = makeMasks(runs, rules);
   const differences = runs.slice(1).flatMap((other) => findDifferences(other, runs[0]!, masks));
@@ -30,7 +31,7 @@ export function findDriftingTables(runs: readonly Outcome[], rules: DriftRules):
 }
 
 function makeMasks(runs: readonly Outcome[], rules: DriftRules): Masks {
-  // A row that only some runs change must not pass for noise, so the old rows teach nothing here.
+  // Learn noise from new rows only. Otherwise a row that only some runs update would be mistaken for noise.
   const noise = new Set([...learnNoise([runs.map(dropOldRows)]), ...runs.flatMap(findClockFields)]);
   for (const field of runs.flatMap(listChangedAmounts)) noise.delete(field);
   return { noise: new Set([...noise, ...rules.noise]), ignored: rules.ignored };
@@ -41,7 +42,7 @@ const dropOldRows = (outcome: Outcome): Outcome => ({
   tables: Object.fromEntries(Object.entries(outcome.tables).map(([name, table]) => [name, { ...table, before: [] }])),
 });
 
-/** The numbers of updated rows that are neither times nor new ids. If such a number differs in each run, a cache has kept it. */
+/** Numeric columns of updated rows, except timestamps and ids. If one varies between identical runs, that is drift (such as a cached balance), not noise. */
 function listChangedAmounts({ tables }: Outcome): string[] {
   const ids = new Set(
     Object.values(tables).flatMap(({ rows, generated = [] }) =>

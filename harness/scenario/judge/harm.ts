@@ -1,4 +1,4 @@
-// Puts a ruling into words. The first line is the harm, and the rows have only the columns that matter.
+// Formats the message of a finding: one line that states the damage, then a diff of the relevant columns.
 import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
@@ -12,20 +12,20 @@ import { formatDuration } from "./times.ts";
 const MAX_LINES = 8;
 const MAX_COLUMNS = 5;
 const LABEL_COLUMNS = 2;
-/** Each missing row is compared with each extra one, so only the first of a table are. */
+/** Pairing missing rows with extra rows is quadratic, so only this many candidates per table are considered. */
 const MAX_PAIRED_ROWS = 50;
 const COUNT_WORDS = ["not at all", "once", "twice", "three times"];
 const IDEMPOTENCY_KEY_ADVICE =
   "Each call had another Idempotency-Key. Make it from a value that exists before the request.";
 
-/** For each action, the table of each row. */
+/** For each action, one table name per row that the action inserts. */
 export type InsertedTablesByAction = Readonly<Record<string, readonly string[]>>;
 
-/** A row that has other values than in the reference, or that only one side has. */
+/** A row that has other values than in the baseline, or that only one side has. */
 interface Change {
   /** The row of this run, or else the missing one. */
   row: Difference;
-  /** The same row in the reference. */
+  /** The same row in the baseline. */
   expected?: Difference;
   /** The columns in which the two differ. */
   columns: string[];
@@ -72,7 +72,7 @@ export function explainRuling(
   ];
 }
 
-/** Undefined: the missing rows are not just those that one successful request adds to their tables. */
+/** Describes a request that reported success but inserted none of its rows. Returns undefined for any other difference. */
 function describeSuccessWithoutRows(
   answers: readonly Answer[],
   changes: readonly Change[],
@@ -103,14 +103,14 @@ function describeSubject({ mode, actions: [first, second], failingHost }: Trial,
 
 const listStatuses = (answers: readonly Answer[], between = " and "): string => answers.map(showStatus).join(between);
 
-/** Example: `It got no answer, then 200. So the result must be as if it had been called once or twice, without a fault.` */
+/** Describes the responses to a retried request, and how many fault-free calls they could correspond to. */
 function describeTries(tries: readonly Answer[], { comparisons }: Ruling): string {
   const counts = COUNT_WORDS.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
   return `It got ${listStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
 }
 
-/** Beside no request at all, a half-done one shows only what it has done. The harm is what it has not. */
+/** If the closest baseline sent no request, the diff shows only what a half-finished request did. This adds what it failed to do. */
 function describeMissingEffects({ nearest, comparisons }: Ruling): string[] {
   const whole = comparisons.find(({ order }) => order.actions.length === 1);
   if (nearest.order.actions.length > 0 || !whole) return [];
@@ -150,12 +150,12 @@ export function listChangedFields(differences: readonly Difference[]): string[] 
 const findUnequalColumns = (row: Difference, other: Difference): string[] =>
   Object.keys(row.cells).filter((column) => row.cells[column] !== other.cells[column]);
 
-/** An outside call cannot be taken back, so it comes first. */
+/** Summarises the changes. External calls come first, because they cannot be undone. */
 function describeHarm(changes: readonly Change[]): string {
   const rank = ({ row, expected }: Change) => (row.source === "calls" ? 0 : expected ? 2 : row.isRepeat ? 1 : 3);
   const sorted = changes.toSorted((a, b) => rank(a) - rank(b));
   const tables = [...groupBy(sorted, ({ row }) => row.table).values()];
-  // The first two by name may be the logs of the third.
+  // Name all tables with duplicates: the first two alphabetically might be mere audit logs.
   const doubled = tables.filter(([first]) => rank(first!) === 1).map(([first]) => first!.row.table);
   if (doubled.length > 1 && doubled.length === tables.length)
     return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MAX_LINES))}`;
@@ -184,7 +184,7 @@ export function describeDifferences(differences: readonly Difference[]): string[
     const telling = Object.keys(row.cells).filter(
       (column) => !/^(\*|null|""|0|false)$|\(…\)$/.test(row.cells[column]!),
     );
-    // A few equal columns say which row it is.
+    // Show a few unchanged columns too, so that the reader can identify the row.
     const labels = telling.filter((column) => !columns.includes(column)).slice(0, LABEL_COLUMNS);
     const all = Object.keys(row.cells);
     const shown = expected ? [...labels, ...columns] : all.length <= MAX_COLUMNS ? all : telling.slice(0, MAX_COLUMNS);
@@ -196,13 +196,13 @@ export function describeDifferences(differences: readonly Difference[]): string[
   return lines.length > MAX_LINES ? [...lines.slice(0, MAX_LINES), `and ${lines.length - MAX_LINES} more`] : lines;
 }
 
-/** Only the user can tell a log from data, and a counter of tries from a sum that was added twice. */
+/** Suggests `ignore` entries where a difference may be harmless (a log table, an attempt counter). Only the user can decide that. */
 function advise(trial: Trial, changes: readonly Change[], { comparisons, nearest }: Ruling): string[] {
   const [first] = changes;
   if (!first) return [];
   const { table, host } = first.row;
   const advice: string[] = [];
-  // What is too much beside no request at all is the first half of the action.
+  // If the closest baseline sent no request, extra rows come from a half-finished action, not from a repeated one.
   const isRepeated = trial.actions.length === 1 && nearest.order.actions.length > 0;
   if (isRetried(trial) && comparisons.some(({ data }) => data.every(isRepeatedCall)))
     advice.push(

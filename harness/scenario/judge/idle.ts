@@ -1,9 +1,9 @@
-// What a service does unasked, such as a heartbeat, is no effect of an action.
+// Learns what a service does while idle, such as writing heartbeats, so that it is not attributed to the action under test.
 import type { Outcome, Row, Tables } from "../outcome.ts";
 import { isObject, listValues } from "./noise.ts";
 
 export interface IdleActivity {
-  /** Each is an address with the names in its body, because a poll and a write may go to one address. */
+  /** External calls, identified by URL and body field names, because a poll and a real write may share a URL. */
   calls: string[];
   /** The tables that grow by themselves. */
   tables: string[];
@@ -14,7 +14,7 @@ export interface IdleActivity {
 const nameCall = (address: string, { body, subject }: Row): string =>
   `${address}${subject ? ` "${subject}"` : ""}${isObject(body) ? ` {${Object.keys(body).sort().join(", ")}}` : ""}`;
 
-/** @param outcome that of the idle run */
+/** Returns the changes that occurred in both halves of a run without requests, and are therefore periodic. */
 export function learnIdleActivity(outcome: Outcome): IdleActivity {
   const { atStart, atHalf } = outcome.idle!;
   const [start, half] = [atStart, atHalf].map((tables) => ({ ...outcome, tables })) as [Outcome, Outcome];

@@ -1,4 +1,4 @@
-// Judges one outcome by its references. It knows no testbed, and starts no run.
+// Compares the outcome of one run with its sequential baselines. This module does no I/O.
 
 import { type Answer, isAccepted, isServerError, type Outcome, showStatus } from "../outcome.ts";
 import { type Difference, describeValue, findDifferences, type Masks, subtract } from "./compare.ts";
@@ -7,7 +7,7 @@ import type { Order } from "./orders.ts";
 import { findDuplicatedUniqueValues } from "./repeats.ts";
 import { findTimeDifferences } from "./times.ts";
 
-/** An order that the trial may equal, with its runs. */
+/** One acceptable sequential order of the actions, and the outcomes of running it. */
 export interface Baselines {
   order: Order;
   outcomes: readonly Outcome[];
@@ -15,20 +15,20 @@ export interface Baselines {
 
 export interface Rules {
   ignored: readonly string[];
-  /** The fields that are noise, whatever these references show. */
+  /** Fields to treat as noise even if they are equal in all baselines. */
   noise: readonly string[];
-  /** True: an outside service may get the same call again. */
+  /** True if an external service may get the same call again. */
   allowsRepeats: boolean;
-  /** True: nobody chose these requests, so another status alone is seldom a violation. */
+  /** Whether the requests were recorded from the user's tests. If so, most differences in status codes alone are tolerated. */
   isRecordedRequest: boolean;
-  /** True: two requests have overlapped. */
+  /** True if two requests have overlapped. */
   isRace: boolean;
 }
 
 export interface Comparison {
   order: Order;
   baseline: Outcome;
-  /** Of rows, calls and reads. */
+  /** Differences in rows, external calls and `observe` results. */
   data: Difference[];
   statuses: Difference[];
 }
@@ -36,7 +36,7 @@ export interface Comparison {
 /**
  * - `repeated call`: only as the rules allow.
  * - `only an error`: the data is right, and a graded request got 5xx.
- * - `wrong answers`: the data is right, but no serial run has these statuses.
+ * - `wrong answers`: the data is right, but no sequential run has these statuses.
  * - `blocked`: the data is right, but the action no longer works.
  */
 export type Grade = "held" | "repeated call" | "only an error" | "wrong data" | "wrong answers" | "blocked";
@@ -44,7 +44,7 @@ export type Grade = "held" | "repeated call" | "only an error" | "wrong data" | 
 export interface Ruling {
   grade: Grade;
   nearest: Comparison;
-  /** The nearest first. */
+  /** One comparison per baseline, the most similar first. */
   comparisons: Comparison[];
   masks: Masks;
 }
@@ -78,16 +78,16 @@ export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Rul
   return rule(nearest.statuses.length === 0 ? "held" : "wrong answers");
 }
 
-/** A call with another body is another call, such as a second charge with a higher amount. */
+/** Whether a difference is an exact duplicate of an external call. A call with a different body is not a duplicate. */
 export const isRepeatedCall = ({ source, isRepeat }: Difference): boolean => source === "calls" && isRepeat === true;
 
-/** True: one more call is refused, though it succeeds after each serial run that has left the same data. */
+/** Whether a follow-up request was rejected although it succeeds after every matching baseline, as happens when a lock has leaked. */
 const isBlocked = ({ probe }: Outcome, right: readonly Comparison[]): boolean =>
   probe !== undefined &&
   !isAccepted(probe.answer) &&
   right.every(({ baseline }) => baseline.probe !== undefined && isAccepted(baseline.probe.answer));
 
-/** Two successes where a serial run refuses one are how a single-use token is used twice. Two DELETEs that succeed harm nobody. */
+/** Grades the responses of a run whose data is correct. Two successes where the baseline rejects one suggest a reused token, except for DELETE. */
 function gradeAnswers(answers: readonly Answer[], right: readonly Comparison[]): Grade {
   if (right.some(({ order, statuses }) => order.actions.length === answers.length && statuses.length === 0))
     return "held";
@@ -99,7 +99,7 @@ function gradeAnswers(answers: readonly Answer[], right: readonly Comparison[]):
 
 export const describeStatus = (answer: Answer): string => `${answer.action} → ${showStatus(answer)}`;
 
-/** How the bodies of the answers differ from those of the equal serial runs. Empty if one of them has the same. */
+/** How the bodies of the answers differ from those of the equal sequential runs. Empty if one of them has the same. */
 export function compareBodies({ comparisons, masks }: Ruling): Difference[] {
   const describe = ({ action, body }: Answer) =>
     `${action} → ${describeValue(body, `${toResponseField(action)}.body`, masks)}`;

@@ -1,16 +1,16 @@
-// Learns which fields are ids, times and tokens, from references that should be equal.
+// Learns which fields are ids, times and tokens, from baselines that should be equal.
 import type { Outcome, Row, Tables } from "../outcome.ts";
 
 /** The fields whose values are not compared as they are, as `table.column` or `table.column.field`. Whether they are null still counts. */
 export type Noise = ReadonlySet<string>;
 
-/** A time in whole seconds may lie before the start of its run. */
+/** Tolerance for timestamps that were rounded to whole seconds, and may thus fall just outside the run. */
 export const ROUNDING_MS = 2_000;
 
 export const toResponseField = (action: string): string => `answer of ${action}`;
 export const isObject = (value: unknown): value is Row => typeof value === "object" && value !== null;
 
-/** @param groups each has runs of the same requests, with other random numbers and another clock */
+/** @param groups sets of runs that sent the same requests, but with different random numbers and clocks */
 export function learnNoise(groups: readonly (readonly Outcome[])[]): Noise {
   const noise = new Set<string>();
   for (const [first, ...others] of groups) {
@@ -28,13 +28,13 @@ function findUnequalFields(first: Outcome, second: Outcome): string[] {
   const join = (values: unknown[]) => String(values.map((value) => JSON.stringify(value)).sort());
   return [...new Set([...own.keys(), ...other.keys()])].flatMap((field) => {
     if (own.has(field) && other.has(field)) return join(own.get(field)!) === join(other.get(field)!) ? [] : [field];
-    // The keys of this object are ids themselves.
+    // A field that only one run has means that its parent object is keyed by generated ids, so the whole parent is noise.
     const parent = field.slice(0, field.lastIndexOf("."));
     return parent in first.tables || parent in second.tables ? [] : [parent];
   });
 }
 
-/** The fields with a reading of the run's clock. Two references within one second may agree in them. */
+/** Fields that hold a timestamp from during the run. Comparing baselines would miss these if both ran within the same second. */
 export function findClockFields(outcome: Outcome): string[] {
   const { fromMs, untilMs } = outcome.clock;
   const isReading = (value: unknown) => {
@@ -44,10 +44,7 @@ export function findClockFields(outcome: Outcome): string[] {
   return [...listValues(outcome)].filter(([, values]) => values.some(isReading)).map(([field]) => field);
 }
 
-/**
- * The rows of one outcome, as far as they can differ from those of another. If a table lists only its changes, a row that only the other
- * one has changed is still as it was. A row that both have changed adds its old form to both sides, which makes no difference.
- */
+/** The rows of `own` to compare with `other`. Outcomes list only changed rows, so the original version of each row that `other` changed is added. */
 export const listRows = (name: string, own: Tables, other: Tables): Row[] => [
   ...(own[name]?.rows ?? []),
   ...(other[name]?.before ?? []),
@@ -82,10 +79,10 @@ export function readTimeMs(value: unknown): number | undefined {
   return parts && (Date.parse(parts.time && !parts.zone ? `${value}Z` : String(value)) || undefined);
 }
 
-/** A shorter text may come twice by chance. */
+/** Shorter strings are not expected to be unique, because they could repeat by chance. */
 const MIN_UNIQUE_TEXT_LENGTH = 8;
 
-/** The noisy fields in which this run has one text twice, and no reference has. Times do not count. */
+/** Noisy string fields (except timestamps) that contain a duplicate value in this run but in no baseline. */
 export function findRepeatedNoise(seen: Outcome, baselines: readonly Outcome[], noise: Noise): string[] {
   const listRepeated = (outcome: Outcome) =>
     [...listValues({ ...outcome, answers: [] })].flatMap(([field, values]) => {

@@ -1,20 +1,17 @@
-// Says which serial runs a trial may equal.
+// Lists the sequential orders whose result is acceptable for a concurrent or retried run.
 import { type Answer, hasErrorInBody, isAccepted, isServerError, isSuccess, type Outcome } from "../outcome.ts";
 import type { Mode } from "../trial.ts";
 import { describeValue } from "./compare.ts";
 import { learnNoise, toResponseField } from "./noise.ts";
 
-/** Actions one after the other, and the answers that they must give. Without `answers`, only their effects count. */
+/** A sequence of actions with their expected responses. If `answers` is absent, only the effects are compared. */
 export interface Order {
   mode: Extract<Mode, "serial" | "serial-after-recovery" | "back-to-back">;
   actions: readonly string[];
   answers?: readonly Answer[];
 }
 
-/**
- * Two requests at once may end as in either order.
- * @param mayBeUnsent true for an answer after which its request may count as never sent
- */
+/** Concurrent requests may have the result of either order. @param mayBeUnsent whether a response allows its request to have had no effect */
 export function listOrdersOfPair(pair: readonly Answer[], mayBeUnsent: (answer: Answer) => boolean): Order[] {
   const sets = [pair, pair.toReversed()];
   for (const [first, second] of sets.slice()) if (mayBeUnsent(first!)) sets.push([second!]);
@@ -22,14 +19,14 @@ export function listOrdersOfPair(pair: readonly Answer[], mayBeUnsent: (answer: 
   return sets.map((answers) => makeOrder("serial", answers));
 }
 
-/** Not each service answers with 409 when its optimistic lock refuses a request. GraphQL and JSON-RPC refuse in the body of a 200. */
+/** Statuses other than 409 that services use to report an optimistic-locking conflict. */
 const REFUSALS = [412, 422];
 
-/** True: the request was told to come again, or was refused in favour of the other. */
+/** Whether a request was told to retry, or was rejected while the concurrent one succeeded. */
 export const lostConflict = (answer: Answer, pair: readonly Answer[]): boolean =>
   answer.isBusy || ((REFUSALS.includes(answer.status) || hasErrorInBody(answer)) && pair.some(isAccepted));
 
-/** A service may refuse a request because the work of another is still under way, as with a reservation that expires later. */
+/** Orders without a wait between the requests. They explain a rejection caused by the first request's unfinished background work. */
 export const listOrdersOfRefusal = (pair: readonly Answer[]): Order[] =>
   [pair, pair.toReversed()]
     .filter(([, second]) => !isSuccess(second!) && !isServerError(second!))
@@ -54,15 +51,15 @@ export function listOrdersOfTries(tries: readonly Answer[], successes: number): 
 }
 
 /**
- * Success is what the references answered. The status does not tell: GraphQL gives its errors 200, and a form redirects in both cases.
- * Numbers do not count, so that a wrong sum in an answer cannot excuse wrong rows.
- * @param twice the references in which the action is called twice
+ * Counts the attempts whose response looks like a baseline success. The status alone is unreliable (GraphQL errors have 200). Numbers in the
+ * body are ignored, so that a wrong total still counts as success.
+ * @param twice baselines that call the action twice
  */
 export function countSuccesses(tries: readonly Answer[], twice: readonly Outcome[]): number {
   const masks = { noise: learnNoise([twice]), ignored: [] };
   const describe = ({ action, status, body, location }: Answer) =>
     `${status} ${describeValue({ body, location }, toResponseField(action), masks).replace(/-?\d[\d.]*/g, "0")}`;
-  // Only a later try can get the answer to a second call.
+  // The first attempt must match the baseline's first response. A retry may also match its second.
   const isUsual = (answer: Answer, index: number) =>
     twice.some(({ answers }) => answers.slice(0, index + 1).some((usual) => describe(usual) === describe(answer)));
   return tries.filter((answer, index) => isSuccess(answer) && isUsual(answer, index)).length;

@@ -1,14 +1,14 @@
-// An id or a number differs from run to run, so it is not compared. But whether two rows share one is a fact of each run.
+// Finds duplicates among generated values such as invoice numbers. Their values vary between runs, but their uniqueness can still be checked.
 import type { Outcome } from "../outcome.ts";
 import { type Difference, isIgnored, joinCells, type Masks } from "./compare.ts";
 import { findRepeatedNoise, listValues, readTimeMs } from "./noise.ts";
 
 /**
- * The fields in which two overlapping requests have stored one value twice, although it is new each time in a serial run.
- * @param peers the references of one order, the oldest first
+ * The fields in which two overlapping requests have stored one value twice, although it is new each time in a sequential run.
+ * @param peers the baselines of one order, the oldest first
  */
 export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcome[], masks: Masks): Difference[] {
-  // A text that is made from the second, as a signed token is, comes twice only in a serial run that fits into one second.
+  // Values derived from the current second (such as JWTs) repeat legitimately. Only a baseline that ran within one second can rule that out.
   const texts = peers.some(isWithinOneSecond) ? findRepeatedNoise(seen, peers, masks.noise) : [];
   return [...texts, ...findRepeatedCounters(seen, peers, masks)].flatMap((field) => {
     const [table, rows] = Object.entries(seen.tables).find(([name]) => field.startsWith(`${name}.`)) ?? [];
@@ -23,7 +23,7 @@ export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcom
 
 const isWithinOneSecond = ({ clock, tookMs }: Outcome): boolean => tookMs <= clock.untilMs % 1_000;
 
-/** A random number may come twice by chance. A counter, such as a sequence, rises through all serial runs, and never repeats. */
+/** Finds duplicated counter values. A field counts as a counter if it strictly increases across all baselines; random numbers may collide by chance. */
 function findRepeatedCounters(seen: Outcome, peers: readonly Outcome[], { noise }: Masks): string[] {
   const repeated = [...listValues(seen)].filter(([field, values]) => noise.has(field) && hasRepeat(readCounts(values)));
   const ofPeers = repeated.length > 0 && peers.length > 1 ? peers.map((peer) => listValues(peer)) : [];

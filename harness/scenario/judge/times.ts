@@ -1,11 +1,11 @@
-// Compares a time by its distance from the run's clock. As mere noise, a date that was extended once would equal one that was extended twice.
+// Compares timestamps by their offset from the end of the run. Masking them as noise would hide an expiry date that was extended twice.
 import type { Outcome } from "../outcome.ts";
 import { type Difference, isIgnored, joinCells, type Masks, subtract } from "./compare.ts";
 import { listValues, ROUNDING_MS, readTimeMs } from "./noise.ts";
 
-/** If the references differ among themselves, as by the length of a month or by jitter, a time may differ this much more. */
+/** If a timestamp varies between baselines (month lengths, jitter), the run under test may deviate by this multiple of that variation. */
 const SPREAD_FACTOR = 4;
-/** A few references may agree closely by chance. So such a time may also differ by this share of its distance. */
+/** A timestamp that varies between baselines may also deviate by this fraction of its offset, since a few samples can underestimate the variation. */
 const SPREAD_SHARE = 0.25;
 
 interface Gap {
@@ -13,7 +13,7 @@ interface Gap {
   otherMs: number;
 }
 
-/** @param peers the references of the same order as `reference` */
+/** @param peers all baseline runs of the same order as `baseline` */
 export function findTimeDifferences(
   seen: Outcome,
   baseline: Outcome,
@@ -58,13 +58,13 @@ function findGaps(own: Outcome, other: Outcome, { noise }: Masks): Map<string, G
   return gaps;
 }
 
-/** Empty if any value is no time, because a random number may look like one. */
+/** Parses values as timestamps. Returns none unless all parse, because a random number can look like a Unix time. */
 function readTimes(values: readonly unknown[] = []): { text: string; ms: number }[] {
   const times = values.filter(Boolean).map((value) => ({ text: String(value), ms: readTimeMs(value) ?? Number.NaN }));
   return times.some(({ ms }) => Number.isNaN(ms)) ? [] : times;
 }
 
-/** All past times are alike, because a failed try may rightly touch a time of last use. */
+/** How far each timestamp lies in the future. Past ones count as 0, because a failed attempt may legitimately update a last-used time. */
 const listDistances = (times: readonly { ms: number }[], { clock }: Outcome): number[] =>
   times.map(({ ms }) => Math.max(0, ms - clock.untilMs)).sort((a, b) => a - b);
 

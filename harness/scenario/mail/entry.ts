@@ -1,4 +1,4 @@
-// The stand-in for a mail server. This is a file of its own in the build, so that only a scenario with such a stand-in loads its libraries.
+// The stub for a mail server. This is a file of its own in the build, so that only a scenario with such a stub loads its libraries.
 import type { Socket } from "node:net";
 import PostalMime, { decodeWords } from "postal-mime";
 import { SMTPServer, type SMTPServerOptions } from "smtp-server";
@@ -7,13 +7,10 @@ import type { ReceivedCall } from "../../contracts/app-scenario.ts";
 import type { Certificate } from "../../core/tls/certificate.ts";
 import type { Mailbox } from "../play/stubs.ts";
 
-/** The longest time of a timer. A client's idle connection must outlast each wait of a schedule. */
+/** The maximum timer delay, so that the SMTP stub never closes an idle connection. */
 const IDLE_TIMEOUT_MS = 2 ** 31 - 1;
 
-/**
- * The library waits 100 ms before its greeting, and has no option against that. The warm testbed would take a service
- * that waits so long for idle, and in virtual time the wait would move the events of stored counterexamples.
- */
+/** Skips smtp-server's fixed 100 ms greeting delay. A waiting service would look idle, and the delay would shift the timing of stored counterexamples. */
 class NoDelayConnection extends SMTPConnection {
   override init(): void {
     this._setListeners(() => this.connectionReady());
@@ -46,7 +43,7 @@ export function serveMail(mailbox: Mailbox, certificate?: Certificate): (socket:
   };
 }
 
-/** Any login is right, and so is none. */
+/** The SMTP stub accepts any credentials, and clients that do not authenticate. */
 const makeOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox): SMTPServerOptions => ({
   name: "localhost",
   logger: false,

@@ -4,10 +4,10 @@ import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 
 export type Send = (path: string, init: RequestInit) => Promise<Response>;
 
-/** The jar takes the service for one secure site, whatever domain its cookies name. */
+/** All cookies are stored under this one HTTPS origin, regardless of their Domain attribute. */
 const SITE = "https://localhost";
 
-/** A client's cookies. Warm processes put them back with the data. */
+/** A client's cookie jar. It is restored together with the data before each schedule. */
 export interface Cookies {
   jar: CookieJar;
 }
@@ -16,7 +16,7 @@ export const makeCookies = (): Cookies => ({ jar: new CookieJar(null, { prefixSe
 
 export function createClient(send: Send, defaults: RequestInit = {}, cookies = makeCookies()): ScenarioClient {
   return async (path, { json, ...init } = {}) => {
-    // A link from a mail names the public host of the service.
+    // Drop the host: a link taken from an email points to the service's public address.
     const { pathname, search } = new URL(path, SITE);
     const headers = new Headers(defaults.headers);
     const cookie = joinCookies(headers.get("cookie") ?? "", cookies.jar.getCookieStringSync(SITE + pathname));

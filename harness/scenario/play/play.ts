@@ -45,7 +45,7 @@ async function playActions({ testbed, stubs }: Player, { mode }: Trial, contende
   const answers: Answer[] = [];
   const serial = mode === "twice" ? [...contenders, ...contenders] : contenders;
   for (const action of serial) {
-    // A run is serial only if a job begins after the request that has added it.
+    // In a sequential baseline, a job must not start until the request that enqueued it has finished.
     answers.push(await (action.job && mode !== "back-to-back" ? testbed.jobs!.deliver(action) : action.start()));
     if (answers.length < serial.length && mode !== "back-to-back")
       await stubs.callBackAfter(() => testbed.waitForBackgroundWork(action.backgroundMs));
@@ -56,7 +56,7 @@ async function playActions({ testbed, stubs }: Player, { mode }: Trial, contende
 async function playJob(player: Player, { mode }: Trial, action: TimedAction): Promise<Outcome> {
   const { testbed, stubs } = player;
   const jobs = action.job && testbed.jobs;
-  // A replay may meet code that no longer adds a job. Its pause then does not come.
+  // When a counterexample is replayed, the current code may no longer enqueue a job.
   if (!jobs) return await player.readOutcome([await action.start()]);
   const { answer, redelivery } =
     mode === "overtaken"
@@ -80,7 +80,7 @@ async function tryUntilAnswered(player: Player, action: string): Promise<Answer[
   return tries;
 }
 
-/** Asks whether the action still works. A lock that a fault has left behind shows in no table. */
+/** Calls the action once more to detect a lock that a fault has leaked, which no table would show. */
 async function probe(player: Player, { probe: action, waitsForLockExpiry }: PlayHints): Promise<Outcome["probe"]> {
   if (action === undefined) return undefined;
   let last = { answer: await player.act(action), waitedMs: 0 };

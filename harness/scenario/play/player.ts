@@ -50,7 +50,7 @@ export class Player {
     this.isInSetup = false;
   }
 
-  /** Returns the function that gives each client the cookies that it has now. */
+  /** Saves every client's cookies, and returns a function that restores them. */
   keepCookies(): () => void {
     const jars = this.setupCookies.map(({ jar }) => jar);
     return () => {
@@ -59,7 +59,7 @@ export class Player {
   }
 
   private readonly send: Send = async (path, init) => {
-    // A mistake in the request must not look like a failure of the network.
+    // Validate the request first, so that an invalid one is reported as a scenario error instead of a network failure.
     new Request(`http://service${path}`, init);
     try {
       const response = await this.testbed.send(path, { signal: AbortSignal.timeout(ANSWER_WITHIN_MS), ...init });
@@ -97,7 +97,7 @@ export class Player {
     return { action, route, status, isBusy, body: await readBody(response), location: readLocation(headers) };
   }
 
-  /** The rows and the outside calls. It sends the service no request. */
+  /** Reads the changed rows and the external calls, without sending the service a request. */
   async readEffects(): Promise<Tables> {
     return { ...(await this.testbed.readTables()), ...this.stubs.listCalls() };
   }

@@ -10,21 +10,21 @@ import { ANSWER_WITHIN_MS, type Testbed } from "./testbed.ts";
 
 type Callback = Parameters<StandInTools["callBack"]>;
 
-/** What the server for mail asks and tells. */
+/** The interface between the SMTP stub and the scenario. */
 export interface Mailbox {
   /**
    * False: STARTTLS works only for a client that sends it unasked. Many clients take up an offer by themselves,
    * and those that do not trust the run's certificate would then send no mail.
    */
   offersStartTls: boolean;
-  /** True: the server refuses the mail that begins now. */
+  /** True if the server refuses the mail that begins now. */
   shouldInjectFailure(): boolean;
   add(mail: ReceivedCall): void;
 }
 
 /** A provider sends a callback again after these waits, until it gets a status of 2xx. */
 const RESEND_AFTER_MS = [2_000, 10_000, 60_000];
-/** A callback may lead to a further one, without end. */
+/** Limits chains of callbacks that each trigger another one. */
 const MAX_CALLBACK_ROUNDS = 10;
 
 export const suggestStub = (host: string, speaksHttp: boolean): string =>
@@ -32,12 +32,12 @@ export const suggestStub = (host: string, speaksHttp: boolean): string =>
     ? `Add to the scenario: services: { "${host}": () => Response.json({}) }.`
     : `If it is a mail server, add to the scenario: services: { "${host}": "smtp" }. Other protocols are not simulated.`;
 
-/** The outside services of a scenario. The testbed leads their connections here. */
+/** The stubs for a scenario's external services. The testbed routes the service's outgoing connections here. */
 export class Stubs {
-  /** What they have carried out. */
+  /** The calls that the stubs have processed. */
   readonly received: ReceivedCall[] = [];
   readonly services: NonNullable<Scenario["services"]>;
-  /** True: the trial's error, early callback or repeated callback has happened. */
+  /** True if the trial's error, early callback or repeated callback has happened. */
   hasFault = false;
   hasCallback = false;
   private readonly testbed: Testbed;
@@ -135,7 +135,7 @@ export class Stubs {
     }
   }
 
-  /** True: an earlier call to the same host had its idempotency key. */
+  /** True if an earlier call to the same host had its idempotency key. */
   private isRepeated({ url, headers }: ReceivedCall, index: number): boolean {
     const key = readIdempotencyKey(headers);
     const isSame = (other: ReceivedCall) =>

@@ -1,13 +1,13 @@
-// Reads from the changed rows of the recorded requests what is mere bookkeeping, and which requests are neighbours.
+// Summarises which tables, columns and rows a recorded request changed.
 import { groupBy } from "../../core/collections.ts";
 import { readTimeMs } from "../judge/noise.ts";
 import type { Row, Tables } from "../outcome.ts";
 
 /** What one request has changed. */
 export interface Footprint {
-  /** `table` if it has more or fewer rows, and otherwise each `table.column` with other values. Past times do not count. */
+  /** `table` if its row count changed, otherwise `table.column` for each changed column. Past timestamps are ignored. */
   fields: string[];
-  /** The rows of those tables that it has updated or deleted, by their key. */
+  /** The updated and deleted rows, as table name and primary key. */
   rows: string[];
 }
 
@@ -26,10 +26,7 @@ export function readFootprint(changes: Tables, nowMs: number): Footprint {
   return footprint;
 }
 
-/**
- * What most reading routes write, such as a log of requests or a token's count of uses, is no data of any one of them.
- * @param reads the fields that each reading route has changed
- */
+/** Finds fields that most GET routes change, such as request logs. They are excluded from comparisons. @param reads the changed fields of each GET route */
 export function findBookkeeping(reads: readonly (readonly string[])[]): string[] {
   return [...groupBy(reads.flat(), String)]
     .filter(([, same]) => same.length >= Math.max(2, reads.length / 2))

@@ -1,4 +1,4 @@
-// Says why a run of the user's tests gave the search nothing, from what that run has shown. It reads no file, because most of them never ran.
+// Explains why a run of the user's tests produced no usable request.
 
 import { stripVTControlCharacters } from "node:util";
 import { cut } from "../../core/secrets.ts";
@@ -15,7 +15,7 @@ export class TestStatements {
   follow(): (sql: string) => void {
     let hasWritten = false;
     return (sql) => {
-      // Many pools roll back each connection that they take back. Only the rollback of a write tells anything.
+      // Count only rollbacks of writes, because many pools send ROLLBACK whenever a connection is returned.
       if (hasWritten && /^\s*ROLLBACK( TRANSACTION)?\s*;?\s*$/i.test(sql)) this.rollbacks += 1;
       hasWritten =
         !/^\s*(COMMIT|ROLLBACK(?! TO))/i.test(sql) && (hasWritten || /^\s*(INSERT|UPDATE|DELETE)\b/i.test(sql));
@@ -28,7 +28,7 @@ export class TestStatements {
 export interface TestFacts {
   notes: Notes;
   statements: TestStatements;
-  /** The databases of the tests to which the service has moved. */
+  /** The test databases that the service was switched to. */
   followed: readonly string[];
   /** How many statements of the service were cancelled, because they waited for an open transaction. */
   deadlocks: number;
@@ -85,7 +85,7 @@ export const guessWhyTestsFail = ({ statements }: TestFacts): string =>
     ? "One cause may be that the tests roll their data back, because the service cannot see rows that are not committed."
     : "One cause may be that a test patches its own process.";
 
-/** The guesses of the run, which can change a verdict. */
+/** Lists the assumptions made during recording, because a wrong one can change the verdict. */
 export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestFacts): string[] => [
   ...(deadlocks > 0
     ? [
@@ -100,7 +100,7 @@ export const describeAssumptions = ({ notes: { forwarded, mock }, followed, dead
 /** The summaries of Jest, Vitest and pytest, of Mocha, and of `node --test`. Where a runner also counts files, the tests come last. */
 const FAILED_TESTS = /\b(\d+) fail(?:ed|ing)\b|^(?:#|ℹ) fail (\d+)$/;
 
-/** Undefined: the line is no summary. */
+/** Reads the number of failed tests from a test runner's summary line. Returns undefined for other lines. */
 export function readFailedTests(line: string): string | undefined {
   const [, before, after] = FAILED_TESTS.exec(stripVTControlCharacters(line)) ?? [];
   return (before ?? after) && count(Number(before ?? after), "test");

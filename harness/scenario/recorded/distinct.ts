@@ -6,42 +6,42 @@ import { parseBody } from "../outcome.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Footprint } from "./changes.ts";
 
-/** A request that has ended, with the data as it was just before. */
+/** A completed request, with a checkpoint of the data just before it. */
 export interface Exchange {
   route: string;
   method: string;
   url: string;
   headers: [string, string][];
-  /** Undefined: it is too large, or was not read whole. */
+  /** Undefined if the body was too large or incomplete. */
   body: Buffer | undefined;
   /** 0: it got no answer. */
   status: number;
   checkpoint: Checkpoint;
-  /** The kinds of the writing statements and outside calls that came while it ran. */
+  /** The kinds of the writing statements and external calls that came while it ran. */
   writes: string[];
-  /** The kinds of all its commands, reads included. Of a command to Redis, that is only its name. */
+  /** The kinds of all commands that the request caused. Redis commands are reduced to their name. */
   statements: string[];
-  /** It is the nth request of its route, and the nth of all that the tests sent. */
+  /** The request's position among those of its route, and among all requests of the tests. */
   place: { inRoute: number; inTests: number };
-  /** True: it used a function or a view, which may write though no statement says so. */
+  /** True if it used a function or a view, which may write though no statement says so. */
   mayHideWrites: boolean;
-  /** True: it wrote to Redis, or called an outside service. */
+  /** True if it wrote to Redis, or called an external service. */
   wroteElsewhere: boolean;
-  /** The keys in Redis that it read and then wrote, as subjects of an access. */
+  /** The Redis keys that the request read and then wrote, as `key:` resources. */
   rewrittenKeys: string[];
 }
 
 export interface RecordedRequest extends Exchange, Footprint {
   /** Its route, with a number if it is not the first of that route. */
   name: string;
-  /** True: only its statements tell it from an earlier request of its route, which has changed the same fields. */
+  /** Whether an earlier request of the same route changed the same fields, but with different statements. */
   isVariant?: boolean;
 }
 
 export const LIMITS = { requests: 500, overlapped: 2_000, bodyBytes: 10e6, allBodiesBytes: 200e6, variants: 12 };
-/** So many overlapped requests of one route and status are sent again. A further one needs a new kind of statement. */
+/** How many overlapping requests per route and status are replayed alone. More are kept only if they have a new kind of statement. */
 const MAX_OVERLAPPED_PER_KIND = 3;
-/** A guess: three digits or 21 characters make an id. A wrong guess merges two routes, and then only their statements tell them apart. */
+/** Heuristic for path segments that are ids. A false match merges two routes, whose requests are then distinguished only by their statements. */
 const LOOKS_LIKE_ID = /^\d+$|\d.*\d.*\d|^[^-_]{21,}$|^.{41,}$|[@%]/;
 
 export const isRead = (method: string): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
@@ -49,20 +49,20 @@ export const isRefused = ({ status }: Exchange): boolean => status === 0 || stat
 
 export class DistinctRequests {
   readonly kept: RecordedRequest[] = [];
-  /** The requests that ran beside others, so that their own changes are not yet known. */
+  /** Requests that overlapped with others, so that their changes cannot yet be attributed to them. */
   readonly overlapped: Exchange[] = [];
   readonly leftOut = new Map<string, RouteRow>();
   /** For each reading route that used a server, the fields that it has changed. */
   readonly reads = new Map<string, string[]>();
-  /** The kinds of commands that came while no request was under way. They tell no two requests apart. */
+  /** Kinds of commands seen while no request was in flight. They are ignored when requests are compared. */
   readonly background = new Set<string>();
-  /** These variants are kept whatever their statements, because a search or a counterexample has them already. */
+  /** Names of requests to keep even if they look like duplicates, because an earlier recording or a counterexample refers to them. */
   private readonly wanted: readonly string[];
   private readonly refused = new Set<string>();
   private readonly writeSignatures = new Set<string>();
-  /** For each route and result, the statements of the requests that were looked at. */
+  /** The statement lists seen so far, by route and by success or failure. */
   private readonly shapes = new Map<string, string[][]>();
-  /** The paths that end in a value. A longer route may have that value, and not use it. */
+  /** Paths whose last segment is known to be a parameter. Longer paths reuse this, even if their own queries do not contain the value. */
   private readonly valuePaths = new Set<string>();
   private readonly bodies = new Set<Buffer>();
   private keptBytes = 0;
@@ -81,7 +81,7 @@ export class DistinctRequests {
     for (const [index, part] of parts.entries()) {
       const path = `${route}/${part}`;
       const isKnown = LOOKS_LIKE_ID.test(part) || this.valuePaths.has(path);
-      // The first part names a resource, also if a column has the same word as its value.
+      // The first segment is never a parameter, even if the same word appears as a value in a query.
       const isUsed = !isKnown && index > 0 && part !== "" && isValue?.(part);
       if (isUsed && index === parts.length - 1) this.valuePaths.add(path);
       route = isKnown || isUsed ? `${route}/{}` : path;
@@ -89,7 +89,7 @@ export class DistinctRequests {
     return `${method} ${route}`;
   }
 
-  /** True: an earlier request of its route has sent the same statements, reads included. */
+  /** True if an earlier request of its route has sent the same statements, reads included. */
   isKnown(exchange: Exchange): boolean {
     return (
       this.writeSignatures.has(toWriteSignature(exchange)) &&
@@ -105,20 +105,20 @@ export class DistinctRequests {
     return describe(statements) === describe(others);
   }
 
-  /** Takes a request that ran alone. */
+  /** Records a request that overlapped with no other, and keeps it if it differs from the earlier ones. */
   add(exchange: Exchange, footprint: Footprint): void {
     const { route, method, status, writes, statements } = exchange;
     const hasChanged = footprint.fields.length > 0;
     const hasNewWrites = !this.writeSignatures.has(toWriteSignature(exchange));
     if (isRead(method)) this.reads.set(route, footprint.fields);
     else if (isRefused(exchange)) this.refused.add(route);
-    // The same statements may change something for a later request.
+    // Writes that changed nothing are not marked as seen, because they may have an effect for a later request.
     if (hasChanged || writes.length === 0) this.writeSignatures.add(toWriteSignature(exchange));
     if (hasChanged || (writes.length === 0 && !exchange.mayHideWrites))
       remembered(this.shapes, toRouteOutcomeKey(exchange), (): string[][] => []).push(statements);
     if (status === 0 || (!hasChanged && (isRefused(exchange) || isRead(method)))) return;
     const ofRoute = this.kept.filter((other) => other.route === route);
-    // Stored findings have these numbers, so a variant takes none of them.
+    // Variants are numbered separately, so that the request names in stored findings stay valid.
     const numbered = ofRoute.filter(({ isVariant }) => !isVariant);
     const isLike = (twin: RecordedRequest) =>
       !hasChanged || (twin.status === status && String(twin.fields) === String(footprint.fields));
@@ -201,7 +201,7 @@ const toWriteSignature = (exchange: Exchange): string =>
   JSON.stringify([toRouteOutcomeKey(exchange), ...exchange.writes]);
 const nameVariant = ({ route, place }: Exchange): string => `${route} (request ${place.inRoute})`;
 
-/** Says which request a name with a number stands for. Undefined: its name is its route. */
+/** Describes which test request is behind a numbered name such as `POST /orders (2)`. Returns undefined for unnumbered names. */
 export function describeOrigin({ name, route, method, url, body, place, fields }: RecordedRequest): string | undefined {
   if (name === route) return undefined;
   // An id in a path may be a secret.

@@ -1,18 +1,18 @@
-// A request that takes the last seat sends the same statements as the one that takes the first, but only it can overbook.
-// The tests show such a request: the next one to its address is refused.
+// Keeps the last successful request before a rejection at the same URL. Booking the last seat runs the same statements as booking the first, but only it
+// can overbook.
 import { hasErrorInBody } from "../outcome.ts";
 import { type Exchange, isRead, isRefused, type RecordedRequest } from "./distinct.ts";
 
-/** Tests may also be refused for bad input, so several such requests of a route are kept. */
+/** Several candidates are kept per route, because a rejection may be due to bad input instead of an exhausted resource. */
 export const MAX_PER_ROUTE = 5;
-/** Each address that may still be refused keeps its request in memory. */
+/** Limits memory use: the latest successful request is kept for each URL. */
 export const MAX_ADDRESSES = 1_000;
 export const MAX_BODY_BYTES = 50_000;
 
 const mayWrite = ({ writes, wroteElsewhere, mayHideWrites }: Exchange): boolean =>
   writes.length > 0 || wroteElsewhere || mayHideWrites;
 
-/** True: it has begun as the last success did, and then wrote nothing. That is how a form refuses, with a page or a redirect. */
+/** Whether a request ran a SELECT of the last success but wrote nothing. HTML forms reject input this way, with status 200 or 302. */
 const stopsEarly = (exchange: Exchange, last: Exchange | undefined): boolean =>
   !mayWrite(exchange) &&
   exchange.statements.some((kind) => kind.startsWith("SELECT") && last?.statements.includes(kind));
@@ -28,7 +28,7 @@ export class LastSuccesses {
     const address = `${method} ${url}`;
     const last = this.byAddress.get(address);
     const isRefusal = isRefused(exchange) || hasErrorInBody({ status, body: answer }) || stopsEarly(exchange, last);
-    // A read at the same address, as in JSON-RPC, changes nothing for the next write.
+    // Ignore read-only calls to the same URL, as in JSON-RPC.
     if (!isRefusal && !mayWrite(exchange)) return;
     this.byAddress.delete(address);
     if (isRefusal) {
@@ -40,7 +40,7 @@ export class LastSuccesses {
     }
   }
 
-  /** Those that are not among the distinct requests. Each changes the same fields as the first of its route. */
+  /** The last successes that are not already in `distinct`. Each is assumed to change the same fields as its route's first request. */
   listAdditional(distinct: readonly RecordedRequest[]): RecordedRequest[] {
     const listed: RecordedRequest[] = [];
     for (const exchange of this.beforeRefusals) {

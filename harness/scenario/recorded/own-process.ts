@@ -15,14 +15,14 @@ export type Notes = Record<Note["kind"], string[]>;
 export interface Forwarding {
   /** The environment of the tests, with the preloaded files. */
   env: Environment;
-  /** What those files have done so far. */
+  /** Reads what the preloaded files have logged so far. */
   readNotes(): Notes;
 }
 
 export function prepareForwarding(env: Environment, baseUrl: string, cwd: string, supervisor: Supervisor): Forwarding {
   const folder = makeOwnedFolder(supervisor);
   const notesFile = join(folder, "notes.ndjson");
-  // The tests may change their user.
+  // The tests may run as a different OS user.
   chmodSync(folder, 0o755);
   writeFileSync(join(folder, "sitecustomize.py"), SITE_CUSTOMIZE);
   writeFileSync(notesFile, "");

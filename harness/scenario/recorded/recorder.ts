@@ -1,4 +1,4 @@
-// Watches the requests of the user's tests as they pass, and finds out what each one changes. No request waits for the answer to another.
+// Records the requests of the user's tests and what each one changes, without serializing concurrent requests.
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
 import { remembered } from "../../core/remembered.ts";
@@ -22,33 +22,32 @@ import {
 } from "./distinct.ts";
 import { LastSuccesses, MAX_BODY_BYTES } from "./last-successes.ts";
 
-/** A request under way. */
 interface InFlightRequest {
   method: string;
-  /** True: the changes since its checkpoint may not be its own. */
+  /** Whether another request ran concurrently, so that the changes since the checkpoint cannot be attributed to this one. */
   isOverlapped: boolean;
   /** The commands of the service while it runs. Each checkpoint begins a new list. */
   logs: WarmCommand[][];
 }
 
-/** What the commands of a request tell of it. */
+/** The fields of a recorded request that are derived from its database commands. */
 type CommandSummary = Pick<
   Exchange,
   "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys"
 >;
 
-/** A request that rests this long is a long poll or a stream. A writing one may sleep on its way, as for a slow provider. */
+/** A request that stays idle this long is treated as a long poll or stream. Writes get longer, since they may wait for a slow provider. */
 const MAX_IDLE_MS = { read: 250, write: 3_000 };
-/** The next request waits this long at most for the work that a new route does after its answer. */
+/** How long to wait for work that a new route does after its response, before the next request is admitted. */
 const AFTER_ANSWER_MS = 100;
 /** `fetch` sets these itself, or refuses them. */
 const CONNECTION_HEADERS =
   /^(host|connection|keep-alive|content-length|transfer-encoding|accept-encoding|upgrade|http2-settings|expect)$/;
 
 export interface RecorderHooks {
-  /** The service gets no request before this has ended. */
+  /** Runs before each request is forwarded to the service. */
   beforeRequest(): Promise<void>;
-  /** Is called when one more request may have been chosen. */
+  /** Called whenever the list of chosen requests may have grown. */
   onAdded(): void;
 }
 
@@ -63,20 +62,19 @@ export class Recorder {
   private readonly knownReads = new Set<string>();
   private readonly isWriteByKind = new Map<string, boolean>();
   private readonly mayWriteByKind = new Map<string, boolean>();
-  /** It is read before the first request that is watched, because tests may make their own tables and functions. */
+  /** The database catalog. It is read at the first request, because tests may create their own tables and functions. */
   private catalog = NO_CATALOG;
-  /** How many requests pass unwatched just now. */
   private unrecordedInFlight = 0;
   private readonly countByRoute = new Map<string, number>();
-  /** One of each kind of writing statement and outside call that the service has sent during the tests. */
+  /** One of each kind of writing statement and external call that the service has sent during the tests. */
   private readonly writes = new Map<string, WarmCommand>();
-  /** Those that came after the answer to a request that ran alone, by the body of that request. */
+  /** The writes of each request, including those after its response. The body buffer identifies the request. */
   private readonly lateWrites = new WeakMap<Buffer, string[]>();
-  /** How many commands of the present log had come when the last request under way ended. */
+  /** The index in the command log from which no request was in flight. */
   private idleFromIndex: number | undefined;
   private readonly inFlight = new Set<InFlightRequest>();
   private readonly recordings = new Set<Promise<void>>();
-  /** A checkpoint empties the journal, so it waits until the changes of the last request are read. */
+  /** The tail of the step queue. It ensures that a request's changes are read before the next checkpoint clears the journal. */
   private lastStep: Promise<unknown> = Promise.resolve();
   private nextCheckpoint: Promise<Checkpoint> | undefined;
   private error: unknown;
@@ -105,7 +103,7 @@ export class Recorder {
     });
   }
 
-  /** A known read is not watched. It may still write, so it waits until the changes of the last request are read. */
+  /** Passes a GET of a known route without recording it. It may still write, so it waits until the previous request's changes have been read. */
   private async passUnrecorded(response: ServerResponse): Promise<void> {
     this.unrecordedInFlight += 1;
     response.once("close", () => this.unrecordedInFlight--);
@@ -131,7 +129,7 @@ export class Recorder {
     if (this.error !== undefined) throw this.error;
   }
 
-  /** Sends each overlapped request once more, alone, on the data of its moment. Call this after the last checkpoint. */
+  /** Replays each overlapping request alone from its checkpoint, to learn its own changes. Call this after the last checkpoint. */
   async repeatOverlapped(): Promise<void> {
     const { requests } = this;
     const failures = new Map<string, number>();
@@ -199,7 +197,7 @@ export class Recorder {
     return result;
   }
 
-  /** The requests that arrive before it begins share it, and go on together. */
+  /** Takes a checkpoint. Requests that arrive while it is queued share it, and so stay concurrent. */
   private makeCheckpoint(): Promise<Checkpoint> {
     this.nextCheckpoint ??= this.enqueue(async () => {
       await this.hooks.beforeRequest();
@@ -237,7 +235,7 @@ export class Recorder {
     this.idleFromIndex = undefined;
   }
 
-  /** Resolves with false if the request rests too long. */
+  /** Waits for the response. Resolves with false if the service stays idle for too long without sending it. */
   private async awaitEnd(method: string, end: Promise<unknown>): Promise<boolean> {
     const { read, write } = MAX_IDLE_MS;
     const ended = end.then(() => true);
@@ -315,7 +313,7 @@ export const makeInit = ({ method, headers, body }: Exchange): RequestInit => ({
   body: body?.length && !isRead(method) ? body : null,
 });
 
-/** A key may have the name of a user, which would make each request one of its own kind. */
+/** Drops the key from Redis commands. Keys may contain user names, which would make every request look distinct. */
 const toCommandKind = ({ words, plainKind }: WarmCommand): string =>
   words && !plainKind.startsWith("EVAL ") ? plainKind.split(" ", 1)[0]! : plainKind;
 

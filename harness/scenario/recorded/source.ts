@@ -32,7 +32,7 @@ import { prepareForwarding } from "./own-process.ts";
 import { makeInit, Recorder } from "./recorder.ts";
 import { TestsDatabase } from "./tests-database.ts";
 
-/** It stands between the names of two requests that meet. */
+/** Joins two request names into the name of the scenario in which they race. */
 const PAIR_SEPARATOR = " + ";
 
 const refuseTests = (message: string): UsageError => new UsageError(message, { code: "BAD_TESTS" });
@@ -47,25 +47,25 @@ interface Recording {
 }
 
 export class TestsSource implements ActionSource {
-  /** Tests have many routes, and each is watched. */
+  /** Kept short, because it is spent once for every recorded route. */
   readonly backgroundWindowMs = 300;
   outlines: ScenarioOutline[] = [];
   unrecorded: RouteRow[] = [];
   bookkeeping: string[] | undefined;
-  /** True: the tests have dropped tables at their end. They must run again, and will then be ended before that. */
+  /** Whether the tests' teardown dropped tables. If so, they are run again and stopped before the teardown. */
   mustRunAgain = false;
-  /** With it, the tests are ended when they drop anything after so many requests. */
+  /** If set, the tests are stopped at the first DROP after this many requests. */
   private teardownAfter: number | undefined;
   private refused: string[] = [];
   private untestedWrites: string[] = [];
-  /** Such as "2 tests". Undefined: all have passed. */
+  /** Such as "2 tests". Undefined if all have passed. */
   private failedTests: string | undefined;
-  /** The error for a last run of the tests that gave the search nothing. */
+  /** Builds the error for a test run without usable requests, including its diagnosis. */
   private refuseRun = (problem: string): UsageError => refuseTests(problem);
   private readonly command: string;
   private readonly additions: StubsAndIgnores;
   private readonly tell: (sentence: string) => void;
-  /** The player has this object before the requests are known. */
+  /** Filled in after recording. The player already holds a baseline to this object. */
   private actions: Scenario["actions"] = {};
   /** The tests are ended as soon as these requests are recorded. */
   private lastActions: string[] | undefined;
@@ -93,7 +93,7 @@ export class TestsSource implements ActionSource {
     this.tell = tell;
   }
 
-  /** Runs the tests only up to the requests of a stored schedule. If it lacks the bookkeeping, only all tests can tell that. */
+  /** For a replay: stops the tests once the stored requests are recorded. Old schedules without `bookkeeping` need the full test run. */
   stopAt({ trial = [], bookkeeping }: FaultSchedule): void {
     this.bookkeeping = bookkeeping;
     this.replayed = trial[0]?.split(PAIR_SEPARATOR) ?? [];
@@ -136,12 +136,12 @@ export class TestsSource implements ActionSource {
       const { name, status, checkpoint, fields, wroteElsewhere } = request;
       const recorded = { status, origin: describeOrigin(request), hasWritten: wroteElsewhere || fields.some(counts) };
       const later = requests.slice(index + 1).filter((other) => kept.includes(other));
-      // Beside rows, most keys are a queue's or a session's, and change in their own time.
+      // If a request writes rows, compare only the Redis keys that it reads and rewrites. Others usually belong to queues or sessions.
       const comparedKeys = wroteElsewhere && !fields.some(counts) ? [ANY_KEY] : request.rewrittenKeys;
       const own: ScenarioOutline[] = [{ ...common, name, actions: [name], recorded, comparedKeys }];
       const isCounted = (row: string) =>
         fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
-      // A variant between two requests does not keep them from meeting.
+      // Pair each request with the next one and with the next non-variant, if they change the same row.
       for (const next of new Set([later[0], later.find(({ isVariant }) => !isVariant)]))
         if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row)))
           own.push({
@@ -170,7 +170,7 @@ export class TestsSource implements ActionSource {
       )
       .map(({ plainKind }) => plainKind);
     this.unrecorded = [...leftOut.values()];
-    // A refused request may still write, as into a log. That is too little if the tests have failed.
+    // If tests failed, require a successful request. A rejected one that merely wrote a log row is not enough.
     const usable = requests.filter(({ status }) => !this.failedTests || status < 400);
     if (usable.length + this.unrecorded.length > 0) return checkpoints;
     throw this.refuseRun(`sent ${count(recorder.requestCount, "request")}, and none that succeeded wrote anything`);
@@ -198,7 +198,7 @@ export class TestsSource implements ActionSource {
     let isRecording = false;
     const proxy = await startBalancer({
       workers: 1,
-      // The tests get one process, as they do without Holdfast.
+      // During recording, all requests go to one process, as they would without Holdfast.
       connect() {
         const server = testbed.frontUrl ? processes.nextServer() : processes.servers[0];
         return server && connectTo(server.port, [server.host!]);
@@ -219,13 +219,13 @@ export class TestsSource implements ActionSource {
     await recorder.finish();
     await testbed.observe("idle");
     await data.makeCheckpoint();
-    // Through the proxy, a request has the host that its Origin and its cookies name.
+    // Replay through the same proxy, so that the Host header matches the recorded Origin and cookies.
     testbed.frontUrl = proxy.url;
     await recorder.repeatOverlapped();
     return recorder;
   }
 
-  /** A test that patches its own process fails now, because the service answers. So failed tests do not end the run. @throws UsageError */
+  /** Runs the tests. Failures are tolerated, because in-process mocks have no effect once another process serves the requests. @throws UsageError */
   private async runTests(
     deployment: Deployment,
     baseUrl: string,

@@ -1,4 +1,4 @@
-// Follows what the user's tests do with whole databases: the service moves to the one that they use, and their teardown leaves it intact.
+// Handles tests that create or drop databases: switches the service to the database that they use, and preserves it from their teardown.
 import type { Wire } from "../../core/wire.ts";
 import { MAIN_DATABASE } from "../../postgres/address.ts";
 import { IN_USER_SCHEMA } from "../../postgres/journal.ts";
@@ -9,7 +9,7 @@ import type { AcceptFromTests, Deployment } from "../warm/deployment.ts";
 /** Each database that is set aside takes about 8 MB. Later ones are dropped, and their requests are left out. */
 const MAX_PRESERVED_DATABASES = 100;
 
-/** A test that holds a lock for longer than this while the service waits is taken to wait for the service. */
+/** If the service waits this long for a lock of a test's idle transaction, the two are assumed to be deadlocked. */
 const DEADLOCK_AFTER_MS = 10_000;
 const DEADLOCK_POLL_MS = 1_000;
 
@@ -20,7 +20,7 @@ const COPIES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s[^;\0]*\bTEMP
 const DROPS = /\bDROP\s+(TABLE|SCHEMA|DATABASE|OWNED|COLUMN|TYPE|INDEX|CONSTRAINT|EXTENSION|VIEW|SEQUENCE)\b/i;
 const CHANGES_DATA = /\b(INSERT|UPDATE|DELETE|TRUNCATE|CREATE\s+TABLE)\b/i;
 
-/** The tests' own connection to `postgres` leads to the main database, which so cannot be dropped. Dropping its schemas has the same effect. */
+/** Replaces DROP DATABASE for the main database, which cannot be dropped because the tests' admin connection is mapped to it. */
 const EMPTY_DATABASE = `do $$ declare name text; begin
   for name in select nspname from pg_namespace where ${IN_USER_SCHEMA} loop execute format('drop schema %I cascade', name); end loop;
   create schema public;
@@ -42,7 +42,7 @@ export interface TestsDatabaseHooks {
   followConnection(): (sql: string) => void;
   /** Runs a step when the changes of the requests so far have been read. */
   inTurn(step: () => Promise<void>): Promise<void>;
-  /** Is asked before the tests drop anything. False: the statement is not sent. */
+  /** Called before the tests drop anything. False: the statement is not sent. */
   mayDrop(): boolean;
 }
 
@@ -101,7 +101,7 @@ export class TestsDatabase {
       return spareMainDatabase(sql);
     };
     const bytes = Buffer.concat(messages.map((message) => changeSql(message, read)));
-    // A clean-up comes just after the answer to a request. It waits, so that its changes do not count as those of that request.
+    // Delay the tests' own writes until the last request's changes have been read, so that clean-up is not attributed to that request.
     if ([CHANGES_DATA, DROPS, COPIES_DATABASE].some((pattern) => pattern.test(text)))
       await this.hooks.inTurn(() => this.prepareForDropOrCopy(text));
     if (CHANGES_DATA.test(text)) [this.lastUsed, this.isDue] = [database, true];
@@ -125,7 +125,7 @@ export class TestsDatabase {
   async breakDeadlocksDuring<Result>(work: Promise<Result>): Promise<Result> {
     const timer = setInterval(() => {
       const cancelling = this.deployment.data.cancelStuckStatements(DEADLOCK_AFTER_MS);
-      // The tests may have ended all sessions. The next look connects again.
+      // The tests may have terminated our session. The next poll reconnects.
       cancelling.then((cancelled) => (this.deadlocks += cancelled)).catch(() => {});
     }, DEADLOCK_POLL_MS);
     return await work.finally(() => clearInterval(timer));
@@ -146,7 +146,7 @@ export class TestsDatabase {
   }
 
   /**
-   * A guess: a database replaces the main one if it has at least half of its tables. Any other is a second database of the service. A wrong
+   * Heuristic: a database replaces the main one if it has at least half of its tables. Any other is a second database of the service. A wrong
    * guess leaves the service without the tests' rows, and its requests fail.
    */
   private async replacesMain(database: string): Promise<boolean> {

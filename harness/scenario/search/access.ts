@@ -6,7 +6,7 @@ import { findKeys } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import type { Catalog } from "../outcome.ts";
 
-/** Each subject begins with its sort: `table:orders`, `key:lock:*` or `host:pay.example`. A bare sort stands for all of its subjects. */
+/** The resources that a command uses, such as `table:orders`, `key:lock:*` or `host:pay.example`. A bare prefix such as `table:` matches all of its type. */
 export interface Access {
   reads: string[];
   writes: string[];
@@ -25,7 +25,7 @@ const ANALYSABLE_STATEMENTS = new Set([
   "VariableShowStmt",
 ]);
 const CHANGES_SHARED_STATE = /^(setval|pg_notify)$/;
-/** All advisory locks are one subject, because their keys are values. */
+/** All advisory locks count as one resource, because their keys are run-time values. */
 const ADVISORY_LOCKS = "lock:advisory";
 
 export function readAccess({ at, sql, words }: SeenCommand, catalog: Catalog): Access {
@@ -44,7 +44,7 @@ const makeAccess = (subjects: string[], isWrite: boolean): Access => ({
 function readRedisCommand([word = "", ...args]: readonly string[]): Access {
   const name = word.toLowerCase();
   if (name === "exec") return makeAccess([], true);
-  // A script may use keys that it does not declare, and a message may lead to anything.
+  // Assume that scripts, PUBLISH and unknown commands can affect any key.
   if (!exists(name) || /^(eval|fcall|s?publish|flush)/.test(name)) return makeAccess([ANY_KEY], true);
   if (name === "scan" || name === "keys") return makeAccess([ANY_KEY], false);
   const keys = findKeys(name.toUpperCase(), args).map(toKeyResource);
@@ -102,7 +102,7 @@ const isCovered = (subject: string, by: string): boolean =>
 export const overlap = (subjects: readonly string[], others: readonly string[]): boolean =>
   subjects.some((subject) => others.some((other) => isCovered(subject, other) || isCovered(other, subject)));
 
-/** True: one writes what the other reads or writes. */
+/** True if one writes what the other reads or writes. */
 export const conflict = (first: Access, second: Access): boolean =>
   overlap(first.writes, [...second.reads, ...second.writes]) || overlap(second.writes, first.reads);
 
@@ -114,17 +114,17 @@ export const joinAccesses = (accesses: readonly Access[]): Access => ({
 
 const LOCKING_READ = /\bFOR\s+(NO\s+KEY\s+UPDATE|UPDATE|(KEY\s+)?SHARE)\b/i;
 
-/** The subjects on which a command takes locks. A wrong guess from the text of a statement costs only a further schedule. */
+/** The resources that a command locks, guessed from its text. A wrong guess only adds a schedule. */
 export const listLocked = ({ reads, writes, sql = "" }: Access & Pick<SeenCommand, "sql">): string[] =>
   LOCKING_READ.test(sql) ? [...reads, ...writes] : writes;
 
 export const writesRows = ({ writes }: Access): boolean => overlap(writes, [ANY_TABLE]);
 
-/** True: it writes more than the tables that `ignore` names as a whole. */
+/** Whether the access writes anything other than the ignored tables. */
 export const writesUnignoredData = ({ writes }: Access, ignoredTables: readonly string[]): boolean =>
   writes.some((subject) => !ignoredTables.some((table) => toTableResource(table) === subject));
 
-/** The last write that is worth a wait, or its commit. A commit of nothing but reads and ignored tables is none. */
+/** Finds the last write to data that is compared, or the COMMIT of that write. */
 export function findLastEffect<Write extends Access & Pick<SeenCommand, "isInTransaction">>(
   commands: readonly Write[],
   ignoredTables: readonly string[],

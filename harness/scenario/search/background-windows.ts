@@ -1,17 +1,14 @@
-// On warm processes, each action is watched for late work, which takes real time. Most actions have none, and can share one watch.
+// Checking an action for background work costs real waiting time. Most actions have none, so several can share one wait.
 import type { Profiler } from "./profiler.ts";
 
-/** More actions share a watch better, but make each one's own watch longer. */
+/** Actions are checked for background work in batches. A larger batch saves waiting now, but lengthens later checks. */
 const ACTIONS_PER_BATCH = 12;
 /** Timers are late on a busy machine. */
 const MARGIN_MS = 20;
 
-/**
- * Runs some actions one after the other, and watches only after the last. If nothing comes then, any late work of theirs has come while they ran.
- * So each of them needs a watch of only that length, which its study is told.
- */
+/** Runs a batch of actions, and waits for background work only after the last. If none appears, each action's own wait is cut to the batch's duration. */
 export async function shortenBackgroundWindows(profilers: readonly Profiler[], isOver: () => boolean): Promise<void> {
-  // A reset would take the work of a poll away before the poll comes.
+  // Skip services that poll: the reset between two actions would delete pending work before the poll sees it.
   const all = profilers
     .filter(({ outline, idle }) => outline.sharesStart && idle.kinds.length === 0)
     .flatMap((profiler) => profiler.outline.actions.map((action) => ({ profiler, action })));

@@ -1,4 +1,4 @@
-// What a search has tried, and what it could not. A property holds only by this record.
+// Tracks which planned schedules really ran. A property passes only if this record shows that it was tested.
 
 import { createHash } from "node:crypto";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
@@ -17,10 +17,7 @@ import type { Task } from "./schedules.ts";
 export const nameTarget = ({ trial }: Task): string =>
   qualify(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
 
-/**
- * A shard gets whole pairs and actions by their names, because warm processes may send other commands on each machine.
- * One that would get nothing repeats the first pair, so that it has a verdict.
- */
+/** Assigns tasks to shards by action name, because commands can differ between machines. An empty shard repeats the first pair, so that it has a verdict. */
 export function selectShardTasks(tasks: Task[], shard: Shard | undefined): Task[] {
   if (!shard) return tasks;
   const name = (task: Task) =>
@@ -49,7 +46,7 @@ export class Coverage {
   readonly missed = new Set<Task>();
 
   plan(tasks: readonly Task[]): void {
-    // These may find nothing to act on: no call to that host, or no lease.
+    // Stub errors and lease expiry are optional for coverage, because the action may call no stub and hold no lease.
     const isNeeded = ({ phase, trial, faults }: Task) =>
       phase !== "further" &&
       trial.mode !== "refused" &&
@@ -58,7 +55,7 @@ export class Coverage {
     this.planned.push(...tasks.filter(isNeeded));
   }
 
-  /** Returns true if the run has tested its property: its pause or fault came. */
+  /** Records a run, and returns whether its planned pause or fault was really injected. */
   noteRun(task: Task, { struck, outcome }: Run): boolean {
     const { trial, faults } = task;
     for (const answer of outcome?.answers.filter(isSuccess) ?? [])
@@ -66,7 +63,7 @@ export class Coverage {
     const needsStub = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const cameAgain = !isRedelivered(trial) || ["ended", "waited", "locked"].includes(outcome?.redelivery ?? "");
     const wasInjected = needsStub ? outcome?.hasStubFault === true : struck.length === faults.length && cameAgain;
-    // A second pause that never comes is no gap: the first request may rightly keep its rival out.
+    // A missed second pause is not a coverage gap, because a lock may correctly keep the second request from reaching it.
     if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
@@ -87,7 +84,7 @@ export class Coverage {
     return actions.map((action) => this.reasons.get(profiler)?.get(action)).find(Boolean);
   }
 
-  /** Leaves out what the runs of single actions show to be untestable. */
+  /** Marks actions as untestable if their profiles show no effect or an unstable status. */
   checkProfiles(profiler: Profiler): void {
     const { profiles, outline, idle } = profiler;
     const all = [...profiles.values()];
@@ -96,7 +93,7 @@ export class Coverage {
       ...all.flatMap(({ answer }) => (isSuccess(answer) ? [] : describeRefusal(answer))),
     ];
     const next = problems.join(" ") || "If the service keeps its state in Redis, read it with observe.";
-    // A read may rightly ask for something that must never exist.
+    // A constant 404 is allowed: `observe` may check for something that must never exist.
     const failed = listRefusedReads(profiler).find((status) => status !== 404);
     if (failed !== undefined)
       this.leaveOut(
@@ -118,7 +115,7 @@ export class Coverage {
     }
   }
 
-  /** An action that is always refused agrees with every reference, and proves nothing. Call this after all pairs have run. */
+  /** An action that is always refused agrees with every baseline, and proves nothing. Call this after all pairs have run. */
   checkAnswers(profiler: Profiler): void {
     for (const [action, { answer, hasEffect }] of profiler.profiles) {
       const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
@@ -127,7 +124,7 @@ export class Coverage {
     }
   }
 
-  /** For each target of a property, whether at least half of its played pauses or faults came. A start at once counts only where no pause exists. */
+  /** For each pair or action, whether at least half of its attempted pauses or faults were injected. Unpaused runs count only if no pause is possible. */
   listTried(property: string, isWanted: (task: Task) => boolean = () => true): Record<string, boolean> {
     const own = this.planned.filter(
       (task) =>

@@ -1,4 +1,4 @@
-// The faults that the search of a scenario injects. The table of the modes of `harness app` takes its faults of actions from here.
+// The faults that a scenario search injects. The table of `harness app` modes is built from this list too.
 import type { CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
 import { SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE } from "../trial.ts";
@@ -16,7 +16,7 @@ export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; work
   { name: "delay-reply", ms: LATE_REPLY_MS, only: "outside" },
 ];
 
-/** Only warm processes get the long pause, which lets a lease expire. */
+/** Only reused processes get the long pause, which lets a lease expire. */
 export function listScenarioFaults(testbed: "virtual" | "warm"): CommandFaultName[] {
   if (testbed === "virtual") return FAULTS.map(({ name }) => name);
   return [...FAULTS.filter(({ worksOnRealProcesses }) => worksOnRealProcesses).map(({ name }) => name), LONG_PAUSE];

@@ -1,4 +1,4 @@
-// Makes a violation of a ruling: its key, its words, and the statements that are its cause.
+// Turns a failed comparison into a violation with a key, a message and the statements that caused it.
 
 import { basename } from "node:path";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
@@ -31,7 +31,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     source === "reads" ? [] : source === "rows" ? toTableResource(table) : `host:${host}`,
   );
   const profiles = trial.actions.map((action) => profiler.profiles.get(action)!);
-  // Many requests write a time of last use. Such a statement would make all their findings one.
+  // Consider only tables with real changes. A shared statement, such as updating a last-used time, would merge unrelated findings.
   const changed = [...harmed, ...profiles.flatMap(({ changedTables }) => changedTables)];
   const sent = profiles.flatMap(({ commands, steps }) => (isRedelivered(trial) ? steps : commands));
   const writes = sent
@@ -39,7 +39,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     .filter((command) => command.sql === undefined || overlap(command.writes, changed));
   const harmful = writes.filter((command) => overlap(command.writes, harmed));
   const causing = harmful.length > 0 ? harmful : writes;
-  // One helper may send the writes of two races. Then their reads tell them apart.
+  // Include the reads, because two different races may write through the same helper.
   const written = causing.flatMap((command) => command.writes);
   const reads = sent.filter((command) => !command.isWrite && !command.isAfterWork && overlap(command.reads, written));
   const causes = [...causing, ...reads].map(({ kind }) => kind);
@@ -73,13 +73,13 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   });
 }
 
-/** One bug shows in each pair that passes its statements. */
+/** Whether `later` involves all the statements that caused `earlier`, and so is probably the same bug. */
 export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   earlier.property === later.property &&
   (earlier.rank ?? 0) <= (later.rank ?? 0) &&
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
 
-/** True: two runs have sent their statements to the written tables from different lines of code. Without lines, that is not known. */
+/** Whether two findings accessed the written tables from disjoint source lines. False if the lines are unknown. */
 export function comeFromDifferentLines(one: Confirmed, other: Confirmed): boolean {
   const listLines = ({ violation, timeline }: Confirmed) =>
     skipHelperFrames(timeline.entries)

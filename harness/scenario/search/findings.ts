@@ -1,4 +1,4 @@
-// The findings of one search. It passes over the known ones, lists one bug once, and confirms the rest.
+// Collects the findings of a search: skips known ones, merges duplicates and confirms the rest.
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
@@ -12,9 +12,9 @@ import { affectsOtherTables, comeFromDifferentLines, findTestedProperty, findVio
 import { type JudgedRun, judgeAfterRecovery, mayBeRepaired, playAndJudge, prepareBaselines } from "./judge-run.ts";
 import { BaselineFailedError, DriftError, type Profiler } from "./profiler.ts";
 
-/** Warm processes must show a finding again so often, before fresh ones show it once more. */
+/** How often a violation must be reproduced on reused processes before it is tried on fresh ones. */
 const REPEATS = 2;
-/** Once a pause ends, both requests run freely. So a repeat may miss this often. */
+/** How many reproduction attempts may fail. After a pause ends, the order of the two requests is no longer controlled. */
 const MAX_MISSES = 2;
 const MAX_LISTED_DUPLICATES = 5;
 
@@ -31,7 +31,7 @@ interface Finding extends Occurrence {
   alike: Occurrence[];
 }
 
-/** A recorded request has one name in all its scenarios. */
+/** Whether two occurrences involve the same action. Names of recorded requests are unique across scenarios. */
 const shareAction = (one: Occurrence, other: Occurrence): boolean =>
   (one.profiler === other.profiler || one.profiler.outline.recorded !== undefined) &&
   one.schedule.trial.actions.some((action) => other.schedule.trial.actions.includes(action));
@@ -41,7 +41,7 @@ export class Findings {
   readonly warnings: string[] = [];
   private found: Finding[] = [];
   private readonly seenOnce: Violation[] = [];
-  /** Half-done work that the service has repaired when it was given the time. */
+  /** Violations that disappeared once the service was given time to recover. */
   private readonly repaired = new Set<string>();
   private readonly known: FindingKey[];
   private readonly options: SearchOptions;
@@ -51,7 +51,7 @@ export class Findings {
     this.known = [...(options.known ?? [])];
   }
 
-  /** The gravest first. */
+  /** The confirmed findings, most severe first. */
   get confirmed(): Confirmed[] {
     const described = this.found.map(({ confirmed, alike }) => {
       const { violation } = confirmed;
@@ -68,7 +68,7 @@ export class Findings {
     return described.sort((a, b) => (a.violation.rank ?? 0) - (b.violation.rank ?? 0));
   }
 
-  /** Those of all trials, also if they have one cause. */
+  /** All violations, including those merged into another finding. */
   get violations(): Violation[] {
     return this.found.flatMap(({ confirmed, alike }) => [
       confirmed.violation,
@@ -81,7 +81,7 @@ export class Findings {
     return this.seenOnce.filter((once) => !this.violations.some((violation) => covers(pickKey(violation), once)));
   }
 
-  /** True: the schedule could only show again what is reported or known. */
+  /** True if the schedule could only show again what is reported or known. */
   isAlreadyReported(profiler: Profiler, schedule: Schedule): boolean {
     const { trial } = schedule;
     const key = makeKey(
@@ -108,24 +108,24 @@ export class Findings {
       return false;
     }
     const occurrence = { profiler, schedule, violation, foundAfter };
-    // One statement alone, such as that of a helper which saves a row, does not explain the race of another action that also reads.
+    // A single shared statement, such as a generic save helper, is too little to merge the findings of different actions.
     const sharesEnough = ({ causes = [] }: Violation, other: Violation) =>
       causes.length > 1 || causes.length === other.causes?.length;
-    // Many actions write one log. A race that shows only there says nothing of the other tables of another action.
+    // Findings of different actions merge only if the second damages no additional table. They might merely share a log table.
     const explains = (first: Occurrence, second: Occurrence) =>
       isSameBug(first.violation, second.violation) &&
       (shareAction(first, second) ||
         (sharesEnough(first.violation, second.violation) && !affectsOtherTables(second.violation, first.violation)));
     const explaining = this.found.filter((other) => explains(other, occurrence));
     const same = explaining.find((other) => shareAction(other, occurrence)) ?? explaining[0];
-    // On warm processes, a single run may have met a timer.
+    // Reproduce even a duplicate once, because on real processes a background timer may have caused the difference.
     if (same && profiler.runner.warm && !(await repeat(profiler, schedule, violation, 1)))
       this.noteUnrepeated(profiler, judged, violation);
     else same?.alike.push(occurrence);
     if (same || this.repaired.has(toPartialWorkKey(violation, schedule))) return false;
     const shown = await this.confirm(profiler, judged, violation);
     if (!shown) return false;
-    // Wrong data says more than wrong answers that come from the same statements.
+    // The new finding absorbs earlier ones that it explains, such as wrong responses caused by the same statements.
     const lesser = this.found.filter((other) => explains(occurrence, other));
     const alike = lesser.flatMap((other) => [other, ...other.alike]);
     this.found = this.found.filter((other) => !lesser.includes(other));
@@ -152,7 +152,7 @@ export class Findings {
     else this.seenOnce.push(violation);
   }
 
-  /** Repeats each finding of warm processes on fresh ones, which no earlier schedule can have changed. Those also tell its lines of code. */
+  /** Reproduces each finding on fresh processes, to rule out state left by earlier schedules and to capture source lines. */
   async confirmOnFreshProcesses(): Promise<void> {
     const warm = this.found[0]?.profiler.runner.warm;
     await warm?.restart(true);
@@ -171,7 +171,7 @@ export class Findings {
     }
   }
 
-  /** Two routes may each have their own copy of a statement. That makes two races, which only the lines of code tell apart. */
+  /** Splits a merged finding if its occurrences run the same SQL from different source lines. */
   private async splitByLines(first: Finding): Promise<void> {
     const parts = this.found.includes(first) ? [first] : [];
     const placed = parts.map((part): [Occurrence, Finding] => [part, part]);
@@ -191,7 +191,7 @@ export class Findings {
     }
   }
 
-  /** Undefined: it could not be tried. @throws HarnessError */
+  /** Runs an occurrence's schedule again. Resolves with undefined if its baselines could not be established. @throws HarnessError */
   private async reproduce({
     profiler,
     schedule,
@@ -199,7 +199,7 @@ export class Findings {
     foundAfter,
   }: Occurrence): Promise<Confirmed | "not again" | undefined> {
     try {
-      // A process notes lines of code only once it has connected, which a pool does at its first request.
+      // Warm up each process: it reports source lines only after its first database connection.
       for (const action of new Set(schedule.trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, profiler.runner.warm?.servers ?? 0);
       const shown = await repeat(profiler, schedule, violation, 1);
@@ -220,14 +220,14 @@ export class Findings {
   }
 }
 
-/** Any race may be known with a pause as its fault, or without. */
+/** Builds the key for matching known findings. A race matches whether or not its entry lists the pause as a fault. */
 const makeKey = ({ property, kind }: FindingKey, { faults }: Schedule): FindingKey => ({
   property,
   kind,
   faults: [...nameFaults(faults), ...(property === SERIALIZABLE ? [PAUSE] : [])],
 });
 
-/** A process may repair after a broken connection what it cannot after a kill, so the fault belongs to the name. */
+/** The key includes the fault, because a service may recover from a broken connection but not from a kill. */
 const toPartialWorkKey = ({ message }: Violation, { faults }: Schedule): string => `${nameFaults(faults)} ${message}`;
 
 /** Resolves with the last run, if the schedule has shown the violation so many times. */

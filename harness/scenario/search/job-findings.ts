@@ -1,4 +1,4 @@
-// Says what a job's lock did when the job came twice, and when such a harm is only a limit.
+// Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
 
 import type { SeenCommand } from "../../search/strategy.ts";
 import { withTitles } from "../../traffic/timeline.ts";
@@ -45,17 +45,17 @@ export function describeLock(profiler: Profiler, { schedule, run }: JudgedRun, r
 }
 
 export interface ToleratedFailure {
-  /** It continues `"idempotent" breaks`. */
+  /** When the failure occurs, as a clause such as "if the job's lease expires". */
   condition: string;
-  /** How the user makes it a violation. Empty: the user has allowed it. */
+  /** How to make this failure fail the run. Empty if the user has explicitly allowed it. */
   advice: string;
 }
 
-/** True: the queue's docs say that a job can come again, or the user has asked what would happen. */
+/** Whether the queue library documents redelivery, or the user explicitly asked to test it. */
 export const canBeRedelivered = (profiler: Profiler, action: string, named: readonly string[]): boolean =>
   named.includes("redeliver") || profiler.profiles.get(action)?.timing.job?.library !== undefined;
 
-/** Undefined: the harm is a violation. @param named the faults of `--only-faults` */
+/** Returns why a redelivery failure is tolerated, or undefined if it fails the run. @param named the faults of `--only-faults` */
 export function findToleratedFailure(
   profiler: Profiler,
   { trial, faults }: Schedule,

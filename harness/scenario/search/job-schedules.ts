@@ -1,4 +1,4 @@
-// Lists the schedules of the job that an action adds: it comes twice, or before its request has ended.
+// Lists the schedules for an enqueued job: it is delivered twice, or it runs before the request that enqueued it has finished.
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { LONG_PAUSE, PAUSE } from "../trial.ts";
@@ -12,11 +12,11 @@ const pauseAt = ({ at }: Command, how: Partial<CommandFault> = {}): CommandFault
   { name: PAUSE, at, ms: 0, ...how },
 ];
 
-/** A job that fails afterwards has no check at all, which is the plainer finding. So that schedule comes first. */
+/** Lists the redelivery schedules. Redelivery after completion comes first, because it gives the simplest counterexample. */
 export function listRedeliveries(profiler: Profiler, action: string): Task[] {
   const { steps } = profiler.profiles.get(action)!;
   const leaseAt = steps.findIndex(mayTakeLease);
-  // A pause before the first step lets one delivery run after the other.
+  // Skip the first step: pausing there would just run the two deliveries sequentially.
   const before = sampleByKind(steps.slice(1)).map((step) => pauseAt(step));
   const inside = sampleByKind(steps.filter(canPauseBeforeCommit)).map((step) => pauseAt(step, { isInside: true }));
   const underLease = leaseAt < 0 ? [] : sampleByKind(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
@@ -41,13 +41,13 @@ export function listEarlyJobTasks(profiler: Profiler, action: string): Task[] {
   const later = own
     .slice(addedAt + 1)
     .filter((command) => command.isWrite && !(command.words && command.isInTransaction));
-  // The commit is the likeliest.
+  // Try the last write first, because a job that runs before the COMMIT is the most common bug.
   return sampleByKind(later.filter(({ at }) => !at.command.startsWith("EXEC ")))
     .toReversed()
     .map((command) => makeTask(profiler, "itself", "overtaken", [action], pauseAt(command)));
 }
 
-/** True: a worker has written to Redis or to its queue in a way in which it does not after a success. That is how a job asks for another try. */
+/** Whether a worker wrote to Redis or its queue in a way that a successful job does not, which suggests that it scheduled a retry. */
 export function mayHaveAskedForRetry(profiler: Profiler, action: string, sent: readonly SeenCommand[]): boolean {
   const { commands, timing } = profiler.profiles.get(action)!;
   const { catalog } = profiler.idle;
@@ -61,7 +61,7 @@ export function mayHaveAskedForRetry(profiler: Profiler, action: string, sent: r
   );
 }
 
-/** If the second worker has ended without the step at which the first is paused, it has skipped the job. Then the first is killed there. */
+/** If the second worker skipped the job while the first was paused, adds a schedule that then kills the first worker. */
 export function listKillsAfterSkip(task: Task, { outcome, commands }: Run): Task[] {
   const { profiler, trial, faults } = task;
   const [pause] = faults;

@@ -1,4 +1,4 @@
-// The part of a search that is about the jobs which actions add: their schedules, their limits, and those that cannot be tested.
+// The job-related part of a scenario search: redelivery schedules, tolerated failures and untestable jobs.
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
@@ -19,14 +19,14 @@ export interface JobOptions {
   namedFaults?: readonly string[] | undefined;
 }
 
-/** Each kill costs a start, and the first steps after a lock show the most. */
+/** Kills per job are limited, because each costs a process restart and the earliest ones find the most. */
 const MAX_KILLS = 2;
 
 const NOT_TAKEN_MESSAGE =
   "No second worker took the job when it was put back. Give its role two processes, as with --workers 2 or --role 'worker:2=…'. If it has them, its queue may need more than the job's keys and rows.";
 const NO_EFFECT_MESSAGE = "The job wrote no row and no key, and called no stand-in, so a second run would not show.";
 
-/** Schedules of one sort show one limit. */
+/** Groups redelivery schedules, so that a tolerated failure is reported once per group. */
 const classifyRedelivery = (task: Pick<Task, "trial" | "faults">): string =>
   task.trial.mode === "redelivered-and-killed"
     ? "kill"
@@ -40,7 +40,7 @@ export class JobSearch {
   private readonly tally: Tally;
   private readonly namedFaults: readonly string[];
   private readonly redelivers: boolean;
-  /** For each target, the sorts of schedules that have done harm, each with the first line of its limit, if it is one. */
+  /** For each job, the groups of schedules that failed. The value is the message if the failure is tolerated. */
   private readonly harms = new Map<string, Map<string, string | undefined>>();
   private readonly kills = new Map<string, number>();
 
@@ -66,7 +66,7 @@ export class JobSearch {
     });
   }
 
-  /** A job that is not safe as it is needs no lease to expire, and no worker to die. */
+  /** If a plain redelivery already fails, schedules with lease expiry or kills add nothing. */
   isRedundant(task: Task): boolean {
     if (!isRedelivered(task.trial)) return false;
     const [target, sort] = [nameTarget(task), classifyRedelivery(task)];
@@ -84,7 +84,7 @@ export class JobSearch {
     return kills;
   }
 
-  /** Returns true if the harm is only a limit, and notes it as one. */
+  /** Records a failure as "not guaranteed" if it is tolerated, and returns whether it was. */
   tolerate(task: Task, { ruling }: JudgedRun, { message }: Violation): boolean {
     if (!isRedelivered(task.trial) || !ruling) return false;
     const excuse = findToleratedFailure(task.profiler, task, ruling, this.namedFaults);
@@ -102,7 +102,7 @@ export class JobSearch {
     return true;
   }
 
-  /** In a table of routes, an untested job counts as a route that is left out. Elsewhere it is a doubt, if its queue could deliver it again. */
+  /** Marks idempotence as untested for jobs that could not be redelivered. With `--tests`, the route table shows this instead. */
   reportUntested(): void {
     for (const { profiler, action, reason } of this.listUntested())
       if (!profiler.outline.recorded && canBeRedelivered(profiler, action, this.namedFaults))

@@ -24,7 +24,7 @@ export function isQueueCommand(command: Sent, job: TakenJob): boolean {
 export const listOwnKeys = (command: Sent, job: TakenJob): string[] =>
   command.words && !isQueueCommand(command, job) ? listKeys(command) : [];
 
-/** A queue with a schema of its own keeps its books in all of that schema's tables. */
+/** The tables that belong to a job's queue. If the queue library has its own schema, that is every table in it. */
 export function listQueueTables({ tables }: TakenJob, catalog: Catalog): string[] {
   const schemas = tables.filter((table) => hasRole("owns", table)).map((table) => `${table.split(".", 1)[0]}.`);
   const others = Object.keys(catalog.tables).filter((table) => schemas.some((schema) => table.startsWith(schema)));
@@ -55,7 +55,7 @@ export function listSteps<Command extends SeenCommand & Access>(
 
 export interface JobLock {
   name: string;
-  /** The indexes of the steps that take it and release it. Without a release, it is the number of steps. */
+  /** The indexes of the steps that acquire and release the lock. If it is never released, `releasedAt` is the number of steps. */
   takenAt: number;
   releasedAt: number;
 }

@@ -1,4 +1,4 @@
-// Takes one run to its ruling. It fetches the references that the judge needs, and asks again before an alarm.
+// Plays a schedule and compares it with sequential baselines. An extra baseline is run before any violation is reported.
 
 import { dropIdleCalls } from "../judge/idle.ts";
 import { type Baselines, isViolation, judge, type Ruling } from "../judge/judge.ts";
@@ -20,9 +20,9 @@ import type { PlayOptions, Run } from "./runner.ts";
 export interface JudgedRun {
   schedule: Schedule;
   run: Run;
-  /** Undefined: the run has no outcome. */
+  /** Undefined if the run has no outcome. */
   ruling: Ruling | undefined;
-  /** Judges another outcome of the same schedule by the same references. */
+  /** Judges another outcome of the same schedule by the same baselines. */
   judgeAgain?(outcome: Outcome): Ruling;
 }
 
@@ -35,7 +35,7 @@ export const playSchedule = (
   hints?: Partial<PlayHints>,
 ): Promise<Run> => profiler.play(schedule, { probe: findProbe(schedule.trial), ...hints }, options);
 
-/** @param played its run, if it has been played @throws BaselineFailedError, DriftError */
+/** @param played an existing run of the schedule, to judge instead of playing it again @throws BaselineFailedError, DriftError */
 export async function playAndJudge(
   profiler: Profiler,
   schedule: Schedule,
@@ -53,11 +53,11 @@ export async function playAndJudge(
   );
 }
 
-/** A pair of long requests costs more, and has had more pauses. So it is sent less often: until it has sent about so many commands. */
+/** How often a pair is sent without pauses: until about `commands` commands were sent, within the two bounds. */
 const UNPAUSED_PAIRS = { least: 6, most: 24, commands: 600 };
-/** A race that plain pairs show only now and then needs more of them to be shown again. */
+/** Reproducing a race without pauses depends on chance, so it gets this many times more attempts. */
 const REPRODUCTION_FACTOR = 8;
-/** Each run of an action with later work than this is mostly a wait. */
+/** Actions with longer background work get the minimum number of unpaused runs, because each run is slow. */
 const LONG_BACKGROUND_MS = 50;
 
 function countUnpausedPairs(profiler: Profiler, { actions }: Trial): number {
@@ -70,8 +70,9 @@ function countUnpausedPairs(profiler: Profiler, { actions }: Trial): number {
 }
 
 /**
- * A second opinion, which knows nothing of commands: both requests start at once, again and again, with no pause.
- * Resolves with the first run that no serial order explains, or else with the one that says most. @throws BaselineFailedError, DriftError
+ * Repeatedly sends both requests concurrently without pauses, to catch races that pausing commands cannot. Returns the first violation, if
+ * there is one.
+ * @throws BaselineFailedError, DriftError
  */
 async function playUnpausedPairs(profiler: Profiler, first: JudgedRun, options?: PlayOptions): Promise<JudgedRun> {
   const { schedule } = first;
@@ -81,11 +82,11 @@ async function playUnpausedPairs(profiler: Profiler, first: JudgedRun, options?:
   for (let [pairs, judged] = [1, first]; ; pairs++) {
     const { ruling, run } = judged;
     if (!ruling) return judged;
-    // A limiter in memory would refuse all further pairs.
+    // Stop at a 429, because an in-memory rate limiter would reject all further pairs too.
     if (run.outcome!.answers.some(({ status }) => status === 429)) return isViolation(ruling) ? judged : telling;
-    // Among so many runs, some meet a timer.
+    // Ignore differences caused by a background timer, which is bound to fire during some of these runs.
     if (isViolation(ruling) && !profiler.isCausedByTimer(ruling)) {
-      // A service that acts by chance goes wrong as often in serial runs. Those then drift.
+      // Run equally many baselines. If the service is merely random, they will differ too, and no race is reported.
       for (let runs = 1; runs < pairs; runs++) await profiler.findBaselines({ mode: "serial", actions }, "one more");
       return judged;
     }
@@ -95,10 +96,7 @@ async function playUnpausedPairs(profiler: Profiler, first: JudgedRun, options?:
   }
 }
 
-/**
- * An alarm waits until its references are a second old. Scenarios that share their processes make all of them first, and so wait only once.
- * What goes wrong here shows again at the schedule that needs the reference.
- */
+/** Runs baselines in advance. Confirming a violation needs baselines from different seconds, so this avoids a wait per finding. Errors resurface later. */
 export async function prepareBaselines(trials: readonly { profiler: Profiler; trial: Trial }[]): Promise<void> {
   for (const { profiler, trial } of trials) {
     if (!profiler.outline.sharesStart || trial.actions.length < 2) continue;
@@ -109,14 +107,14 @@ export async function prepareBaselines(trials: readonly { profiler: Profiler; tr
   }
 }
 
-/** True: the service may still finish what the run has left half done. */
+/** True if the service may still finish what the run has left half done. */
 export function mayBeRepaired(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
   return (
     isRetried(trial) || (trial.mode === "overtaken" && mayHaveAskedForRetry(profiler, trial.actions[0]!, run.commands))
   );
 }
 
-/** On warm processes, repair takes real time. So only a schedule that looks half done is played again with that time. */
+/** Replays a schedule with the full recovery time. That wait is real, so it is spent only on runs that left partial work. */
 export function judgeAfterRecovery(profiler: Profiler, { schedule, run, judgeAgain }: JudgedRun): Promise<JudgedRun> {
   const isRepaired = (outcome: Outcome) =>
     !isViolation(judgeAgain!({ ...dropIdleCalls(outcome, profiler.idle.activity), answers: run.outcome!.answers }));
@@ -146,13 +144,13 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
   let baselines = await gather(orders, 2);
   let ruling = judge(outcome, baselines, rules);
   if (isViolation(ruling)) {
-    // Two references may agree by chance, as in a time of whole seconds. So a further one comes before an alarm.
+    // Two baselines may agree by chance, for example on a time in whole seconds. Run another in a later second before reporting a violation.
     await warm?.awaitNextSecond(Math.max(...baselines.map(({ outcomes }) => outcomes[0]!.clock.untilMs)));
     const hasBackground = trial.actions.some((action) => profiler.profiles.get(action)!.timing.backgroundMs > 0);
     const refusals = hasBackground && trial.actions.length === 2 ? listOrdersOfRefusal(outcome.answers) : [];
     baselines = [
       ...(await gather(orders, warm ? "one more" : 3)),
-      // Such a run is no serial one if both requests were taken, because their background work then races.
+      // A back-to-back run is a valid baseline only if its second request was rejected. Otherwise the background work of the two races.
       ...(await gather(refusals, 2)).filter(({ outcomes }) => outcomes.every(({ answers }) => !isSuccess(answers[1]!))),
     ];
     ruling = judge(outcome, baselines, rules);

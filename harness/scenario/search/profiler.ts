@@ -1,4 +1,4 @@
-// What the search learns of one scenario from runs without faults: what the service does unasked, what each action sends, and the references.
+// What the search learns of one scenario from runs without faults: what the service does while idle, what each action sends, and the baselines.
 
 import { isTelemetry } from "../../core/host-names.ts";
 import { remembered } from "../../core/remembered.ts";
@@ -27,22 +27,22 @@ import { listQueueTables, listSteps } from "./job.ts";
 import type { PlayOptions, Run, ScenarioRunner } from "./runner.ts";
 
 export interface Command extends SeenCommand, Access {
-  /** True: it comes after the action's last write, as a poll does. */
+  /** Whether the command was sent after the action's response and last write, like an unrelated poll. */
   isAfterWork: boolean;
 }
 
-/** One action, as it runs alone. */
+/** What an action does when it runs alone. */
 export interface Profile {
   answer: Answer;
   timing: ActionTiming;
   commands: Command[];
-  /** Those that a worker sends for the job that it adds. */
+  /** The commands that a worker sends for the job that this action enqueues. */
   steps: Command[];
   access: Access;
   shortestTtlMs: number;
-  /** As subjects of an access. A table in which only noise changes is not among them. */
+  /** The tables that the action changes beyond noise, as `table:` resources. */
   changedTables: string[];
-  /** The table of each row that it adds. */
+  /** One table name per row that the action inserts. */
   additions: string[];
   /** What `observe` has read without the action, and after it. */
   reads: Row[];
@@ -58,7 +58,7 @@ export interface IdleProfile extends Pick<IdleObservation, "refusals" | "catalog
 /** A run without faults has ended early, so nothing can be compared with it. */
 export class BaselineFailedError extends Error {
   readonly run: Run;
-  /** Plays it again, for a report. */
+  /** Replays the failed run with a timeline, for the report. */
   readonly show: () => Promise<Run>;
 
   constructor(run: Run, show: () => Promise<Run>) {
@@ -77,13 +77,13 @@ async function requireOutcome(play: (options?: PlayOptions) => Promise<Run>): Pr
 /** Equal runs have left different results. */
 export class DriftError extends Error {}
 
-/** The data that an action uses could not be put back. The message is whole sentences. */
+/** The data that an action uses could not be put back. The message is ready to show to the user. */
 export class RestoreFailedError extends DriftError {}
 
-/** An action gets no answer even alone. On warm processes, each further run of it would cost the whole wait. */
+/** An action got no response even when run alone. It is skipped, because every further run would wait for the full timeout. */
 export class NoResponseError extends Error {}
 
-/** Warm processes are watched a second time if an action seems to work on for this long, because a rare poll looks the same. */
+/** An action with longer apparent background work is profiled twice, because an unrelated, infrequent poll looks the same. */
 const RECHECK_BACKGROUND_ABOVE_MS = 100;
 
 export async function profileIdleService(runner: ScenarioRunner, scenario: string): Promise<IdleProfile> {
@@ -106,12 +106,12 @@ export class Profiler {
   readonly backgroundKinds: Set<string>;
   /** The names of the tables, calls and reads that any run had. */
   readonly seenNames = new Set<string>();
-  /** For an action that is known to have no work later than this, the time for which it is watched. */
+  /** Shortened waits for background work, for actions that are known to have none after that time. */
   readonly shortWindowsMs = new Map<string, number | undefined>();
   private readonly timings: Record<string, ActionTiming> = {};
   private readonly baselines = new Map<string, Outcome[]>();
   private readonly commandsOf = new WeakMap<Outcome, readonly SeenCommand[]>();
-  /** What the actions write, as subjects of an access. */
+  /** The resources that the scenario's actions write. */
   private readonly writes: string[] = [];
   private readonly driftingTables = new Set<string>();
 
@@ -127,7 +127,7 @@ export class Profiler {
     return { ignored: [...this.outline.ignore, ...tables, ...this.timerTables], noise: fields };
   }
 
-  /** The tables that differ between equal runs, though no action writes them. Their timers are too slow for the idle run. */
+  /** Tables that vary between identical runs although no action writes them. They are attributed to timers too slow for the idle run to see. */
   get timerTables(): string[] {
     return [...this.driftingTables].filter((table) => !this.isWritten(table));
   }
@@ -140,7 +140,7 @@ export class Profiler {
     return this.writes.includes(toTableResource(table));
   }
 
-  /** True: the run differs from its reference only in tables that no action writes. */
+  /** True if the run differs from its baseline only in tables that no action writes. */
   isCausedByTimer({ nearest: { data, statuses } }: Ruling): boolean {
     return (
       statuses.length === 0 &&
@@ -149,7 +149,7 @@ export class Profiler {
     );
   }
 
-  /** A queue notes each delivery in its own tables. */
+  /** The tables of the action's job queue. They record each delivery, so redelivery runs do not compare them. */
   listQueueTables(action: string): string[] {
     const { job } = this.timings[action] ?? {};
     return job ? listQueueTables(job, this.idle.catalog) : [];
@@ -161,7 +161,7 @@ export class Profiler {
 
   private checkForDrift(runs: readonly Outcome[]): string | undefined {
     if (!this.runner.warm || !findDrift(runs, this.rules)) return undefined;
-    // A table that no statement names may be written by a trigger or a function of the action.
+    // Attribute a table to a timer only if a statement wrote it directly. Otherwise one of the action's triggers might be the writer.
     const commands = runs.flatMap((run) => this.commandsOf.get(run)!);
     const { writes } = joinAccesses(commands.map((command) => readAccess(command, this.idle.catalog)));
     for (const table of findDriftingTables(runs, this.rules))
@@ -179,7 +179,7 @@ export class Profiler {
     return { ...run, outcome: run.outcome && dropIdleCalls(run.outcome, idle.activity) };
   }
 
-  /** A table that no action uses may be wrong. @throws Unrestored */
+  /** Checks that the reset restored every table that the actions use. @throws RestoreFailedError */
   private checkRestore({ unrestored, commands }: Run): void {
     const { tables = [], databases = [] } = unrestored ?? {};
     if (databases.length > 0)
@@ -215,14 +215,14 @@ export class Profiler {
   async profileAction(action: string): Promise<Profile> {
     const { warm } = this.runner;
     let profiled = await this.runProfilingTrial(action);
-    // One step of late work may lead to another.
+    // Background work appeared within the shortened wait. More may follow, so profile again with the full wait.
     const isLate = ({ atMs = 0 }: Command) => atMs > profiled.outcome.profiling!.answeredMs;
     if (this.shortWindowsMs.get(action) !== undefined && profiled.commands.some(isLate)) {
       this.shortWindowsMs.delete(action);
       profiled = await this.runProfilingTrial(action);
     }
     if (warm && profiled.outcome.answers[0]!.status === 0) {
-      // The request may still hold a lock, or write during a later schedule.
+      // Restart, because the hanging request could hold a lock or write during a later schedule.
       await warm.restart();
       throw new NoResponseError(`Even alone, it got no answer after ${formatDuration(profiled.timing.answerMs)}.`);
     }
@@ -236,7 +236,7 @@ export class Profiler {
       ...(warm && { polls: this.findPolls(profiled.commands, profiled.timing) }),
     };
     this.writes.push(...joinAccesses(own).writes);
-    // On warm processes, each must get the action twice, or what it remembers would not show.
+    // Send the action to every process, and to one of them twice, so that in-memory state shows up as drift.
     const alone = await this.findBaselines({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
     const drift = this.checkForDrift([profiled.outcome, ...alone]);
     if (drift) throw new DriftError(drift);
@@ -246,7 +246,7 @@ export class Profiler {
     // A cascade or a trigger writes tables that no statement names.
     const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => toTableResource(table));
     this.writes.push(...writes);
-    // The first call also fills caches and opens connections. No schedule would reach those commands.
+    // Keep only commands that recur. The first call also fills caches and opens connections, which later runs do not.
     const places = alone.map((run) => new Set(this.commandsOf.get(run)?.map(toCommandKey)));
     const comesAgain = (command: Command) => places.every((sent) => sent.has(toCommandKey(command)));
     const commands = warm ? profiled.commands.filter(comesAgain) : profiled.commands;
@@ -272,7 +272,7 @@ export class Profiler {
     return profile;
   }
 
-  /** A recorded request may change only a token or a key, which is not compared. That shows if a second call is refused. */
+  /** Whether a second identical call is rejected. That proves an effect even if the request changes only data that is not compared. */
   private async isSingleUse(action: string): Promise<boolean> {
     if (!this.outline.recorded?.hasWritten) return false;
     const twice = await this.findBaselines({ mode: "serial", actions: [action, action] }, 2);
@@ -288,7 +288,7 @@ export class Profiler {
     return [...new Set(polls.map(({ kind }) => kind))];
   }
 
-  /** @param earlier the commands of an earlier watch. A late write that it lacks is that of a timer */
+  /** Runs an action alone and times it. @param earlier the commands of a previous profiling run; late writes absent from it are attributed to timers */
   private async runProfilingTrial(action: string, earlier?: readonly Command[]) {
     const {
       outcome,
@@ -317,8 +317,8 @@ export class Profiler {
   }
 
   /**
-   * At least so many runs of an order. With "one more", a new run comes beside the first ones.
-   * @param probe the action that each run calls once more at its end
+   * Returns at least `count` cached runs of a sequential order. "one more" forces a new run.
+   * @param probe an action to call once more at the end of each run
    * @throws BaselineFailedError, DriftError
    */
   async findBaselines({ mode, actions }: Order, count: number | "one more", probe?: string): Promise<Outcome[]> {

@@ -1,4 +1,4 @@
-// What a search says beside its verdict.
+// The warnings and coverage notes that accompany a scenario verdict.
 
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { blankSecrets, blankSecretsIn } from "../../core/secrets.ts";
@@ -15,7 +15,7 @@ import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 import { changesNothing, onlyReads } from "./routes.ts";
 
-/** The name of a recorded request is its route. */
+/** Names the scenario and routes that a warning refers to. A recorded request is already named after its route. */
 function describeSource({ name, recorded }: ScenarioOutline, routes: readonly string[]): string {
   if (recorded) return recorded.origin ?? "";
   const parts = [...(name === "default" ? [] : [`scenario ${name}`]), ...routes];
@@ -34,7 +34,7 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
   };
   const noteLimit = (text: string) =>
     remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.` });
-  // The list has only guesses. A generated column and a reading of the clock are none.
+  // Report only fields that were masked by inference. Generated columns and timestamps are obviously noise.
   const generated = Object.entries(idle.catalog.tables).flatMap(([name, table]) =>
     (table.generated ?? []).map((column) => `${name}.${column}`),
   );

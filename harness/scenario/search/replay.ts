@@ -1,4 +1,4 @@
-// Plays one stored schedule. A counterexample stores no reference, so a replay compares with today's code.
+// Plays one stored schedule. A counterexample stores no baseline, so a replay compares with today's code.
 
 import { loadSqlParser } from "../../postgres/parser.ts";
 import type { Observed } from "../../search/observed.ts";
@@ -20,7 +20,6 @@ import { collectRemarks } from "./remarks.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
 
 export interface Replayed {
-  /** With its violation, if it has one. */
   run: Run;
   /** Judges another run of the same schedule, such as one on real processes. */
   judgeOther(observed: Observed): Promise<Observed>;
@@ -58,7 +57,7 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
 function addRuling(profiler: Profiler, judged: JudgedRun): Run {
   const { run, schedule, ruling } = judged;
   const violation = findViolation(profiler, judged);
-  // A service that now refuses every request would agree with its references.
+  // Check coverage too: a service that now rejects every request would match its baselines and pass.
   const coverage = new Coverage();
   coverage.checkProfiles(profiler);
   const property = findTestedProperty(schedule.trial);

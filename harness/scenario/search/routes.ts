@@ -9,7 +9,7 @@ import type { Coverage } from "./coverage.ts";
 import type { Findings } from "./findings.ts";
 import type { Profiler } from "./profiler.ts";
 
-/** True: it asks a server, and sends no write. One that sends nothing at all may write to its own memory. */
+/** Whether the action queries a server but never writes. An action without any command is excluded, since it may change in-memory state. */
 export const onlyReads = ({ profiles, ignoredTables }: Profiler): boolean =>
   [...profiles.values()].some(
     ({ commands, access }) => commands.length > 0 && !writesUnignoredData(access, ignoredTables),
@@ -19,7 +19,7 @@ export const onlyReads = ({ profiles, ignoredTables }: Profiler): boolean =>
 export const changesNothing = ({ outline, profiles }: Profiler): boolean =>
   outline.recorded?.hasWritten === false && ![...profiles.values()].some(({ hasEffect }) => hasEffect);
 
-/** @param errors for each route whose loser got 5xx beside right data, the statuses */
+/** @param errors the statuses of routes where a concurrent request got 5xx but the data stayed correct */
 export function listRoutes(
   profilers: readonly Profiler[],
   coverage: Coverage,
@@ -60,7 +60,7 @@ export const listUnprofiled = (outlines: Iterable<ScenarioOutline>): RouteRow[] 
     .filter(({ isPairOnly, recorded }) => !isPairOnly && recorded?.hasWritten)
     .map(({ name }) => ({ route: blankSecrets(name), grade: "left out", detail: "The search ended before its turn." }));
 
-/** Undefined: at most a quarter of the routes are left out. */
+/** Explains why too few routes were tested for a pass. Returns undefined if at least three quarters were. */
 export function describeTooFewRoutes(routes: readonly RouteRow[]): string | undefined {
   const leftOut = routes.filter(({ grade }) => grade === "left out").length;
   if (routes.length === 0) return "No request of the tests changed a row, or called a stand-in.";

@@ -7,7 +7,7 @@ import { conflict, listLocked, overlap, readAccess, writesRows } from "./access.
 import { FAULTS } from "./faults.ts";
 import type { Command, Profile, Profiler } from "./profiler.ts";
 
-/** All stages but the last are the first pass, without which nothing holds. */
+/** The phases of a search, in order. All but "further" form the first pass, which must complete for the run to pass. */
 export const SEARCH_PHASES = ["itself", "pairs", "faults", "kills", "further"] as const;
 export type SearchPhase = (typeof SEARCH_PHASES)[number];
 
@@ -20,10 +20,10 @@ export interface Task extends Schedule {
 const PAUSE_MS = 200;
 /** A longer pause would set off the timeouts of the service or of its client, and so be a fault. */
 const MAX_PAUSE_MS = 1_000;
-/** A loop or a poll sends many commands of one kind. The first ones and the last stand for all. */
+/** Of the commands that a loop or poll repeats, only the first few and the last are used as pause points. */
 const MAX_COMMANDS_PER_KIND = 4;
 
-/** The actions that meet, each pair once. */
+/** All unordered pairs of actions to race, normally including each action with itself. */
 export function listPairs({ actions, isPairOnly }: Profiler["outline"]): [string, string][] {
   return actions.flatMap((first, index) =>
     actions.slice(isPairOnly ? index + 1 : index).map((second): [string, string] => [first, second]),
@@ -39,7 +39,7 @@ export function listTasks(profiler: Profiler, allowed: readonly CommandFaultName
   ];
 }
 
-/** Within a stage, each pair or action gets its first schedule before any gets its second. */
+/** Sorts by phase, then round-robin, so that every pair gets its first schedule before any gets its second. */
 export const sortTasks = (tasks: readonly Task[]): Task[] =>
   SEARCH_PHASES.flatMap((phase) =>
     inTurns(
@@ -76,14 +76,13 @@ function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly
     const own = first.commands.filter(({ isAfterWork }) => !isAfterWork);
     const leaseAt = profiler.runner.warm && allowed.includes(LONG_PAUSE) ? own.findIndex(mayTakeLease) : -1;
     for (const command of sampleByKind(own)) {
-      // A pause at a read of something that the rival leaves alone is like one at the next command, unless they share memory.
-      // The same holds for a write. Recorded tests have many pairs, so their pauses at such writes come after the first pass.
+      // Pausing at data that the other request does not touch rarely finds anything new, so such pauses are deferred until after the first pass.
       const isAside = profiler.outline.isPairOnly && command.writes.length > 0 && !conflict(command, rival.access);
       if (command.isWrite) writes.push(pause(command.at, isAside ? "further" : phase));
       else rest.push(pause(command.at, overlap(command.reads, rival.access.writes) ? phase : "further"));
       if (command.isWrite && leaseAt >= 0 && own.indexOf(command) > leaseAt)
         rest.push(pause(command.at, "faults", { name: LONG_PAUSE }));
-      // Within a transaction, the pause at its COMMIT does the same.
+      // Only autocommit statements need a pause before their commit. A transaction is already paused at its COMMIT.
       if (!canPauseBeforeCommit(command)) continue;
       const task = pause(command.at, isAside ? "further" : phase, { isInside: true });
       inside.push(task);
@@ -91,7 +90,7 @@ function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly
         inside.push(...listPausesBeforeRivalCommit(task, own.slice(0, own.indexOf(command) + 1), rival));
     }
   }
-  // Warm processes play `together` many times, so there it comes only if the pauses have found nothing.
+  // Real processes repeat the unpaused pair many times, so it goes last and is skipped if a pause finds the race.
   return profiler.runner.warm ? [...writes, ...inside, ...rest, together] : [...writes, together, ...inside, ...rest];
 }
 
@@ -99,9 +98,9 @@ export const canPauseBeforeCommit = (command: Command): boolean =>
   command.autocommit === "pausable" && writesRows(command);
 
 /**
- * A pause inside a statement keeps its row locks. If the rival needs one of them at an earlier statement, as for a version column or with FOR UPDATE, it never
- * reaches the statement that races. So the first request waits before its statement, until the rival is inside its own.
- * @param sent the commands of the first request, up to the paused one
+ * A statement paused before its commit keeps its row locks, which may block the rival too early. These schedules instead pause the first
+ * request before its statement, until the rival is about to commit its own.
+ * @param sent the first request's commands, up to the paused one
  */
 function listPausesBeforeRivalCommit(task: Task, sent: readonly Command[], rival: Profile): Task[] {
   const paused = sent.at(-1)!;
@@ -118,7 +117,7 @@ function listPausesBeforeRivalCommit(task: Task, sent: readonly Command[], rival
 export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
   /^(setnx|eval|fcall)/i.test(name) || (/^set$/i.test(name) && args.slice(2).some((word) => /^nx$/i.test(word)));
 
-/** The rival must fit into the pause, but two pauses in a row must not outlast a lease. On warm processes, events end the pause. */
+/** The pause length in virtual time: long enough for the other request to finish, but short enough that two pauses do not outlast a TTL. */
 function choosePauseMs(first: Profile, { timing, shortestTtlMs }: Profile): number {
   const neededMs = Math.max(PAUSE_MS, Math.ceil(timing.answerMs + timing.backgroundMs) + SHORT_MS);
   return Math.max(
@@ -145,7 +144,7 @@ function listFailures(profiler: Profiler, action: string, allowed: readonly Comm
       .filter(({ isInTransaction }) => !(isRealKill && isInTransaction))
       .map(({ at }) => play(isRealKill ? "kills" : "faults", "retried", [{ ...variant, at }]));
   });
-  // A call that an outside service refuses does not arrive, as with `reset`.
+  // Stub errors are enabled together with the `reset` fault, because in both cases the call has no effect.
   const refused = play("faults", "refused");
   const hosts = allowed.includes("reset") ? outline.hosts : [];
   return [
@@ -156,7 +155,7 @@ function listFailures(profiler: Profiler, action: string, allowed: readonly Comm
   ];
 }
 
-/** While the first command is paused, the rival comes as far as one of its own. That one is paused until the first has gone on. */
+/** Derives two-pause schedules: the second request is also paused, at one of the commands that it reached during the first pause. */
 export function listSecondPauses(task: Task, commands: readonly SeenCommand[]): Task[] {
   const { profiler, trial, faults, phase } = task;
   const [first] = faults;

@@ -1,4 +1,4 @@
-// The one search of scenarios, for both testbeds: it studies each action alone, and then plays the schedules stage by stage.
+// The scenario search, in real or virtual time: profiles each action alone, then plays the schedules phase by phase.
 
 import { createHash } from "node:crypto";
 import { ATOMIC } from "../../contracts/app-scenario.ts";
@@ -30,11 +30,11 @@ import type { Run, ScenarioRunner } from "./runner.ts";
 import { listSecondPauses, listTasks, sortTasks, type Task } from "./schedules.ts";
 
 const FIRST_PASS = "each pause and each fault";
-/** Without `--time`, the first pass may take this much processor time. On warm processes it has no limit. */
+/** Without `--time`, the first pass may take this much processor time. On reused processes it has no limit. */
 const MAX_FIRST_PASS_MS = 300_000;
-/** After it, warm processes get a number of schedules for each scenario of a file, and no time. So a busy machine tries the same ones. */
+/** The budget per scenario after the first pass on real processes. It counts schedules instead of time, so a busy machine tests the same ones. */
 const FURTHER_WARM_SCHEDULES = 50;
-/** Warm processes that drift are replaced this often for one pair or action. */
+/** How often the service is restarted for one pair or action whose baselines have become inconsistent. */
 const MAX_RESTARTS = 3;
 
 export interface ScenarioSearchOptions extends SearchOptions, JobOptions {
@@ -54,7 +54,7 @@ export class ScenarioSearch {
   private readonly errors = new Map<Profiler, string>();
   private readonly restarts = new Map<string, number>();
   private readonly toleratedTargets = new Set<string>();
-  /** The pairs that have ended a warm process. Each further crash would cost a start. */
+  /** Pairs that have crashed a process. They are not tried again, because each crash costs a restart. */
   private readonly crashed = new Set<string>();
   /** The schedules that have not run. */
   private readonly pending = { firstPass: new Set<Task>(), further: new Set<Task>() };
@@ -76,7 +76,7 @@ export class ScenarioSearch {
   async run(): Promise<void> {
     await loadSqlParser();
     const { outlines } = this.runner.subject;
-    // On warm processes, each setup that sends requests needs processes of its own.
+    // On reused processes, each setup that sends requests needs processes of its own.
     const needsOwn = ({ recorded, sharesStart }: ScenarioOutline) => this.runner.warm && !recorded && !sharesStart;
     const groups = groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
     try {
@@ -103,7 +103,7 @@ export class ScenarioSearch {
     if (!options.isTimeGiven) await prepareBaselines(tasks);
     await this.playAll([...pending.firstPass], () => this.isBudgetSpent());
     if (pending.firstPass.size > 0) return;
-    // In a shard, the pair in which an action succeeds may belong to another.
+    // A shard cannot tell that an action never succeeds, because the pair in which it does may belong to another shard.
     for (const profiler of profilers)
       if (!options.shard || profiler.profiles.size === 1) coverage.checkAnswers(profiler);
     const [before, isBounded] = [tally.schedules, options.isTimeGiven || options.schedules !== undefined];
@@ -120,7 +120,7 @@ export class ScenarioSearch {
     const isOver = () => this.isEnded || this.isBudgetSpent();
     const { runner } = this;
     if (isOver()) return [];
-    // The scenarios of a group on warm processes have one idle service.
+    // Scenarios that share processes also share one profile of the idle service.
     const idle = runner.warm && (await profileIdleService(runner, outlines[0]!.name));
     const shared = idle ? outlines.map((outline) => new Profiler(runner, outline, idle)) : [];
     await shortenBackgroundWindows(shared, isOver);
@@ -194,7 +194,7 @@ export class ScenarioSearch {
     );
   }
 
-  /** If warm processes have drifted, the schedule runs again on new ones. */
+  /** Judges a run. If in-memory state has made the baselines inconsistent, restarts the service and plays the schedule again. */
   private async judgeWithRestarts(task: Task, run: Run | undefined): Promise<void> {
     try {
       await this.recordResult(task, await playAndJudge(task.profiler, task, undefined, run));
@@ -215,7 +215,7 @@ export class ScenarioSearch {
     const { profiler, trial, faults } = task;
     const { run, ruling } = judged;
     const isRefused = run.outcome?.answers.some(({ status }) => status === 429);
-    // A limiter or a cache in memory lets a request end before its command. Such a run would agree with every reference.
+    // An in-memory rate limiter or cache may have cut the request short, and the run would pass trivially. A new baseline exposes that as drift.
     if (this.runner.warm && (isRefused || (faults.length > 0 && run.struck.length === 0)))
       for (const action of new Set(trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, "one more");
@@ -253,12 +253,12 @@ export class ScenarioSearch {
       this.toleratedTargets.add(target);
     } else if (await this.findings.addViolation(profiler, judged, violation, tally.schedules)) {
       options.onConfirmed?.(this.findings.confirmed);
-      // A crash or a busy loop would end most further simulations, too. On warm processes, only a race leads here.
+      // In virtual time, stop after a crash or busy loop, because most further schedules would hit it too.
       this.isEnded ||= !options.goesOn || (!run.outcome && !this.runner.warm);
     }
   }
 
-  /** Takes a run without faults that has crashed, or needs what the testbed lacks. */
+  /** Ends the search because a fault-free run crashed or used an unsupported feature. */
   private async endAt({ run, show }: BaselineFailedError): Promise<void> {
     this.isEnded = true;
     this.tally.add(run);
@@ -281,7 +281,7 @@ export class ScenarioSearch {
     onProgress?.({ phase, schedules: this.tally.schedules, cpuMs: this.runner.spentMs, budget: { timeMs }, left });
   }
 
-  /** Gives the tally the evidence and the doubts of the whole search. */
+  /** Records in the tally what the search has and has not covered. */
   private addEvidence(): void {
     const { tally, findings, pending, unprofiled } = this;
     const isCutShort = tally.schedules >= this.maxSchedules;
@@ -324,7 +324,7 @@ export class ScenarioSearch {
     const otherShards = options.shard
       ? [`all but shard ${shardText(options.shard)} of the search, until harness merge joins them`]
       : [];
-    // Tests that run in parallel send their requests in another order on each machine.
+    // The fingerprint omits request positions, because parallel tests send their requests in a different order on each machine.
     const fingerprint = createHash("sha256")
       .update(
         JSON.stringify([this.runner.subject, this.faults], (name, value) => (name === "origin" ? undefined : value)),

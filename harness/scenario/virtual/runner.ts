@@ -13,7 +13,7 @@ import { type Schedule, storeTrial } from "../trial.ts";
 
 export interface VirtualHints extends PlayHints {
   variant?: number | undefined;
-  /** True: the server is that of `replay --real`, which comes without the journal of its large tables. */
+  /** Whether the run must install the change journal itself, because the PostgreSQL of `replay --real` starts without it. */
   beginsJournal?: boolean | undefined;
 }
 
@@ -24,21 +24,21 @@ export interface VirtualRunnerOptions {
   start(): SimulationProcess;
   cores?: number | undefined;
   budget?: EventBudget | undefined;
-  /** Applies to each run. */
+  /** Settings passed to every simulated run. */
   order?: Omit<RunOrder, "schedule">;
-  /** Plays a run that is shown. Default: in a process that has played no other. */
+  /** Plays a run for the report. By default it uses a fresh process. */
   show?(order: RunOrder): Promise<VirtualRun>;
 }
 
-/** The clocks of the references. They differ in every part of a date, and none is near midnight. */
+/** The clocks of the baselines. They differ in every part of a date, and none is near midnight. */
 const BASELINE_START_TIMES_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.789Z", "2026-03-11T13:27:41.321Z"].map(
   Date.parse,
 );
-/** A further process must first load the service and start its PostgreSQL. A shorter search gains nothing from it. */
+/** Extra simulation processes start only after this much search time, because each must load the service and start a PostgreSQL. */
 const MORE_CORES_AFTER_MS = 4_000;
 
 export class VirtualRunner implements ScenarioRunner {
-  /** It does not depend on the cores, so that every machine plays the same schedules. */
+  /** Fixed regardless of the core count, so that every machine plays the same schedules. */
   readonly concurrency = 8;
   readonly subject: Subject;
   readonly leftOut: readonly string[];

@@ -23,12 +23,12 @@ export const searchInVirtualTime: NonNullable<SimulationSearchOptions["searchSce
 
 export interface VirtualReplay extends Pick<Replayed, "judgeOther"> {
   run: VirtualRun;
-  /** What a further run of the schedule needs: in virtual time, and on real processes. */
+  /** The hints for playing this schedule again, in virtual time (`hints`) or on real processes (`realHints`). */
   hints?: unknown;
   realHints?: unknown;
 }
 
-/** @param first a run of the schedule, which has shown that the simulation is a scenario */
+/** @param first an initial run of the schedule, which provides the scenario outlines */
 export async function replayInVirtualTime<Result>(
   simulation: SimulationRef,
   schedule: FaultSchedule,

@@ -15,15 +15,15 @@ import { type Answer, type Catalog, NO_CATALOG, type Tables } from "../outcome.t
 import type { Send } from "../play/client.ts";
 import { type PlayHints, RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
 
-/** The run looks into PostgreSQL by this name, so that its statements stay out of the timeline. */
+/** Holdfast's own queries use this host name, which keeps them out of the timeline. */
 const ADMIN_HOST = "holdfast-rows";
-/** A service is quiet if it sends no command for this long. The idle workers of a queue ask more often. */
+/** The service counts as idle after this long without a command. That exceeds the usual polling interval of queue workers. */
 const QUIET_MS = 6_000;
-/** Packets take other times in each run, so a wait lasts this much longer than what a reference has shown. */
+/** Added to measured waits, because simulated network delays vary between runs. */
 const MARGIN_MS = 50;
 /** Each half of the idle run is longer than a trial, so a timer that can fire in a trial fires in both. */
 const IDLE_WINDOW_MS = 130_000;
-/** A request that has no answer after this time waits for a lock. */
+/** A request without a response after this long is assumed to be waiting for a lock. */
 const BLOCKED_MS = 1_000;
 /** Locks get an hour to expire, and more than a day if the service sends few commands meanwhile. */
 const LOCK_WAITS = { firstMs: 60_000, leastMs: 3_600_000, maxMs: 90_000_000, mostCommands: 10_000 };
@@ -111,7 +111,7 @@ export class VirtualTestbed implements Testbed {
     await Promise.race([request, this.sim.sleep(BLOCKED_MS)]);
   }
 
-  /** A longer wait than needed would let short TTLs expire between two actions. But work that a timer picks up may wait a whole period. */
+  /** Waits as briefly as possible, so that short TTLs survive between two actions. Work that a timer picks up gets the full recovery time. */
   waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const mayAwaitTimer = backgroundMs > MARGIN_MS && (this.hints.idleKinds.length > 0 || backgroundMs > QUIET_MS);
     return this.sim.sleep(mayAwaitTimer ? this.recoveryMs : 2 * backgroundMs + MARGIN_MS);
@@ -172,7 +172,7 @@ export class VirtualTestbed implements Testbed {
     return (await this.withDatabase(readCatalog)) ?? NO_CATALOG;
   }
 
-  /** Undefined: the run has no PostgreSQL. */
+  /** Undefined if the run has no PostgreSQL. */
   async withDatabase<Result>(work: (client: pg.Client) => Promise<Result>): Promise<Result | undefined> {
     const { stage, switchboard } = this.scene;
     const { postgres } = stage;

@@ -1,4 +1,4 @@
-// Keeps the rows and keys of a moment, and puts them back under the open connections of the service.
+// Takes checkpoints of PostgreSQL and Redis, and restores them while the service stays connected.
 
 import type { Redis } from "ioredis";
 import pg from "pg";
@@ -16,7 +16,7 @@ export interface Checkpoint {
   keys: KeyCopies;
   /** The names of the databases, by their OID. */
   databases: ReadonlyMap<number, string>;
-  /** The OID of the database that the service had in place of the main one. */
+  /** The OID of the test database that the service was using, if not the main one. */
   served: number | undefined;
   /** The keys that a reset leaves alone, such as the heartbeats of workers. */
   spared?: readonly string[];
@@ -25,11 +25,11 @@ export interface Checkpoint {
 /** What a restore has not brought back. */
 export interface UnrestoredData {
   tables: string[];
-  /** Those that were dropped, and were served or made again. Their journals went with them. */
+  /** Databases that were dropped, which also destroyed their change journals. */
   databases: string[];
 }
 
-/** A database that was set aside counts only while it is served, so that a hundred of them do not slow each reset. */
+/** Lists the user's databases. Preserved copies are skipped unless requested by OID, because they would slow down every reset. */
 const LIST_DATABASES = `select oid, datname from pg_database where datallowconn and not datistemplate and datname <> '${OWN_DATABASE}'
   and (datname !~ '^${KEPT_PREFIX}' or oid = $1)`;
 
@@ -37,14 +37,14 @@ const CANCEL_STUCK_STATEMENTS = `select pg_cancel_backend(pid) from pg_stat_acti
   where wait_event_type = 'Lock' and state_change < now() - $1::interval and exists (select from pg_stat_activity holder
     where holder.pid = any(pg_blocking_pids(waiter.pid)) and holder.state = 'idle in transaction' and holder.state_change < now() - $1::interval)`;
 
-/** Longer than any pause. */
+/** Added to a lease's TTL so that it cannot expire during a pause. */
 const FROZEN_TTL_MS = 3_600_000;
 
 export class WarmData {
-  /** The database to which the service's logins to the main one lead. Undefined: they stay there. */
+  /** The test database that currently replaces the main one for the service, if any. */
   served: { oid: number; name: string } | undefined;
   readonly redis: Redis;
-  /** Undefined: the run has no PostgreSQL. */
+  /** Undefined if the run has no PostgreSQL. */
   private readonly server: { address: pg.ClientConfig; connection: pg.Pool } | undefined;
   private readonly databases = new Map<number, JournaledDatabase>();
   private readonly preserved = new Map<number, JournaledDatabase>();
@@ -58,7 +58,7 @@ export class WarmData {
     };
   }
 
-  /** From now on, each changed row is noted, in each database that exists now. Resolves with their names. */
+  /** From now on, each changed row is recorded, in each database that exists now. Resolves with their names. */
   async followDatabases(): Promise<Checkpoint["databases"]> {
     const { server, databases, preserved, served } = this;
     const names = await this.listDatabases(served?.oid);
@@ -88,7 +88,7 @@ export class WarmData {
     return tables.map(({ name }) => name);
   }
 
-  /** Leads the service's next logins to this database, or back to the main one. */
+  /** Routes the service's next logins to this database, or back to the main one. */
   async serve(oid: number | undefined): Promise<void> {
     const name = oid === undefined ? undefined : (await this.listDatabases(oid)).get(oid);
     this.served = name === undefined ? undefined : { oid: oid!, name };
@@ -157,7 +157,7 @@ export class WarmData {
     return [...(await listKeyCopies(this.redis)).values()].map(({ key }) => key.toString("latin1"));
   }
 
-  /** Lets Redis answer each client that blocks in it, as after its timeout. */
+  /** Makes every blocking Redis read return as if it had timed out. */
   async unblockClients(): Promise<void> {
     const clients = String(await this.redis.client("LIST"));
     await Promise.all(
@@ -172,7 +172,7 @@ export class WarmData {
     return Math.max(0, ...leases.map(({ ttlMs }) => ttlMs));
   }
 
-  /** Keeps such keys from expiring. Resolves with the function that lets their time run on. */
+  /** Keeps the chosen new keys from expiring. Resolves with a function that restores their TTLs. */
   async freeze(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<() => Promise<void>> {
     const leases = await this.listLeases(checkpoint, isChosen);
     await this.setTtls(leases, ({ ttlMs }) => ttlMs + FROZEN_TTL_MS);

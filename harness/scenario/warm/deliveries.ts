@@ -1,4 +1,4 @@
-// Gives the job of an action to chosen workers: once, twice, or before the action has ended. It waits for no timeout of the queue.
+// Controls which worker receives a job and when, so that redelivery can be tested without waiting for the queue's timeouts.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../../program/clock.ts";
@@ -12,13 +12,13 @@ import { QueuedJob, takeSnapshot } from "./queued-job.ts";
 import type { TestbedParts } from "./testbed-parts.ts";
 import type { Pause, WarmCommand } from "./traffic.ts";
 
-/** A worker gets this long to take a job that is known to be one, beyond three times what it needed at first. */
+/** The base timeout for a worker to take a job. Three times the delay of its first delivery is added. */
 const TAKE_WITHIN_MS = 15_000;
-/** A request that rests this long while the workers wait is taken to wait for their result. */
+/** A request that is idle this long while the workers are paused is assumed to be waiting for its job's result. */
 const BLOCKED_ON_WORKER_MS = 3_000;
 /** A worker that was refused a lock may ask again within this time. */
 const POLL_WITHIN_MS = 1_200;
-/** A worker that still asks for a lock after so many tries is left to it. */
+/** The maximum number of lock retries by a worker that a schedule waits for. */
 const MAX_TRIES = 40;
 const POLL_INTERVAL_MS = 5;
 
@@ -35,23 +35,23 @@ interface DeliveryTestbed extends Pick<Testbed, "withFaults" | "waitForBackgroun
 export interface RecordedJob {
   job: QueuedJob;
   facts: TakenJob;
-  /** The kind of the last command that is not the queue's. */
+  /** The kind of the job's last command, excluding the queue library's own commands. */
   lastStep: string | undefined;
-  /** The kind of the command that comes once, at its very end. Only a job with long rests has it, to save the wait for another. */
+  /** The kind of command that marks the job's end. Set only for jobs with long idle gaps, where waiting for idleness would be slow. */
   ending: string | undefined;
 }
 
 export class Deliveries implements JobDelivery {
-  /** Undefined: actions add their own jobs. */
+  /** The job of `--start` or `--bullmq`. Undefined if HTTP actions enqueue the jobs. */
   recordedJob: RecordedJob | undefined;
   readonly completion: JobCompletion;
   private readonly parts: TestbedParts;
   private readonly testbed: DeliveryTestbed;
   /** When a first delivery was last taken, by the clock of the schedule. */
   private takenMs = 0;
-  /** How often the command that ends the job must have come, before the workers are done. */
+  /** How many end-of-job commands must be seen before all deliveries count as finished. */
   private expectedFinalCommands = 0;
-  /** The commands after whose refusal a worker was seen to skip the job. */
+  /** Lock commands that the worker is known not to retry after a refusal. */
   private readonly refusalsWithoutRetry = new Set<string>();
 
   constructor(parts: TestbedParts, testbed: DeliveryTestbed) {
@@ -60,7 +60,7 @@ export class Deliveries implements JobDelivery {
     this.completion = new JobCompletion(parts);
   }
 
-  /** True: each delivery that can end now has sent its last command. */
+  /** Whether every unpaused delivery has sent the command that marks the job's end. */
   get haveEnded(): boolean {
     return this.recordedJob?.ending !== undefined && this.countFinalCommands() >= this.expectedFinalCommands;
   }
@@ -69,12 +69,12 @@ export class Deliveries implements JobDelivery {
     return this.parts.traffic.log.commands.filter(({ kind }) => kind === this.recordedJob?.ending).length;
   }
 
-  /** No worker takes a job until the gate opens. */
+  /** Holds back all worker commands, so that no worker can take a job until the gate is opened. */
   async holdWorkers(): Promise<void> {
     const { traffic, data } = this.parts;
     traffic.gate.close(this.parts.processes.listWorkerNames("any"));
     await traffic.withdrawReads(() => data.unblockClients());
-    // A poll that is under way could still see the job. One that waits for a lock of the first worker cannot.
+    // Let in-flight polls finish, since they could still see the job. A poll that is blocked on a lock cannot, so do not wait for it.
     for (let ms = 0; traffic.hasPendingCommand() && ms < BLOCKED_ON_WORKER_MS && !(await data.hasLockWaiter()); ms += 1)
       await this.sleep(1);
   }
@@ -90,7 +90,7 @@ export class Deliveries implements JobDelivery {
     };
   }
 
-  /** Runs an action while the workers are held. Without `added`, the action has waited for them, and they are free again. */
+  /** Runs an action while the workers are paused. If it blocks on them, they are released and `added` is absent. */
   private async enqueue(
     start: () => Promise<Answer>,
     answerMs = BLOCKED_ON_WORKER_MS / 2,
@@ -109,16 +109,13 @@ export class Deliveries implements JobDelivery {
     return { answer: await answering };
   }
 
-  /**
-   * Lets the commands of some workers pass one by one, until they have taken something out of what was stored. So the job itself has changed
-   * nothing yet. Resolves with the keys or tables out of which it was taken, or with none after the time.
-   */
+  /** Releases the chosen workers' commands one at a time until the job is dequeued. Resolves with the keys or tables that it left, or with none on timeout. */
   async offer(job: QueuedJob, delivery: "first" | "second", withinMs: number): Promise<string[]> {
     const { traffic } = this.parts;
     const workers = this.parts.processes.listWorkerNames(delivery);
     const findTaken = await job.trackRemoval();
     for (const endMs = performance.now() + withinMs; performance.now() < endMs; ) {
-      // A command that waits before the look proves that the reply to the one before it has come.
+      // Pick the next command before checking the queue. A waiting command implies that the previous one has completed.
       const passNext = traffic.gate.findNext(workers);
       const sources = await findTaken();
       if (sources.length > 0) {
@@ -148,7 +145,7 @@ export class Deliveries implements JobDelivery {
     return (await this.offer(added.narrowTo(sources), delivery, withinMs)).length > 0;
   }
 
-  /** Taking a job may need several commands, so the other workers are held until its worker rests. */
+  /** Releases all workers once the service is idle. Dequeuing can take several commands, and other workers must not interfere. */
   async freeWorkers(): Promise<void> {
     await this.parts.processes.waitUntilIdle();
     this.parts.traffic.gate.open();
@@ -171,7 +168,7 @@ export class Deliveries implements JobDelivery {
     };
   }
 
-  /** On a busy machine, a worker may seem to rest in the midst of a job. So a step that must come gets the whole time of a watch. */
+  /** Waits for an expected step of the job. On a busy machine, a worker can look idle in mid-job. */
   private async awaitStep(hasCome: () => boolean): Promise<void> {
     const { processes, backgroundWindowMs } = this.parts;
     for (
@@ -207,7 +204,7 @@ export class Deliveries implements JobDelivery {
     return (await this.deliverFirst(action)).answer;
   }
 
-  /** Without `job`, no worker has taken one. */
+  /** Runs the action and delivers its job to the first worker. `job` is absent if no worker took one. */
   private async deliverFirst({
     start,
     answerMs,
@@ -254,13 +251,13 @@ export class Deliveries implements JobDelivery {
       pause?.release();
       return "needless";
     }
-    // The pause is only an order of commands, so it must not outlast a lease.
+    // Freeze TTLs: this pause is meant to reorder commands, not to let a lease expire.
     const thaw = await testbed.freezeLeases();
     await this.holdWorkers();
     const sentBefore = commands.length;
     this.expectedFinalCommands = this.countFinalCommands() + 1;
     traffic.describesStatements = true;
-    // The only process of a role has both deliveries, so the second needs a lane of its own.
+    // If one process handles both deliveries, show the second in its own timeline lane.
     const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
     traffic.lane = lane;
     const isPut = await job.put();
@@ -273,7 +270,7 @@ export class Deliveries implements JobDelivery {
     const secondRun = this.freeWorkers()
       .then(() => this.awaitStep(hasBegun))
       .then(() => testbed.waitForBackgroundWork(action.backgroundMs));
-    // The wait for the end of a job rests, too, and must not pass for a wait at a lock.
+    // Allow for the idle wait that detects the job's end, so that it is not mistaken for blocking on a lock.
     const timing = { answerMs: action.backgroundMs + POLL_WITHIN_MS, backgroundMs: action.backgroundMs };
     const hasEnded = (await testbed.waitForRival(secondRun, timing)) === "finished" && !(await this.retriesLock());
     testbed.duringPause = commands.slice(sentBefore);
@@ -321,7 +318,7 @@ export class Deliveries implements JobDelivery {
       await testbed.waitForRival(jobRun, action);
       pause?.release();
       [answer] = await Promise.all([answering, jobRun]);
-      // A job that has found nothing may sleep, and look again.
+      // A job that did not find its data may sleep and retry, so wait for it to finish.
       await this.completion.wait(action.job!, isTaken ? backgroundWindowMs : action.job!.waitedMs + backgroundWindowMs);
     });
     return answer;

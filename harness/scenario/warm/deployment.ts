@@ -1,4 +1,4 @@
-// One generation of warm processes, with their private servers, relays and stand-ins.
+// One running instance of the service, with its private Redis and PostgreSQL, relays and stubs.
 
 import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
@@ -32,7 +32,7 @@ import { StubRouter } from "./stub-router.ts";
 import { WarmTestbed } from "./testbed.ts";
 import { WarmTraffic } from "./traffic.ts";
 
-/** The private PostgreSQL and the guard, as every real run has them. */
+/** The run's private PostgreSQL, and the guard that blocks connections to the user's own servers. */
 export interface PrivateServers {
   plan: AppPlan;
   environment: Environment;
@@ -53,7 +53,7 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   onUnstubbedHost(host: string): void;
 }
 
-/** Takes a connection of the user's tests to PostgreSQL. `connect` leads it on to the server. */
+/** Takes a connection of the user's tests to PostgreSQL. `connect` routes it on to the server. */
 export type AcceptFromTests = (connect: (logins: LoginResolver) => Wire) => Wire;
 
 const USUAL_REDIS_PORT = 6_379;
@@ -105,7 +105,7 @@ export class Deployment {
     const { traffic, ports, stop, effects } = this;
     const { signal } = stop;
     const fail = (error: unknown) => {
-      // A process may have ended because the guard stopped it. That is the better reason.
+      // If the connection guard caused the failure, report its more specific error.
       surroundings.guard.check();
       stop.abort(error);
     };
@@ -143,7 +143,7 @@ export class Deployment {
     });
   }
 
-  /** @param variables further ones for each process */
+  /** @param variables extra environment variables for every process */
   async startService(variables: Environment = {}): Promise<void> {
     const { listen = isInPrivateNetwork() ? USUAL_REDIS_PORT : 0 } = this.options;
     const { members } = this.processes;
@@ -162,7 +162,7 @@ export class Deployment {
     await this.effects.start(this.options.plan, members, this.traffic);
     await this.processes.start((member) => this.prepare(member, variables));
     this.traffic.isStarting = false;
-    // A server may send at its start what it also sends for a request.
+    // Treat start-up commands as background traffic only for workers. An HTTP server may send the same commands for requests.
     const { routineKinds } = this.traffic;
     const groups = this.processes.workers.map(({ group }) => group);
     for (const kind of routineKinds) if (!groups.includes(kind.split(" ", 1)[0]!)) routineKinds.delete(kind);
@@ -179,13 +179,13 @@ export class Deployment {
     const preload = (redirects.length > 0 || placesPort) && {
       [SETTINGS_VARIABLE]: JSON.stringify({ redirects, placesPort } satisfies PreloadSettings),
       NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(builtFile("harness/scenario/warm/preload/entry.js"))}`,
-      // This file also has the certificate of PostgreSQL.
+      // The stubs' CA file includes PostgreSQL's certificate, so it can replace the original file.
       NODE_EXTRA_CA_CERTS: stubVariables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
     };
     return { command: roleOf(plan, member.worker).command.map(fill), env: { ...env, ...preload } };
   }
 
-  /** The user's tests reach the servers unwatched, for their fixtures, and so does the command that adds a job. */
+  /** The environment for the user's tests or job producer. Their database traffic is neither recorded nor paused. */
   async makeTestEnvironment(variables: Environment = {}, accept = this.acceptFromTests): Promise<Environment> {
     const { plan, environment } = this.surroundings;
     this.acceptFromTests = accept;
@@ -195,7 +195,7 @@ export class Deployment {
     return "PORT" in plan.env ? env : { ...env, PORT: environment.PORT };
   }
 
-  /** Each process has its own ports, so that each command has an owner. */
+  /** Opens separate Redis and PostgreSQL ports for one process, so that its commands can be attributed to it. */
   private async openServers(member: ServiceProcess | undefined): Promise<Environment> {
     const redisPort = await this.serveRedis(() => member);
     const effectsUrl = this.effects.findUrl(member?.worker ?? 0);

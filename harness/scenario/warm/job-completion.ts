@@ -7,11 +7,11 @@ import type { QueuedJob } from "./queued-job.ts";
 import type { TestbedParts } from "./testbed-parts.ts";
 import type { WarmCommand } from "./traffic.ts";
 
-/** A job that never rests is watched this many times as long as the rest that would end it. */
+/** Limits the wait for a job that never becomes idle, as a multiple of the idle threshold. */
 const MAX_IDLE_PERIODS = 40;
-/** A command that comes after a longer rest is no part of a burst. */
+/** A command that follows a longer idle gap may have been triggered by a timer. */
 const MIN_TIMER_GAP_MS = 300;
-/** A job that seems to be under way is given up after this rest. */
+/** The maximum idle time to wait for a job that still appears to be running. */
 const MAX_IDLE_WHILE_BUSY_MS = 40_000;
 const POLL_INTERVAL_MS = 10;
 
@@ -23,9 +23,8 @@ export class JobCompletion {
   }
 
   /**
-   * A job has no answer, so it has ended when the workers have rested this long, with no open transaction. Resolves with its longest rest before.
-   * Unlike a silence, a rest is as long on a busy machine.
-   * @param seemsBusy while this is true, the job may rest for longer
+   * Waits until the workers have been idle for `idleMs` with no open transaction. Resolves with the job's longest idle gap.
+   * @param seemsBusy extends the wait while it returns true
    */
   async wait(job: TakenJob, idleMs: number, seemsBusy = async () => false): Promise<number> {
     const { traffic, processes, effects, backgroundWindowMs } = this.parts;
@@ -52,8 +51,8 @@ export class JobCompletion {
   }
 
   /**
-   * Call it when the first worker has taken a job. Returns a function that tells whether that job is still under way: its queue says so, or its
-   * worker has not asked for the next one. A worker that does several jobs at once asks at any time.
+   * Call this when a worker has taken a job. The returned function tells whether the job is still running: the queue lists it as active, or the
+   * worker has not polled again.
    */
   trackWorker(job: QueuedJob): () => Promise<boolean> {
     const { traffic } = this.parts;
@@ -61,7 +60,7 @@ export class JobCompletion {
     const workers = this.parts.processes.listWorkerNames("first");
     const claims = commands.map(({ kind }) => kind).filter((kind) => traffic.isBackgroundKind(kind));
     const sentBefore = commands.length;
-    // A worker that listens need not ask.
+    // A worker that uses LISTEN does not poll for its next job.
     const hasAsked = () =>
       job.isNotified ||
       workers.some((name) => traffic.isBlocked(name)) ||
@@ -69,10 +68,7 @@ export class JobCompletion {
     return async () => !hasAsked() || (await this.parts.data.listKeyNames()).some((key) => hasRole("running", key));
   }
 
-  /**
-   * Takes commands that have come after a rest. One of the queue is that of a timer, unless it is new and may acknowledge a job that is under way.
-   * So is any that another process has sent, too.
-   */
+  /** Classifies commands that followed an idle gap as timer traffic: queue commands that cannot be the job's acknowledgement, and commands that several workers send. */
   private learnTimers(
     fresh: readonly WarmCommand[],
     earlier: readonly WarmCommand[],

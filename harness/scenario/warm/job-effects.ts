@@ -8,12 +8,12 @@ import type { WarmTraffic } from "./traffic.ts";
 const TABLE = "its effect";
 
 export class JobEffects {
-  /** When the last one came, by the clock of the schedule. */
+  /** The time of the latest effect, relative to the start of the schedule. */
   lastMs = 0;
   private seen: { identity: string; key?: string | undefined }[] = [];
   private watch: EffectWatch | undefined;
 
-  /** The rows of `--effect-sql` are compared like all others. */
+  /** Starts collecting effects. `--effect-sql` needs nothing here, because all rows are compared anyway. */
   async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: WarmTraffic): Promise<void> {
     if (effects === undefined || effects.in === "sql") return;
     this.watch = await watchEffects(effects, {
@@ -22,7 +22,7 @@ export class JobEffects {
         const member = members.find((one) => one.worker === worker);
         this.lastMs = traffic.addTimelineEntry(member?.name ?? "effects", "life", effect.text).atMs;
         traffic.workCount += 1;
-        // The receiver knows a repeat by its idempotency key.
+        // Calls with the same idempotency key count once, since the receiver would deduplicate them.
         if (effect.key === undefined || !this.seen.some(({ key }) => key === effect.key)) this.seen.push(effect);
       },
     });

@@ -15,20 +15,20 @@ import {
 import { type ListedTable, listTables, readCatalog, readChangedRows } from "../database.ts";
 import type { Catalog, Table, Tables } from "../outcome.ts";
 
-/** A transaction that a request has left open would keep the reset waiting. */
+/** Terminates sessions with uncommitted writes, whose locks would block a restore. */
 const END_OPEN_WRITERS = `select pg_terminate_backend(pid) from pg_stat_activity
   where backend_xid is not null and pid <> pg_backend_pid() and backend_type = 'client backend'`;
 const LOCK_ERRORS = ["55P03", "40P01"];
 const MAX_RESTORE_TRIES = 5;
-/** PostgreSQL waits 5 s for the others to leave a database that tests drop or copy. So an idle connection ends before that. */
+/** Idle connections close after this time, because DROP DATABASE and CREATE DATABASE … TEMPLATE wait only 5 s for other sessions. */
 const IDLE_DISCONNECT_MS = 3_000;
 const SETTINGS = "-c lock_timeout=2s -c statement_timeout=0 -c search_path=public";
 
-/** A row that has come (`n` > 0) or gone (`n` < 0). */
+/** A row that was inserted (`n` > 0) or deleted (`n` < 0). */
 export interface JournalRow {
-  /** With its schema, as SQL writes it. */
+  /** The schema-qualified table name, quoted for use in SQL. */
   table: string;
-  /** As a report names it. A partition has the name of its table. */
+  /** The table name for reports. Partitions use the name of their parent table. */
   name: string;
   text: string;
   json: string;
@@ -42,31 +42,31 @@ const WRITE_ROWS = `select set_config('session_replication_role', 'replica', tru
   ${JOURNAL_PREFIX}apply_changes($1::regclass, $2::text[], $3::text[], array(select -greatest(n, 0) from unnest($4::bigint[]) n)),
   ${JOURNAL_PREFIX}apply_changes($1::regclass, $2::text[], $3::text[], $4::bigint[])`;
 
-/** It takes one query at a time, and connects again if tests have ended all sessions. */
+/** Opens a single connection that reconnects if the tests terminate its session. */
 export const openConnection = (address: pg.ClientConfig): pg.Pool =>
   new pg.Pool({ ...address, max: 1, idleTimeoutMillis: IDLE_DISCONNECT_MS, options: SETTINGS }).on("error", () => {});
 
 export class JournaledDatabase {
-  /** The start of the names of its tables in a report. It is empty for the database that the service gets by DATABASE_URL. */
+  /** Prepended to table names in reports. Empty for the service's main database. */
   prefix = "";
   private connection: pg.Pool;
   private tables: ListedTable[] = [];
   private readonly digests = new Map<number, Digest | null>();
   private readonly raised = new Set<number>();
-  /** The journal builds on the last restore, so a table that has missed one is wrong from then on. */
+  /** Tables whose restore failed. They stay invalid, because each restore builds on the previous one. */
   private readonly unfit = new Set<string>();
 
   constructor(address: pg.ClientConfig) {
     this.connection = openConnection(address);
   }
 
-  /** The database has another name now. Its journal goes on. */
+  /** Reconnects after the database was renamed. */
   moveTo(address: pg.ClientConfig): void {
     this.close();
     this.connection = openConnection(address);
   }
 
-  /** From now on, each changed row is noted. A copy of another database has its journal already. */
+  /** From now on, each changed row is recorded. A copy of another database has its journal already. */
   async beginJournal(): Promise<void> {
     if (!(await this.connection.query(HAS_CHECKPOINTS)).rowCount)
       await this.queryDespiteLocks({ text: BEGIN_CHECKPOINTS });
@@ -77,7 +77,7 @@ export class JournaledDatabase {
     this.digests.set(number, rows[0].digest);
   }
 
-  /** Resolves with the tables that are not as they were. A database that is younger than the checkpoint gets its first data. */
+  /** Restores a checkpoint, and resolves with the tables that still differ from it. A database created later is restored to its earliest state. */
   async restore(checkpoint: number): Promise<string[]> {
     const { connection, digests, raised } = this;
     const number = Math.max(checkpoint, digests.keys().next().value!);

@@ -8,7 +8,7 @@ import { withinTime } from "../../core/waiting.ts";
 import type { PlacedCommand } from "./preload/settings.ts";
 import type { WarmCommand } from "./traffic.ts";
 
-/** A process that does not answer only costs its lines. */
+/** How long to wait for a process to report source lines. On timeout, the report just lacks them. */
 const ANSWER_WITHIN_MS = 20_000;
 /** A tag of sqlcommenter with a file and a line, as Rails writes it for `source_location`. */
 const COMMENTED_PLACE = /\b(?:file|source_location)='([^']+)'/;
@@ -32,7 +32,7 @@ export class SourceLineFinder {
     await this.ask("begin");
   }
 
-  /** A killed process tells nothing. Its commands get the lines that their kinds have in the others. */
+  /** Attaches source lines to commands. Those of a killed process borrow the lines of the same kind of command in another process. */
   async finish(commands: readonly WarmCommand[], cwd: string): Promise<void> {
     const all = await this.ask("finish");
     const unused = new Set(all);

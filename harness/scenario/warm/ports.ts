@@ -5,7 +5,7 @@ import { type Accept, pipe, wireOf } from "../../core/wire.ts";
 
 export const LOOPBACK = "127.0.0.1";
 
-/** The listeners of one generation of warm processes. They close together, with their connections. */
+/** The listeners of one generation of reused processes. They close together, with their connections. */
 export class Ports {
   private readonly listeners: net.Server[] = [];
   private readonly sockets = new Set<net.Socket>();
@@ -20,7 +20,7 @@ export class Ports {
     return (listener.address() as net.AddressInfo).port;
   }
 
-  /** A connection that a fault has broken is only ended, so that the run still sees when its last command is carried out. */
+  /** Connects to a server. If a fault breaks the client side, this side closes gracefully, so that the last command's completion is still seen. */
   dial(port: number, host = LOOPBACK): Accept {
     return (client) => {
       const socket = this.track(net.connect({ port, host, noDelay: true }));

@@ -1,4 +1,4 @@
-// The warm processes of the service: it starts them, knows which ones take requests, and sees when they rest.
+// Starts the service's processes, tracks which of them serve HTTP, and detects when they are idle.
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -20,12 +20,12 @@ import type { Sender, WarmTraffic } from "./traffic.ts";
 export interface ServiceProcess extends Sender {
   worker: number;
   port: number;
-  /** The address at which it has listened. Undefined: it takes no requests. */
+  /** The address on which the process listens. Undefined for workers without an HTTP server. */
   host?: string | undefined;
   isUp: boolean;
-  /** How often it has ended by itself since it was last up. */
+  /** The number of unexpected exits since the process was last ready. */
   ends: number;
-  /** Its processes when it came up. The first may only wrap the server, as npm does. */
+  /** The process tree at start-up. The first pid may be a wrapper such as npm. */
   pids?: number[];
   runner?: Workers;
 }
@@ -44,20 +44,20 @@ export interface ProcessOptions {
 
 type Launch = Pick<ProgramOptions, "command" | "env">;
 
-/** The command that started a process does not start it a second time, as when it also makes the first user. */
+/** The service's start command fails the second time, for example because it also seeds the database. */
 export class CannotRestart extends UsageError {}
 
 const START_WITHIN_MS = 60_000;
-/** A process has started when it listens and has rested this long. A role that takes no requests shows that by a longer rest. */
+/** How long a process must be idle to count as started. One that does not listen on a port needs longer. */
 const STARTUP_IDLE_MS = { listening: 100, silent: 1_500 };
-/** A service may never rest, as with a busy poll. */
+/** The maximum wait for idleness, because a service that polls in a tight loop never becomes idle. */
 const IDLE_TIMEOUT_MS = 3_000;
-/** So much output within one schedule is a loop. */
+/** More output than this within one schedule is treated as an endless loop. */
 const MAX_OUTPUT_CHARACTERS = 50e6;
 
 export class Processes {
   readonly members: ServiceProcess[];
-  /** How each process ended by itself, since `forget`. */
+  /** The unexpected exits during the current schedule. */
   crashes: string[] = [];
   /** The processor time that the slowest process took to start. */
   startCpuMs = 0;
@@ -183,7 +183,7 @@ export class Processes {
     Object.assign(member, { isUp: true, ends: 0, pids: this.listPids([member]) });
   }
 
-  /** Waits until the service rests at both ends of this time. */
+  /** Waits until the service is idle at two moments `idleMs` apart. */
   private async waitUntilIdleFor(idleMs: number, endMs: number): Promise<void> {
     do {
       await this.waitUntilIdle(endMs - performance.now());
@@ -193,7 +193,7 @@ export class Processes {
 
   /** Waits for the processes that have ended to start again. @throws CannotRestart */
   async awaitAllUp(): Promise<void> {
-    // The end of a server is reported only when its wrapper has ended, too. That may be in the next schedule.
+    // Check the pids too: a server's exit is reported only after its wrapper (such as npm) exits, which may be too late.
     const down = this.members.filter(({ isUp, pids }) => !isUp || !pids!.every((pid) => identify(pid)));
     await Promise.all(down.map((member) => this.awaitUp(member)));
   }
@@ -205,7 +205,7 @@ export class Processes {
     this.turn = turn;
   }
 
-  /** The last lines of the first process that takes requests, or else jobs, for an error. */
+  /** The service's last output lines, for use in an error message. */
   quoteOutput(): string {
     const { name, runner } = this.servers[0] ?? this.members[0]!;
     const lines = runner!.lastLines();
@@ -222,21 +222,18 @@ export class Processes {
     return [...firsts, ...descendantsOf(firsts)].map(({ pid }) => pid);
   }
 
-  /**
-   * True: no server works on a command, and no thread of the service runs or waits for a processor. Only a timer or a request can wake it.
-   * Unlike a time of silence, this means the same on a busy machine.
-   */
+  /** Whether no database command is pending and no thread of the service is runnable. Unlike a period of silence, this is reliable on a busy machine. */
   async isIdle(): Promise<boolean> {
     const { traffic } = this.options;
-    // Listing the processes reads a file for each thread, and keeps the relay waiting.
+    // Do the cheap check first. Scanning /proc blocks the event loop, and so delays the relay.
     if (traffic.hasPendingCommand()) return false;
-    // A process that ends is no longer listed, while its last threads still hold its port.
+    // Include the pids from start-up: an exiting process leaves the process tree while its threads still hold its port.
     const known = this.members.flatMap(({ pids = [], runner }) => [...pids, ...[runner?.pidOf(1) ?? []].flat()]);
     const pids = [...new Set([...(hasProc() ? this.listPids() : []), ...known])];
     const isComputing = () => (hasProc() ? pids.some(hasRunnableThread) : isTreeRunnable(pids));
     const { packetCount } = traffic;
-    // The threads are read one by one, so one look can miss work that passes from one to another.
-    for (let look = 0; look < 2; look++) {
+    // Scan twice. Threads are read one by one, so a single scan can miss work that moves between them.
+    for (let scan = 0; scan < 2; scan++) {
       if (traffic.hasPendingCommand() || (await isComputing())) return false;
       await nextTurn();
       await nextTurn();

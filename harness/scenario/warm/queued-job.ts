@@ -1,4 +1,4 @@
-// A job as the keys and rows that hold it. This knows no queue: the job is what an action has stored, and what a worker then takes out.
+// Represents a job by the keys and rows that its producer stored and a worker removes. That works without knowing the queue library.
 import { groupBy } from "../../core/collections.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies } from "../../redis/key-copies.ts";
 import type { WarmData } from "./data.ts";
@@ -21,7 +21,7 @@ export interface Snapshot {
   rows: ReadonlySet<string>;
 }
 
-/** How much each key holds. A stream keeps what was read, so there each group that has read all counts as one entry less. */
+/** A Lua script that returns each key's size. Reading does not shrink a stream, so each caught-up consumer group subtracts one. */
 const MEASURE_KEYS = `local lengths = { list = "LLEN", set = "SCARD", zset = "ZCARD", hash = "HLEN", stream = "XLEN", string = "EXISTS" }
 local function field(pairs, name) for at = 1, #pairs, 2 do if pairs[at] == name then return pairs[at + 1] end end end
 local sizes = {}
@@ -59,7 +59,7 @@ export class QueuedJob {
   private readonly data: WarmData;
   private readonly notifications: ReadonlyMap<string, string>;
 
-  /** All that has been stored since the snapshot. Most of it may be no job. @param notifications what PostgreSQL has told the workers of it */
+  /** Reads everything stored since the snapshot, including data unrelated to the job. @param notifications the NOTIFY payloads that workers received */
   static async read(data: WarmData, before: Snapshot, notifications: ReadonlyMap<string, string>): Promise<QueuedJob> {
     const keys = [...(await listKeyCopies(data.redis))]
       .map(([id, copy]) => ({ ...copy, name: copy.key.toString("latin1"), before: before.keys.get(id) }))
@@ -95,11 +95,7 @@ export class QueuedJob {
     return [...this.keys, ...this.tables].map(({ name }) => name);
   }
 
-  /**
-   * Leaves out what the action has stored for itself, such as the status of an order.
-   * A guess: the job is in its sources, and in the keys with their prefix. A wrong guess puts a key of the application back with the job.
-   * @param sources the keys or tables out of which a worker takes it
-   */
+  /** Keeps only the job's own data, assumed to be `sources` and the keys with the same prefix. @param sources the keys or tables that a worker dequeued it from */
   narrowTo(sources: readonly string[]): QueuedJob {
     const prefixes = sources.flatMap((source) => findPrefix(source) ?? []);
     const keys = this.keys.filter(
@@ -113,7 +109,7 @@ export class QueuedJob {
     );
   }
 
-  /** Returns a function that names the keys which have shrunk since now, and the tables whose rows were touched. A key with a TTL shrinks by itself. */
+  /** Returns a function that lists the job's keys that have shrunk and its tables that were touched. Keys with a TTL are ignored, since they expire anyway. */
   async trackRemoval(): Promise<() => Promise<string[]>> {
     const lasting = this.keys.filter(({ ttlMs }) => ttlMs < 0);
     const measure = async () =>

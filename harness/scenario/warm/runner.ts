@@ -1,4 +1,4 @@
-// Plays schedules on warm processes: it puts the data back, and lets the same processes take the next one.
+// Plays schedules on real processes, restoring the data between schedules instead of restarting the service.
 import { setTimeout as sleep } from "node:timers/promises";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import { NO_CRASH } from "../../search/properties.ts";
@@ -17,11 +17,11 @@ import { CannotRestart } from "./processes.ts";
 
 /** Where the actions come from: a scenario file, or the user's tests. */
 export interface ActionSource {
-  /** How long each action is watched for background work by default. */
+  /** How long each action is observed for background work by default. */
   readonly backgroundWindowMs: number;
-  /** They are known at the latest when one deployment is set up. */
+  /** The scenarios to search. May be empty until `setUp` has run. */
   readonly outlines: readonly ScenarioOutline[];
-  /** What the tests have shown to be no data of any one request. */
+  /** Fields that most requests change, such as request logs, and that are therefore not compared. */
   readonly bookkeeping?: string[] | undefined;
   /** What the verdict does not cover, for the report. */
   readonly leftOut?: readonly string[];
@@ -32,7 +32,7 @@ export interface ActionSource {
 
 export interface WarmOptions extends Omit<DeploymentOptions, "backgroundWindowMs" | "onUnstubbedHost"> {
   seed: number;
-  /** True: the user has asked for kills, or given the time for them. */
+  /** Whether to inject kills even if the service restarts slowly, because the user gave `--time` or named the fault. */
   killsSlowStarters: boolean;
   tell(sentence: string): void;
 }
@@ -151,7 +151,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       if (!(error instanceof CannotRestart) || schedule.faults.length === 0) throw error;
       this.whyNoKills = "the command does not start the service a second time";
       await this.restart(this.findsPlaces);
-      // A run without its fault counts as not tried.
+      // Rerun without the fault. The coverage record then counts this schedule as not tested.
       return await this.play({ ...schedule, faults: [] }, hints, options);
     } finally {
       this.spentMs += performance.now() - startMs;
@@ -174,7 +174,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       isRepaired && (async () => isRepaired(await player.readOutcome([]))),
     );
     restoreCookies();
-    // After a fault, a counter in Redis may rightly have counted each try. References for faults have a probe, too.
+    // Do not compare Redis keys in fault runs or their baselines (both have a probe): a counter may legitimately count each retry.
     testbed.comparedKeys = trial.mode !== "idle" && hints.probe === undefined ? (hints.comparedKeys ?? []) : [];
     if (isForReport) await places.begin();
     processes.beginSchedule(variant);
@@ -207,7 +207,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
     const { struck, commands, entries, requests } = traffic.log;
     const endMs = traffic.nowMs();
     const crashes = [...processes.crashes];
-    // A pause is no fault: any two requests may overlap in this way.
+    // A crash is a violation if only pauses were injected, because the same interleaving can occur without any fault.
     const hasCrashed =
       crashes.length > 0 && struck.every(({ name }) => name === PAUSE) && !outcome.hasStubFault && !outcome.redelivery;
     const isRace = trial.mode === "interleaved" || trial.mode === "together";

@@ -5,7 +5,7 @@ import { Player } from "../play/player.ts";
 import type { ActionSource } from "./runner.ts";
 
 const BACKGROUND_WINDOW_MS = 2_000;
-/** The setup's own background work must end before the checkpoint. It also lets a second pass, for times in whole seconds. */
+/** The wait for the setup's background work. It exceeds a second, so that the setup's timestamps differ from those of the actions. */
 const AFTER_SETUP_MS = 1_100;
 
 /** The actions of a scenario file. Each setup that sends a request gets its own deployment. @throws UsageError */
@@ -24,7 +24,7 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
       const { player, processes, data, signal, options } = deployment;
       await deployment.startService();
       await player.setUp().catch((error: Error) => {
-        // A server may listen, and refuse everything because its start has failed.
+        // Include the service's output: it may be listening but rejecting everything because its start-up failed.
         if (player.refusals.length > 0) error.message += processes.quoteOutput();
         throw error;
       });
@@ -46,7 +46,7 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
   };
 }
 
-/** Tries the setup with clients that reach nobody. True: it needs no service, and the scenario has no stand-ins. */
+/** Dry-runs the setup. A scenario can share processes with others if it sends no request there and has no stubs. */
 async function canShareDeployment({ setup, services = {} }: Scenario): Promise<boolean> {
   if (Object.keys(services).length > 0) return false;
   let onRequest = () => {};

@@ -1,4 +1,4 @@
-// Leads the outside calls of real processes to the stand-ins: by the proxy variables, and in Node by the preloaded file.
+// Routes the external calls of real processes to the stubs: by the proxy variables, and in Node by the preloaded file.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { Socket } from "node:net";
@@ -17,16 +17,16 @@ export interface StubRouterOptions {
   stubs: Stubs;
   traffic: WarmTraffic;
   ports: Ports;
-  /** Every user may read it. */
+  /** A world-readable folder for certificate files. */
   folder: string;
-  /** Is told of a host without a stand-in. */
+  /** Is notified of a host without a stub. */
   onUnstubbedHost(host: string): void;
-  /** Gets the mistakes in the code of a stand-in. */
+  /** Receives errors thrown by the user's stub code. */
   fail(error: unknown): void;
 }
 
 const TLS_HANDSHAKE = 0x16;
-/** OpenSSL and Go, Python's requests, curl, AWS's clients and Node each read their own. */
+/** The environment variables from which OpenSSL, Go, Python's requests, curl, AWS clients and Node read CA certificates. */
 const CERTIFICATE_VARIABLES = [
   "SSL_CERT_FILE",
   "REQUESTS_CA_BUNDLE",
@@ -43,7 +43,7 @@ export class StubRouter {
   private readonly options: StubRouterOptions;
   private readonly stubAddresses: string[];
   private readonly tls: TlsTermination;
-  /** The ports at which the stand-ins themselves listen. */
+  /** The ports at which the stubs themselves listen. */
   private readonly stubPorts = new Map<string, number>();
 
   constructor(options: StubRouterOptions) {
@@ -73,7 +73,7 @@ export class StubRouter {
     return (socket) => http.emit("connection", socket);
   }
 
-  /** Opens the ways of one process to the stand-ins. */
+  /** Opens the proxy and redirect ports through which one process reaches the stubs. */
   async open(sender: Sender, inherited: Environment): Promise<{ variables: Environment; redirects: Redirect[] }> {
     const { stubs, ports, folder } = this.options;
     const redirects: Redirect[] = [];
@@ -104,7 +104,7 @@ export class StubRouter {
   private accept(socket: Socket, sender: Sender, place?: string): void {
     const { stubs, traffic, ports, onUnstubbedHost } = this.options;
     const link = (to: string) => traffic.intercept(sender, ports.dial(this.stubPorts.get(to)!), { host: readHost(to) });
-    // A mail server speaks first.
+    // Relay SMTP immediately, because its client sends nothing until the server has greeted it.
     if (place !== undefined && stubs.isMailHost(place)) return void relay(socket, link(place));
     socket.once("data", (first: Buffer) => {
       if (first[0] === TLS_HANDSHAKE) {

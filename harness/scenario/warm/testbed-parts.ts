@@ -9,7 +9,7 @@ export interface TestbedParts {
   data: WarmData;
   effects: JobEffects;
   signal: AbortSignal;
-  /** How long an action is watched for background work. */
+  /** How long an action is observed for background work. */
   backgroundWindowMs: number;
   recoverWithinMs: number | undefined;
 }

@@ -11,13 +11,13 @@ import type { TestbedParts } from "./testbed-parts.ts";
 import type { Pause, WarmCommand } from "./traffic.ts";
 
 const IDLE_WINDOW_MS = 1_100;
-/** A request that rests this much longer than it takes alone waits for a lock within its process, or blocks in Redis. */
+/** A request that is idle this much longer than usual is assumed to be blocked on an in-process lock or in Redis. */
 const IN_PROCESS_LOCK_WAIT_MS = 250;
-/** A service that never stops sending is read after this time. */
+/** The maximum wait for background work, for services that never stop sending commands. */
 const MAX_SETTLE_MS = 12_000;
-/** A client of Redis may send a command again when it has reconnected, which it does after a delay of its own. */
+/** How long to wait for Redis clients to reconnect, since they may then resend a command. */
 const RECONNECT_MS = 500;
-/** A key that a job keeps for more than a day, such as a monthly quota, is data. */
+/** A job's keys are compared if their TTL exceeds a day, as with a monthly quota. Shorter-lived keys are assumed to be locks or caches. */
 const MIN_TTL_OF_DATA_MS = 25 * 3_600_000;
 const JOB_END_POLL_MS = 50;
 const REPAIR_POLL_MS = 1_000;
@@ -25,13 +25,13 @@ const REPAIR_POLL_MS = 1_000;
 /** The user's service on real processes, which outlive a schedule. */
 export class WarmTestbed implements Testbed {
   readonly startedAtMs = Date.now();
-  /** With it, requests go to this proxy, which chooses the process. */
+  /** If set, requests go to this proxy, which chooses the process. */
   frontUrl: string | undefined;
-  /** What the rival has sent during the first pause. */
+  /** The commands that the second request or worker sent while the first was paused. */
   duringPause: WarmCommand[] | undefined;
   /** The values of these keys in Redis are read with the tables. */
   comparedKeys: readonly string[] = [];
-  /** With it, an action is watched for less than the usual time. */
+  /** If set, shortens the wait for an action's background work. */
   shortWindowMs: number | undefined;
   readonly deliveries: Deliveries;
   private readonly parts: TestbedParts;
@@ -48,7 +48,7 @@ export class WarmTestbed implements Testbed {
     return this.parts.processes.workers.length > 0 ? this.deliveries : undefined;
   }
 
-  /** @param isRepaired with it, the service gets its whole time to recover, until this is true */
+  /** @param isRepaired if set, the service gets its whole time to recover, until this is true */
   async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<UnrestoredData> {
     const { processes, data, traffic, effects } = this.parts;
     await processes.awaitAllUp();
@@ -62,7 +62,7 @@ export class WarmTestbed implements Testbed {
     return unrestored;
   }
 
-  /** Moves the service to another database. It starts anew, because an open connection cannot change its database. */
+  /** Moves the service to another database. It starts again, because an open connection cannot change its database. */
   async serve(oid: number | undefined): Promise<void> {
     const { processes, data } = this.parts;
     const before = data.served?.oid;
@@ -73,7 +73,7 @@ export class WarmTestbed implements Testbed {
   }
 
   readonly send: Send = (path, init) => {
-    // A kept connection could break by a kill before this request.
+    // Disable keep-alive, because a pooled connection may have been broken by an earlier kill.
     const headers = new Headers(init.headers);
     if (!headers.has("connection")) headers.set("connection", "close");
     return fetch((this.frontUrl ?? this.nextServerUrl()) + path, { ...init, headers });
@@ -135,10 +135,7 @@ export class WarmTestbed implements Testbed {
     return await Promise.all(answers);
   }
 
-  /**
-   * The pause counts as long as the leases had left. Without a lease, it has not happened, and this resolves with false.
-   * @param job the leases of its queue do not count
-   */
+  /** Expires the leases taken in this run, as if the pause had outlasted them. Resolves with false if there were none. @param job its queue's own leases are kept */
   async expireLeases(pause: Pause | undefined, job?: TakenJob): Promise<boolean> {
     const leftMs = await this.parts.data.expire(this.checkpoint!, this.findLeases(job));
     if (pause) pause.fault.ms = leftMs;
@@ -146,7 +143,7 @@ export class WarmTestbed implements Testbed {
     return leftMs > 0;
   }
 
-  /** Resolves with the function that lets their time run on. */
+  /** Keeps this run's leases from expiring. Resolves with a function that restores their TTLs. */
   freezeLeases(): Promise<() => Promise<void>> {
     return this.parts.data.freeze(this.checkpoint!, this.findLeases());
   }
@@ -159,7 +156,7 @@ export class WarmTestbed implements Testbed {
     return (key) => words.has(key);
   }
 
-  /** Resolves with true if the request has ended, and with false if it waits for another. */
+  /** Waits until a request finishes or is blocked: it waits for a PostgreSQL lock, polls for a lock, or stays idle unusually long. */
   async waitForRival(
     request: Promise<unknown>,
     { answerMs, backgroundMs } = { answerMs: 0, backgroundMs: 0 },
@@ -174,7 +171,7 @@ export class WarmTestbed implements Testbed {
       const pollAfterMs = Math.min(25, 3 + (this.nowMs() - startMs) / 10);
       if (await Promise.race([ended, this.sleep(pollAfterMs)])) return "finished";
       if (traffic.isPolling(startMs)) return "blocked";
-      // A poll that is not recognised sends nothing new, so it counts as a rest.
+      // Only a new kind of command counts as progress, so that an unrecognised polling loop still times out.
       if (kinds < traffic.log.counts.size) [idleForMs, kinds] = [0, traffic.log.counts.size];
       if (
         traffic.hasPendingCommand("postgres") &&
@@ -187,7 +184,7 @@ export class WarmTestbed implements Testbed {
     return "blocked";
   }
 
-  /** A rest shows that all work has ended but that of timers. Those get as long as they took in the watched run. */
+  /** Waits until the service is idle, then gives its timers as long as the background work took during profiling. */
   async waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const { traffic, processes } = this.parts;
     const endMs = performance.now() + MAX_SETTLE_MS + 2 * backgroundMs;
@@ -226,7 +223,7 @@ export class WarmTestbed implements Testbed {
     }
   }
 
-  /** A client tries again as soon as the service is back, because a real wait in each schedule would take hours. */
+  /** Waits only until the service is back. A realistic back-off in every schedule would take hours. */
   async backOff(): Promise<void> {
     await this.awaitReconnect();
   }
@@ -256,7 +253,7 @@ export class WarmTestbed implements Testbed {
     await this.parts.processes.waitUntilIdle();
   }
 
-  /** Leases in Redis expire with no real wait. Any other lock gets the time to recover, in the run that has it. */
+  /** Expires Redis leases immediately. Other locks need a real wait, which only a run with recovery time gets. */
   async *waitForLockExpiry(): AsyncIterable<number> {
     const leftMs = await this.parts.data.expire(this.checkpoint!, () => true);
     if (leftMs > 0) yield leftMs;

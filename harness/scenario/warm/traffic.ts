@@ -1,4 +1,4 @@
-// Sees each command of the warm processes before its server does, and pauses it or injects a fault there.
+// Sees each command of the reused processes before its server does, and pauses it or injects a fault there.
 import { setTimeout as sleep } from "node:timers/promises";
 import { type CommandFault, type CommandTrait, effectOf } from "../../contracts/command-fault.ts";
 import type { Accept } from "../../core/wire.ts";
@@ -20,7 +20,7 @@ export interface Sender {
 
 export interface WarmCommand extends SeenCommand {
   sender: string;
-  /** Its kind as the link knows it. */
+  /** The command's kind without the role prefix, such as `UPDATE accounts #3fa2`. */
   plainKind: string;
   /** The entries of the timeline that show it. */
   entries: RecordedEntry[];
@@ -38,39 +38,39 @@ export interface Pause {
 interface Connection {
   sender: Sender;
   link: Link;
-  /** True: the server has got bytes, and has not answered. */
+  /** True if the server has got bytes, and has not answered. */
   isWaiting: boolean;
-  /** True: its last command waits for work, as BLPOP does. */
+  /** True if its last command waits for work, as BLPOP does. */
   isBlocking: boolean;
   isPaused: boolean;
   isInTransaction: boolean;
   isIdle?: boolean;
-  /** True: nothing more reaches its server. */
+  /** True if nothing more reaches its server. */
   isDead?: boolean;
-  /** True: its last command may leave work for a poll. */
+  /** Whether the last command wrote rows that a polling worker may pick up. */
   mayLeaveWork?: boolean;
   lastKind?: string;
   lane?: string | undefined;
 }
 
-/** Of a longer run, the search aims only at the first commands. */
+/** Commands beyond this number in one run are not recorded, and so are never paused. */
 const MAX_COMMANDS = 20_000;
-/** A request that gets the same refusal this often polls for a lock. */
+/** A request whose command is refused this many times in a row is assumed to be polling for a lock. */
 const MIN_REFUSALS_FOR_POLLING = 3;
 const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const REFUSAL = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
 /** What Redis answers to a blocking read that has ended without work, in RESP2 and RESP3. */
 const NIL = /^(\*-1|\$-1|_)\r\n$/;
-/** A notification has the id of a backend before its channel. */
+/** The byte offset of the channel name in PostgreSQL's NotificationResponse. */
 const CHANNEL_OFFSET = 9;
-/** A read that Redis has not given back after so many tries is left where it is. */
+/** The maximum number of CLIENT UNBLOCK rounds when blocking reads are withdrawn. */
 const MAX_UNBLOCKS = 200;
 
-/** Each try for a lock in Redis may have a new token. */
+/** Strips the arguments from a Redis lock command, because each attempt may use a new token. */
 const withoutToken = (text: string): string => (/^(SET|EVAL)/.test(text) ? text.split(" ", 2).join(" ") : text);
 
-/** An agent for telemetry may stream one HTTP request for many seconds. Until its last chunk, it is the server that waits. */
+/** Whether a chunked HTTP request is unfinished. Telemetry agents stream for many seconds, which must not count as waiting for a reply. */
 function leavesBodyOpen(bytes: Buffer, wasOpen: boolean): boolean {
   const text = bytes.toString("latin1");
   const isChunked = wasOpen || /\r\ntransfer-encoding: *chunked/i.test(text.split("\r\n\r\n", 1)[0]!);
@@ -92,7 +92,7 @@ export class TrafficLog {
 
 export class WarmTraffic {
   log = new TrafficLog();
-  /** False: commands pass unnoted. */
+  /** Commands are logged and faults are injected only while this is true. */
   isRecording = false;
   /** Putting each statement and its result into words is costly. Only a report and `isPolling` need it. */
   describesStatements = false;
@@ -100,19 +100,19 @@ export class WarmTraffic {
   packetCount = 0;
   /** Counts the commands that the idle service does not send. */
   workCount = 0;
-  /** With one process, a lane of the timeline is a request. Undefined: each connection stays in its last lane. */
+  /** The timeline lane for new commands, used to separate two requests within one process. If undefined, each connection keeps its lane. */
   lane: string | undefined;
-  /** The polls that have not come since the last write. */
+  /** The polling commands that have not run since the last write, and may still pick up work. */
   duePolls = new Set<string>();
   onPause = (): void => {};
   readonly gate = new WorkerGate();
   /** The kinds of commands that workers send without a job, such as heartbeats and polls that are too rare for the idle run. */
   readonly routineKinds = new Set<string>();
-  /** True: no process has got any work yet, so each command is routine. */
+  /** True until the service gets its first request or job. Until then, every command counts as background traffic. */
   isStarting = true;
   /** While blocking reads are taken back from Redis, this gets the functions that send them again. */
   private withdrawn: (() => void)[] | undefined;
-  /** For each process, the last reply to a command that is not idle. */
+  /** Each process's latest reply, excluding background traffic. */
   private readonly lastReplyOf = new Map<string, RecordedEntry>();
   private faults: readonly CommandFault[] = [];
   private lastReplies: RecordedEntry[] = [];
@@ -143,19 +143,19 @@ export class WarmTraffic {
     return performance.now() - this.log.startMs;
   }
 
-  /** True: a server works on a command. */
+  /** Whether any non-blocking command is awaiting its reply. */
   hasPendingCommand(server?: "postgres"): boolean {
     for (const { isWaiting, isBlocking, link } of this.connections)
       if (isWaiting && !isBlocking && (!server || link.isToPostgres)) return true;
     return false;
   }
 
-  /** True: the service sends this kind of command unasked. */
+  /** True if the service sends this kind of command unasked. */
   isBackgroundKind(kind: string): boolean {
     return this.idleKinds.includes(kind) || this.routineKinds.has(kind);
   }
 
-  /** True: this process waits in Redis for work. Without a process: any. */
+  /** Whether the given process (default: any) is in a blocking Redis read. */
   isBlocked(sender?: string): boolean {
     return [...this.connections].some(
       (one) => one.isBlocking && one.isWaiting && (sender ?? one.sender.name) === one.sender.name,
@@ -177,8 +177,8 @@ export class WarmTraffic {
   }
 
   /**
-   * A read that blocks in Redis would take the next job past the gate. So each one is taken back, and waits at the gate like a new one.
-   * Its client notices nothing. @param unblock lets Redis answer each blocked client as after its timeout
+   * Cancels blocking Redis reads and queues them at the gate, unnoticed by their clients. Otherwise a paused worker could still receive a job.
+   * @param unblock makes blocked reads time out
    */
   async withdrawReads(unblock: () => Promise<void>): Promise<void> {
     const withdrawn: (() => void)[] = [];
@@ -204,7 +204,7 @@ export class WarmTraffic {
     return entry;
   }
 
-  /** Puts a link between a process and a server. */
+  /** Wraps a process's connections to a server, so that their commands can be recorded and paused. */
   intercept(sender: Sender, server: Accept, ends: Omit<LinkEnds, "actor">): Accept {
     return (client) => {
       const connection = {
@@ -221,7 +221,7 @@ export class WarmTraffic {
         skipsStatements: () => !this.describesStatements,
         arriving() {},
         replying() {},
-        // The command of a client that has left would take a job that nobody does.
+        // Discard the held commands of a closed connection. They could dequeue a job that no worker would then process.
         closed: (link) => void (this.gate.drop(connection) && link.cut()),
       };
       this.connections.add(connection);
@@ -286,7 +286,7 @@ export class WarmTraffic {
     const { log } = this;
     const { words, batch } = link.request!;
     const [begins, commits] = [/^(BEGIN|START|MULTI)$/.test(plainKind), /^(COMMIT|END|EXEC)$/.test(plainKind)];
-    // Background work commits, too, so a commit is named by the statement before it.
+    // Identify a COMMIT by the preceding statement, to distinguish it from the commits of background work.
     const command = commits ? `${plainKind} after ${connection.lastKind}` : plainKind;
     const kind = `${sender.group} ${command}`;
     if (this.isStarting) this.routineKinds.add(kind);
@@ -296,7 +296,7 @@ export class WarmTraffic {
     connection.isInTransaction = begins || (connection.isInTransaction && !commits && plainKind !== "ROLLBACK");
     connection.isBlocking = link.isToRedis && BLOCKING.test(`${plainKind} `);
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
-    // A poll may begin a transaction, too.
+    // BEGIN does not count as work, because idle polling may send it too.
     if (!isIdle && !begins && !connection.isBlocking) this.workCount += 1;
     connection.mayLeaveWork = link.isToPostgres && !isIdle && (commits || WRITES_ROWS.test(plainKind));
     this.duePolls.delete(kind);
@@ -364,7 +364,7 @@ export class WarmTraffic {
     return entry;
   }
 
-  /** True: since this time, a request has got the same refusal again and again, as from a lock. */
+  /** True if since this time, a request has got the same refusal again and again, as from a lock. */
   isPolling(sinceMs: number): boolean {
     const refusals = this.lastReplies.filter(({ atMs, reply = "" }) => atMs >= sinceMs && REFUSAL.test(reply));
     const tries = refusals.map(({ text }) => withoutToken(text));

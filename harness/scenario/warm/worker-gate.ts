@@ -1,4 +1,4 @@
-// Keeps chosen processes from their servers, so that the run decides which worker takes a job, and when.
+// Holds back the database commands of chosen workers, so that Holdfast decides which worker takes a job, and when.
 
 /** A command that waits at the gate. */
 interface Held {
@@ -27,7 +27,7 @@ export class WorkerGate {
     for (const { pass } of this.remove(({ sender }) => senders.includes(sender))) pass();
   }
 
-  /** Returns the function that passes the oldest command of these processes. Undefined: none waits. */
+  /** Returns the function that passes the oldest command of these processes. Undefined if none waits. */
   findNext(senders: readonly string[]): (() => void) | undefined {
     const next = this.held.find(({ sender }) => senders.includes(sender));
     return next && (() => this.remove((other) => other === next)[0]?.pass());

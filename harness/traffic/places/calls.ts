@@ -4,7 +4,7 @@ import { promiseHooks } from "node:v8";
 import { matchRequests, type Receipt, type SentRequest, type Waiter, type Write } from "./match-requests.ts";
 import { type Origin, OriginReader } from "./origins.ts";
 
-/** Is told what the sockets of processes do. */
+/** Is notified what the sockets of processes do. */
 export interface SocketWatcher {
   /** The other end will get this very buffer. */
   sending(socket: object, packet: Buffer): void;

@@ -16,7 +16,7 @@ export interface Write {
   process: object;
   tick: number;
   origin: Origin;
-  /** True: Node has told which call it belongs to. */
+  /** True if Node has told which call it belongs to. */
   isExact: boolean;
   /** The last bytes that its socket had got. */
   after: Receipt | undefined;

@@ -20,7 +20,7 @@ export interface Origin {
   caller: string | undefined;
   /** True: that call is on the stack. False: it has returned, and this is work that it started. */
   isDirect: boolean;
-  /** True: the call is `new`. What an object does later is its own work. */
+  /** True if the call is `new`. What an object does later is its own work. */
   isConstruction: boolean;
   /** Where a debugger sees the call being made. */
   stop: Stop | undefined;
@@ -33,7 +33,7 @@ export interface Origin {
 interface Frame {
   place: string;
   position: Omit<Stop, "event">;
-  /** Undefined: it is the user's. */
+  /** Undefined if it is the user's. */
   package: string | undefined;
 }
 
@@ -92,7 +92,7 @@ export class OriginReader {
       : origin;
   }
 
-  /** Undefined: it belongs to Node or to Holdfast. */
+  /** Undefined if it belongs to Node or to Holdfast. */
   private frameAt(site: NodeJS.CallSite): Frame | undefined {
     const file = site.getFileName();
     if (!file) return undefined;

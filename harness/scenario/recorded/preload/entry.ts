@@ -1,4 +1,4 @@
-// Each Node process of the user's tests loads this first. It leads the requests to an application within that process to the started service.
+// Each Node process of the user's tests loads this first. It routes the requests to an application within that process to the started service.
 
 import { forwardInjections } from "./fastify.ts";
 import { forwardHapiInjections } from "./hapi.ts";

@@ -12,7 +12,7 @@ type Hook = (
 
 export function forwardInjections(settings: ForwardSettings): void {
   const onRequest: Hook = (request, reply, done) => {
-    // A request from a socket has passed `servers.ts` already.
+    // Real socket requests are handled by `servers.ts`. Only injected ones are forwarded here.
     if (!(request.raw instanceof IncomingMessage)) {
       note(settings, "forwarded", "Fastify's inject");
       reply.hijack();

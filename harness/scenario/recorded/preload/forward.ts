@@ -2,7 +2,7 @@ import { appendFileSync } from "node:fs";
 import http, { type IncomingMessage, type ServerResponse } from "node:http";
 import type { ForwardSettings, Note } from "./settings.ts";
 
-// A library such as nock replaces this function later.
+// Keep the original `http.request`, because libraries such as nock replace it later.
 const { request: sendRequest } = http;
 const noted = new Set<string>();
 
@@ -19,7 +19,7 @@ export function forward({ baseUrl }: ForwardSettings, request: IncomingMessage, 
   request.pipe(onward);
 }
 
-/** Tells the run, once for each process. */
+/** Appends an event to the notes file that Holdfast reads after the tests. Duplicates are skipped. */
 export function note({ notesFile }: ForwardSettings, kind: Note["kind"], subject: string): void {
   const line = `${JSON.stringify({ kind, subject } satisfies Note)}\n`;
   if (noted.has(line)) return;

@@ -1,5 +1,5 @@
-// Hapi's `inject` uses no socket, and announces nothing. Its request and its response each get a member `_shot`, and they extend classes of
-// Node, which Jest's own modules share.
+// Forwards Hapi's `server.inject`, which has no hook. It assigns `_shot` to its request and response, so setters on Node's prototypes detect it, even in
+// Jest.
 import { type IncomingMessage, ServerResponse } from "node:http";
 import { Readable } from "node:stream";
 import { forward, note } from "./forward.ts";

@@ -8,14 +8,14 @@ import { takeStack } from "../../../traffic/places/caller.ts";
 
 export interface Origin {
   isApplication: boolean;
-  /** The client or the file that has decided it. */
+  /** The test library or source file on which the classification is based. */
   source: string;
 }
 
 /** A server that one of these has made or started is the one under test. */
 const TESTING_LIBRARY = /\/node_modules\/(supertest|chai-http|@nestjs\/core)\//;
 /**
- * A guess: a file with such a name belongs to the tests, and any other file of the project to the application. A wrong guess lets an
+ * Heuristic: a file with such a name belongs to the tests, and any other file of the project to the application. A wrong guess lets an
  * application answer in the test's process, or sends the requests for a mock to the service. So the run prints each decision.
  */
 const TEST_FILE = /(^|[/._-])(tests?|specs?|e2e|mocks?|fakes?|stubs?|fixtures?)([/._-])/i;
@@ -32,7 +32,7 @@ export class ServerOrigins {
     const keepStack = (subject: object) => stacks.set(subject, `${stacks.get(subject) ?? ""}\n${takeStack()}`);
     const { on } = EventEmitter.prototype;
     EventEmitter.prototype.on = function (this: EventEmitter, name, listener) {
-      // A new server listens for its requests, and a new application of Express for being mounted.
+      // Detect construction: a new HTTP server subscribes to "request", and a new Express app to "mount".
       if (name === "request" || (name === "mount" && typeof this === "function")) keepStack(this);
       return on.call(this, name, listener);
     };
@@ -63,11 +63,11 @@ export class ServerOrigins {
   }
 }
 
-/** This file is built into `dist/harness/scenario/recorded/preload`, and is on each stack. */
+/** Holdfast's own build folder, whose stack frames are ignored. */
 const OWN_FOLDER = fileURLToPath(new URL("../../../../", import.meta.url));
 const PROBE = "__holdfastHandler";
 
-/** The file in which a function is written. Only the inspector knows that. Undefined: this Node has none, or the function is native. */
+/** The file in which a function is written. Only the inspector knows that. Undefined if this Node has none, or the function is native. */
 function locateFunction(handler: unknown): string | undefined {
   if (!process.features.inspector) return undefined;
   const { Session }: typeof import("node:inspector") = createRequire(import.meta.url)("node:inspector");

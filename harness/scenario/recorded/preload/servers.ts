@@ -1,4 +1,4 @@
-// Tests start their application on a server of their own, as supertest does. They also start mocks in that way, which must keep their requests.
+// Forwards requests that tests send to an in-process server, as supertest does. Requests to mock servers are not forwarded.
 import { subscribe } from "node:diagnostics_channel";
 import http, { type IncomingMessage, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -13,7 +13,7 @@ export function forwardServers(settings: ForwardSettings): void {
   const { emit } = http.Server.prototype;
   http.Server.prototype.emit = function (this: http.Server, name: string, ...args: unknown[]): boolean {
     const [request, response] = args as [IncomingMessage, ServerResponse];
-    // A request from another process may be one of the service to a mock.
+    // Forward only requests from this process. Others may be the service calling one of the tests' mocks.
     if (name !== "request" || ![...clients].some(({ localPort }) => localPort === request.socket?.remotePort))
       return Reflect.apply(emit, this, [name, ...args]);
     const { isApplication, source } = origins.judge(this);

@@ -3,9 +3,9 @@
 export const SETTINGS_VARIABLE = "HOLDFAST_TESTS";
 
 export interface ForwardSettings {
-  /** Where the requests go. Tests may change BASE_URL, but do not know this variable. */
+  /** The URL to forward to. It is passed separately because tests may overwrite BASE_URL. */
   baseUrl: string;
-  /** The folder of the project. The names of files are judged from here. */
+  /** The project root. File paths are made relative to it before they are classified. */
   cwd: string;
   /** Gets a line of JSON for each `Note`. */
   notesFile: string;

@@ -1,4 +1,4 @@
-// Each Node process of a warm service loads this first, if the scenario has stand-ins or the run needs lines of code.
+// Each Node process of the service loads this first, if the scenario has stubs or the run needs lines of code.
 import { notePlaces } from "./note-places.ts";
 import { redirectHosts } from "./redirect-hosts.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./settings.ts";

@@ -13,7 +13,7 @@ type Chunk = { chunk: Buffer | string; encoding: BufferEncoding };
 
 export function notePlaces(port: number): void {
   const time = { eventsRun: 0, current: { name: "service" } };
-  /** A link cuts what a socket sends into commands. Undefined: it is no client of a server. */
+  /** A protocol parser for each socket. Undefined for sockets that are not Redis, PostgreSQL or HTTP clients. */
   const links = new WeakMap<object, Link | undefined>();
   let calls: Calls | undefined;
   let placed: PlacedCommand[] = [];
@@ -48,7 +48,7 @@ export function notePlaces(port: number): void {
         ? { host: httpHost }
         : isResp(first) && {};
     if (!ends) return undefined;
-    // A launcher such as npm has no client, and so is never asked.
+    // Connect to Holdfast on first use only, so that wrappers such as npm never register.
     if (!control) {
       control = net.connect(port, "127.0.0.1").unref();
       createInterface({ input: control })

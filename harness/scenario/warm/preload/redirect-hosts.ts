@@ -1,4 +1,4 @@
-// By default, Node's clients do not read the proxy variables. So their sockets are led to the stand-ins.
+// By default, Node's clients do not read the proxy variables. So their sockets are led to the stubs.
 import dns from "node:dns";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";

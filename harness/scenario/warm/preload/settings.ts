@@ -11,7 +11,7 @@ export interface Redirect {
 
 export interface PreloadSettings {
   redirects: Redirect[];
-  /** With it, the process connects here, gets the lines `begin` and `finish`, and answers each with a line of `PlacedCommand[]`. */
+  /** If set, the process connects to this port, and answers each `begin` or `finish` line with a JSON line of `PlacedCommand[]`. */
   placesPort?: number | undefined;
 }
 
