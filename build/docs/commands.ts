@@ -2,7 +2,8 @@ import { commonOptions } from "../../harness/api/config/common-options.ts";
 import type { Command } from "../../harness/cli/command.ts";
 import { commandIndex } from "../../harness/cli/commands/index.ts";
 import { flagText, listVariableNames, type OptionData } from "../../harness/core/config/option.ts";
-import { code, page, sentence, table } from "./markdown.ts";
+import { code, definitions, page, sentence, table } from "./markdown.ts";
+import { modesSection } from "./modes.ts";
 
 /** Every command with its arguments, options and examples. */
 export async function commandsPage(): Promise<string> {
@@ -11,11 +12,9 @@ export async function commandsPage(): Promise<string> {
   for (const { summary, load } of commandIndex) sections.push(section(summary, await load()));
   return page(
     "Commands",
-    "The arguments and options of each command. `harness COMMAND --help-all` shows the same on the terminal. Every option has three " +
-      "names: a flag, a variable, and a key in the configuration file (`--job-time`, `HARNESS_JOB_TIME`, `jobTime`). If it is set in " +
-      "several places, the flag counts first, then the variable, then the file. " +
-      "[Configuration](configuration.md) says more.",
-    [...sections, common()],
+    "Each option can be a flag, an environment variable or a [configuration key](../configuration.md): `--job-time`, " +
+      "`HARNESS_JOB_TIME` or `jobTime`. `harness COMMAND --help-all` prints the same options.",
+    [common(), ...sections],
   );
 }
 
@@ -25,46 +24,44 @@ function section(summary: string, command: Command): string {
     required ? `${word}${many ? "..." : ""}` : `[${word}${many ? "..." : ""}]`,
   );
   const own = Object.entries(options).filter(([key]) => !(key in commonOptions) || !("config" in options));
-  const takesCommon = Object.keys(commonOptions).every((key) => key in options);
   return [
     `## harness ${name}`,
     sentence(summary),
     ...(note === undefined ? [] : [note]),
-    `\`\`\`text\nharness ${[name, ...words, "[options]"].join(" ")}\n\`\`\``,
     ...(positionals.length === 0
       ? []
       : [
-          table(
-            ["argument", "what it is"],
+          `Usage: ${code(`harness ${[name, ...words].join(" ")}`)}`,
+          definitions(
             positionals.map(({ name: word, summary: meaning, choices }) => [
-              code(word),
+              word,
               choices ? `${meaning}: ${choices.map(code).join(", ")}` : meaning,
             ]),
           ),
         ]),
     ...(own.length === 0 ? [] : [optionTable(own)]),
-    ...(takesCommon ? ["It also has the [options of every command](#options-of-every-command)."] : []),
-    `Examples:\n\n${examples.map(({ command: example, does }) => `- ${code(`harness ${example}`)}: ${does}`).join("\n")}`,
+    "Examples:",
+ definitions(examples.map(({ command: example, does }) => [`harness ${example}`, does])),
+    ...(name === "app" ? [modesSection()] : []),
   ].join("\n\n");
 }
 
 const common = (): string =>
   [
-    "## Options of every command",
-    "All commands that run something have these options too. In a configuration file, they are at the top level.",
+    "## Common options",
+    "These options apply to every command that runs a test. In a configuration file, they go at the top level.",
     optionTable(Object.entries(commonOptions)),
   ].join("\n\n");
 
 function optionTable(options: readonly (readonly [string, OptionData])[]): string {
   return table(
-    ["flag", "variable", "default", "what it does"],
+    ["flag", "variable", "description"],
     options.map(([key, option]) => [
       code(option.boolean ? flagText(key, option) : `${flagText(key, option)} ${option.argument ?? "VALUE"}`),
       listVariableNames(key, option)
         .map((name) => code(name))
-        .join(", or else "),
-      defaultOf(option),
-      meaningOf(option),
+        .join(", "),
+      describeOption(option),
     ]),
   );
 }
@@ -75,10 +72,13 @@ function defaultOf({ default: preset, whenAbsent, boolean }: OptionData): string
   return whenAbsent ?? "";
 }
 
-function meaningOf({ summary, repeatable, examples = [] }: OptionData): string {
-  const notes = [
-    ...(repeatable ? ["repeatable"] : []),
-    ...(examples.length > 0 ? [`such as ${examples.map(code).join(" or ")}`] : []),
-  ];
-  return notes.length === 0 ? summary : `${summary} (${notes.join("; ")})`;
+function describeOption(option: OptionData): string {
+  const { summary, repeatable, examples = [] } = option;
+  const preset = defaultOf(option);
+  return [
+    summary,
+    ...(repeatable ? ["Repeatable"] : []),
+    ...(preset === "" ? [] : [`Default: ${preset}`]),
+    ...(examples.length > 0 ? [`Example: ${examples.map(code).join(", ")}`] : []),
+  ].join(". ");
 }

@@ -22,27 +22,27 @@ const explanations: Record<DefaultFaultName, Explanation> = {
     source: "[a Redis container that stops](https://github.com/redis/node-redis/pull/3128)",
   },
   "redis-restart": {
-    effect: "Redis restarts with its data, and forgets its scripts; timers get 11 s",
+    effect: "Redis restarts with its data, but loses its script cache",
     source: "[the script cache is volatile](https://redis.io/docs/latest/develop/programmability/eval-intro/)",
   },
   "postgres-restart": {
     effect: "with `--postgres`: connections end with 57P01; no login for 5 s",
-    source: "every upgrade of the server",
+    source: "server upgrades",
   },
   "drop-idle": {
     effect: "idle connections are reset",
     source:
       "[Azure's idle timeout](https://learn.microsoft.com/en-us/azure/azure-cache-for-redis/cache-best-practices-connection)",
   },
-  "delay-request": { effect: "a write comes 700 ms late", source: `[delayed packets](${LOCKING})` },
+  "delay-request": { effect: "a write arrives 700 ms late", source: `[delayed packets](${LOCKING})` },
   "receiver-hang": { effect: "`EFFECTS_URL` hangs for 11 s", source: `[delayed packets](${LOCKING})` },
   "managed-failover(old=closed)": {
     effect: "a write gets `READONLY`, and its connection closes",
-    source: "[ElastiCache's default](fault-language.md#managed-failover)",
+    source: "[ElastiCache's default](fault-language.md#failovers)",
   },
   "managed-failover": {
     effect: "open connections stay on the demoted server",
-    source: "two servers behind an address of your own",
+    source: "self-managed failover behind one address",
   },
   "redis-failover": { effect: "with Sentinel or a cluster: a primary dies", source: `[Sentinel](${SENTINEL})` },
   "redis-reshard": {
@@ -54,27 +54,27 @@ const explanations: Record<DefaultFaultName, Explanation> = {
     effect: "one wall clock is 2 s ahead. It needs Node.js or libfaketime",
     source: `[clocks that jump](${LOCKING})`,
   },
-  "worker-terminate": { effect: "SIGTERM in a job, and 30 s to finish", source: `[every deployment](${PODS})` },
+  "worker-terminate": { effect: "SIGTERM during a job, with 30 s to finish", source: `[every deployment](${PODS})` },
   "worker-stop": {
-    effect: "a pause after the last read, until another has done the job",
-    source: `[pauses of processes](${LOCKING})`,
+    effect: "a worker pauses after its last read, until another worker has done the job",
+    source: `[process pauses](${LOCKING})`,
   },
   "worker-kill": {
-    effect: "SIGKILL at the take, around the effect, and before an `EXPIRE`",
+    effect: "SIGKILL when a job is claimed, around the effect, and before an `EXPIRE`",
     source: `[the end of the grace period](${PODS})`,
   },
   reset: {
-    effect: "the reply that brings a job is lost",
+    effect: "the reply that delivers a job is lost",
     source: "[failovers](https://learn.microsoft.com/en-us/azure/azure-cache-for-redis/cache-failover)",
   },
-  partition: { effect: "the reply that brings a job comes 11 s late", source: `[delayed packets](${LOCKING})` },
+  partition: { effect: "the reply that delivers a job arrives 11 s late", source: `[delayed packets](${LOCKING})` },
   "redis-pause": {
-    effect: "Redis hangs for longer than the lease of a job in hand",
+    effect: "Redis hangs until a running job's lock has expired",
     source: `[Sentinel's own test](${SENTINEL})`,
   },
   redeliver: {
-    effect: "[one job comes twice](redelivery.md): at each of its steps, and after its end",
-    source: "[a timeout of the queue](https://docs.bullmq.io/guide/workers/stalled-jobs)",
+    effect: "[a job is delivered twice](app.md#redelivery), at each step and after it finishes",
+    source: "[queue timeouts](https://docs.bullmq.io/guide/workers/stalled-jobs)",
   },
 };
 
@@ -84,9 +84,9 @@ export function defaultFaultsSection(): string {
     return [code(name), effect, lookUpFault(name).isRare ? `only some setups: ${source}` : source];
   });
   return [
-    "## The default faults of `harness app`",
+    "## Default faults of `harness app`",
     "`--only-faults` and `--skip-faults` take these names.",
-    table(["fault", "what happens in [a real run](app-trials.md#the-faults-of-a-real-run)", "where it is real"], rows),
-    "`redis-kill` empties Redis here, as in the fault language. In both searches below, it keeps the keys.",
+    table(["fault", "effect in a real run", "cause in production"], rows),
+    "`redis-kill` loses all data here and in the fault language, but keeps the data in the two searches below.",
   ].join("\n\n");
 }

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import { listFaultsWith } from "../../harness/app/default-faults.ts";
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
 import {
@@ -6,78 +7,46 @@ import {
   SEARCH_FAULTS,
   writeFault,
 } from "../../harness/contracts/command-fault.ts";
-import { type FaultDescription, type FaultParameter, TRIGGER_EVENTS } from "../../harness/contracts/fault.ts";
-import { randomStream } from "../../harness/core/random-stream.ts";
+import type { FaultDescription, FaultParameter } from "../../harness/contracts/fault.ts";
 import { faultRegistry } from "../../harness/faults/registry.ts";
-import { written } from "../../harness/lock/explore/faults.ts";
-import { drawFault, faultNamesOf, type KnownLock } from "../../harness/lock/explore/random-schedules.ts";
-import { plainCapabilities } from "../../harness/lock/matrix/cells.ts";
-import { MODEL_FAULTS } from "../../harness/test-redis/simulated-server.ts";
 import { defaultFaultsSection } from "./default-faults.ts";
-import { code, page, sentence, table } from "./markdown.ts";
+import { code, definitions, page, sentence, table } from "./markdown.ts";
 
 const groups = { network: "Network", redis: "Redis", worker: "Workers" } as const;
 
 export function faultsPage(): string {
   return page(
     "Faults",
-    "Names and parameters for `--faults`. Every fault also has the parameters `at=` (time since the start of the round, default `0s`), " +
-      "`every=` and `for=`. Instead of a time, a fault can wait for an event: " +
-      code(`on=${TRIGGER_EVENTS.join("|")}(NAME, key)`) +
-      ", with `nth=` and `after=`. `target=` names the targets, joined with `+`. " +
-      "If a fault lists a parameter with one of these names, it has the meaning that is listed there.",
+    "This page lists the faults for `--faults`. [The fault language](fault-language.md) explains their timing and targets. " +
+      "Redis faults require a private server, unless they are marked as available with `--allow-faults-on-external`.",
     [
       ...Object.entries(groups).map(([group, title]) =>
         [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
       ),
       defaultFaultsSection(),
       shortForms(),
-      lockSearchSection(),
-      "## In the model of testRedis",
-      `[The model](test-redis.md) can do every fault of the network, and these of servers: ${MODEL_FAULTS.map(code).join(", ")}.`,
+      "## Faults in a lock search",
+      `\`harness explore --lock\` injects these faults, which \`--skip-faults\` can disable: ${LOCK_SEARCH_FAULTS.map(code).join(", ")}.`,
     ],
   );
 }
 
 function shortForms(): string {
   return [
-    "## Short forms in a simulation's search",
-    "`harness explore FILE --faults` and `defineSimulation` take the names on the left. The search chooses the injection point (the process and the " +
-      "command) and the length, here 30 ms. Its faults also meet HTTP requests, and spare the simulation's own connections. " +
-      "In the fault language, give it with `target=`, and with `command=` and `nth=`, `on=` or `at=`.",
+    "## Faults in a simulation",
+    "`harness explore FILE --faults` and `defineSimulation` accept the short names below. The search chooses the command and the " +
+      "duration, shown here as 30 ms. The third column gives the name that selects the fault in `harness app --virtual`.",
     table(
-      ["short form", "as a report says it", "in the fault language", "what differs", "in `app --virtual`, a part of"],
+      ["short name", "closest equivalent in the fault language", "`--only-faults`", "note"],
       COMMAND_FAULTS.map((name) => [
         code(name),
-        SEARCH_FAULTS[name].effect({ length: "30 ms", isBack: false, isBefore: false }),
         code(writeFault({ name, ms: 30 })),
-        SEARCH_FAULTS[name].differs ?? "",
         listFaultsWith(name).map(code).join(", "),
+ SEARCH_FAULTS[name].differs ?? "",
       ]),
     ),
-    "The last column has the names for `--only-faults` and `--skip-faults`. A kill also comes before the command leaves, and a clock also steps back.",
   ].join("\n\n");
 }
-
-/** The search itself draws the examples, so they cannot differ from what it does. */
-function lockSearchSection(): string {
-  const [single, several] = [makeLock(1), makeLock(3)];
-  const rows = LOCK_SEARCH_FAULTS.map((name) => {
-    const lock = faultNamesOf(single).includes(name) ? single : several;
-    const { told, plan } = written(drawFault(randomStream(1, name), name, 2, lock));
-    return [code(name), told, code(plan)];
-  });
-  return [
-    "## In the search of a lock",
-    "`harness explore --lock FILE --skip-faults` takes the names on the left. [The search](lock-search.md) chooses the parameters.",
-    table(["fault", "an example, as a report says it", "in the fault language"], rows),
-  ].join("\n\n");
-}
-
-const makeLock = (nodes: number): KnownLock => ({
-  commands: ["SET", "EVAL"],
-  capabilities: { ...plainCapabilities, nodes },
-});
 
 function section({
   name,
@@ -92,31 +61,37 @@ function section({
   topologies,
 }: FaultDescription): string {
   const facts = [
-    `Target: ${targets.map(code).join(" or ")}${defaultTarget ? `, by default ${code(defaultTarget)}` : ""}.`,
-    lasts ? "It lasts for some time." : "It happens at one instant.",
-    ...(topologies ? [`Only with the topology ${topologies.map(code).join(" or ")}.`] : []),
+    `Target: ${targets.map(code).join(", ")}${defaultTarget ? `, by default ${code(defaultTarget)}` : ""}.`,
+    ...(lasts ? [] : ["Instantaneous."]),
+    ...(topologies ? [`Topologies: ${topologies.map(code).join(", ")}.`] : []),
     ...(needs ? [`It ${machineNeeds[needs]}.`] : []),
-    ...(needsOwnServer === "always" ? ["Refused on a server that the run does not own."] : []),
-    ...(needsOwnServer === "unless allowed"
-      ? ["Refused on a server that the run does not own, unless `--allow-faults-on-external` is given."]
-      : []),
+    ...(needsOwnServer === "unless allowed" ? ["Available with `--allow-faults-on-external`."] : []),
   ];
-  const rows = Object.entries(parameters);
   return [
     `### ${name}`,
-    `${sentence(summary)}${aliases.length > 0 ? ` Also called ${aliases.map(code).join(", ")}.` : ""} ${facts.join(" ")}`,
-    ...(rows.length === 0
-      ? []
-      : [
-          table(
-            ["parameter", "default", "what it does"],
-            rows.map(([key, one]) => [code(`${key}=${kindOf(one)}`), presetOf(one), one.summary]),
-          ),
-        ]),
+    `${sentence(summary)}${aliases.length > 0 ? ` Alias: ${aliases.map(code).join(", ")}.` : ""} ${facts.join(" ")}`,
+    ...describeParameters(name, parameters),
   ].join("\n\n");
+}
+
+/** A parameter that several faults share is described once, at the first of them. */
+function describeParameters(fault: string, parameters: FaultDescription["parameters"]): string[] {
+  const findFirstFault = (key: string) =>
+    faultRegistry.find((other) => isDeepStrictEqual(other.parameters[key], parameters[key]))?.name;
+  const keys = Object.keys(parameters);
+  const own = Object.entries(parameters).filter(([key]) => findFirstFault(key) === fault);
+  const earlierFaults = [...new Set(keys.map(findFirstFault))].filter((name) => name !== fault);
+  const lines = [
+    ...own.map(([key, one]) => definitions([[`${key}=${kindOf(one)}`, `${one.summary}${presetOf(one)}`]])),
+    ...earlierFaults.map((name) => {
+      const shared = keys.filter((key) => findFirstFault(key) === name);
+      return `- ${shared.map(code).join(", ")}: see [${name}](#${name}).`;
+    }),
+  ];
+  return lines.length === 0 ? [] : [lines.join("\n")];
 }
 
 const kindOf = ({ values, type }: FaultParameter): string => values?.join("/") ?? type;
 
 const presetOf = ({ required, default: preset }: FaultParameter): string =>
-  required ? "required" : preset === undefined ? "" : code(preset);
+  required ? " (required)" : preset === undefined ? "" : ` (default ${code(preset)})`;

@@ -20,7 +20,7 @@ const { grants, share, grantP99, fairness, starvation, commands } = hotKeyFigure
 const fairestFirst = (arms: readonly ArmResult[]): ArmResult[] =>
   arms.toSorted((a, b) => (fairness.read(b) ?? 0) - (fairness.read(a) ?? 0));
 
-/** The part of `docs/locks.md` from `### Measured` on. @param matrixPage the text of `docs/matrix.md` */
+/** The contention results in `docs/locks.md`. @param matrixPage that page's fault matrix */
 export function contentionPart({ arms, tool, environment }: LockResult, matrixPage: string): string {
   const figures = [grants, grantP99, starvation, fairness, commands];
   const rows = fairestFirst(arms).map((arm) => [
@@ -30,10 +30,10 @@ export function contentionPart({ arms, tool, environment }: LockResult, matrixPa
     findHeldScenarios(matrixPage, arm.name),
   ]);
   return `${[
-    "### Measured",
-    `\`npx harness ${SETTING}\` with each \`--lock\`, on Holdfast ${tool.version} and Node ${environment.node}. In a clone, \`npm run docs:locks\` runs it and writes this section.`,
-    `![The share of the ceiling and the fairness of each lock](${PLOT_FILE})`,
-    table(["lock", "Who retries", ...figures.map(labelFigure), "Cases held"], rows),
+    "### Contention results",
+    `Measured with \`npx harness ${SETTING}\` for each \`--lock\`, with Holdfast ${tool.version} on Node ${environment.node} (\`npm run docs:locks\`).`,
+    `![Key utilization and fairness of each lock](${PLOT_FILE})`,
+    table(["lock", "Who retries", ...figures.map(labelFigure), "Cases passed"], rows),
   ].join("\n\n")}\n`;
 }
 
@@ -45,7 +45,7 @@ function describeWaiting({ acquire, hotKeys }: ArmResult): string {
 
 function findHeldScenarios(matrixPage: string, lock: string): string {
   const held = new RegExp(`^\\| ${lock} +\\| (\\d+/\\d+)`, "m").exec(matrixPage)?.[1];
-  if (held === undefined) throw new Error(`docs/matrix.md has no row for ${lock}: run npm run docs:matrix first`);
+  if (held === undefined) throw new Error(`The fault matrix has no row for ${lock}: run npm run docs:matrix first`);
   return held;
 }
 

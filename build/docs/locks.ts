@@ -12,7 +12,7 @@ if (folder === undefined)
 const result = readResult(folder ?? "harness-results/latest");
 if (result.kind !== "lock" || !result.plan.hotKeys) throw new Error(`${folder} holds no run of locks under contention`);
 
-const [before] = readFileSync(PAGE, "utf8").split(/^### Measured$/m);
-writeFileSync(PAGE, `${before}${contentionPart(result, readFileSync("docs/matrix.md", "utf8"))}`);
+const [before, , matrix = ""] = readFileSync(PAGE, "utf8").split(/^(?=### Contention results$|## Fault matrix$)/m);
+writeFileSync(PAGE, `${before}${contentionPart(result, matrix)}\n${matrix}`);
 writeFileSync(`docs/${PLOT_FILE}`, contentionPlot(result));
 execFileSync("npx", ["biome", "check", "--write", PAGE], { stdio: "inherit" });

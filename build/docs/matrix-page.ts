@@ -1,8 +1,8 @@
 import type { CellVerdict, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { table } from "./markdown.ts";
 
-const VIRTUAL = "## Measured";
-const REAL = "## Locks in other languages";
+const VIRTUAL = "### JavaScript locks";
+const REAL = "### Locks in other languages";
 
 /** The page with the section of this matrix replaced. A matrix on real processes is that of the locks that `harness init` writes. */
 export function withMatrix(page: string, result: MatrixResult): string {
@@ -17,8 +17,8 @@ export function measuredPart(result: MatrixResult): string {
 }
 
 function realPart(result: MatrixResult): string {
-  const locks = "with each `--lock` that [`harness init python` and `php`](guides/lock-in-another-language.md) write";
-  return `${REAL}\n\nThese run on real processes, ${locks}.\n${describeSetting("", result)}\n\n${tabulate(result)}\n`;
+  const locks = "the example locks from [`harness init python` and `php`](guides/lock-in-another-language.md)";
+  return `${REAL}\n\nThese are ${locks}, on real processes.\n${describeSetting("", result)}\n\n${tabulate(result)}\n`;
 }
 
 const describeSetting = (flag: string, { seed, environment, tool }: MatrixResult): string =>

@@ -5,37 +5,30 @@ import {
   MODES,
   type Mode,
   NEEDS,
+  WARM_MODE,
 } from "../../harness/api/app/modes.ts";
 import { appOptions } from "../../harness/app/options.ts";
 import { flagName } from "../../harness/core/config/option.ts";
-import { code, page, table } from "./markdown.ts";
-
-const RUNNER_PAGES: Record<Mode["runner"], string> = {
-  trials: "app-trials.md",
-  virtualSearch: "app-trials.md#in-virtual-time",
-  warmSearch: "warm-processes.md",
-};
+import { code, table } from "./markdown.ts";
 
 /** The four modes of `harness app`. */
-export function modesPage(): string {
+export function modesSection(): string {
   const overview = MODES.map((mode) => [
     mode.name,
     describeChoice(mode).replaceAll(/--\w+/g, code),
-    `[${mode.summary}](${mode.work === "actions" && mode.isVirtual ? "scenario-file.md" : RUNNER_PAGES[mode.runner]})`,
     mode.defaults.workers ?? String(appOptions.workers.default),
     mode.work === "jobs" ? (mode.defaults.jobs ?? String(appOptions.jobs.default)) : "",
     mode.defaults.network,
   ]);
-  return page(
-    "The modes of `harness app`",
-    "`harness app` gives your program jobs or actions, and runs it on real processes or in virtual time. Actions come from `--scenario` or `--tests`. " +
-      "All other work is [jobs](app.md#where-the-jobs-come-from). `--dry-run` prints the mode of a command line, and starts nothing.",
-    [
-      table(["mode", "chosen by", "the run", "`--workers`", "`--jobs`", "`--network`"], overview),
-      "The last three columns are defaults. A mode takes [every option](commands.md#harness-app) that it does not refuse below. A refusal has exit code 64.",
-      ...MODES.map(describeMode),
-    ],
-  );
+  const { workers, network } = WARM_MODE.defaults;
+  return [
+    "### Modes",
+    "`harness app` tests either [jobs](app.md) or the [actions](scenarios.md) of `--scenario` and `--tests`. " +
+      "`--dry-run` prints the selected mode. Each mode has its own defaults:",
+    table(["mode", "selected by", "`--workers`", "`--jobs`", "`--network`"], overview),
+    `With only the \`redeliver\` fault, the defaults are ${code(`--workers ${workers} --network ${network}`)}.`,
+    ...MODES.map(describeMode),
+  ].join("\n\n");
 }
 
 function describeMode({ name, needs, refuses, ignores, faults, ignoredFaults }: Mode): string {
@@ -45,12 +38,12 @@ function describeMode({ name, needs, refuses, ignores, faults, ignoredFaults }: 
     return harmless === undefined ? flag(key) : `any ${flag(key)} but ${code(harmless)}`;
   });
   const lists = {
-    Needs: needs.map((need) => NEEDS[need]).join("; "),
+    Requires: needs.map((need) => NEEDS[need]).join("; "),
     Faults: faults.map(code).join(", "),
-    Refuses: refused.join(", "),
+    Rejects: refused.join(", "),
     Ignores: ignores.map(flag).join(", "),
     "Ignores in `--only-faults`": ignoredFaults.map(code).join(", "),
   };
   const lines = Object.entries(lists).flatMap(([title, text]) => (text === "" ? [] : `- **${title}:** ${text}.`));
-  return `## ${name[0]!.toUpperCase()}${name.slice(1)}\n\n${lines.join("\n")}`;
+  return `#### ${name[0]!.toUpperCase()}${name.slice(1)}\n\n${lines.join("\n")}`;
 }

@@ -23,12 +23,14 @@ export interface DocumentedCommand {
  * - `env HARNESS_DRY_RUN=true`, `replace "10m" with "1s"`: what shortens it; not in `npm run soak:docs`
  * - `soak exit 1`: the exit code there, where a run ends with its verdict
  * - `before "npx harness ..."`: what has to be there already, run before the block
+ * - `fixture NAME`: copies test/fixtures/documentation/NAME, and runs its setup.sh before the block
  * - `skip because ...`: never run, and why
  */
 export interface Directives {
   exit: number;
   soakExit?: number;
   before?: string;
+  fixture?: string;
   env: Readonly<Record<string, string>>;
   replace: readonly (readonly [from: string, to: string])[];
   skip?: string;
@@ -55,7 +57,7 @@ export function readPage(markdown: string): Page {
     }
     if (language !== "sh") continue;
     const parsed = parseDirectives([ofPage, directives].filter((text) => text !== undefined).join("; "));
-    const { before: _before, ...rest } = parsed;
+    const { before: _before, fixture: _fixture, ...rest } = parsed;
     for (const [index, written] of linesOf(body).entries()) {
       commands.push({ written, line, directives: index === 0 ? parsed : rest });
     }
@@ -123,6 +125,7 @@ function parseDirectives(text: string): Directives {
     else if (word === "replace" && replaced) {
       directives.replace = [...directives.replace, [replaced[1] ?? "", replaced[2] ?? ""]];
     } else if (word === "before" && /^".*"$/.test(rest)) directives.before = rest.slice(1, -1);
+    else if (word === "fixture" && /^[\w-]+$/.test(rest)) directives.fixture = rest;
     else if (word === "skip" && /^because .{10,}/.test(rest)) directives.skip = rest.replace(/^because /, "");
     else throw new Error(`the documentation has a test directive that is not understood: ${one}`);
   }

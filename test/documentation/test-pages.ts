@@ -1,4 +1,5 @@
-import { readFileSync } from "node:fs";
+import { cpSync, readFileSync } from "node:fs";
+import { dirname } from "node:path";
 import { describe, test, vi } from "vitest";
 import { missingFrom, readPage } from "./page.ts";
 import { readersFolder, removeFolder, runPage } from "./run-page.ts";
@@ -18,6 +19,7 @@ export function testPages(paths: readonly string[]): void {
       const page = readPage(readFileSync(path, "utf8"));
       const folder = readersFolder();
       onTestFinished(() => removeFolder(folder));
+      if (path.startsWith("examples/")) cpSync(dirname(path), folder, { recursive: true });
       const outcomes = await runPage(page, folder, { full });
       const expected = page.commands.filter(({ directives }) => directives.skip === undefined);
       outcomes.forEach(({ command, exitCode, output }, index) => {

@@ -14,9 +14,7 @@ test("a command stands in a `sh` block, where it is run", () => {
 });
 
 test("what is skipped has a reason, and is little", () => {
-  // Each recipe needs a service of others, so no test can run one.
-  const paths = pagePaths().filter((path) => !path.endsWith("recipes.md"));
-  const commands = paths.flatMap((path) => readPage(readFileSync(path, "utf8")).commands);
+  const commands = pagePaths().flatMap((path) => readPage(readFileSync(path, "utf8")).commands);
   const skipped = commands.filter(({ directives }) => directives.skip !== undefined);
   expect(commands.length).toBeGreaterThan(40);
   expect(skipped.length / commands.length).toBeLessThan(0.15);

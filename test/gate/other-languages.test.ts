@@ -1,21 +1,18 @@
 import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
-/** A user's folder with the files of docs/reference/other-languages.md, as they stand there. */
+/** A user's folder with the files of examples/crdts. */
 let folder: string;
 
 beforeAll(() => {
   folder = mkdtempSync(join(tmpdir(), "holdfast-languages-"));
   mkdirSync(join(folder, "node_modules"));
   symlinkSync(resolve("."), join(folder, "node_modules", "holdfast"));
-  const text = readFileSync("docs/reference/other-languages.md", "utf8");
-  for (const [, block, name] of text.matchAll(/```\w+\n((?:#|\/\/) (\S+)\n[\s\S]*?)```/g)) {
-    writeFileSync(join(folder, name!), block!);
-  }
+  cpSync("examples/crdts", folder, { recursive: true });
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 

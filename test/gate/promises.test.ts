@@ -21,7 +21,7 @@ const RUNS = {
     options: "--guarantee at-most-once --only-faults worker-kill --schedules 30 --bail",
     violated: "at most once",
   },
-  "a job that may come twice": { options: "", violated: "idempotent" },
+  "a job that may be delivered twice": { options: "", violated: "idempotent" },
   "a queue worker": {
     options: "--guarantee at-most-once --only-faults worker-kill --schedules 30 --bail",
     violated: "at most once",

@@ -1,4 +1,4 @@
-// The one table of the modes of `harness app`. The help, the refusals, `--dry-run`, `init --ci` and docs/reference/modes.md derive from it.
+// The one table of the modes of `harness app`. The help, the refusals, `--dry-run`, `init --ci` and docs/reference/commands.md derive from it.
 import { DEFAULT_FAULTS, type DefaultFaultName, lookUpFault } from "../../app/default-faults.ts";
 import type { appOptions } from "../../app/options.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";

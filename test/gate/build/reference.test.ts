@@ -1,5 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { globSync } from "tinyglobby";
 import { expect, test } from "vitest";
 import { referencePages } from "../../../build/docs/pages.ts";
 import { isGenerated } from "../../documentation/run-page.ts";
@@ -21,7 +22,8 @@ test("every link of the documentation leads somewhere", () => {
   const pages = [
     "README.md",
     "CONTRIBUTING.md",
-    ...["docs", "harness"].flatMap((folder) =>
+    "CHANGELOG.md",
+    ...["docs", "examples", "harness", "reports"].flatMap((folder) =>
       readdirSync(folder, { recursive: true }).map((name) => `${folder}/${name}`),
     ),
   ];
@@ -33,6 +35,30 @@ test("every link of the documentation leads somewhere", () => {
         .map((link) => `${path}: ${link}`),
     );
   expect(broken).toEqual([]);
+});
+
+test.for([
+  "docs/configuration.md",
+  "docs/docker.md",
+  "docs/guides/lock-in-another-language.md",
+  "docs/guides/replicas.md",
+  "docs/guides/your-lock.md",
+  "docs/reference/lock-adapters.md",
+  "docs/reference/many-machines.md",
+  "docs/reference/verdicts.md",
+  "docs/verdicts.md",
+  "docs/writing-a-lock.md",
+  "docs/your-lock.md",
+])("%s exists, because a released version prints this link", (path) => {
+  expect(existsSync(path)).toBe(true);
+});
+
+test("every page that the source mentions exists", () => {
+  const links = globSync("{harness,reports,workloads}/**/*.ts").flatMap(
+    (path) => readFileSync(path, "utf8").match(/(?<!\/)docs\/[\w/-]+\.md(#[\w-]+)?/g) ?? [],
+  );
+  expect(links).toContain("docs/guides/your-lock.md");
+  expect(links.filter((link) => !leads("README.md", link))).toEqual([]);
 });
 
 function linksOf(path: string): string[] {

@@ -30,6 +30,11 @@ test("all pages outside the reference have at most 25,000 words", () => {
   expect(sum([...pagesIn("."), ...pagesIn("docs"), ...guides], countWords)).toBeLessThanOrEqual(25_000);
 });
 
+test("the whole manual has at most 55,000 words, as `wc -w` counts them", () => {
+  const pages = [...pagesIn("docs"), ...guides, ...pagesIn("docs/reference")];
+  expect(sum(pages, (path) => readFileSync(path, "utf8").match(/\S+/g).length)).toBeLessThanOrEqual(55_000);
+});
+
 test("the page for coding agents is under 8 KB", () => {
   expect(readFileSync("docs/agents.md").length).toBeLessThan(8_000);
 });

@@ -13,7 +13,7 @@ test.each([
   [true, "real rows", "virtual rows"],
   [false, "virtual rows", "real rows"],
 ])("a matrix with virtual: %s replaces only its own section", (virtual, kept, replaced) => {
-  const page = "# Title\n\n## Measured\n\nvirtual rows\n\n## Locks in other languages\n\nreal rows\n";
+  const page = "# Title\n\n### JavaScript locks\n\nvirtual rows\n\n### Locks in other languages\n\nreal rows\n";
   const text = withMatrix(page, { ...matrixResult(), config: { virtual } });
   expect(text.match(/^#.*/gm)).toEqual(page.match(/^#.*/gm));
   expect(text).toContain(kept);

@@ -1,0 +1,30 @@
+import { ORACLES } from "../../harness/converge/oracles/registry.ts";
+
+import { propertyOfOracle } from "../../harness/converge/properties.ts";
+import { checkers } from "../../harness/lock/checks/registry.ts";
+import { definitions, page, sentence } from "./markdown.ts";
+
+export function checksPage(): string {
+  return page("Checks", "This page lists the findings that Holdfast can report, with the names used in results.", [
+    "## Locks",
+    "Findings are grouped by [property](verdicts.md#properties).",
+    ...checkers.flatMap(({ property, classes }) => [
+      `### ${property}`,
+      definitions(
+        Object.entries(classes).map(([tag, { title, why, fix, suspicion }]) => [
+          tag,
+          `${sentence(suspicion ? `${title} (warning)` : title)} ${why}${fix === undefined ? "" : ` Fix: ${fix}`}`,
+        ]),
+      ),
+    ]),
+    "## Replicas",
+    "The checks for [replicas](replicas.md) are called _oracles_. They run in this order, and the first one that fails names " +
+      "the finding. Each oracle's property is in parentheses. Sampled oracles run in only some schedules, unless you pass `--oracles all`.",
+    definitions(
+      ORACLES.map(({ name, summary, tier }) => [
+        name,
+        `${summary} (${propertyOfOracle(name)}${tier === "deep" ? "; sampled" : ""})`,
+      ]),
+    ),
+  ]);
+}

@@ -1,0 +1,1 @@
+require("unleash-server").start();
