@@ -11,7 +11,7 @@ const IN_A_ROW = ["--assume", "no-separate-trials"];
 export const app: Benchmark = {
   name: "app",
   method:
-    "By the clock, with the start. One BullMQ worker with default options and jobs of 500 ms, which repeats a job after a kill. The two real runs play one trial at a time, mostly wait, and run beside each other",
+    "Wall time, including startup. One BullMQ worker with default options and jobs of 500 ms, which repeats a job after a kill. The two real runs run concurrently, each with one trial at a time",
   async run() {
     // With a fault, a real run waits for BullMQ's timeouts, which take minutes.
     if (isShort) {
@@ -40,7 +40,7 @@ async function runService(guarantee: string, status: string, ...flags: string[])
 const compare = (status: string, virtualS: number, realS: number, atLeast: number): Figure => ({
   name: `--virtual, a BullMQ service that has ${status}`,
   measured: `${virtualS.toFixed(1)} s`,
-  peer: `real trials in a row: ${realS.toFixed(0)} s`,
+  peer: `sequential real trials: ${realS.toFixed(0)} s`,
   ratio: realS / virtualS,
   goal: { atLeast },
 });
@@ -49,7 +49,7 @@ const compare = (status: string, virtualS: number, realS: number, atLeast: numbe
 export const redelivery: Benchmark = {
   name: "redeliver",
   method:
-    "By the clock, with the start. A BullMQ job that checks and then writes rows under a lock, which passes. The peer is the whole real run of that job, with one trial at a time. Memory is the sum of the resident sizes, without the workers and the servers",
+    "Wall time, including startup. A BullMQ job that checks and then writes rows under a lock, which passes. The peer is the whole real run of that job, with one trial at a time. Memory is the total RSS, without the workers and the servers",
   async run() {
     const job = [
       "--listen",
@@ -73,7 +73,7 @@ export const redelivery: Benchmark = {
       ...(isShort ? ["--faults", "none", "--jobs", "4"] : IN_A_ROW),
     );
     return [
-      compareTimes("its verdict", alone.seconds, "real trials in a row", whole.seconds, "s", 0.05),
+      compareTimes("its verdict", alone.seconds, "sequential real trials", whole.seconds, "s", 0.05),
       { name: "Holdfast's own processes", measured: `${alone.ownMb.toFixed(0)} MB` },
     ];
   },

@@ -9,7 +9,7 @@ const PROGRAMS = resolve("test/fixtures/app/virtual");
 export const due: Benchmark = {
   name: "due",
   method:
-    "By the clock, with the start. 200 schedules of a job that claims each tick with SET NX. The number is fixed, because a search would otherwise fill its time",
+    "Wall time, including startup. 200 schedules of a job that claims each tick with SET NX. The number is fixed, because a search would otherwise fill its time",
   run: async () => [await compare("sleeps between ticks"), await compare("polls each second", "--env", "POLL_MS=1000")],
 };
 

@@ -6,12 +6,14 @@ export interface Figure {
   measured: string;
   /** The name of the peer, and its value. */
   peer?: string;
-  /** measured / peer. */
+  /** measured / peer. For a speed-up, whose goal is `atLeast`, it is the ratio of the speeds. */
   ratio?: number;
   /** Of the ratio. An absolute goal would say more about the machine than about the code. */
   goal?: { atMost: number } | { atLeast: number };
   /** True: the figure is printed, but does not stand in docs/benchmarks.md. */
   detail?: boolean;
+  /** True: the peer is an earlier build. docs/benchmarks.md has only current figures, so it omits that peer. */
+  isPeerEarlierBuild?: boolean;
 }
 
 export interface Benchmark {

@@ -11,7 +11,7 @@ const PROJECT = process.env.HOLDFAST_BENCH_PARSE;
 /** Another clone of Holdfast, which is built. */
 export const BASE = process.env.HOLDFAST_BENCH_BASE;
 
-/** Parse Server starts as in docs/guides/recipes.md. */
+/** Parse Server starts as in examples/parse-server. */
 const RECIPE = [
   ...["--virtual", "--cores", "1", "--postgres", "empty", "--request", "POST /parse/classes/Order"],
   ...["--header", "X-Parse-Application-Id: shop", "--data", '{"number":"{id}"}', "--"],
@@ -21,7 +21,7 @@ const RECIPE = [
 /** What a schedule costs if the service is large. It reads /proc, so it needs Linux. */
 export const largeService: Benchmark = {
   name: "large service",
-  method: `One request to Parse Server with two workers, in virtual time, on one core. A schedule is the difference in processor time between searches of ${FEW} and ${MANY} schedules, and memory is the sum of the resident sizes of all processes of the longer one, with PostgreSQL. The peer is a new Node that only loads the package. HOLDFAST_BENCH_PARSE names a project that has it, and HOLDFAST_BENCH_BASE another built clone to compare with`,
+  method: `One request to Parse Server with two workers, in virtual time, on one core. A schedule is the difference in processor time between searches of ${FEW} and ${MANY} schedules, and memory is the total RSS of all processes of the longer one, with PostgreSQL. The peer is a new Node that only loads the package. HOLDFAST_BENCH_PARSE names a project that has it`,
   installsPackages: true,
   async run() {
     const project = await findParseProject();

@@ -14,7 +14,7 @@ return {count, redis.call("PTTL", KEYS[1])}`;
 /** How fast the served model runs a script, compared with the stand-in that most tests use. */
 export const modelScripts: Benchmark = {
   name: "simulated Redis",
-  method: `A rate limiter's script, ${ROUNDS} warm rounds of ${CALLS} calls. CPU time with the client's: ioredis on a loopback port, and ioredis-mock in memory. The ratio is of speeds`,
+  method: `A rate limiter's script, ${ROUNDS} warm rounds of ${CALLS} calls. CPU time, including the client: ioredis on a loopback port, and ioredis-mock in memory`,
   async run() {
     const { default: RedisMock } = await import("ioredis-mock");
     const served = await serveModel();

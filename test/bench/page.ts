@@ -14,11 +14,9 @@ export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
 
 const head = `# Benchmarks
 
-A figure and its peer are measured in turns, in one run. Their ratio depends on the machine and its load less than either figure does. Where a benchmark has rounds, the
-ratio is the median of the rounds' ratios, and can differ from the ratio of the two medians.
+Each figure is measured together with a point of comparison, its _peer_, in the same run. **Cost** is Holdfast's time or memory per operation divided by the peer's, so **lower is always better**: 0.50 means twice as fast. It depends less on the machine than the figures do. For benchmarks with several rounds, it is the median of the rounds' ratios.
 
-In a clone, \`npm run bench -- [NAME] [--write]\` measures them, prints more detail and the goals, and writes this page. \`harness bench\` measures single
-operations, and needs no clone:
+The main results come first. In a clone, \`npm run bench -- [NAME] [--write]\` repeats the measurements and updates this page. \`harness bench\` measures individual operations without a clone:
 
 <!-- test: replace "clock measure" with "clock --time 20ms --rounds 2" -->
 
@@ -26,12 +24,12 @@ operations, and needs no clone:
 npx harness bench clock measure
 \`\`\``;
 
-const tableHead = "| benchmark | figure | peer | ratio |\n| --- | --- | --- | --- |";
+const tableHead = "| benchmark | figure | peer | cost |\n| --- | --- | --- | --- |";
 
 /** The page with the new figures of one benchmark. The others stay as they are. `names` has all benchmarks, in their order. */
 export function pageText(old: string, result: BenchmarkFigures, names: readonly string[]): string {
   const known = entriesOf(old);
-  const shown = result.figures.filter(({ detail }) => !detail);
+  const shown = result.figures.filter(({ detail }) => !detail).map(toPageFigure);
   known.set(result.name, { ...result, rows: rowsOf(result.name, shown) });
   const entries = names.flatMap((name) => (known.has(name) ? [{ ...known.get(name)!, name }] : []));
   const countOf = (machine: string) => entries.filter((entry) => entry.machine === machine).length;
@@ -41,6 +39,14 @@ export function pageText(old: string, result: BenchmarkFigures, names: readonly 
   );
   const table = [tableHead, ...entries.flatMap(({ rows }) => rows)].join("\n");
   return `${[head, table, `Machine, unless a method names another: ${usual}.`, "## Methods", methods.join("\n")].join("\n\n")}\n`;
+}
+
+/** The page shows every ratio as a cost, so ratios of speeds are inverted. */
+function toPageFigure({ name, measured, peer, ratio, goal, isPeerEarlierBuild }: Figure): Figure {
+  if (peer === undefined || isPeerEarlierBuild) return { name, measured };
+  if (ratio === undefined) return { name, measured, peer };
+  const isSpeed = goal ? "atLeast" in goal : measured.endsWith("/s");
+  return { name, measured, peer, ratio: isSpeed ? 1 / ratio : ratio };
 }
 
 function entriesOf(page: string): Map<string, Entry> {

@@ -21,7 +21,7 @@ const STEPS = sized(100, 5);
 /** What PostgreSQL adds to a schedule. It reads /proc, so it needs Linux. */
 export const postgres: Benchmark = {
   name: "PostgreSQL",
-  method: `Processor time of Node and the server, in ${ROUNDS} rounds of ${STEPS} after one to warm up. The schedules are those of a search of cache-and-row, and of cache-aside, whose database is an HTTP stand-in. Before each reset, three tables are written. All other tables refer to one of them, and each has a sequence`,
+  method: `Processor time of Node and the server, in ${ROUNDS} rounds of ${STEPS} after one to warm up. The schedules are those of a search of cache-and-row, and of cache-aside, whose database is an HTTP stub. Before each reset, three tables are written. All other tables refer to one of them, and each has a sequence`,
   async run() {
     const supervisor = await startSupervisor({ runId: `bench-postgres-${process.pid}` });
     const ends: (() => unknown)[] = [];
@@ -30,7 +30,7 @@ export const postgres: Benchmark = {
       const search = [await prepareSearch(bench, "cache-and-row"), await prepareSearch(bench, "cache-aside")];
       const resets = [await prepareResets(bench, 50), await prepareResets(bench, 3)];
       return [
-        await compare("a schedule", "with a stand-in", search, 2),
+        await compare("a schedule", "with a stub", search, 2),
         await compare("a reset of 50 tables", "of 3", resets, 1.5),
       ];
     } finally {

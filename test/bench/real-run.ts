@@ -8,11 +8,11 @@ import { harness } from "./simulation.ts";
 
 const PROGRAMS = resolve("test/bench/programs");
 
-/** How long the default run of a queue worker takes, against another release. */
+/** How long the default run of a queue worker takes, against the built clone in HOLDFAST_BENCH_BASE. */
 export const realRun: Benchmark = {
   name: "real run",
   method:
-    "The whole default run of three workers, by the clock, with `redeliver`. The peer is the clone that HOLDFAST_BENCH_BASE names, here 763a7a41. Its two runs mostly wait, and run side by side. The trials of both must violate the same properties. Memory is the peak of the summed resident sizes, with workers and servers",
+    "The whole default run of three workers, in wall time, with `redeliver`. Memory is the peak total RSS, with workers and servers",
   findMissing: () => (BASE && findPythonWithCelery() ? undefined : "HOLDFAST_BENCH_BASE, and python3 with Celery"),
   async run() {
     const python = `${findPythonWithCelery()} -B`;
@@ -33,7 +33,7 @@ export const realRun: Benchmark = {
         return `${classes.length} (${classes.join(", ")})`;
       });
       figures.push(
-        compare(`a ${name} worker`, own.seconds, "the base", peer.seconds, "s", 0.33),
+        { ...compare(`a ${name} worker`, own.seconds, "the base", peer.seconds, "s", 0.33), isPeerEarlierBuild: true },
         { name: "its memory", measured: `${Math.max(...own.memoryMb).toFixed(0)} MB` },
         { name: "its kinds of findings", measured: measured!, peer: `the base: ${ofPeer}`, detail: true },
       );

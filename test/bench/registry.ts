@@ -25,13 +25,17 @@ import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
 import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
 
-/** Every benchmark, in the order of the table. */
+/** Every benchmark, in the order of the table: the main results come first. */
 export const benchmarks: readonly Benchmark[] = [
-  startup,
   observerEffect,
   pythonLock,
   saturation,
   lateness,
+  app,
+  realRun,
+  redelivery,
+  convergeRunner,
+  startup,
   proxyOverhead,
   proxyAccuracy,
   testRedisReady,
@@ -39,9 +43,6 @@ export const benchmarks: readonly Benchmark[] = [
   simulation,
   simulations,
   postgres,
-  app,
-  realRun,
-  redelivery,
   due,
   largeService,
   scenarioRows,
@@ -50,7 +51,6 @@ export const benchmarks: readonly Benchmark[] = [
   recording,
   recordingGitea,
   modelScripts,
-  convergeRunner,
   convergeLibraries,
   convergeApplication,
   convergeEvents,

@@ -1,6 +1,7 @@
 // npm run bench [-- NAME...] [--write | --short]: runs all benchmarks, or those whose names begin with one of the given words. Prints each
 // figure beside its peer and its goal. The ratios are what counts, because absolute figures depend on the machine.
 // --write writes the figures to docs/benchmarks.md after each benchmark. So no figure is lost if a later benchmark fails.
+// Some benchmarks also compare with an earlier build, if HOLDFAST_BENCH_BASE names its built clone.
 // --short only shows that each benchmark gives its figures.
 import { readFileSync, writeFileSync } from "node:fs";
 import os from "node:os";

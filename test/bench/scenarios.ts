@@ -94,7 +94,7 @@ writeFileSync("times.json", JSON.stringify({ ...times, testsMs: performance.now(
 export const recording: Benchmark = {
   name: "recording",
   method:
-    "Tests that send one write and one read in turn to a small service, with nothing in between. The peer is a second process of the service, which neither the proxy nor a link watches. It still uses the private server, with its journal",
+    "Tests that send alternating writes and reads to a small service, without delays. The peer is a second process of the service, whose traffic is not recorded. It still uses the private server, with its journal",
   async run() {
     const project = makeProject({ "timed.mjs": TIMED_TESTS });
     const tests =

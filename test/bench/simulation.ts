@@ -20,7 +20,7 @@ const BULLMQ_HOURS = sized(72, 25);
 export const simulation: Benchmark = {
   name: "virtual time",
   method:
-    "Processor time of `set-nx`. Peers have only ioredis, engine and model. A bare job is SET NX and its release; a bare schedule has 3 new clients and 6 jobs. Each peer runs beside its figure",
+    "Processor time of `set-nx`. Peers have only ioredis, engine and model. A bare job is SET NX and its release; a bare schedule has 3 new clients and 6 jobs. Each peer runs concurrently with the measured code",
   run: async () => [await lockSearch(), ...(await longRun()), await idleBullmq()],
 };
 

@@ -15,7 +15,7 @@ const TIMES_AS_FAST = 25;
 export const simulations: Benchmark = {
   name: "simulations",
   method:
-    "The small simulation is a bare schedule in 3 processes, with an invariant, and its peer runs beside it. The other rows are by the clock, with the start. The BullMQ worker sends a mail twice",
+    "The small simulation is a bare schedule in 3 processes, with an invariant, and its peer runs concurrently. The other rows are wall time, including startup. The BullMQ worker sends a mail twice",
   run: async () => [await smallSimulation(), await twoCores(), await firstFinding()],
 };
 

@@ -36,9 +36,9 @@ const PEER_ROUNDS = 50;
 const VERDICT_ROUNDS = 2;
 
 export const warmProcesses: Benchmark = {
-  name: "warm processes",
+  name: "reused processes",
   method:
-    "One process, without faults. Parse Server gets two actions, and Gitea a comment. Each run finds and confirms a race. A schedule is the median: by the clock on warm processes, and in processor time in virtual time. Gitea's peer is two comments in a row, with no relay and no journal. Memory is the sum of the resident sizes, without the service and the servers. Gitea comes from conda-forge, or from HOLDFAST_BENCH_GITEA",
+    "One process, without faults. Parse Server gets two actions, and Gitea a comment. Each run finds and confirms a race. A schedule is the median: in wall time on reused processes, and in processor time in virtual time. Gitea's peer is two comments in a row, with no relay and no journal. Memory is the total RSS, without the service and the servers. Gitea comes from conda-forge, or from HOLDFAST_BENCH_GITEA",
   installsPackages: true,
   run: async () => [...(await measureParse()), ...(await measureGitea())],
 };
@@ -80,7 +80,7 @@ async function measureGitea(): Promise<Figure[]> {
 
 export const verdictOnGitea: Benchmark = {
   name: "verdict on Gitea",
-  method: `The whole search of one comment, by the clock: the median of ${VERDICT_ROUNDS} runs. HOLDFAST_BENCH_BASE names another built clone, which then runs in turns with this one`,
+  method: `The whole search of one comment, in wall time: the median of ${VERDICT_ROUNDS} runs`,
   installsPackages: true,
   async run() {
     const command = `sh gitea.sh ${await findGitea()}`;
@@ -94,7 +94,7 @@ export const verdictOnGitea: Benchmark = {
     }
     const name = "a race, found and confirmed";
     if (BASE === undefined) return [{ name, measured: `${median(ownS).toFixed(1)} s` }];
-    return [compare(name, median(ownS), "the other clone", median(baseS), "s", 1.3)];
+    return [{ ...compare(name, median(ownS), "the other clone", median(baseS), "s", 1.3), isPeerEarlierBuild: true }];
   },
 };
 

@@ -21,7 +21,7 @@ const BASE = process.env.HOLDFAST_BENCH_BASE;
 export const convergeEvents: Benchmark = {
   name: "converge: events",
   method:
-    "`harness converge --crdt document` on one thread, median of 3 runs. The peer is the build in HOLDFAST_BENCH_BASE, in turns",
+    "`harness converge --crdt document` on one thread, median of 3 runs",
   async run() {
     const [own, ...args] = commandOf(
       "--crdt",
@@ -47,14 +47,14 @@ export const convergeEvents: Benchmark = {
     const compared =
       base === undefined
         ? {}
-        : { peer: `base ${base.toLocaleString("en")}/s`, ratio: head / base, goal: { atLeast: 0.8 } };
+        : { peer: `base ${base.toLocaleString("en")}/s`, ratio: head / base, goal: { atLeast: 0.8 }, isPeerEarlierBuild: true };
     return [{ name: "events of document", measured: `${head.toLocaleString("en")}/s`, ...compared }];
   },
 };
 
 export const convergeThreads: Benchmark = {
   name: "converge: threads",
-  method: `Schedules relative to one thread, in turns of ${TURN_MS} ms for ${SECONDS_EACH} s each, without the first ${WARM_UP_SECONDS} s`,
+  method: `Schedules relative to one thread, in interleaved slices of ${TURN_MS} ms for ${SECONDS_EACH} s each, without the first ${WARM_UP_SECONDS} s`,
   async run() {
     const warmUp = isShort ? { one: 0, threads: 0, processes: 0 } : await schedulesInTurns(WARM_UP_SECONDS);
     const all = await schedulesInTurns(SECONDS_EACH);
@@ -63,7 +63,7 @@ export const convergeThreads: Benchmark = {
       {
         name: "two threads",
         measured: `${ratio("threads").toFixed(2)} x`,
-        peer: `two processes ${ratio("processes").toFixed(2)} x`,
+        peer: `one thread 1 x (two processes ${ratio("processes").toFixed(2)} x)`,
         ratio: ratio("threads"),
         goal: { atLeast: 1.8 },
       },

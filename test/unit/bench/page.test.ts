@@ -42,6 +42,15 @@ test("a detail does not stand on the page", () => {
   expect(write("", "proxy", [figure(1), figure(3, { detail: true })]).match(/P50: \S+/g)).toEqual(["P50: 1"]);
 });
 
+test.for([
+  [{ goal: { atMost: 2 } }, "| bare 1 ms | 4.00 |"],
+  [{ goal: { atLeast: 2 } }, "| bare 1 ms | 0.25 |"],
+  [{ goal: undefined, measured: "400/s", peer: "bare 100/s" }, "| bare 100/s | 0.25 |"],
+  [{ isPeerEarlierBuild: true }, "| P50: 4 ms | | |"],
+])("the page shows costs, and no earlier builds: %j", ([more, cells]) => {
+  expect(write("", "proxy", [figure(4, more)])).toContain(cells);
+});
+
 test("a goal is one of the ratio", () => {
   const figures = [figure(2), figure(2.1), figure(1, { goal: { atLeast: 2 } }), figure(1, { goal: undefined })];
   expect(figures.map(describeGoal)).toEqual(["≤ 2", "≤ 2, **missed**", "≥ 2, **missed**", ""]);
