@@ -41,7 +41,7 @@ function section(summary: string, command: Command): string {
         ]),
     ...(own.length === 0 ? [] : [optionTable(own)]),
     "Examples:",
- definitions(examples.map(({ command: example, does }) => [`harness ${example}`, does])),
+    definitions(examples.map(({ command: example, does }) => [`harness ${example}`, does])),
     ...(name === "app" ? [modesSection()] : []),
   ].join("\n\n");
 }

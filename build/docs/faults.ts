@@ -42,7 +42,7 @@ function shortForms(): string {
         code(name),
         code(writeFault({ name, ms: 30 })),
         listFaultsWith(name).map(code).join(", "),
- SEARCH_FAULTS[name].differs ?? "",
+        SEARCH_FAULTS[name].differs ?? "",
       ]),
     ),
   ].join("\n\n");

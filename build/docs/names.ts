@@ -22,7 +22,11 @@ export function namesPage(): string {
     "`harness list` prints these lists, along with deliberately broken locks and CRDTs that test Holdfast's own checks. " +
       "Third-party libraries must be installed separately.",
     [
-      section("Locks", "--lock", lockRegistry.filter(({ family }) => family !== "broken")),
+      section(
+        "Locks",
+        "--lock",
+        lockRegistry.filter(({ family }) => family !== "broken"),
+      ),
       section("Queues", "--queue", queueRegistry),
       section("Jobs", "--job", jobRegistry),
       section("Topologies", "--topology", topologies),
@@ -30,7 +34,11 @@ export function namesPage(): string {
       section("Presets", "--preset", lockPresets),
       section("Matrix cases", "harness matrix --scenario", scenarioRegistry.map(describeCase)),
       section("Replicated data types", "--crdt", listDataTypes()),
-      section("Reporters", "--reporter", builtInReporters.map(({ name, summary, writes }) => ({ name, summary: `${summary} (${writes})` }))),
+      section(
+        "Reporters",
+        "--reporter",
+        builtInReporters.map(({ name, summary, writes }) => ({ name, summary: `${summary} (${writes})` })),
+      ),
       simulatedRedisSection(),
     ],
   );
@@ -44,7 +52,12 @@ function describeCase({ name, summary, correctLock, premises = [] }: Scenario): 
 const listDataTypes = (): Entry[] =>
   crdtRegistry
     .filter(({ name }) => !name.startsWith("broken/"))
-    .map(({ name, summary, expected }) => ({ name, summary: expected === "correct" ? summary : `${summary} (expected to fail)` }));
+    .map(({ name, summary, expected }) => ({
+      name,
+      summary: expected === "correct" ? summary : `${summary} (expected to fail)`,
+    }));
 
 const section = (title: string, flag: string, entries: readonly Entry[]): string =>
-  [`## ${title}`, `Values for ${code(flag)}:`, definitions(entries.map(({ name, summary }) => [name, summary]))].join("\n\n");
+  [`## ${title}`, `Values for ${code(flag)}:`, definitions(entries.map(({ name, summary }) => [name, summary]))].join(
+    "\n\n",
+  );

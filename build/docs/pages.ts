@@ -1,6 +1,6 @@
+import { checksPage } from "./checks.ts";
 import { commandsPage } from "./commands.ts";
 import { faultsPage } from "./faults.ts";
-import { checksPage } from "./checks.ts";
 import { namesPage } from "./names.ts";
 
 /** Every page of the reference: its path within the repository, and its text. */

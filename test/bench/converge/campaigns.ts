@@ -20,8 +20,7 @@ const BASE = process.env.HOLDFAST_BENCH_BASE;
 
 export const convergeEvents: Benchmark = {
   name: "converge: events",
-  method:
-    "`harness converge --crdt document` on one thread, median of 3 runs",
+  method: "`harness converge --crdt document` on one thread, median of 3 runs",
   async run() {
     const [own, ...args] = commandOf(
       "--crdt",
@@ -47,7 +46,12 @@ export const convergeEvents: Benchmark = {
     const compared =
       base === undefined
         ? {}
-        : { peer: `base ${base.toLocaleString("en")}/s`, ratio: head / base, goal: { atLeast: 0.8 }, isPeerEarlierBuild: true };
+        : {
+            peer: `base ${base.toLocaleString("en")}/s`,
+            ratio: head / base,
+            goal: { atLeast: 0.8 },
+            isPeerEarlierBuild: true,
+          };
     return [{ name: "events of document", measured: `${head.toLocaleString("en")}/s`, ...compared }];
   },
 };
