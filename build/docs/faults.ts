@@ -17,7 +17,7 @@ const groups = { network: "Network", redis: "Redis", worker: "Workers" } as cons
 export function faultsPage(): string {
   return page(
     "Faults",
-    "This page lists the faults for `--faults`. [The fault language](fault-language.md) explains their timing and targets. " +
+    "This page lists the faults for `--faults`. [The fault language](fault-language.md) explains their timing and targets. Instantaneous faults take no `for=`. " +
       "Redis faults require a private server, unless they are marked as available with `--allow-faults-on-external`.",
     [
       ...Object.entries(groups).map(([group, title]) =>
