@@ -5,7 +5,7 @@ export interface DefaultFault {
   /** The faults of the search that stand for it. Absent: only a real run has it. */
   inSearch?: readonly CommandFaultName[];
   /** True: it meets neither PostgreSQL nor the workers. */
-  isOfRedis?: true;
+  isRedisOnly?: true;
   /** True: only some setups have it. Unless the user names it, a real run reports its failures as limits, and the search leaves it out. */
   isRare?: true;
 }
@@ -15,24 +15,24 @@ const table = {
   // The `redis-kill` of the search keeps the keys, so it is only an outage.
   refuse: { inSearch: ["redis-kill"] },
   "reset-handshake": { inSearch: ["reset-handshake", "close-handshake"] },
-  "redis-restart": { inSearch: ["redis-restart"], isOfRedis: true },
+  "redis-restart": { inSearch: ["redis-restart"], isRedisOnly: true },
   "postgres-restart": { inSearch: ["postgres-restart", "postgres-close", "postgres-cancel", "postgres-conflict"] },
   "drop-idle": {},
   "delay-request": { inSearch: ["delay-request"] },
   "receiver-hang": { inSearch: ["delay-reply"] },
-  "managed-failover(old=closed)": { inSearch: ["managed-failover-closed"], isOfRedis: true },
-  "managed-failover": { inSearch: ["managed-failover"], isOfRedis: true, isRare: true },
-  "redis-failover": { isOfRedis: true },
-  "redis-reshard": { isOfRedis: true },
+  "managed-failover(old=closed)": { inSearch: ["managed-failover-closed"], isRedisOnly: true },
+  "managed-failover": { inSearch: ["managed-failover"], isRedisOnly: true, isRare: true },
+  "redis-failover": { isRedisOnly: true },
+  "redis-reshard": { isRedisOnly: true },
   // This one empties Redis, as in the fault language.
-  "redis-kill": { isOfRedis: true, isRare: true },
+  "redis-kill": { isRedisOnly: true, isRare: true },
   "worker-clock": { inSearch: ["worker-clock"] },
   "worker-terminate": { inSearch: ["worker-terminate"] },
   "worker-stop": { inSearch: ["worker-stop"] },
   "worker-kill": { inSearch: ["worker-kill"] },
   reset: { inSearch: ["reset", "lose-reply"] },
   partition: { inSearch: ["partition", "delay-reply"] },
-  "redis-pause": { isOfRedis: true },
+  "redis-pause": { isRedisOnly: true },
   // This one has no trial. It runs on warm processes.
   redeliver: {},
 } satisfies Record<string, DefaultFault>;

@@ -19,7 +19,7 @@ export interface SeenEffect {
 }
 
 /** Finds the effects of all workers. */
-export interface EffectWatch {
+export interface EffectObserver {
   /** A worker has written a line. */
   read(worker: number, line: string): void;
   /** The address for the requests of a worker. Undefined: effects are not requests. */
@@ -27,7 +27,7 @@ export interface EffectWatch {
   /** The receiver of requests carries them out, but answers only when the returned function is called. */
   hang(): () => void;
   /** Until the returned function is called, a file is read only by `caughtUp`. So hours of virtual time cost little. */
-  rest(): () => void;
+  pausePolling(): () => void;
   /** Resolves when all effects that happened before now are known. Rejects if they cannot be read. */
   caughtUp(): Promise<void>;
   close(): Promise<void>;
@@ -36,16 +36,16 @@ export interface EffectWatch {
 /** `worker` is 0 if it is not known which worker had the effect, as in a file or a database. */
 type OnEffect = (effect: SeenEffect, worker: number) => void;
 
-const unused: EffectWatch = {
+const unused: EffectObserver = {
   read() {},
   urlOf: () => undefined,
   hang: () => () => {},
-  rest: () => () => {},
+  pausePolling: () => () => {},
   async caughtUp() {},
   async close() {},
 };
 
-interface WatchOptions {
+interface EffectObserverOptions {
   workers: number;
   onEffect: OnEffect;
   /** Runs the command of `--effect-command`. */
@@ -56,8 +56,8 @@ interface WatchOptions {
 
 export async function watchEffects(
   source: EffectSource | undefined,
-  { workers, shell, database, onEffect }: WatchOptions,
-): Promise<EffectWatch> {
+  { workers, shell, database, onEffect }: EffectObserverOptions,
+): Promise<EffectObserver> {
   if (source === undefined) return unused;
   if (source.in === "requests") return { ...unused, ...(await startReceiver(source.identity, workers, onEffect)) };
   const pattern = new RegExp(source.pattern);
@@ -99,14 +99,14 @@ function unquoted(quoted: string): string {
   }
 }
 
-const LOOK_EVERY_MS = 20;
+const POLL_INTERVAL_MS = 20;
 const READ_BYTES = 1 << 16;
 
 /** Reads the lines that are added to a file from now on. The file need not exist yet. */
 async function followFile(
   path: string,
   onLine: (line: string) => void,
-): Promise<Pick<EffectWatch, "caughtUp" | "rest" | "close">> {
+): Promise<Pick<EffectObserver, "caughtUp" | "pausePolling" | "close">> {
   const sizeOf = () =>
     stat(path).then(
       ({ size }) => size,
@@ -117,7 +117,7 @@ async function followFile(
   const decoder = new StringDecoder();
   let rest = "";
   let isOver = false;
-  let resting: Promise<void> | undefined;
+  let paused: Promise<void> | undefined;
 
   async function readOn(): Promise<void> {
     const size = await sizeOf();
@@ -149,17 +149,17 @@ async function followFile(
   const following = (async () => {
     while (!isOver) {
       await caughtUp();
-      await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS));
-      if (resting) await resting;
+      await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
+      if (paused) await paused;
     }
     await caughtUp();
   })();
   following.catch(() => {});
   return {
     caughtUp,
-    rest() {
+    pausePolling() {
       let wake = () => {};
-      resting = new Promise((resolve) => {
+      paused = new Promise((resolve) => {
         wake = resolve;
       });
       return wake;
@@ -171,7 +171,7 @@ async function followFile(
   };
 }
 
-const LONGEST_BODY = 1 << 20;
+const MAX_BODY = 1 << 20;
 /** A connection that the receiver closes may have a request on its way, which would look like a lost job. */
 const NO_TIMEOUTS = { keepAliveTimeout: 0, headersTimeout: 0, requestTimeout: 0 };
 
@@ -180,7 +180,7 @@ async function startReceiver(
   identity: RequestIdentity,
   workers: number,
   onEffect: OnEffect,
-): Promise<Pick<EffectWatch, "urlOf" | "hang" | "close">> {
+): Promise<Pick<EffectObserver, "urlOf" | "hang" | "close">> {
   let hanging: Promise<void> | undefined;
   async function receive(request: IncomingMessage, worker: number): Promise<void> {
     const body = await readBody(request);
@@ -221,7 +221,7 @@ async function readBody(request: IncomingMessage): Promise<string> {
   let length = 0;
   for await (const chunk of request as AsyncIterable<Buffer>) {
     length += chunk.length;
-    if (length <= LONGEST_BODY) chunks.push(chunk);
+    if (length <= MAX_BODY) chunks.push(chunk);
   }
   return Buffer.concat(chunks).toString("utf8");
 }

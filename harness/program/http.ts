@@ -184,7 +184,7 @@ const readToEnd = (answer: IncomingMessage): Promise<IncomingMessage | undefined
 
 /** Some servers send the body a moment after the head. */
 const BODY_WITHIN_MS = 100;
-const LONGEST_BODY = 200;
+const MAX_BODY = 200;
 
 /** The first text of a body, on one line. It stays in the stream. */
 async function peekAtBody(answer: IncomingMessage): Promise<string | undefined> {
@@ -196,7 +196,7 @@ async function peekAtBody(answer: IncomingMessage): Promise<string | undefined> 
   if (answer.readableLength === 0) return undefined;
   const bytes: Buffer = answer.read(answer.readableLength);
   answer.unshift(bytes);
-  return quotable(bytes.toString().replace(/\s+/g, " ").trim()).slice(0, LONGEST_BODY) || undefined;
+  return quotable(bytes.toString().replace(/\s+/g, " ").trim()).slice(0, MAX_BODY) || undefined;
 }
 
 /** What stands for `{id}` and `{uuid}` in the request or the data of one job. */

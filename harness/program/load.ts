@@ -41,7 +41,7 @@ export interface Load {
    * started once instead. `tries` limits those of a request. With `mayFail`, a command that fails in the baseline does not end the run.
    * `isAtOnce` ignores the rate.
    */
-  add(jobs: number, options?: { tries?: number; mayFail?: boolean; isAtOnce?: boolean }): Promise<void>;
+  add(jobs: number, options?: { tries?: number; mayFail?: boolean; isBurst?: boolean }): Promise<void>;
   /** How often `add` was called. */
   readonly calls: number;
   /** Whether the run can give these workers more work now. */
@@ -144,14 +144,14 @@ export function createLoad(options: LoadOptions): Load {
     get calls() {
       return calls;
     },
-    async add(jobs, { tries, mayFail = false, isAtOnce = false } = {}) {
+    async add(jobs, { tries, mayFail = false, isBurst = false } = {}) {
       calls += 1;
       if (work.from === "command") track(running, addBatch(work.command, mayFail));
       if (!("perSecond" in work)) return;
       const startedMs = performance.now();
       const everyMs = 1000 / work.perSecond;
       for (let index = 0; index < jobs; index++) {
-        if (!isAtOnce) await sleepUnlessAborted(startedMs + index * everyMs - performance.now(), signal);
+        if (!isBurst) await sleepUnlessAborted(startedMs + index * everyMs - performance.now(), signal);
         if (!signal.aborted) track(running, addJob(tries));
       }
     },

@@ -131,7 +131,8 @@ export const servesHttp = ({ http, env }: AppPlan): boolean => http === true || 
 export const getsPort = (plan: AppPlan): boolean => plan.http === true || findTimetable(plan) !== undefined;
 
 /** Whether the workers report their effects themselves, so that a report can be lost with its worker. */
-export const seesLines = ({ effects }: AppPlan): boolean => effects?.in === "output" || effects?.in === "file";
+export const hasSelfReportedEffects = ({ effects }: AppPlan): boolean =>
+  effects?.in === "output" || effects?.in === "file";
 
 /** The numbers of all workers. */
 export const listWorkers = ({ workers }: AppPlan): number[] => Array.from({ length: workers }, (_, index) => index + 1);

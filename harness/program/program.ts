@@ -46,7 +46,7 @@ export interface Program {
 
 /** How long the run waits for the last lines of an ended program, in ms. Another process can keep its output open for ever. */
 const LAST_LINES_MS = 500;
-const LOOK_EVERY_MS = 20;
+const POLL_INTERVAL_MS = 20;
 
 /** Starts a program in a new process group. */
 export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramOptions): Program {
@@ -98,11 +98,11 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
       // A signal to a child that could not be started would go to the group of this process.
       const isRunning = () => pid !== undefined && child.exitCode === null && child.signalCode === null;
       if (isRunning()) child.kill("SIGTERM");
-      while (isRunning() && performance.now() < deadline) await sleep(LOOK_EVERY_MS);
+      while (isRunning() && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
       // A shell does not pass the signal on, so each process gets it. A main process that has outlasted its grace must not end
       // by a second SIGTERM, which would look like an end in time.
       if (!isRunning()) signalAll("SIGTERM");
-      while (living().length > 0 && performance.now() < deadline) await sleep(LOOK_EVERY_MS);
+      while (living().length > 0 && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
       const isGone = living().length === 0;
       signalAll("SIGKILL");
       await exited;
@@ -118,7 +118,7 @@ export const plainLine = (line: string): string => (line.includes("\u001b") ? st
 export const LINE_END = /\r*\n|\r(?=[^\r\n])/;
 
 /** A program may never end its line. So a line is split after this many characters. */
-const LONGEST_LINE = 1 << 20;
+const MAX_LINE = 1 << 20;
 
 /** Resolves at the end of the output. */
 export function readLines(output: Readable, onLine: (line: string) => void): Promise<void> {
@@ -128,7 +128,7 @@ export function readLines(output: Readable, onLine: (line: string) => void): Pro
     const lines = (rest + decoder.write(chunk)).split(LINE_END);
     rest = lines.pop() ?? "";
     for (const line of lines) onLine(line);
-    if (rest.length < LONGEST_LINE) return;
+    if (rest.length < MAX_LINE) return;
     onLine(rest);
     rest = "";
   });

@@ -53,7 +53,7 @@ const howItEnded = ({ code, signal, error }: ProgramExit): string =>
   error ? `cannot be started (${messageOf(error)})` : `ended with ${signal ?? `code ${code}`}`;
 
 const KEPT_LINES = 12;
-const LONGEST_LINE = 300;
+const MAX_LINE = 300;
 
 /** Keeps the last lines. Stack frames are left out, because they would push out the error itself. */
 export function keepLine(lines: string[], line: string): void {
@@ -63,7 +63,7 @@ export function keepLine(lines: string[], line: string): void {
 }
 
 /** A line as it may be stored. A program may print its environment, which has the password of Redis. */
-export const quotable = (line: string): string => blankSecrets(line).trimEnd().slice(0, LONGEST_LINE);
+export const quotable = (line: string): string => blankSecrets(line).trimEnd().slice(0, MAX_LINE);
 
 /** The last line that names an error, or none. */
 export function findLastError(lines: readonly string[]): string | undefined {

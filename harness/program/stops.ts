@@ -20,9 +20,9 @@ export function listStops(events: readonly AppEvent[]): Stop[] {
   const exits = listWorkerEvents(events, "exited");
   const kills = listWorkerEvents(events, "killed").filter(({ detail }) => detail.ignoredSigterm);
   return listWorkerEvents(events, "stopping").flatMap(({ worker, incarnation = 1, atNs: startNs }) => {
-    const isOfProcess = (event: AppEvent) => processOf(event) === processOf({ worker, incarnation });
-    const kill = kills.find(isOfProcess);
-    const end = kill ?? exits.find(isOfProcess);
+    const isSameProcess = (event: AppEvent) => processOf(event) === processOf({ worker, incarnation });
+    const kill = kills.find(isSameProcess);
+    const end = kill ?? exits.find(isSameProcess);
     return end ? { worker, incarnation, startNs, endNs: end.atNs, wasKilled: kill !== undefined } : [];
   });
 }

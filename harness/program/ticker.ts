@@ -23,7 +23,7 @@ interface MovedTime {
 }
 
 /** So often a ticker looks whether the clock was moved. */
-const LOOK_EVERY_MS = 100;
+const POLL_INTERVAL_MS = 100;
 
 /** The load of `--due`. Nobody sends this work: the ticker only records when it is owed. */
 export class Ticker {
@@ -53,7 +53,8 @@ export class Ticker {
   /** Records each tick when it opens. It ends only when `sleep` rejects. */
   async run(sleep: (ms: number) => Promise<void>): Promise<never> {
     for (;;) {
-      while (this.moved && this.next.opensNs - this.recorder.now() > LOOK_EVERY_MS * 1e6) await sleep(LOOK_EVERY_MS);
+      while (this.moved && this.next.opensNs - this.recorder.now() > POLL_INTERVAL_MS * 1e6)
+        await sleep(POLL_INTERVAL_MS);
       const tick = this.next;
       await sleep(Math.max(0, (tick.opensNs - this.recorder.now()) / 1e6));
       if (tick !== this.next) continue;

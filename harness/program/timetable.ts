@@ -8,10 +8,10 @@ import type { Timetable } from "./plan.ts";
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const WEEK_MS = 7 * 24 * HOUR_MS;
-const SHORTEST_PERIOD_MS = 1_000;
+const MIN_PERIOD_MS = 1_000;
 /** An effect may come this much before its tick, from a server whose clock is ahead. */
-const MOST_EARLY_MS = 10_000;
-const MOST_SKEW_MS = 2_000;
+const MAX_EARLY_MS = 10_000;
+const MAX_SKEW_MS = 2_000;
 /** The gaps between so many ticks stand for all. A minute has at most 60 ticks, so they reach into the next one. */
 const SAMPLED_TICKS = 61;
 
@@ -25,7 +25,7 @@ export function parseTimetable(written: string, programZone: string | undefined)
   const { timeZone = "UTC" } = new Intl.DateTimeFormat("en", { timeZone: zone || undefined }).resolvedOptions();
   if (/^\d\S*$/.test(cron)) {
     const periodMs = parseDurationMs(cron);
-    if (periodMs < SHORTEST_PERIOD_MS) throw new Error("the shortest period is 1s");
+    if (periodMs < MIN_PERIOD_MS) throw new Error("the shortest period is 1s");
     return { periodMs, timeZone };
   }
   // The parser would fill up missing fields, and so read a slip as another timetable.
@@ -71,12 +71,12 @@ export function findEarlyMs({ timeZone }: Timetable, tickMs: number, gapMs: numb
     // Schedulers disagree on when 02:30 is in a night that has it twice or never. Any one time will do.
     const isAmbiguous =
       gapMs > 2 * HOUR_MS && findOffsetMs(timeZone, tickMs - HOUR_MS) !== findOffsetMs(timeZone, tickMs);
-    return Math.min(MOST_EARLY_MS, gapMs / 4) + (isAmbiguous ? HOUR_MS : 0);
+    return Math.min(MAX_EARLY_MS, gapMs / 4) + (isAmbiguous ? HOUR_MS : 0);
   });
 }
 
 /** By how much a test lets clocks differ. It is less than `findEarlyMs`, so that each effect stays with its tick. */
-export const chooseSkewMs = (gapMs: number): number => Math.min(MOST_SKEW_MS, Math.floor(gapMs / 5));
+export const chooseSkewMs = (gapMs: number): number => Math.min(MAX_SKEW_MS, Math.floor(gapMs / 5));
 
 /** The moments of the next year at which the zone changes its clocks. */
 export function listClockChanges(timeZone: string, afterMs: number): { atMs: number; isForward: boolean }[] {

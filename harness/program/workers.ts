@@ -44,8 +44,8 @@ export interface Workers {
 
 const RESTART_AFTER_MS = 300;
 /** If a worker ends sooner than this, in ms, the next start waits twice as long as the last one. For example, Redis may not answer. */
-const SOON_MS = 3_000;
-const LONGEST_RESTART_MS = 5_000;
+const CRASH_LOOP_MS = 3_000;
+const MAX_RESTART_MS = 5_000;
 
 interface Process {
   worker: number;
@@ -96,7 +96,7 @@ export function startWorkers(options: WorkersOptions): Workers {
       breakWith(refusal(programOf(one.worker).command, exit, livedMs, lines));
       return;
     }
-    restartAfterMs = livedMs < SOON_MS ? Math.min(2 * restartAfterMs, LONGEST_RESTART_MS) : RESTART_AFTER_MS;
+    restartAfterMs = livedMs < CRASH_LOOP_MS ? Math.min(2 * restartAfterMs, MAX_RESTART_MS) : RESTART_AFTER_MS;
     void sleep(restartAfterMs).then(() => {
       if (!one.isMeantToEnd) startAfter(one);
     });

@@ -29,14 +29,14 @@ export async function checkApp(
   const effectFile = pathOf(values.effectFile, origins.effectFile, context);
   const plan = readPlan({ ...values, seed, effectFile }, command, mode);
   const configured = keys.filter((key) => !/^(flag|code)$/.test(origins[key]!.kind));
-  const wish = { given, configured, plan, cwd: context.cwd };
+  const requested = { given, configured, plan, cwd: context.cwd };
 
   // The options that the mode refuses come first, so that no later refusal advises on one of them.
-  await refuseObstacles(listRefusedOptions(mode, wish), mode, wish);
+  await refuseObstacles(listRefusedOptions(mode, requested), mode, requested);
   refuseContradictions(values, plan, mode);
   refuseMissingServers(options, mode);
   refuseMissingReceiver(plan, mode);
-  await refuseObstacles(await listUnmetNeeds(mode, wish), mode, wish);
+  await refuseObstacles(await listUnmetNeeds(mode, requested), mode, requested);
 
   const { shard: _, ...stored } = given;
   return { mode, options, command, context, plan: { ...plan, given: { options: stored, command: [...command] } } };

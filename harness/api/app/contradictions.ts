@@ -11,7 +11,7 @@ type Key = keyof AppValues;
 const EFFECT_OPTIONS = ["effect", "effectFile", "effectSql", "effectCommand", "effectHttp"] as const;
 
 /** A run takes at most one option of each group. */
-const RIVALS: readonly (readonly Key[])[] = [
+const EXCLUSIVE_OPTIONS: readonly (readonly Key[])[] = [
   ["start", "bullmq", "request", "due"],
   ["effectFile", "effectSql", "effectCommand", "effectHttp"],
   ["effect", "effectHttp"],
@@ -19,9 +19,11 @@ const RIVALS: readonly (readonly Key[])[] = [
 
 /** The flags of those options that the mode takes, and that have no rival among the given ones. */
 export function listAddable(keys: readonly Key[], values: AppValues, mode: Mode): string[] {
-  const hasRival = (key: Key) =>
-    RIVALS.some((group) => group.includes(key) && group.some((other) => other !== key && values[other] !== undefined));
-  return keys.filter((key) => !refusesOption(mode, key) && !hasRival(key)).map((key) => `--${flagName(key)}`);
+  const hasCompetitor = (key: Key) =>
+    EXCLUSIVE_OPTIONS.some(
+      (group) => group.includes(key) && group.some((other) => other !== key && values[other] !== undefined),
+    );
+  return keys.filter((key) => !refusesOption(mode, key) && !hasCompetitor(key)).map((key) => `--${flagName(key)}`);
 }
 
 const joinWithOr = (words: readonly string[]): string =>

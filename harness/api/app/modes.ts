@@ -156,7 +156,7 @@ export function chooseMode({ scenario, tests, virtual, start, bullmq }: GivenOpt
 export const WARM_MODE: Mode = findMode("actions", false);
 
 /** The mode that a user gets by adding `--virtual`, or by leaving it out. */
-export const findTwin = ({ work, isVirtual }: Mode): Mode => findMode(work, !isVirtual);
+export const findCounterpartMode = ({ work, isVirtual }: Mode): Mode => findMode(work, !isVirtual);
 
 export const refusesOption = (mode: Mode, key: AppOptionKey): boolean =>
   mode.refuses.some(({ options }) => options.includes(key));

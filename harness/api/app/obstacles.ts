@@ -9,7 +9,14 @@ import { UsageError } from "../../core/errors.ts";
 import { explainFixedClock } from "../../program/fixed-clock.ts";
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import { onPath, thisMachine } from "../../redis/find-system.ts";
-import { findTwin, type GivenOptions, HARMLESS_VALUES, type Mode, type NEEDS, type RefusedOptions } from "./modes.ts";
+import {
+  findCounterpartMode,
+  type GivenOptions,
+  HARMLESS_VALUES,
+  type Mode,
+  type NEEDS,
+  type RefusedOptions,
+} from "./modes.ts";
 
 export interface Obstacle {
   /** A whole sentence. */
@@ -22,7 +29,7 @@ export interface Obstacle {
 }
 
 /** What a user asks a mode to run. */
-export interface Wish {
+export interface RequestedRun {
   given: GivenOptions;
   /** The keys in `given` that come from a configuration file or a variable. */
   configured?: readonly string[];
@@ -30,7 +37,10 @@ export interface Wish {
   cwd: string;
 }
 
-export function listRefused(rule: RefusedOptions, { given, configured = [] }: Omit<Wish, "plan" | "cwd">): Obstacle[] {
+export function listRefused(
+  rule: RefusedOptions,
+  { given, configured = [] }: Omit<RequestedRun, "plan" | "cwd">,
+): Obstacle[] {
   return rule.options.flatMap((key) => {
     const [texts, harmless, flag] = [given[key] ?? [], HARMLESS_VALUES[key], `--${flagName(key)}`];
     const isOff = texts.length === 0 || texts.join() === harmless || (key === "http" && !appOptions.http.read(texts));
@@ -55,7 +65,7 @@ export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
   });
 }
 
-function findFixedClock({ plan, given, cwd }: Wish): Obstacle | undefined {
+function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefined {
   if (findLongGap(plan) === undefined) return undefined;
   const refuse = (why: string, remedy = SHORT_TICKS_REMEDY) => ({
     problem: describeFixedClock(why),
@@ -76,7 +86,7 @@ function findFixedClock({ plan, given, cwd }: Wish): Obstacle | undefined {
   return refuse("the server of --redis keeps the true time", `leave out --redis, or ${SHORT_TICKS_REMEDY}`);
 }
 
-async function findOtherCommand({ plan, cwd }: Wish): Promise<Obstacle | undefined> {
+async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<Obstacle | undefined> {
   // This module brings the loader of simulations, which a run on real processes does not need.
   const { explainNonNode, NODE_REMEDY } = await import("../../program/virtual/node-command.ts");
   const lines = ["command" in plan.work ? plan.work.command : undefined, plan.check].flatMap((line) => line ?? []);
@@ -87,7 +97,7 @@ async function findOtherCommand({ plan, cwd }: Wish): Promise<Obstacle | undefin
   return undefined;
 }
 
-export function findHiddenWork({ plan }: Pick<Wish, "plan">): Obstacle | undefined {
+export function findHiddenWork({ plan }: Pick<RequestedRun, "plan">): Obstacle | undefined {
   if (plan.effects || plan.http || "jobs" in plan.work) return undefined;
   return {
     problem: "Without effects or requests, a run in virtual time cannot see whether the program works.",
@@ -96,26 +106,29 @@ export function findHiddenWork({ plan }: Pick<Wish, "plan">): Obstacle | undefin
   };
 }
 
-const CHECKS: Record<keyof typeof NEEDS, (wish: Wish) => Obstacle | undefined | Promise<Obstacle | undefined>> = {
+const CHECKS: Record<
+  keyof typeof NEEDS,
+  (requested: RequestedRun) => Obstacle | undefined | Promise<Obstacle | undefined>
+> = {
   reachableTicks: findFixedClock,
   nodeCommands: findOtherCommand,
   visibleWork: findHiddenWork,
 };
 
-export const listRefusedOptions = (mode: Mode, wish: Wish): Obstacle[] => [
-  ...mode.refuses.flatMap((rule) => listRefused(rule, wish)),
-  ...listMissingFaults(mode, wish.given),
+export const listRefusedOptions = (mode: Mode, requested: RequestedRun): Obstacle[] => [
+  ...mode.refuses.flatMap((rule) => listRefused(rule, requested)),
+  ...listMissingFaults(mode, requested.given),
 ];
 
-export async function listUnmetNeeds(mode: Mode, wish: Wish): Promise<Obstacle[]> {
-  const found = await Promise.all(mode.needs.map((need) => CHECKS[need](wish)));
+export async function listUnmetNeeds(mode: Mode, requested: RequestedRun): Promise<Obstacle[]> {
+  const found = await Promise.all(mode.needs.map((need) => CHECKS[need](requested)));
   return found.filter((obstacle) => obstacle !== undefined);
 }
 
 /** Empty: the mode can run this. */
-export const listObstacles = async (mode: Mode, wish: Wish): Promise<Obstacle[]> => [
-  ...listRefusedOptions(mode, wish),
-  ...(await listUnmetNeeds(mode, wish)),
+export const listObstacles = async (mode: Mode, requested: RequestedRun): Promise<Obstacle[]> => [
+  ...listRefusedOptions(mode, requested),
+  ...(await listUnmetNeeds(mode, requested)),
 ];
 
 const describeObstacle = ({ problem, remedy }: Obstacle): string =>
@@ -129,11 +142,15 @@ export const toRefusal = (obstacle: Obstacle): UsageError =>
  * Refuses the first of the obstacles, if there is one. The advice names `--virtual` only if the twin mode can then run the wish.
  * @throws UsageError
  */
-export async function refuseObstacles([obstacle]: readonly Obstacle[], mode: Mode, wish: Wish): Promise<void> {
+export async function refuseObstacles(
+  [obstacle]: readonly Obstacle[],
+  mode: Mode,
+  requested: RequestedRun,
+): Promise<void> {
   if (!obstacle) return;
   const { problem, remedy, code } = obstacle;
-  const twin = findTwin(mode);
-  const ofTwin = await listObstacles(twin, wish);
+  const twin = findCounterpartMode(mode);
+  const ofTwin = await listObstacles(twin, requested);
   if (ofTwin.length === 0)
     throw new UsageError(`${problem} ${twin.isVirtual ? "Add" : "Leave out"} --virtual, or ${remedy}.`, { code });
   if (ofTwin.some((other) => other.remedy === remedy)) throw toRefusal(obstacle);

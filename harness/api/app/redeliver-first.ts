@@ -7,7 +7,7 @@ import type { CommandIo } from "../io.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { recordSimulationRun } from "../simulation/run.ts";
 import { REDELIVER } from "./redelivery-plan.ts";
-import { STAND_INS_IN_TRIALS } from "./warm.ts";
+import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
 
 /** A job that cannot be tested in this way is left out, unless the user has named the fault. The trials then say what is wrong with the program. */
 export async function redeliverFirst(
@@ -23,7 +23,7 @@ export async function redeliverFirst(
     makeInnerFolder(folder, REDELIVER),
   );
   if (error !== undefined) {
-    if (isNamed || !(error instanceof HarnessError) || error.message === STAND_INS_IN_TRIALS) throw error;
+    if (isNamed || !(error instanceof HarnessError) || error.message === STUBS_IN_TRIALS_MESSAGE) throw error;
     return leaveOut(error.message);
   }
   const { properties = [] } = result;

@@ -7,7 +7,7 @@ import type { Mode } from "./modes.ts";
 export const REDELIVER = "redeliver";
 
 /** Named beside `redeliver`, these turn its two limits into violations. */
-const OF_ITS_LIMITS = ["worker-stop", "worker-kill"];
+const STRICT_REDELIVERY_FAULTS = ["worker-stop", "worker-kill"];
 
 export function wantsRedelivery({ faults, onlyFaults, skipFaults }: AppValues): boolean {
   return (
@@ -41,6 +41,7 @@ export function planRedelivery(values: AppValues, mode: Mode): AppPlan["redelive
   const hasProperty = [effect, effectFile, effectSql, effectHttp, check, never[0], recoverWithin].some(
     (value) => value !== undefined,
   );
-  const needsTrial = (fault: string) => fault !== REDELIVER && (hasProperty || !OF_ITS_LIMITS.includes(fault));
+  const needsTrial = (fault: string) =>
+    fault !== REDELIVER && (hasProperty || !STRICT_REDELIVERY_FAULTS.includes(fault));
   return isNamed && !onlyFaults.some(needsTrial) ? "alone" : "first";
 }

@@ -31,7 +31,7 @@ import { setUpDatabase } from "./set-up-database.ts";
 
 type Owner = Pick<Run<"app">, "supervisor" | "breakOff">;
 
-interface Wanted {
+interface SurroundingsOptions {
   plan: AppPlan;
   postgres?: string | undefined;
   topology: string;
@@ -71,7 +71,7 @@ const USUAL_REDIS_PORT = 6_379;
 const warned = new WeakSet<CommandIo["progress"]>();
 
 /** @throws UsageError before any command of the user has run, if one of them would reach a server of the user */
-export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo): Promise<Surroundings> {
+export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, io: CommandIo): Promise<Surroundings> {
   const { plan, postgres, externalServer, refusesOutside } = wanted;
   const { cwd, environment, progress } = io;
   const allowed = externalServer ? [externalServer.path ?? nameAddress(externalServer.host, externalServer.port)] : [];
@@ -117,7 +117,8 @@ export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo
     stopped: stop.signal,
     requireDatabaseUse() {
       guard.check();
-      if (first.gateway?.wasUsed() === false) stop.abort(new UsageError(NEVER_REACHED, { code: "OTHER_POSTGRES" }));
+      if (first.gateway?.wasUsed() === false)
+        stop.abort(new UsageError(POSTGRES_UNUSED_MESSAGE, { code: "OTHER_POSTGRES" }));
     },
     async close() {
       guard.check();
@@ -127,16 +128,16 @@ export async function openSurroundings(wanted: Wanted, run: Owner, io: CommandIo
   };
 }
 
-const PASSES_POLICIES =
+const BYPASSES_ROW_SECURITY_WARNING =
   "The database has row-level security, which the superuser of the run's DATABASE_URL passes. " +
   `For a role of your setup, add --env 'DATABASE_URL=postgres://ROLE@127.0.0.1:${POSTGRES_PORT_PLACE}/${MAIN_DATABASE}'.`;
 
-const NEVER_REACHED =
+const POSTGRES_UNUSED_MESSAGE =
   "In its round without faults, the program never connected to the private PostgreSQL. So it uses another one, or none, and the run was stopped. " +
   "Let it take its address from DATABASE_URL, or from PGHOST and PGPORT. If it needs no database, leave --postgres out.";
 
 /** The addresses of the user's servers for which this run has a private one. */
-function listProtectedAddresses(wanted: Wanted, project: Project, { progress }: CommandIo): OwnAddress[] {
+function listProtectedAddresses(wanted: SurroundingsOptions, project: Project, { progress }: CommandIo): OwnAddress[] {
   const { postgres, listen = USUAL_REDIS_PORT } = wanted;
   learnProjectSecrets(project.cwd, project.commands);
   // The run will try to take this port. The guard allows it only once that has worked.
@@ -162,7 +163,7 @@ async function startDatabase(
   const server = await setUpDatabase(written, supervisor, io, clock?.serverEnvironment);
   const gateway = await openGateway(server.folder, { isParallel: true, ...hooks }, environment);
   keepSecret(gateway.password);
-  if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(PASSES_POLICIES);
+  if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(BYPASSES_ROW_SECURITY_WARNING);
   // The run goes around the gateway, so that its own queries do not count as a use by the program.
   const socket = { host: server.folder, port: POSTGRES_PORT };
   const placed = makeEnvironment(gateway.address.host, POSTGRES_PORT_PLACE, gateway.password, hooks.scheme);

@@ -19,7 +19,7 @@ export async function makeWarmAppRequest(app: CheckedApp): Promise<SimulationReq
 }
 
 /** Unless the user names the fault, the schedules of a slow job end after this time. */
-const LONGEST_SEARCH_MS = 120_000;
+const MAX_SEARCH_MS = 120_000;
 
 /** Makes the request for the search with which a real run of jobs begins. */
 export async function makeRedeliveryRequest(app: CheckedApp): Promise<SimulationRequest> {
@@ -31,7 +31,7 @@ export async function makeRedeliveryRequest(app: CheckedApp): Promise<Simulation
     reporters: [],
     plan: undefined,
     accepted: [],
-    search: { ...request.search, ...(!isNamed && { timeMs: LONGEST_SEARCH_MS, isTimeGiven: true }) },
+    search: { ...request.search, ...(!isNamed && { timeMs: MAX_SEARCH_MS, isTimeGiven: true }) },
     warm: { ...request.warm, isBeforeTrials: true },
   };
 }

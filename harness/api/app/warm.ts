@@ -24,7 +24,7 @@ import { openSurroundings } from "./surroundings.ts";
 import { readService } from "./virtual/read-options.ts";
 import { checkNetwork } from "./warm-network.ts";
 
-export const STAND_INS_IN_TRIALS =
+export const STUBS_IN_TRIALS_MESSAGE =
   "The stand-ins of --scenario serve only the fault redeliver, so the other trials would call your real providers. Add --only-faults redeliver, or leave services out.";
 
 /** The options of a run on warm processes that no counterexample stores. */
@@ -93,7 +93,7 @@ async function withRunner<Result>(
   const tests = plan.tests === undefined ? undefined : await TestsSource.open(plan.tests, plan.scenario, cwd, tell);
   if (replayed) tests?.stopAt(replayed);
   const job = plan.redelivery && (await JobSource.open(plan, cwd));
-  if (job?.hosts.length && isBeforeTrials) throw impossible(STAND_INS_IN_TRIALS);
+  if (job?.hosts.length && isBeforeTrials) throw impossible(STUBS_IN_TRIALS_MESSAGE);
   const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));
   const runner = new WarmRunner(source, {
     ...{ ...own, plan, cwd, signal, listen, tell },

@@ -1,6 +1,6 @@
 // Learns from the baseline by which statements workers claim their jobs.
 import { kindOf, onlyReads } from "../record/redis-commands.ts";
-import { meetsRows, type SentStatement, tablesOf } from "../record/statements.ts";
+import { matchesRows, type SentStatement, tablesOf } from "../record/statements.ts";
 import { listStageWords, type Write } from "./early-writes.ts";
 import { RowTimeouts } from "./row-timeouts.ts";
 
@@ -17,14 +17,14 @@ export interface Claims {
 
 const MAX_WRITES = 10_000;
 
-export class StatementStudy {
+export class StatementProfiler {
   /** The writes that outlast their worker. */
   readonly writes: Write[] = [];
   private readonly timeouts = new RowTimeouts();
   private readonly tables = new Map<string, readonly string[]>();
   /** The kinds that met no row, and those that met one, before there was work. */
   private readonly polls = new Set<string>();
-  private readonly chores = new Set<string>();
+  private readonly housekeepingKinds = new Set<string>();
   private readonly answeredPolls = new Map<string, boolean>();
 
   note(statement: SentStatement, hasWorkBegun: boolean, nowMs?: number): void {
@@ -32,8 +32,8 @@ export class StatementStudy {
     const [kind, keys] = [kindOf(statement), tablesOf(statement)];
     this.timeouts.note(statement, nowMs);
     this.tables.set(kind, keys);
-    if (!hasWorkBegun) (meetsRows(statement) ? this.chores : this.polls).add(kind);
-    if (!meetsRows(statement) || this.chores.has(kind)) return;
+    if (!hasWorkBegun) (matchesRows(statement) ? this.housekeepingKinds : this.polls).add(kind);
+    if (!matchesRows(statement) || this.housekeepingKinds.has(kind)) return;
     if ([statement, ...parts].some((one) => this.polls.has(kindOf(one)))) {
       this.answeredPolls.set(kind, statement.texts.length > 0);
       for (const part of parts) this.answeredPolls.delete(kindOf(part));

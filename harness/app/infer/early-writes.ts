@@ -61,7 +61,7 @@ export function earlyWritesIn(
 ): EarlyWrite[] {
   const named = groupBy([...commandsByJob(events).values()].flat(), (one) => `${one.atNs} ${one.detail.kindOfRequest}`);
   // A worker may have several jobs at once.
-  const isOfAnother = ({ atNs, kind }: Write, { job }: EffectEvent) =>
+  const belongsToOtherJob = ({ atNs, kind }: Write, { job }: EffectEvent) =>
     named.get(`${atNs} ${kind}`)?.every((one) => one.job !== job);
   // If no command shows which job it is about, a job begins after the last one of its worker.
   const jobs =
@@ -72,7 +72,8 @@ export function earlyWritesIn(
         );
   const early = jobs.flatMap(({ effect, worker, sinceNs }) => {
     const own = writes.filter(
-      (one) => one.worker === worker && one.atNs >= sinceNs && one.atNs < effect.atNs && !isOfAnother(one, effect),
+      (one) =>
+        one.worker === worker && one.atNs >= sinceNs && one.atNs < effect.atNs && !belongsToOtherJob(one, effect),
     );
     const led = own.map((write) => ({ write, leadMs: (effect.atNs - write.atNs) / 1e6 }));
     return [...groupBy(led, ({ write }) => write.kind)];

@@ -18,4 +18,4 @@ export const GUESS_NAMES = [
 ] as const;
 
 /** What the user has stated with `--assume`, by the name of the guess. */
-export type Stated = Readonly<Record<string, boolean>> | undefined;
+export type UserAssumptions = Readonly<Record<string, boolean>> | undefined;

@@ -105,7 +105,7 @@ export function chooseMatching(
   )
     return { isByName: false, findJobs, isStray };
 
-  const own = batch ? undefined : unknown.find((name) => findJobs(name).length > 1 || isOfCounter(name, events));
+  const own = batch ? undefined : unknown.find((name) => findJobs(name).length > 1 || mayComeFromCounter(name, events));
   if (own !== undefined) {
     const evidence = `The effect "${own}" has the number of no job. So the program was taken to number its effects itself, and they were only counted.`;
     return { isByName: false, findJobs, isStray, guess: makeGuess(false, evidence) };
@@ -117,7 +117,7 @@ export function chooseMatching(
 }
 
 /** Whether a counter that began with the job numbers can have reached a number in this name. Retries let it run ahead. */
-function isOfCounter(name: string, events: readonly AppEvent[]): boolean {
+function mayComeFromCounter(name: string, events: readonly AppEvent[]): boolean {
   const lastJob = Number(events.findLast(({ op }) => op === "arrive")?.job);
   return wordsOf(name).some((word) => /^[1-9]\d*$/.test(word) && Number(word) <= 2 * lastJob + 10);
 }

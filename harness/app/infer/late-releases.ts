@@ -47,8 +47,8 @@ export class LateReleases {
     if (step) this.noteStep(id, step, serverMs);
     const leases = this.open.get(id);
     const own = leases?.filter((one) => one.worker === worker || one.client === client) ?? [];
-    const isLook = command.command === "GET" && client !== "lua" && isNamedLock(key);
-    if (isLook) this.noteLook(key, own.at(-1));
+    const isLockRead = command.command === "GET" && client !== "lua" && isNamedLock(key);
+    if (isLockRead) this.noteLockRead(key, own.at(-1));
     if (!leases) return undefined;
     // A counter has no holder.
     if (keyChangeOf(command).kind === "count") this.open.delete(id);
@@ -64,13 +64,13 @@ export class LateReleases {
     }
     // A client that compares the token itself sends no DEL after this.
     const last = ended.at(-1);
-    if (!isLook || !last || !isRandomToken(last.token)) return undefined;
+    if (!isLockRead || !last || !isRandomToken(last.token)) return undefined;
     const checked = last === own.at(-1) && !this.polled.has(keyPattern(key));
     return { step: "found expired", key, token: last.token, worker, holder: last.worker, checked };
   }
 
   /** A release reads the key once for each grant. */
-  private noteLook(key: string, own: Lease | undefined): void {
+  private noteLockRead(key: string, own: Lease | undefined): void {
     if (own && !own.wasRead) own.wasRead = true;
     else this.polled.add(keyPattern(key));
   }

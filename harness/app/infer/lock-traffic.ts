@@ -69,6 +69,6 @@ function asksForLock(change: KeyChange, detail: CommandDetail, replay: ServerRep
   if (change.kind !== "write" || change.type !== "string") return false;
   const { client, physicalKey } = detail;
   // Caches are written with a TTL, too, but without a look at the key.
-  const hasLooked = client === "lua" && typeof change.ttlMs === "number" && replay.isGuarded(detail);
-  return change.onlyIf === "absent" || hasLooked || isNamedLock(physicalKey) || hasRole("recheck", physicalKey);
+  const hasReadKey = client === "lua" && typeof change.ttlMs === "number" && replay.isGuarded(detail);
+  return change.onlyIf === "absent" || hasReadKey || isNamedLock(physicalKey) || hasRole("recheck", physicalKey);
 }

@@ -9,7 +9,7 @@ import {
   processOf,
 } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import type { Guess, Stated } from "./guess.ts";
+import type { Guess, UserAssumptions } from "./guess.ts";
 
 /** All locks whose keys have the same pattern. */
 export interface SeenLock {
@@ -28,7 +28,7 @@ export interface SeenLock {
   /** True: a worker holds this lock while it does a job. */
   ofJobs: boolean;
   /** True: one worker keeps the lock, and does nearly all jobs. */
-  ofLeader: boolean;
+  isLeaderLock: boolean;
 }
 
 /** The parts of a key: `lock:7` has `lock` and `7`. */
@@ -38,11 +38,11 @@ export const partsOf = (key: string): string[] => key.split(/[:/.{}|]+/);
 export const isNamedLock = (key: string): boolean => /(?<![bc])lock|mutex|(?<!re)lease|semaphore|leader/i.test(key);
 
 /** A lock of jobs is acquired for at least this share of all effects. The share is small, because each kind of job may have its own lock. */
-const MIN_PART = 0.2;
+const JOB_LOCK_MIN_EFFECT_SHARE = 0.2;
 /** The lock of a leader is held during this share of all effects. */
-const LEADERS_PART = 0.9;
+const LEADER_MIN_EFFECT_SHARE = 0.9;
 
-interface Counted extends Omit<SeenLock, "ofJobs" | "ofLeader"> {
+interface LockCounts extends Omit<SeenLock, "ofJobs" | "isLeaderLock"> {
   releasedByHolder: number;
   extendedByHolder: number;
   /** The effects of workers while they had the lock. */
@@ -54,8 +54,8 @@ interface Counted extends Omit<SeenLock, "ofJobs" | "ofLeader"> {
  * The locks in these events, those that were acquired most often first. A key is a lock if its holders release or renew it themselves,
  * or if its name says so. Cache entries, counters and "done" markers are written in the same way, but nobody holds them.
  */
-export function seenLocks(events: readonly AppEvent[], stated?: Stated): SeenLock[] {
-  const locks = new Map<string, Counted>();
+export function seenLocks(events: readonly AppEvent[], stated?: UserAssumptions): SeenLock[] {
+  const locks = new Map<string, LockCounts>();
   const holderOf = new Map<string, number>();
   let effects = 0;
   for (const event of events) {
@@ -68,7 +68,7 @@ export function seenLocks(events: readonly AppEvent[], stated?: Stated): SeenLoc
     if (!isLockEvent(event) || (op === "release" && phase !== "ok")) continue;
     const { key, detail } = event;
     const name = keyPattern(key);
-    const lock = locks.get(name) ?? nothingCounted(name);
+    const lock = locks.get(name) ?? emptyLockCounts(name);
     locks.set(name, lock);
     const isHolder = holderOf.get(key) === worker;
     if (op === "acquire" && phase !== "ok") lock.refused += 1;
@@ -89,20 +89,22 @@ export function seenLocks(events: readonly AppEvent[], stated?: Stated): SeenLoc
     if (typeof detail.leaseMs === "number") lock.leaseMs = Math.max(lock.leaseMs ?? 0, detail.leaseMs);
   }
   const all = [...locks.values()].filter(({ name, granted }) => granted > 0 && !hasRole("recheck", name));
-  const isReleased = ({ releasedByHolder, released }: Counted) =>
+  const isReleased = ({ releasedByHolder, released }: LockCounts) =>
     releasedByHolder > 0 && 2 * releasedByHolder >= released;
-  const isForEach = (lock: Counted) =>
-    isReleased(lock) && 2 * lock.releasedByHolder >= lock.granted && lock.granted >= MIN_PART * effects;
-  const isHeld = (lock: Counted) =>
+  const isForEach = (lock: LockCounts) =>
+    isReleased(lock) &&
+    2 * lock.releasedByHolder >= lock.granted &&
+    lock.granted >= JOB_LOCK_MIN_EFFECT_SHARE * effects;
+  const isHeld = (lock: LockCounts) =>
     isReleased(lock) || isNamedLock(lock.name) || (lock.granted <= 2 && lock.extendedByHolder > lock.granted);
   const hasLeader = effects > 0 && !all.some(isForEach);
   return all
     .filter((lock) => isHeld(lock) || stated?.[nameLockGuess(lock)])
     .map((counted) => {
       const { releasedByHolder: _, extendedByHolder: __, holders: ___, covered, ...lock } = counted;
-      const isOfLeader = hasLeader && lock.granted <= 2 && covered >= LEADERS_PART * effects;
-      const ofJobs = stated?.[nameLockGuess(lock)] ?? (isOfLeader || isForEach(counted));
-      return { ...lock, ofLeader: ofJobs && isOfLeader, ofJobs };
+      const belongsToLeader = hasLeader && lock.granted <= 2 && covered >= LEADER_MIN_EFFECT_SHARE * effects;
+      const ofJobs = stated?.[nameLockGuess(lock)] ?? (belongsToLeader || isForEach(counted));
+      return { ...lock, isLeaderLock: ofJobs && belongsToLeader, ofJobs };
     })
     .sort((a, b) => b.granted - a.granted);
 }
@@ -117,7 +119,7 @@ export function describeLockGuess(lock: SeenLock): Guess {
   return { name: nameLockGuess(lock), isAssumed: ofJobs, evidence };
 }
 
-const nothingCounted = (name: string): Counted => ({
+const emptyLockCounts = (name: string): LockCounts => ({
   name,
   of: queueWith("locks", name) ?? null,
   leaseMs: null,
@@ -140,7 +142,7 @@ export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, 
   );
 
 /** The output of a worker and its commands are read separately, so that their times differ by up to this much, ns. */
-export const READ_LATE_NS = 500e6;
+export const OUTPUT_SKEW_NS = 500e6;
 
 /** The time in which one process had a lock. */
 export interface SeenHold {
@@ -156,7 +158,7 @@ export interface SeenHold {
   /** The holder tried to release the lock after its lease had ended. */
   lateRelease?: LockEvent;
   /** The holder's first read of the key after its lease had ended. */
-  lateLook?: LockEvent;
+  lateRead?: LockEvent;
   /** True: another worker deleted the lock, and did not know whose it was. */
   isStolen?: boolean;
   /** The next hold of the key. */
@@ -176,7 +178,7 @@ export function seenHolds(events: readonly AppEvent[]): SeenHold[] {
     const holder = processOf(detail.holder === 0 ? { worker: 0 } : event);
     const own = op === "release" && byToken.get(`${holder} ${key} ${event.token}`);
     if (own && phase === "fail") own.lateRelease ??= event;
-    if (own && phase === "info") own.lateLook ??= event;
+    if (own && phase === "info") own.lateRead ??= event;
     if (phase !== "ok") continue;
     const current = latest.get(key);
     const leaseEndNs = typeof detail.leaseMs === "number" ? atNs + detail.leaseMs * 1e6 : Number.POSITIVE_INFINITY;

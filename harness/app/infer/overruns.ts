@@ -5,8 +5,8 @@ import { count } from "../../core/words.ts";
 import { hasRole } from "../../program/queues.ts";
 import { type AppEvent, isLockEvent, listEffects, listMarks, processOf } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import type { Guess, Stated } from "./guess.ts";
-import { isNamedLock, nameLockGuess, READ_LATE_NS, type SeenHold, seenHolds } from "./locks.ts";
+import type { Guess, UserAssumptions } from "./guess.ts";
+import { isNamedLock, nameLockGuess, OUTPUT_SKEW_NS, type SeenHold, seenHolds } from "./locks.ts";
 
 export interface Overrun {
   hold: SeenHold;
@@ -15,7 +15,7 @@ export interface Overrun {
   /** Why the key counts as a lock. */
   guess: Guess;
   /** True: little says that the key is a lock, and its holder worked under a real one. It may be a throttle that is cleaned up. */
-  isDoubtful: boolean;
+  isInconclusive: boolean;
 }
 
 /**
@@ -27,14 +27,14 @@ const MIN_RETURNS = { lock: { share: 0.5, times: 1 }, otherKey: { share: 0.9, ti
 const MAX_HANDED_ON_SHARE = 0.1;
 
 /** The locks of a known queue are left out. If one of those ends too early, its job runs twice, which is a finding of its own. */
-export function findOverruns(events: readonly AppEvent[], stated: Stated): Overrun[] {
+export function findOverruns(events: readonly AppEvent[], stated: UserAssumptions): Overrun[] {
   const holds = seenHolds(events).filter(({ key }) => !hasRole("owns", key));
   const effects = listEffects(events).length;
   const overNs = listMarks(events, "healed")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return [...groupBy(holds, ({ key }) => keyPattern(key))].flatMap(([name, same]) => {
     // An effect tells of a lock only if each job takes that lock.
-    const isOfEachJob = effects > 0 && same.length >= effects;
-    const nextEffects = isOfEachJob ? indexNextEffects(events, name) : undefined;
+    const isTakenByEveryJob = effects > 0 && same.length >= effects;
+    const nextEffects = isTakenByEveryJob ? indexNextEffects(events, name) : undefined;
     const findLateEffect = ({ grant, release, leaseEndNs }: SeenHold) => {
       const effect = nextEffects?.get(grant);
       return !release && effect && effect.worker > 0 && effect.atNs > leaseEndNs ? effect : undefined;
@@ -54,7 +54,7 @@ export function findOverruns(events: readonly AppEvent[], stated: Stated): Overr
     const isLock = stated?.[guess.name] ?? looksLikeLock(name, known, returned);
     if (!isLock) return [];
     const isWeak = !stated?.[guess.name] && !hasTokenOrName(name, same);
-    return late.map((one) => ({ ...one, guess, isDoubtful: isWeak && isUnderLock(one.hold, holds) }));
+    return late.map((one) => ({ ...one, guess, isInconclusive: isWeak && isUnderLock(one.hold, holds) }));
   });
 }
 
@@ -63,7 +63,7 @@ function indexLateComparisons(holds: readonly SeenHold[]): Map<SeenHold, AppEven
   const tokens = new Set(holds.map(({ grant }) => grant.token));
   const processes = new Set(holds.map(({ grant }) => processOf(grant)));
   if (tokens.size < holds.length || tokens.size <= processes.size) return new Map();
-  return new Map(holds.flatMap((hold) => (hold.lateLook?.detail.checked ? [[hold, hold.lateLook]] : [])));
+  return new Map(holds.flatMap((hold) => (hold.lateRead?.detail.checked ? [[hold, hold.lateRead]] : [])));
 }
 
 const hasTokenOrName = (name: string, holds: readonly SeenHold[]): boolean =>
@@ -87,9 +87,11 @@ function looksLikeLock(name: string, holds: readonly SeenHold[], returned: Reado
 
 /** Any other look at the key counts as a release only if it comes with the effect, at the end of the job. */
 function hasReturned(hold: SeenHold, lateEffect: AppEvent | undefined): boolean {
-  const { worker, release, lateRelease, lateLook } = hold;
+  const { worker, release, lateRelease, lateRead } = hold;
   if (lateRelease || release?.worker === worker || hold.isStolen) return true;
-  return lateLook !== undefined && lateEffect !== undefined && Math.abs(lateLook.atNs - lateEffect.atNs) < READ_LATE_NS;
+  return (
+    lateRead !== undefined && lateEffect !== undefined && Math.abs(lateRead.atNs - lateEffect.atNs) < OUTPUT_SKEW_NS
+  );
 }
 
 /** For each grant: the next effect of its process, unless that process asked for such a lock again before. */

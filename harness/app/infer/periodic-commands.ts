@@ -16,7 +16,7 @@ export interface PeriodicCommands {
   findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedCommand[];
 }
 
-interface Sent extends StoppedCommand {
+interface SentRequest extends StoppedCommand {
   incarnation: number;
   times: number;
   firstNs: number;
@@ -34,7 +34,7 @@ export function watchPeriodicCommands(
   now: () => number,
   incarnationOf: (worker: number) => number,
 ): PeriodicCommands {
-  const sent = new Map<string, Sent>();
+  const sent = new Map<string, SentRequest>();
   function noteKind(worker: number, kind: string): void {
     const [incarnation, atNs] = [incarnationOf(worker), now()];
     const name = `${worker}.${incarnation} ${kind}`;

@@ -14,12 +14,12 @@ import {
 } from "../../program/record/events.ts";
 import { isScript, keyPattern } from "../../redis/commands.ts";
 import { type Command, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
-import { type Claims, StatementStudy } from "./claims.ts";
+import { type Claims, StatementProfiler } from "./claims.ts";
 import { type EarlyWrite, earlyWritesIn, listStageWords, type Write } from "./early-writes.ts";
 import { beforeSecondBatch, type JobNames, learnJobNames } from "./job-names.ts";
 import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
-import type { TickHabits } from "./tick-habits.ts";
+import type { TickProfile } from "./tick-profile.ts";
 import { guessHeartbeat, readTimeoutMs } from "./timeouts.ts";
 
 /** What the baseline shows about a program. The default faults, and the time that the run waits, follow from it. */
@@ -68,7 +68,7 @@ export interface Profile extends BaselineFacts {
   /** The workers of roles in which each had a part in the work, and can show that it is back. */
   regularWorkers: readonly number[];
   /** The workers that took jobs from a server, or had their locks. */
-  takers: readonly number[];
+  consumerWorkers: readonly number[];
 }
 
 /** What only the running baseline knows. */
@@ -78,11 +78,11 @@ export interface BaselineFacts {
   /** The kinds of commands that a process sent again and again, each with the longest time between two, in ms. */
   periodicCommands: ReadonlyMap<string, number>;
   /** The workers that connected to Redis before there was work, and those that listen at their ports. */
-  eager: readonly number[];
+  eagerWorkers: readonly number[];
   listeners: readonly number[];
   producerUsesRedis: boolean;
   /** Only a run that moves its clocks to the ticks of `--due` has them. */
-  ticks?: TickHabits | undefined;
+  ticks?: TickProfile | undefined;
   /** True: no worker connected to Redis. */
   usesOnlyPostgres: boolean;
   /** True: a worker outlasted its grace at the end of the baseline. */
@@ -94,11 +94,11 @@ export interface BaselineFacts {
 /** The run does not wait for a timeout that is longer than this, in ms. */
 export const MAX_WAIT_MS = 120_000;
 /** What happens less often than this in the baseline may be chance. */
-const OFTEN = 3;
+const MIN_OCCURRENCES = 3;
 
 /** Counts what the history does not keep of the baseline's commands. */
-export interface Study {
-  statements: StatementStudy;
+export interface Profiler {
+  statements: StatementProfiler;
   /** @param nowMs the wall clock of the program, if it is not the true one */
   noteRequest(request: Request, hasLock: boolean, nowMs?: number): void;
   noteEffect(worker: number): void;
@@ -106,17 +106,17 @@ export interface Study {
 }
 
 /** A request of a worker, and whether the worker had the lock of a job. */
-type Sent = Request & { hasLock: boolean };
+type SentRequest = Request & { hasLock: boolean };
 
 /** Only so many reads and writes are remembered. */
 const MAX_NOTED = 10_000;
 
 /** What a study has counted. */
-interface Notes {
-  statements: StatementStudy;
-  readsBeforeEffects: readonly Sent[];
+interface BaselineCommands {
+  statements: StatementProfiler;
+  readsBeforeEffects: readonly SentRequest[];
   /** Each write that followed a read of its key by the same worker. */
-  changes: readonly { read: Sent; write: Command }[];
+  changes: readonly { read: SentRequest; write: Command }[];
   writes: readonly Write[];
   /** The timeouts that commands have named. */
   timeoutsMs: ReadonlySet<number>;
@@ -125,16 +125,16 @@ interface Notes {
   usesKeys: boolean;
 }
 
-export function createStudy(): Study {
+export function createProfiler(): Profiler {
   /** The last request of each worker, and its last request on each key. */
-  const latest = new Map<string, Sent>();
-  const readsBeforeEffects: Sent[] = [];
-  const changes: { read: Sent; write: Command }[] = [];
+  const latest = new Map<string, SentRequest>();
+  const readsBeforeEffects: SentRequest[] = [];
+  const changes: { read: SentRequest; write: Command }[] = [];
   const writes: Write[] = [];
   const timeoutsMs = new Set<number>();
   let heartbeat: Allowance | undefined;
   const withoutTtl = new Set<string>();
-  const statements = new StatementStudy();
+  const statements = new StatementProfiler();
   return {
     statements,
     noteRequest(request, hasLock, nowMs) {
@@ -181,17 +181,18 @@ export function createStudy(): Study {
 }
 
 /** @param all the events of the baseline, with its second batch */
-function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFacts, notes: Notes): Profile {
+function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFacts, notes: BaselineCommands): Profile {
   const events = beforeSecondBatch(all);
   const effects = listEffects(events);
   const jobLocks = seenLocks(events, plan.assume).filter(({ ofJobs }) => ofJobs);
   const isJobLock = (key: string) => jobLocks.some(({ name }) => name === keyPattern(key));
   // A leader keeps its lock, so its holds say nothing about single jobs.
-  const isLockOfOneJob = (key: string) => jobLocks.some(({ name, ofLeader }) => !ofLeader && name === keyPattern(key));
+  const isLockOfOneJob = (key: string) =>
+    jobLocks.some(({ name, isLeaderLock }) => !isLeaderLock && name === keyPattern(key));
   const allHolds = seenHolds(events);
   const holds = allHolds.filter(({ key }) => isLockOfOneJob(key));
 
-  const taken = findTakes(events);
+  const taken = findDequeues(events);
   const takes = taken.map(({ take }) => take);
   const { statements } = notes;
   const namedTakes = new Map(takes.map(({ detail }) => [`${detail.kindOfRequest}`, detail.gets]));
@@ -209,15 +210,15 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const earlyWrites = earlyWritesIn(events, [...writesOfJobs, ...writesOfRows], taken);
   const claims = statements.findClaims(dequeueCommands, earlyWrites);
   const changesOfData = notes.changes.filter(({ write }) => !isLockOfOneJob(write.keys[0] ?? ""));
-  function findLastRead(reads: readonly Sent[]): string | undefined {
+  function findLastRead(reads: readonly SentRequest[]): string | undefined {
     const inJobs = reads.filter(({ hasLock }) => hasLock || jobLocks.length === 0);
     return findMostFrequent(inJobs.map(kindOf), effects.length / 2);
   }
 
   const worked = new Set([...effects, ...listAnswers(events), ...holds, ...takes].map(({ worker }) => worker));
-  const hasLeader = jobLocks.some(({ ofLeader }) => ofLeader);
+  const hasLeader = jobLocks.some(({ isLeaderLock }) => isLeaderLock);
   const canShowReturn = !hasLeader && (plan.work.from !== "command" || pollCommands.size > 0);
-  const takers = [...allHolds.filter(({ key }) => isJobLock(key)), ...takes].map(({ worker }) => worker);
+  const consumerWorkers = [...allHolds.filter(({ key }) => isJobLock(key)), ...takes].map(({ worker }) => worker);
   return {
     ...facts,
     ...readSecondBatch(plan, effects, listEffects(all).slice(effects.length), facts),
@@ -241,7 +242,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     regularWorkers: listRoles(plan).flatMap(({ workers }) =>
       canShowReturn && workers.every((worker) => worked.has(worker)) ? workers : [],
     ),
-    takers: [...new Set(takers)],
+    consumerWorkers: [...new Set(consumerWorkers)],
   };
 }
 
@@ -252,7 +253,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
 function readTimeouts(
   jobLocks: readonly SeenLock[],
   holds: readonly SeenHold[],
-  { timeoutsMs, heartbeat }: Notes,
+  { timeoutsMs, heartbeat }: BaselineCommands,
 ): Timeouts {
   const findLongestWait = (timesMs: number[]) => largest(timesMs.filter((ms) => ms <= MAX_WAIT_MS));
   const leasesMs = jobLocks.flatMap(({ leaseMs }) => leaseMs ?? []);
@@ -286,7 +287,7 @@ function addRowTimeout(ofRedis: Timeouts, claims: Claims | undefined): Timeouts 
 function measurePace(
   events: readonly AppEvent[],
   holds: readonly SeenHold[],
-  taken: readonly Taken[],
+  taken: readonly DequeuedJob[],
 ): Pick<Profile, "jobMs" | "paceMs"> {
   const durationsMs = [
     ...holds.flatMap(({ grant, release }) => (release ? [(release.atNs - grant.atNs) / 1e6] : [])),
@@ -334,7 +335,7 @@ export const kindWithReply = (request: Request): string => `${kindOf(request)} $
 /** The text that occurs most often, if it occurs often enough. */
 const findMostFrequent = (texts: readonly string[], least: number): string | undefined =>
   [...groupBy(texts, (text) => text)]
-    .filter(([, { length }]) => length >= Math.max(OFTEN, least))
+    .filter(([, { length }]) => length >= Math.max(MIN_OCCURRENCES, least))
     .sort((a, b) => b[1].length - a[1].length)[0]?.[0];
 
 /** The name of a command and the pattern of its first key. */
@@ -344,9 +345,9 @@ const inFaultLanguage = ({ name, keys: [key = ""] }: Command): string =>
 const largest = (numbers: readonly number[]): number => numbers.reduce((most, one) => Math.max(most, one), 0);
 
 /** An effect, and the command by which its worker began the job. */
-type Taken = { effect: EffectEvent; take: CommandEvent };
+type DequeuedJob = { effect: EffectEvent; take: CommandEvent };
 
-function findTakes(events: readonly AppEvent[]): Taken[] {
+function findDequeues(events: readonly AppEvent[]): DequeuedJob[] {
   const commands = commandsByJob(events);
   return listEffects(events).flatMap((effect) => {
     const own = (commands.get(effect.job) ?? []).filter(

@@ -10,36 +10,36 @@ import {
   type WorkerEvent,
 } from "../../program/record/events.ts";
 import type { Trial } from "../judge/record.ts";
-import type { Guess, Stated } from "./guess.ts";
+import type { Guess, UserAssumptions } from "./guess.ts";
 import type { SeenHold } from "./locks.ts";
 
 /** Libraries renew a lease at a third to a half of its length. A stall that is longer than this part can make the renewal late. */
-const PART_OF_LEASE = 1 / 3;
+const STALL_SHARE_OF_LEASE = 1 / 3;
 /** A program that had to wait for a processor for more than this part of its time has had no fair chance to recover. */
-const PART_OF_RECOVERY = 2 / 3;
+const MAX_CPU_WAIT_SHARE = 2 / 3;
 
 /** The waits in this time before a crash may have caused its timeout. */
 const BEFORE_CRASH_MS = 3_000;
 
-const GUESS = "machine-stalls";
+const GUESS_NAME = "machine-stalls";
 
 /** The times in which a lease may have ended because the machine stalled. */
 export function findStalls(
   events: readonly AppEvent[],
   holds: readonly SeenHold[],
-  stated: Stated,
+  stated: UserAssumptions,
 ): { stalls: Trial["stalls"]; guess?: Guess } {
-  if (stated?.[GUESS] === false) return { stalls: [] };
+  if (stated?.[GUESS_NAME] === false) return { stalls: [] };
   const leaseNs = Math.min(...new Set(holds.map(({ grant }) => (grant.detail.leaseMs || Infinity) * 1e6)));
   const long = events
     .map((event) => ({ atNs: event.atNs, forNs: readStallMs(event) * 1e6 }))
-    .filter(({ forNs }) => forNs > leaseNs * PART_OF_LEASE);
+    .filter(({ forNs }) => forNs > leaseNs * STALL_SHARE_OF_LEASE);
   if (long.length === 0) return { stalls: [] };
   const longestNs = Math.max(...long.map(({ forNs }) => forNs));
   const evidence = `This machine stalled for ${duration(longestNs)}, which was taken to be enough to end a lease of ${duration(leaseNs)}.`;
   return {
     stalls: long.map(({ atNs, forNs }) => ({ startNs: atNs - forNs, endNs: atNs + leaseNs })),
-    guess: { name: GUESS, isAssumed: true, evidence },
+    guess: { name: GUESS_NAME, isAssumed: true, evidence },
   };
 }
 
@@ -54,9 +54,9 @@ export function guessStalledHolder(
   events: readonly AppEvent[],
   { grant, renewal = grant, leaseEndNs }: SeenHold,
   { worker, atNs: doneNs }: AppEvent,
-  stated: Stated,
+  stated: UserAssumptions,
 ): Guess | undefined {
-  if (stated?.[GUESS] === false) return undefined;
+  if (stated?.[GUESS_NAME] === false) return undefined;
   const samples = events.filter(({ op }) => op === "sample");
   const waits = listMarks(events, "waited");
   function sumDelaysNs(fromNs: number, toNs: number): number {
@@ -67,41 +67,41 @@ export function guessStalledHolder(
     return 1e6 * (sumMs(waits, worker) + frozenMs);
   }
   const delayNs = sumDelaysNs(grant.atNs, doneNs) + UNRECORDED_MS * 1e6;
-  const mayMissRenewal = sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * PART_OF_LEASE;
+  const mayMissRenewal = sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * STALL_SHARE_OF_LEASE;
   if (doneNs - delayNs > leaseEndNs && !mayMissRenewal) return undefined;
   const evidence = `This machine may have kept the holder of a lock waiting for ${duration(delayNs)}, which was taken to be why its lease ended.`;
-  return { name: GUESS, isAssumed: true, evidence };
+  return { name: GUESS_NAME, isAssumed: true, evidence };
 }
 
 /** Undefined: the crash names no timeout, or the run had enough processor time before it. */
 export function guessStarvedCrash(
   events: readonly AppEvent[],
   { atNs, worker, detail }: WorkerEvent<"crashed">,
-  stated: Stated,
+  stated: UserAssumptions,
 ): Guess | undefined {
-  if (stated?.[GUESS] === false || !/timed? ?out/i.test(detail.lastError ?? "")) return undefined;
+  if (stated?.[GUESS_NAME] === false || !/timed? ?out/i.test(detail.lastError ?? "")) return undefined;
   const fromNs = atNs - BEFORE_CRASH_MS * 1e6;
   const waitedMs = listMarks(events, "waited").reduce(
     (totalMs, wait) => totalMs + measureOverlapMs(wait, fromNs, atNs),
     0,
   );
-  if (waitedMs <= BEFORE_CRASH_MS * PART_OF_RECOVERY) return undefined;
+  if (waitedMs <= BEFORE_CRASH_MS * MAX_CPU_WAIT_SHARE) return undefined;
   const evidence = `Before worker ${worker} crashed, a process of the run waited for a processor for ${duration(waitedMs * 1e6)}. That was taken to be the cause of its timeout.`;
-  return { name: GUESS, isAssumed: true, evidence };
+  return { name: GUESS_NAME, isAssumed: true, evidence };
 }
 
 /** Undefined: from the healing to the end of their probe, the old processes were in time, or had enough processor time. */
-export function guessStarvedRecovery(events: readonly AppEvent[], stated: Stated): Guess | undefined {
+export function guessStarvedRecovery(events: readonly AppEvent[], stated: UserAssumptions): Guess | undefined {
   const [healing] = listMarks(events, "healing");
   const [attempt] = listMarks(events, "attempt");
-  if (!healing || !attempt || stated?.[GUESS] === false) return undefined;
+  if (!healing || !attempt || stated?.[GUESS_NAME] === false) return undefined;
   const waits = listMarks(events, "waited").filter(({ atNs }) => atNs > healing.atNs && atNs <= attempt.atNs);
   const waitedNs = waits.reduce((totalNs, { detail }) => totalNs + detail.waitedMs * 1e6, 0);
   const wholeNs = attempt.atNs - healing.atNs;
   const wasInTime = wholeNs <= healing.detail.boundMs * 1e6;
-  if (wasInTime || waitedNs <= wholeNs * PART_OF_RECOVERY) return undefined;
+  if (wasInTime || waitedNs <= wholeNs * MAX_CPU_WAIT_SHARE) return undefined;
   const evidence = `For ${duration(waitedNs)} of the ${duration(wholeNs)} after a fault, a process of the run waited for a processor. That was taken to be why work did not resume.`;
-  return { name: GUESS, isAssumed: true, evidence };
+  return { name: GUESS_NAME, isAssumed: true, evidence };
 }
 
 /**
@@ -109,8 +109,11 @@ export function guessStarvedRecovery(events: readonly AppEvent[], stated: Stated
  * so the stalls count from the last moment at which its worker had no open request.
  * Example: requests are open from 0 to 3 s and from 2 to 5 s, and the machine stalls from 1 to 2 s. Both may have lost 1,000 ms.
  */
-export function measureDelayByStalls(events: readonly AppEvent[], stated: Stated): (answer: AnswerEvent) => number {
-  if (stated?.[GUESS] === false) return () => 0;
+export function measureDelayByStalls(
+  events: readonly AppEvent[],
+  stated: UserAssumptions,
+): (answer: AnswerEvent) => number {
+  if (stated?.[GUESS_NAME] === false) return () => 0;
   const stalls = events.filter((event) => readStallMs(event) > 0);
   const busySinceNs = findBusyPeriods(listAnswers(events));
   return (answer) => {
@@ -120,7 +123,7 @@ export function measureDelayByStalls(events: readonly AppEvent[], stated: Stated
 }
 
 export const describeDelayGuess = (delayMs: number): Guess => ({
-  name: GUESS,
+  name: GUESS_NAME,
   isAssumed: true,
   evidence: `This machine kept the run waiting for ${duration(delayMs * 1e6)}, which was taken to be the cause of a late answer.`,
 });

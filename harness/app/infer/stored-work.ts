@@ -31,7 +31,7 @@ const HOUR_S = 3_600;
 /** @param primaries the servers of the run that take writes now */
 export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWork {
   let usual: ReadonlySet<string> | undefined;
-  const onEach = async <Found>(read: (admin: Redis) => Promise<Found[]>) =>
+  const onEach = async <FoundIncident>(read: (admin: Redis) => Promise<FoundIncident[]>) =>
     (await Promise.all((await primaries()).map(read))).flat();
   return {
     async open({ areJobsMissing }) {

@@ -7,7 +7,7 @@ import type { Command } from "../record/redis-commands.ts";
 /** A fully loaded machine adds this much to the recovery bound. */
 const BUSY_MACHINE_MS = 15_000;
 /** A longer TTL is rather that of a cache than a lease. */
-const LONGEST_LEASE_MS = 60_000;
+const MAX_LEASE_MS = 60_000;
 const DAY_MS = 86_400_000;
 
 export function allowForBusyMachine(slowdown: number): Allowance | undefined {
@@ -27,7 +27,7 @@ export function allowForUnseenTimeout(ms = 0): Allowance | undefined {
 }
 
 /** The longest of these TTLs that may be a lease. */
-export function guessLease(ttlsMs: Iterable<number>, longestMs = LONGEST_LEASE_MS): Allowance | undefined {
+export function guessLease(ttlsMs: Iterable<number>, longestMs = MAX_LEASE_MS): Allowance | undefined {
   const ms = Math.max(0, ...[...ttlsMs].filter((ttlMs) => ttlMs <= longestMs));
   if (ms === 0) return undefined;
   return {

@@ -1,32 +1,32 @@
 import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
-import type { AppRecord, Effect, Harm, Ruling, Trial, Unit } from "./record.ts";
+import type { AppRecord, Effect, Harm, PropertyFindings, Trial, WorkUnit } from "./record.ts";
 
-export const isUndone = ({ owesEffect, effects }: Unit): boolean => owesEffect && effects.length === 0;
+export const isUndone = ({ owesEffect, effects }: WorkUnit): boolean => owesEffect && effects.length === 0;
 
 /** Whether work is undone although it has had its time. */
-export const isMissing = (unit: Unit): boolean => isUndone(unit) && unit.tick?.wasAwaited !== false;
+export const isMissing = (unit: WorkUnit): boolean => isUndone(unit) && unit.tick?.wasAwaited !== false;
 
 /** The effects that did something. The first always counts: its key may be known from an earlier batch. */
-export const realEffects = ({ effects }: Unit): Effect[] =>
+export const realEffects = ({ effects }: WorkUnit): Effect[] =>
   effects.filter(({ harmless }, index) => index === 0 || !harmless);
 
-export const isRepeated = (unit: Unit): boolean => realEffects(unit).length > 1;
+export const isRepeated = (unit: WorkUnit): boolean => realEffects(unit).length > 1;
 
 /** The delivery guarantee: accepted work has an effect, and no work has two. */
-export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
+export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFindings {
   const { ledger, trials } = record;
   const name = guarantee.replaceAll("-", " ");
   const harms: Harm[] = [];
-  const doubts: string[] = [];
+  const inconclusiveReasons: string[] = [];
   for (const trial of trials) {
     const units = ledger.filter((unit) => unit.trial === trial.id);
     const { healing, isComplete } = trials.find(({ id }) => id === trial.sharesWith) ?? trial;
     const mistake = trial.fault === null ? findPatternMistake(units) : undefined;
     const [repeats, undone] = [mistake ? [] : units.filter(isRepeated), isComplete ? units.filter(isMissing) : []];
-    const stalled = repeats.filter((unit) => isOfStall(unit, trial));
+    const stalled = repeats.filter((unit) => mayBeCausedByStall(unit, trial));
     const mayCome = !record.hasOwnBound && healing?.longTimeoutMs && healing.attempts.at(-1)?.waiting.length;
-    const add = (kind: Harm["kind"], wrong: readonly Unit[], excuse: (unit: Unit) => Harm["excuse"]) => {
+    const add = (kind: Harm["kind"], wrong: readonly WorkUnit[], excuse: (unit: WorkUnit) => Harm["excuse"]) => {
       for (const same of groupBy(wrong, (unit) => `${excuse(unit)}`).values())
         harms.push({ property: name, trial, kind, units: same, excuse: excuse(same[0]!) });
     };
@@ -35,7 +35,7 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
       : undone.filter(
           (unit) => (unit.inRow?.longTimeoutMs || unit.inRow?.hasUnreadTimeout) && !excuseLoss(unit, trial, guarantee),
         );
-    if (inRows.length > 0) doubts.push(describeWaitingRows(inRows));
+    if (inRows.length > 0) inconclusiveReasons.push(describeWaitingRows(inRows));
     add("lost", mayCome ? [] : undone.filter((unit) => !inRows.includes(unit)), (unit) =>
       excuseLoss(unit, trial, guarantee),
     );
@@ -46,9 +46,9 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
     );
 
     const surplus = units.find(({ isSurplus }) => isSurplus);
-    if (mistake) doubts.push(`${mistake} ${NAME_ADVICE}`);
+    if (mistake) inconclusiveReasons.push(`${mistake} ${NAME_ADVICE}`);
     if (surplus)
-      doubts.push(
+      inconclusiveReasons.push(
         `The effect "${surplus.name}" belongs to no job that still lacked one. So a job that is done twice may look like two. ${NAME_ADVICE}`,
       );
     const plain = { ...trial, losesWrites: false };
@@ -56,33 +56,36 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
       repeats.some((unit) => !excuseRepeat(unit, plain, guarantee)) ||
       undone.some((unit) => !excuseLoss(unit, plain, guarantee));
     if (trial.aimed && trial.losesWrites && wouldViolate)
-      doubts.push(
+      inconclusiveReasons.push(
         `Redis failed over by itself during the trial of ${trial.fault}, so either may have caused the failure. Run it again.`,
       );
-    if (stalled.length > 0) doubts.push("A job ran again while this machine stalled. Run it on a quieter machine.");
-    if (mayCome && undone.length > 0) doubts.push(`${count(undone.length, "job")} still waited at the end.`);
-    if (trial.missed && (trial.aimed || trial.fault === null)) doubts.push(trial.missed);
+    if (stalled.length > 0)
+      inconclusiveReasons.push("A job ran again while this machine stalled. Run it on a quieter machine.");
+    if (mayCome && undone.length > 0)
+      inconclusiveReasons.push(`${count(undone.length, "job")} still waited at the end.`);
+    if (trial.missed && (trial.aimed || trial.fault === null)) inconclusiveReasons.push(trial.missed);
   }
   const jobs = ledger.filter(({ effects }) => effects.length > 0).length;
   if (ledger[0]?.tick)
-    return { name, harms, doubts, claim: "app: ticks", tested: { ticks: jobs, "later runs": jobs > 1 } };
+    return { name, harms, inconclusiveReasons, claim: "app: ticks", tested: { ticks: jobs, "later runs": jobs > 1 } };
   const struck = trials
     .filter(({ aimed, missed }) => aimed && !missed)
     .reduce((sum, { faultsInJob = 1 }) => sum + faultsInJob, 0);
-  if (struck === 0 && trials.some(({ aimed, missed }) => aimed && !missed)) doubts.push(NONE_IN_A_JOB);
-  return { name, harms, doubts, claim: "app: guarantee", tested: { jobs, "faults in a job": struck } };
+  if (struck === 0 && trials.some(({ aimed, missed }) => aimed && !missed))
+    inconclusiveReasons.push(NO_JOB_HIT_MESSAGE);
+  return { name, harms, inconclusiveReasons, claim: "app: guarantee", tested: { jobs, "faults in a job": struck } };
 }
 
-const NONE_IN_A_JOB =
+const NO_JOB_HIT_MESSAGE =
   "No fault is known to have hit a worker in a job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.";
 
-function describeWaitingRows(units: readonly Unit[]): string {
+function describeWaitingRows(units: readonly WorkUnit[]): string {
   const { tables, longTimeoutMs } = units[0]!.inRow!;
   const length = longTimeoutMs ? `of ${duration(longTimeoutMs * 1e6)}` : "whose length the run cannot read";
   return `${count(units.length, "job")} may still wait in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Set a short one for the test, and say with --recover-within how long a job may wait.`;
 }
 
-function excuseLoss({ offeredNs, tick }: Unit, trial: Trial, guarantee: string): Harm["excuse"] {
+function excuseLoss({ offeredNs, tick }: WorkUnit, trial: Trial, guarantee: string): Harm["excuse"] {
   if (trial.startNs === undefined) return undefined;
   if (tick?.couldRun === false) return "unavoidable";
   // A graceful stop must finish the work that there is. A message that is sent while nobody listens is another matter, and so is a tick,
@@ -92,19 +95,19 @@ function excuseLoss({ offeredNs, tick }: Unit, trial: Trial, guarantee: string):
   return excuseOfFault(trial) ?? (isAllowed ? "guarantee" : undefined);
 }
 
-function excuseRepeat(unit: Unit, trial: Trial, guarantee: string): Harm["excuse"] {
+function excuseRepeat(unit: WorkUnit, trial: Trial, guarantee: string): Harm["excuse"] {
   if (!followsFault(unit, trial)) return undefined;
   return excuseOfFault(trial) ?? (guarantee === "at-least-once" && !trial.graceful ? "guarantee" : undefined);
 }
 
-const followsFault = (unit: Unit, { startNs }: Trial): boolean =>
+const followsFault = (unit: WorkUnit, { startNs }: Trial): boolean =>
   startNs !== undefined && startNs < realEffects(unit)[1]!.atNs;
 
 const excuseOfFault = ({ tolerated, losesWrites }: Trial): Harm["excuse"] =>
   tolerated ? "tolerated" : losesWrites ? "lost writes" : undefined;
 
 /** A stall of the machine is a pause that nobody asked for. It matters only where no fault could have caused the repeat. */
-function isOfStall(unit: Unit, trial: Trial): boolean {
+function mayBeCausedByStall(unit: WorkUnit, trial: Trial): boolean {
   if (followsFault(unit, trial) && !trial.graceful) return false;
   const [first, second] = realEffects(unit) as [Effect, Effect];
   return trial.stalls.some(({ startNs, endNs }) => startNs < second.atNs && endNs > first.atNs);
@@ -114,7 +117,7 @@ const NAME_ADVICE =
   "Let --effect match one line for each job, and let the parentheses hold exactly what names the job. The name must stay the same in a retry, as {id} does.";
 
 /** Repeats without faults that come from the pattern: it matches two lines of every job, or it gives all jobs one name. */
-function findPatternMistake(units: readonly Unit[]): string | undefined {
+function findPatternMistake(units: readonly WorkUnit[]): string | undefined {
   const done = units.filter(({ effects }) => effects.length > 0);
   const [unit] = done;
   if (!unit || !done.every(isRepeated)) return undefined;
@@ -127,7 +130,7 @@ function findPatternMistake(units: readonly Unit[]): string | undefined {
     return undefined;
   const texts = `"${first.text}" and "${second.text}"`;
   if (done.length > 1) {
-    const isOneWorker = ({ effects }: Unit) =>
+    const isOneWorker = ({ effects }: WorkUnit) =>
       effects.every(({ worker }) => worker > 0 && worker === effects[0]!.worker);
     return done.every(isOneWorker) ? `Every job showed twice in the same worker, such as ${texts}.` : undefined;
   }

@@ -2,13 +2,13 @@ import { groupBy } from "../../core/collections.ts";
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { judgeGuarantee } from "./guarantee.ts";
-import type { AppRecord, Harm, Incident, Ruling, Trial, Unit } from "./record.ts";
+import type { AppRecord, Harm, Incident, PropertyFindings, Trial, WorkUnit } from "./record.ts";
 import { judgeRecovery } from "./recovery.ts";
 
 /** A harm, with its incidents if it is made of such. */
 export type JudgedHarm<Seen> = Harm & { incidents?: readonly Seen[] };
 
-export interface Judgement<Seen> {
+export interface AppVerdict<Seen> {
   /** The state of each is final. Explanations add only words. */
   properties: Property[];
   /** Violations and limits, the gravest first. Of one kind, that with the most work comes first: it is the likeliest to come again. */
@@ -19,7 +19,7 @@ export interface Judgement<Seen> {
   refusals?: string | undefined;
 }
 
-const GRAVEST_FIRST: readonly Harm["kind"][] = [
+const SEVERITY_ORDER: readonly Harm["kind"][] = [
   "stuck process",
   "stuck data",
   "stuck",
@@ -31,8 +31,8 @@ const GRAVEST_FIRST: readonly Harm["kind"][] = [
 ];
 
 /** Says for each property whether it held. A pure function of the ledger, the trials and the incidents. */
-export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgement<Seen> {
-  const { guarantee, ledger, trials, watched } = record;
+export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): AppVerdict<Seen> {
+  const { guarantee, ledger, trials, incidentProperties } = record;
   const baseline = trials.find(({ fault }) => fault === null);
   if (!baseline) return { properties: [], harms: [], hasBaselineFailed: false };
   const baselineUnits = ledger.filter(({ trial }) => trial === baseline.id);
@@ -40,17 +40,17 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgem
   const rulings = [
     ...(guarantee ? [judgeGuarantee(record, guarantee)] : []),
     ...(trials.length > 1 ? [judgeRecovery(record)] : []),
-    ...watched.map(({ name, claim, tested, doubt }) => ({
+    ...incidentProperties.map(({ name, claim, tested, inconclusiveReason }) => ({
       name,
       claim,
       tested,
-      doubts: doubt ? [doubt] : [],
+      inconclusiveReasons: inconclusiveReason ? [inconclusiveReason] : [],
       harms: judgeIncidents(record, name),
     })),
   ];
   const harms = rulings
     .flatMap((ruling) => ruling.harms)
-    .sort((a, b) => GRAVEST_FIRST.indexOf(a.kind) - GRAVEST_FIRST.indexOf(b.kind) || b.units.length - a.units.length);
+    .sort((a, b) => SEVERITY_ORDER.indexOf(a.kind) - SEVERITY_ORDER.indexOf(b.kind) || b.units.length - a.units.length);
   return {
     properties: rulings.map((ruling) => decide(ruling, refusals)),
     harms,
@@ -63,23 +63,26 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgem
 }
 
 /** A violation decides. Otherwise a doubt does, and then the evidence. */
-function decide({ name, harms, doubts, claim, tested }: Ruling, refusals: string | undefined): Property {
+function decide(
+  { name, harms, inconclusiveReasons, claim, tested }: PropertyFindings,
+  refusals: string | undefined,
+): Property {
   const faults = harms.filter(({ excuse }) => !excuse).map(({ trial }) => trial.fault ?? "no fault");
   if (faults.length > 0)
     return { name, state: "violated", message: `Violated with ${[...new Set(faults)].join(", ")}.` };
   const weighed = weighEvidence({ name }, { claim, evidence: tested });
-  if (refusals === undefined && doubts.length === 0) return weighed;
-  const reasons = weighed.state === "not tested" ? [...doubts, weighed.message] : doubts;
+  if (refusals === undefined && inconclusiveReasons.length === 0) return weighed;
+  const reasons = weighed.state === "not tested" ? [...inconclusiveReasons, weighed.message] : inconclusiveReasons;
   return { name, state: "not tested", message: refusals ?? [...new Set(reasons)].join(" ") };
 }
 
 /** So many refusals without any fault are a few: this number, or this share. */
-const FEW = { units: 2, share: 0.05 };
+const TOLERATED_REFUSALS = { units: 2, share: 0.05 };
 
-function findRefusals(units: readonly Unit[]): string | undefined {
+function findRefusals(units: readonly WorkUnit[]): string | undefined {
   const offered = units.filter(({ accepted }) => accepted !== undefined).length;
   const refused = units.filter(({ accepted }) => accepted === false).length;
-  if (refused <= Math.max(FEW.units, FEW.share * offered)) return undefined;
+  if (refused <= Math.max(TOLERATED_REFUSALS.units, TOLERATED_REFUSALS.share * offered)) return undefined;
   return `${refused} of ${offered} requests were refused without any fault, so the run tests nothing.`;
 }
 

@@ -14,7 +14,7 @@ export interface Effect {
 }
 
 /** A row of the ledger: one job or request. */
-export interface Unit {
+export interface WorkUnit {
   /** Only for undone work that may wait in a row, which the run cannot see. `longTimeoutMs`: a timeout for which it did not wait. */
   inRow?: { tables: readonly string[]; longTimeoutMs?: number | undefined; hasUnreadTimeout?: boolean | undefined };
   /** Undefined: one of a batch, known only by its count. */
@@ -101,7 +101,7 @@ export interface Trial extends TrialKind {
   sharesWith?: number | undefined;
   healing?: Healing | undefined;
   /** The work that was done, but long after the bound. Only virtual time waits for it. */
-  late?: readonly Unit[] | undefined;
+  late?: readonly WorkUnit[] | undefined;
   /** False: the run was interrupted in it. */
   isComplete: boolean;
   /** True: while the program should have recovered, the machine gave the run little processor time. */
@@ -126,10 +126,12 @@ export interface AppRecord<Seen extends Incident = Incident> {
   guarantee: "exactly-once" | "at-least-once" | "at-most-once" | undefined;
   /** True: the user has set the recovery bound, so no timeout of the program excuses a wait. */
   hasOwnBound: boolean;
-  ledger: readonly Unit[];
+  ledger: readonly WorkUnit[];
   trials: readonly Trial[];
   /** The other properties, which only an incident violates. */
-  watched: readonly (Pick<Ruling, "name" | "claim" | "tested"> & { doubt?: string | undefined })[];
+  incidentProperties: readonly (Pick<PropertyFindings, "name" | "claim" | "tested"> & {
+    inconclusiveReason?: string | undefined;
+  })[];
   incidents: readonly Seen[];
 }
 
@@ -139,16 +141,16 @@ export interface Harm {
   trial: Trial;
   kind: "lost" | "twice" | "stuck process" | "stuck data" | "stuck" | "keeps losing" | "slow" | "incident";
   /** The work that it happened to. */
-  units: readonly Unit[];
+  units: readonly WorkUnit[];
   /** Why it is a limit. Absent: it is a violation. */
   excuse?: "guarantee" | "lost writes" | "tolerated" | "long timeout" | "unavoidable" | undefined;
 }
 
 /** What the rules of one property have found. A doubt says why the run could not tell. */
-export interface Ruling {
+export interface PropertyFindings {
   name: string;
   harms: Harm[];
-  doubts: string[];
+  inconclusiveReasons: string[];
   claim: Claim;
   tested: Evidence;
 }

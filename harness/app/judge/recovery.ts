@@ -1,46 +1,49 @@
 import { duration } from "../../core/words.ts";
 import { isUndone } from "./guarantee.ts";
-import type { AppRecord, Attempt, Harm, Healing, Probe, Ruling, Trial, Unit } from "./record.ts";
+import type { AppRecord, Attempt, Harm, Healing, Probe, PropertyFindings, Trial, WorkUnit } from "./record.ts";
 
 /** The ledger of a trial's round. Rounds run side by side, so the time of a probe tells its work only within this part. */
 export function ledgerOfRound(
   { ledger, trials }: Pick<AppRecord, "ledger" | "trials">,
   { round }: Pick<Trial, "round">,
-): Unit[] {
+): WorkUnit[] {
   const ids = trials.filter((trial) => trial.round === round).map(({ id }) => id);
   return ledger.filter(({ trial }) => ids.includes(trial));
 }
 
-export const unitsOfProbe = ({ offeredNs, endNs }: Probe, ledger: readonly Unit[]): Unit[] =>
+export const unitsOfProbe = ({ offeredNs, endNs }: Probe, ledger: readonly WorkUnit[]): WorkUnit[] =>
   ledger.filter((unit) => unit.offeredNs >= offeredNs && unit.offeredNs <= endNs);
 
 /** The units of a probe that were refused, or not done by its end. */
-export const failedUnits = (probe: Probe, ledger: readonly Unit[]): Unit[] =>
+export const failedUnits = (probe: Probe, ledger: readonly WorkUnit[]): WorkUnit[] =>
   unitsOfProbe(probe, ledger).filter(
     ({ accepted, owesEffect, effects }) =>
       accepted === false || (owesEffect && !effects.some(({ atNs }) => atNs <= probe.endNs)),
   );
 
 /** Whether there was new work, and all work of the probe was accepted and done. */
-export const isServed = (probe: Probe, ledger: readonly Unit[]): boolean =>
+export const isServed = (probe: Probe, ledger: readonly WorkUnit[]): boolean =>
   probe.resumedNs !== undefined && probe.silentLocks.length === 0 && failedUnits(probe, ledger).length === 0;
 
 /** From the healing until the old processes served the probe, in ms. null: they did not. Undefined: there was no probe. */
-export function measureRecovery({ healedNs, attempts }: Healing, ledger: readonly Unit[]): number | null | undefined {
+export function measureRecovery(
+  { healedNs, attempts }: Healing,
+  ledger: readonly WorkUnit[],
+): number | null | undefined {
   const probe = attempts[0]?.probe;
   if (!probe) return undefined;
   return isServed(probe, ledger) ? Math.max(0, (probe.resumedNs! - healedNs) / 1e6 - probe.excusedMs) : null;
 }
 
 /** After each fault, fresh work is done in time, and no older work stays behind. */
-export function judgeRecovery(record: AppRecord): Ruling {
+export function judgeRecovery(record: AppRecord): PropertyFindings {
   const { trials, guarantee } = record;
   const harms: Harm[] = [];
-  const doubts: string[] = [];
+  const inconclusiveReasons: string[] = [];
   for (const trial of trials) {
     // Where the guarantee is judged, it has the doubt about a fault that missed its job.
     if (trial.fault !== null && trial.missed && !trial.tolerated && !(trial.aimed && guarantee))
-      doubts.push(trial.missed);
+      inconclusiveReasons.push(trial.missed);
     if (trial.late?.length) {
       const excuse = record.hasOwnBound ? undefined : "long timeout";
       harms.push({ property: "recovery", trial, kind: "slow", units: trial.late, excuse });
@@ -48,18 +51,18 @@ export function judgeRecovery(record: AppRecord): Ruling {
     const found = trial.healing && judgeHealing(record, trial, trial.healing);
     if (found === undefined) continue;
     if (typeof found === "object" && !trial.wasStarved) harms.push(found);
-    else if (!trial.tolerated) doubts.push(typeof found === "string" ? found : describeStarved(trial));
+    else if (!trial.tolerated) inconclusiveReasons.push(typeof found === "string" ? found : describeStarved(trial));
   }
   const probes = trials.filter(({ healing }) => healing?.attempts[0]?.probe).length;
   const claim = record.ledger[0]?.tick ? "app: recovery of ticks" : "app: recovery";
-  return { name: "recovery", harms, doubts, claim, tested: { probes } };
+  return { name: "recovery", harms, inconclusiveReasons, claim, tested: { probes } };
 }
 
 const describeStarved = ({ fault }: Trial): string =>
   `Work did not resume in time after ${fault}, while this machine was overloaded. Run it on a quieter machine.`;
 
 /** All old workers worked and lost some jobs, and the new ones lost some too. Then neither the processes nor the data are stuck. */
-function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly Unit[]): boolean {
+function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly WorkUnit[]): boolean {
   const [old, fresh] = [first?.probe, second?.probe];
   if (
     old?.resumedNs === undefined ||

@@ -10,7 +10,7 @@ import { isUndone } from "../judge/guarantee.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 import { isQuiet } from "../trial/progress.ts";
-import { type Injected, inject, planned, type RealTestbed, type TrialStage, until } from "./stage.ts";
+import { type InjectedFault, inject, type ProfiledTestbed, parseFault, type RealTestbed, until } from "./testbed.ts";
 
 /**
  * A fault that must hit a worker in a job. A signal from outside would come too late for a short job. So the proxy holds back each reply to the
@@ -57,7 +57,7 @@ const IDLE_MS = 3_000;
 /** How long the claim of a backlog may be under way, in ms. */
 const CLAIM_MS = 750;
 
-const UNSURE_KILL =
+const UNATTRIBUTED_EFFECT_WARNING =
   "A request to the EFFECTS_URL of the producer does not show which worker sent it. So the kill after an effect may have come too early, and a repeated job may be missed. Let each worker read its own EFFECTS_URL.";
 
 /** Whether this name can be found in a reply. A number cannot, because replies have many other numbers. */
@@ -97,7 +97,7 @@ export function gate(
   };
 }
 
-interface Aiming {
+interface AimedFaults {
   /** Resolves when each fault has begun, or has found no job to hit. Gives those that found none. */
   fired: Promise<readonly TrialAim[]>;
   /** Resolves when all of them are over. */
@@ -105,18 +105,22 @@ interface Aiming {
 }
 
 /** Lets each fault hit the first worker that fits. Resolves when the run is ready for the jobs. */
-export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], hasBacklog = false): Promise<Aiming> {
-  const { plan, profile, activity, load, workers, journal, observation } = stage;
+export async function aimFaults(
+  testbed: ProfiledTestbed,
+  aims: readonly TrialAim[],
+  hasBacklog = false,
+): Promise<AimedFaults> {
+  const { plan, profile, activity, load, workers, journal, observation } = testbed;
   const startedNs = journal.now();
   const waiting = [...aims];
   const injected: Promise<void>[] = [];
-  const leaders = new Set(profile.jobLocks.filter(({ ofLeader }) => ofLeader).map(({ name }) => name));
+  const leaders = new Set(profile.jobLocks.filter(({ isLeaderLock }) => isLeaderLock).map(({ name }) => name));
   const lockedJobs = profile.jobLocks.length > leaders.size;
   /** When faults took each lock. Many queues give a job up when it loses its second worker, and no usual incident does that. */
   const hitNs = new Map<string, number>();
   let lastHitNs = 0;
   const { claims } = profile;
-  const { topology, postgres } = stage.servers;
+  const { topology, postgres } = testbed.servers;
   const redisNodes = topology.nodes.map(({ name }) => name);
   const aimedKinds = aims.flatMap(({ at }) => (typeof at === "object" ? at.kind : [...profile.dequeueCommands.keys()]));
   // A moment that comes only once must not slip through while replies pass. So requests and replies then pass in turns.
@@ -125,12 +129,12 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
   const awaitsStatement = takesTurns || aimedKinds.some((kind) => claims?.kinds.has(kind));
   const holdsStatements = postgres !== undefined && awaitsStatement;
   const noMore = new AbortController();
-  const ending = AbortSignal.any([stage.signal, noMore.signal]);
+  const ending = AbortSignal.any([testbed.signal, noMore.signal]);
   setMaxListeners(0, ending);
   const holdsOf = (worker: number) =>
     activity
       .heldLocks()
-      .filter((hold) => hold.worker === worker && hold.incarnation === stage.recorder.incarnationOf(worker));
+      .filter((hold) => hold.worker === worker && hold.incarnation === testbed.recorder.incarnationOf(worker));
 
   function fits(
     { at, lock, isMoment }: Aim,
@@ -164,7 +168,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
     // If nothing shows a job for a while, the fault comes all the same. It then tests only recovery.
     const mayBeBlind =
       !(profile.usesKeys || holdsStatements || profile.producerUsesRedis) || journal.now() - startedNs > IDLE_MS * 1e6;
-    return activity.workedNs() > startedNs && (held.some(isOfJob) || mayBeBlind);
+    return activity.workedNs() > startedNs && (held.some(belongsToJob) || mayBeBlind);
   }
 
   /** A subscriber asks for no job. But what the producer has published since its replies were held is on its way to it. */
@@ -177,7 +181,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
   }
 
   /** Whether a request shows that its worker has a job: an idle worker would not send it, or would get nothing by it. */
-  function isOfJob(request: Request): boolean {
+  function belongsToJob(request: Request): boolean {
     const kind = kindOf(request);
     if (profile.dequeueCommands.has(kind)) return isTake(request);
     if (isStatement(request)) return request.value !== "null" && claims?.kinds.has(kind) === true;
@@ -208,7 +212,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
       );
     });
     const isOver = () => (holds.length > 0 ? isStale && holds.every(isDone) : hasEffect(given, sinceNs));
-    until(stage.signal, isOver, Number.POSITIVE_INFINITY)
+    until(testbed.signal, isOver, Number.POSITIVE_INFINITY)
       .then(() => taken.abort())
       .catch(() => {})
       .finally(stopListening);
@@ -216,10 +220,10 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
   }
 
   /** Aims faults at one worker, one after the other. */
-  async function watch(worker: number, replies: ReturnType<typeof gate>, closedNs: number): Promise<void> {
+  async function aimAtWorker(worker: number, replies: ReturnType<typeof gate>, closedNs: number): Promise<void> {
     const target = workers.all[worker - 1] as FaultWorker;
-    const requests = gate(stage, worker, "requests", redisNodes);
-    const statements = postgres && gate(stage, worker, "requests", [postgres.node]);
+    const requests = gate(testbed, worker, "requests", redisNodes);
+    const statements = postgres && gate(testbed, worker, "requests", [postgres.node]);
     const openAll = () => Promise.all([requests.open(), statements?.open(), replies.open()]);
     const own = () => waiting.filter((aim) => aim.workers.includes(worker));
     let held: Request[] = [];
@@ -248,9 +252,9 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
 
     /** Waits for an effect. Statements pass one by one meanwhile, because the effect may need them, or be one of them. */
     function stepUntil(isDone: () => boolean, limitMs: number): Promise<boolean> {
-      if (!statements || !(claims || takesTurns)) return until(stage.signal, isDone, limitMs, STEP_MS);
+      if (!statements || !(claims || takesTurns)) return until(testbed.signal, isDone, limitMs, STEP_MS);
       const step = async () => isDone() || !(await passUnless(isDone, statements));
-      return until(stage.signal, step, limitMs, Math.max(STEP_MS, profile.jobMs / STEPS_IN_A_JOB));
+      return until(testbed.signal, step, limitMs, Math.max(STEP_MS, profile.jobMs / STEPS_IN_A_JOB));
     }
 
     /** Lets the job run to its effect, but holds back what the worker then tells the servers. Resolves with false if it saw no effect. */
@@ -267,27 +271,27 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
       if (claims) await statements?.close();
       await replies.open();
       for (let trips = 1; ; trips++) {
-        const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : UNATTRIBUTED_EFFECT_MS)) * stage.clock.slowdown();
+        const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : UNATTRIBUTED_EFFECT_MS)) * testbed.clock.slowdown();
         if (await stepUntil(isDone, limitMs)) break;
         if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS : 1) || !(await passUnless(isDone))) break;
       }
       // A faster worker may have had the effect that ended the loop. So this worker gets time for its own.
       const isOwn = () => activity.workedNs(worker) > sinceNs || hasEffect(held, sinceNs);
-      const waitMs = (tripMs + UNATTRIBUTED_EFFECT_MS) * stage.clock.slowdown();
+      const waitMs = (tripMs + UNATTRIBUTED_EFFECT_MS) * testbed.clock.slowdown();
       if (isSeen && isDone() && !(await stepUntil(isOwn, waitMs)))
-        stage.recorder.noteWorker(worker, "warning", { text: UNSURE_KILL });
+        testbed.recorder.noteWorker(worker, "warning", { text: UNATTRIBUTED_EFFECT_WARNING });
       heldSinceNs = journal.now();
       return isDone();
     }
 
-    async function fire(aim: TrialAim): Promise<Injected> {
-      const fault = planned(stage, aim.fault(worker));
+    async function fire(aim: TrialAim): Promise<InjectedFault> {
+      const fault = parseFault(testbed, aim.fault(worker));
       const isKill = fault.name === "worker-kill";
       let inJob =
         aim.at === "before the TTL" ||
         (aim.at !== "effect" && holdsMessage(heldSinceNs)) ||
         holdsOf(worker).length > 0 ||
-        held.some((one) => isOfJob(one) || aim.isMoment?.(one) || kindOf(one) === profile.lastRead);
+        held.some((one) => belongsToJob(one) || aim.isMoment?.(one) || kindOf(one) === profile.lastRead);
       if (aim.at === "effect") {
         // Without an effect to stop at, the statement that ends the job has passed, too.
         if (!(await untilEffect()) && claims?.isQueue) inJob = false;
@@ -295,24 +299,24 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
         // On a busy machine, a short job is over before the signal. The worker must not get the next one meanwhile.
         if (profile.jobMs < LONG_JOB_MS) await Promise.all([requests.close(), claims?.isQueue && statements?.close()]);
         await replies.open();
-        await sleepUnlessAborted(Math.min(profile.jobMs / 4, 1_000), stage.signal);
+        await sleepUnlessAborted(Math.min(profile.jobMs / 4, 1_000), testbed.signal);
       } else if (isKill && typeof aim.at === "string")
-        await sleepUnlessAborted(Math.min(2 * profile.jobMs, 500) + 100, stage.signal);
+        await sleepUnlessAborted(Math.min(2 * profile.jobMs, 500) + 100, testbed.signal);
       if (isKill) {
         // What the worker has sent must not reach a server after its death.
         await target.stop().catch(() => {});
-        await stage.servers.proxy.setFault(`drop-${worker}`, planned(stage, `reset(target=client:${worker})`));
-        await stage.servers.proxy.clearFault(`drop-${worker}`);
+        await testbed.servers.proxy.setFault(`drop-${worker}`, parseFault(testbed, `reset(target=client:${worker})`));
+        await testbed.servers.proxy.clearFault(`drop-${worker}`);
         await Promise.all([requests.open(), statements?.open()]);
       }
       await observation.caughtUp();
       const holds = holdsOf(worker);
       for (const { key } of holds) if (!leaders.has(keyPattern(key))) hitNs.set(key, journal.now());
-      const one = inject(stage, fault, aim.trial, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
-      stage.recorder.mark("aimed", { fault: one.id, heldSinceNs, inJob, keys: holds.map(({ key }) => key) });
+      const one = inject(testbed, fault, aim.trial, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
+      testbed.recorder.mark("aimed", { fault: one.id, heldSinceNs, inJob, keys: holds.map(({ key }) => key) });
       injected.push(one.over);
       // A worker that is told to end needs its replies to do so.
-      await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * STEP_MS, stage.signal) : one.begun);
+      await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * STEP_MS, testbed.signal) : one.begun);
       return one;
     }
 
@@ -322,8 +326,8 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
     });
     try {
       const limitNs =
-        (AIM_LIMIT_MS * stage.clock.slowdown() +
-          2 * stage.expected.startupMs +
+        (AIM_LIMIT_MS * testbed.clock.slowdown() +
+          2 * testbed.expected.startupMs +
           2 * profile.paceMs +
           (leaders.size > 0 ? profile.timeoutsMs : 0)) *
         1e6;
@@ -346,7 +350,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
           // A worker that goes on after a pause acts on what it had read. The next fault must not prevent that.
           if (aim.at === "last read" && own().length > 0)
             await sleepUnlessAborted(
-              Math.min(2 * profile.jobMs + OUTPUT_MS, LONG_JOB_MS) * stage.clock.slowdown(),
+              Math.min(2 * profile.jobMs + OUTPUT_MS, LONG_JOB_MS) * testbed.clock.slowdown(),
               ending,
             );
           freeNs = journal.now();
@@ -362,17 +366,17 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[], ha
   }
 
   const heldNodes = holdsStatements ? [...redisNodes, postgres.node] : redisNodes;
-  const gates = workers.all.map((_, index) => gate(stage, index + 1, "replies", heldNodes));
+  const gates = workers.all.map((_, index) => gate(testbed, index + 1, "replies", heldNodes));
   const closedNs = await Promise.all(gates.map((each) => each.close()));
-  const watching = Promise.all(gates.map((each, index) => watch(index + 1, each, closedNs[index] ?? 0)));
+  const watching = Promise.all(gates.map((each, index) => aimAtWorker(index + 1, each, closedNs[index] ?? 0)));
   // When all jobs are done and no more can be added, nothing is left to hit.
   const isUsedUp = () =>
     load.calls > 0 &&
     !load.canAdd() &&
     load.pending() === 0 &&
     plan.effects !== undefined &&
-    !stage.ledger().some(isUndone) &&
-    isQuiet(stage, 0, profile.paceMs);
+    !testbed.ledger().some(isUndone) &&
+    isQuiet(testbed, 0, profile.paceMs);
   until(ending, isUsedUp, Number.POSITIVE_INFINITY).then(
     () => noMore.abort(),
     () => {},

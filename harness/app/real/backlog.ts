@@ -2,12 +2,12 @@
 import { listWorkers } from "../../program/plan.ts";
 import type { Profile } from "../infer/profile.ts";
 import { gate } from "./aim.ts";
-import { type TrialStage, until } from "./stage.ts";
+import { type ProfiledTestbed, until } from "./testbed.ts";
 
-const MOST_JOBS = 4;
+const MAX_JOBS = 4;
 /** One worker must be able to do the whole backlog in this time, which is far below its grace. */
 const WORK_MS = 5_000;
-const LONGEST_HOLD_MS = 2_000;
+const MAX_HOLD_MS = 2_000;
 
 /**
  * Neither the hold nor the work may use up the timeout of a row. A queue in Redis gets no backlog, because some of its clients give
@@ -19,25 +19,25 @@ export function sizeBacklog({
 }: Pick<Profile, "claims" | "jobMs">): { jobs: number; holdMs: number } | undefined {
   if (!claims?.isQueue) return undefined;
   const spareMs = claims.timeoutMs / 3 || Number.POSITIVE_INFINITY;
-  const jobs = Math.min(MOST_JOBS, Math.floor(Math.min(WORK_MS, spareMs) / jobMs));
-  return jobs > 1 ? { jobs, holdMs: Math.min(LONGEST_HOLD_MS, spareMs) } : undefined;
+  const jobs = Math.min(MAX_JOBS, Math.floor(Math.min(WORK_MS, spareMs) / jobMs));
+  return jobs > 1 ? { jobs, holdMs: Math.min(MAX_HOLD_MS, spareMs) } : undefined;
 }
 
 /** Holds the statements of the workers back until a few jobs are added and `aim` has resolved. */
 export async function withBacklog<Aimed>(
-  stage: TrialStage,
+  testbed: ProfiledTestbed,
   aim: (hasBacklog: boolean) => Promise<Aimed>,
 ): Promise<Aimed> {
-  const { plan, load, signal } = stage;
-  const { postgres } = stage.servers;
-  const size = sizeBacklog(stage.profile);
+  const { plan, load, signal } = testbed;
+  const { postgres } = testbed.servers;
+  const size = sizeBacklog(testbed.profile);
   // A job that comes through a worker cannot be added while that worker is held.
   const addsSingleJobs = "command" in plan.work && "perSecond" in plan.work && !load.isClient();
   if (!size || !postgres || !addsSingleJobs) return await aim(false);
-  const gates = listWorkers(plan).map((worker) => gate(stage, worker, "requests", [postgres.node]));
+  const gates = listWorkers(plan).map((worker) => gate(testbed, worker, "requests", [postgres.node]));
   try {
     await Promise.all(gates.map((each) => each.close()));
-    await load.add(size.jobs, { isAtOnce: true });
+    await load.add(size.jobs, { isBurst: true });
     await until(signal, () => load.pending() === 0, size.holdMs);
     return await aim(true);
   } finally {

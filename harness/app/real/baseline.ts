@@ -8,65 +8,66 @@ import { capital } from "../../results/causes.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
 import { who } from "../record/evidence.ts";
 import { refuseOtherTimetable } from "../trial/other-timetable.ts";
-import { isAtWork, isQuiet, readOpenWork, sum } from "../trial/progress.ts";
-import { type RealTestbed, type Step, until } from "./stage.ts";
+import { holdsJobLock, isQuiet, readOpenWork, sum } from "../trial/progress.ts";
 import { describeOtherRedis, hasConnected } from "./start.ts";
+import { type RealTestbed, type Step, until } from "./testbed.ts";
 import { playBaselineTicks } from "./tick-baseline.ts";
 
 /** If nothing happens for this time, in ms, the round ends, even if work is left. */
-const PATIENCE_MS = 15_000;
+const NO_PROGRESS_TIMEOUT_MS = 15_000;
 /** How long a job may take, if a worker has its lock or it is known to be missing, in ms. */
 const LONG_JOB_MS = 50_000;
 /** How long the first job may take on an idle machine, in ms. */
 const FIRST_WORK_MS = 30_000;
 /** How long a program works that finds its work by itself and never ends, in ms. */
-const ENDLESS_MS = 8_000;
+const SELF_DRIVEN_BASELINE_MS = 8_000;
 /** How long a job may be under way from the producer, in ms: to workers that wait in Redis, and to others, which may poll a database. */
 const DELIVERY_MS = { redis: 1_000, other: 10_000 };
 
 /** So many whole ticks show whether the program follows `--due`. */
-const LEAST_TICKS = 3;
+const MIN_TICKS = 3;
 
 /** The round without faults. It shows that the program can be tested, and how it works. */
 export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
   name: "calm",
-  lastsMs: ENDLESS_MS,
-  async play(stage) {
-    const { plan, load, servers } = stage;
+  lastsMs: SELF_DRIVEN_BASELINE_MS,
+  async play(testbed) {
+    const { plan, load, servers } = testbed;
     // If the producer has another Redis, only one job goes there.
-    if ("command" in plan.work) await firstJobArrives(stage, plan.work.command);
+    if ("command" in plan.work) await firstJobArrives(testbed, plan.work.command);
     if (plan.work.from !== "command") await load.add(jobs - load.calls);
-    if (stage.movedTicks) await playBaselineTicks(stage, stage.movedTicks);
-    else if (await untilDone(stage)) await servers.stored.noteAllDone();
-    if (stage.ticker && !stage.movedTicks) {
-      await until(stage.signal, () => stage.ledger().length > LEAST_TICKS, Number.POSITIVE_INFINITY);
-      await stage.catchUp();
-      refuseOtherTimetable(plan, stage.ticker, stage.recorder.events);
+    if (testbed.movedTicks) await playBaselineTicks(testbed, testbed.movedTicks);
+    else if (await untilDone(testbed)) await servers.stored.noteAllDone();
+    if (testbed.ticker && !testbed.movedTicks) {
+      await until(testbed.signal, () => testbed.ledger().length > MIN_TICKS, Number.POSITIVE_INFINITY);
+      await testbed.catchUp();
+      refuseOtherTimetable(plan, testbed.ticker, testbed.recorder.events);
     }
     // A job that runs once without the servers of the run has its lock elsewhere, where no fault would meet it.
-    if (stage.ticker && !hasConnected(stage) && !stage.ledger().some(isRepeated)) throw describeOtherRedis(stage);
-    return { isWell: true };
+    if (testbed.ticker && !hasConnected(testbed) && !testbed.ledger().some(isRepeated))
+      throw describeOtherRedis(testbed);
+    return { isHealthy: true };
   },
   /** Probes need fresh work. A second run of the command shows whether it has any. */
-  async afterwards(stage) {
-    const { plan, activity, load, journal, signal } = stage;
+  async afterwards(testbed) {
+    const { plan, activity, load, journal, signal } = testbed;
     if (plan.work.from !== "command" || !isFollowed || !plan.effects || activity.done.size === 0) return;
-    stage.recorder.mark("again", {});
+    testbed.recorder.mark("again", {});
     await load.add(0, { mayFail: true });
     await until(signal, () => load.pending() === 0, LONG_JOB_MS);
     const addedNs = journal.now();
     await until(
       signal,
       () => activity.workedNs() > addedNs,
-      load.isClient() ? 0 : DELIVERY_MS.redis * stage.clock.slowdown(),
+      load.isClient() ? 0 : DELIVERY_MS.redis * testbed.clock.slowdown(),
     );
-    await untilDone(stage);
+    await untilDone(testbed);
   },
 });
 
 /** @throws UsageError if neither Redis nor a worker gets anything from the producer */
-async function firstJobArrives(stage: RealTestbed, command: string): Promise<void> {
-  const { plan, load, observation, signal } = stage;
+async function firstJobArrives(testbed: RealTestbed, command: string): Promise<void> {
+  const { plan, load, observation, signal } = testbed;
   await load.add(1);
   const hasArrived = async () => {
     await observation.caughtUp();
@@ -74,7 +75,7 @@ async function firstJobArrives(stage: RealTestbed, command: string): Promise<voi
   };
   await until(signal, async () => load.pending() === 0 || (await hasArrived()), Number.POSITIVE_INFINITY);
   const waitsInRedis = observation.idleKinds.size > 0 && !servesHttp(plan);
-  if (await until(signal, hasArrived, DELIVERY_MS[waitsInRedis ? "redis" : "other"] * stage.clock.slowdown())) return;
+  if (await until(signal, hasArrived, DELIVERY_MS[waitsInRedis ? "redis" : "other"] * testbed.clock.slowdown())) return;
   throw new UsageError(
     `Neither the Redis of this run nor a worker received anything from "${command}". If it has added jobs, they are in another Redis. ` +
       `The address is in REDIS_URL${plan.http ? ", and that of the workers in APP_URL" : ""}. If the command reads another variable: --env 'NAME={url}'.`,
@@ -83,16 +84,16 @@ async function firstJobArrives(stage: RealTestbed, command: string): Promise<voi
 }
 
 /** Resolves with false if Redis has refused the commands of the program, as a cluster does. */
-async function untilDone(stage: RealTestbed): Promise<boolean> {
-  const firstWorkMs = Math.max(FIRST_WORK_MS * stage.clock.slowdown(), stage.plan.startWithinMs ?? 0);
-  const { plan, servers, activity, load, journal, observation, signal } = stage;
+async function untilDone(testbed: RealTestbed): Promise<boolean> {
+  const firstWorkMs = Math.max(FIRST_WORK_MS * testbed.clock.slowdown(), testbed.plan.startWithinMs ?? 0);
+  const { plan, servers, activity, load, journal, observation, signal } = testbed;
   const startedNs = journal.now();
   let [movedNs, leastDepth, lastWorkedNs, longestGapMs] = [startedNs, Number.POSITIVE_INFINITY, 0, 0];
   const isRefused = () => activity.workedNs() === 0 && /^CROSSSLOT/.test(observation.lastError() ?? "");
   await until(
     signal,
     async () => {
-      const depth = sum((await readOpenWork(stage, false)).values());
+      const depth = sum((await readOpenWork(testbed, false)).values());
       const [nowNs, workedNs] = [journal.now(), activity.workedNs()];
       const msSince = (ns: number) => (nowNs - ns) / 1e6;
       if (depth < leastDepth || load.pending() > 0) [movedNs, leastDepth] = [nowNs, depth];
@@ -100,25 +101,26 @@ async function untilDone(stage: RealTestbed): Promise<boolean> {
       lastWorkedNs = workedNs;
       const idleMs = msSince(Math.max(movedNs, plan.effects || plan.http || depth === 0 ? workedNs : 0));
       if (workedNs === 0 || (plan.effects && activity.done.size === 0)) {
-        if (isRefused()) return msSince(startedNs) > ENDLESS_MS / 2;
+        if (isRefused()) return msSince(startedNs) > SELF_DRIVEN_BASELINE_MS / 2;
         // Every request has been answered, and none well.
         const isAnswered = workedNs === 0 && plan.work.from === "requests" && load.pending() === 0;
-        if (isAnswered || (msSince(startedNs) > firstWorkMs && !isAtWork(stage))) throw silence(stage, depth);
+        if (isAnswered || (msSince(startedNs) > firstWorkMs && !holdsJobLock(testbed)))
+          throw explainNoWork(testbed, depth);
         return false;
       }
-      const untaken = await observation.sharedKeys?.describeUntaken(() => readOpenWork(stage, false));
+      const untaken = await observation.sharedKeys?.describeUntaken(() => readOpenWork(testbed, false));
       if (untaken && msSince(startedNs) > firstWorkMs) throw new UsageError(untaken, { code: "NO_EFFECTS" });
       if (untaken) return false;
-      if (plan.work.from === "program") return msSince(startedNs) > ENDLESS_MS;
+      if (plan.work.from === "program") return msSince(startedNs) > SELF_DRIVEN_BASELINE_MS;
       if (load.pending() > 0) return false;
-      const missing = plan.effects && "jobs" in plan.work ? stage.ledger().filter(isUndone).length : undefined;
+      const missing = plan.effects && "jobs" in plan.work ? testbed.ledger().filter(isUndone).length : undefined;
       const isDrained = missing === undefined ? depth === 0 && (servers.node.owned || load.isClient()) : missing === 0;
       // Without locks, a job that a worker has taken shows nowhere.
-      const isInHand =
+      const isInProgress =
         missing === undefined && depth === 0 && idleMs > 2 * longestGapMs && observation.undone().length > 0;
-      if (isDrained && !isInHand && isQuiet(stage, movedNs, longestGapMs)) return true;
-      const mayBeLong = isAtWork(stage) || isInHand || (missing ?? 0) > 0;
-      return idleMs > (mayBeLong ? LONG_JOB_MS : PATIENCE_MS);
+      if (isDrained && !isInProgress && isQuiet(testbed, movedNs, longestGapMs)) return true;
+      const mayBeLong = holdsJobLock(testbed) || isInProgress || (missing ?? 0) > 0;
+      return idleMs > (mayBeLong ? LONG_JOB_MS : NO_PROGRESS_TIMEOUT_MS);
     },
     Number.POSITIVE_INFINITY,
     250,
@@ -126,7 +128,7 @@ async function untilDone(stage: RealTestbed): Promise<boolean> {
   return !isRefused();
 }
 
-function silence({ plan, servers, workers, observation, recorder }: RealTestbed, depth: number): UsageError {
+function explainNoWork({ plan, servers, workers, observation, recorder }: RealTestbed, depth: number): UsageError {
   const { effects, work } = plan;
   const lines = workers.lastLines();
   const heldBack =

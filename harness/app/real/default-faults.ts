@@ -15,11 +15,11 @@ import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import type { Aim } from "./aim.ts";
 import { announcesAddresses } from "./servers.ts";
-import { LATE_MS, RECEIVER_HANG } from "./stage.ts";
 import type { PlannedTrial } from "./steps.ts";
+import { PAST_CLIENT_TIMEOUT_MS, RECEIVER_HANG } from "./testbed.ts";
 import { listLeftOutOfTicks, listTickTrials } from "./tick-trials.ts";
 
-interface Circumstances {
+interface TrialContext {
   plan: AppPlan;
   profile: Profile;
   topology: TopologyName;
@@ -40,7 +40,7 @@ const CLOCK_OFFSET_MS = 2_000;
 /** A kill follows so many of the last kinds of writes before an effect. If effects are seen late, the very last may really come after the effect. */
 const LAST_WRITES = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
 /** So many stages of one kind of write get a kill. */
-const MOST_STAGES = 5;
+const MAX_STAGES = 5;
 
 const time = (ms: number) => formatDurationMs(Math.ceil(ms));
 
@@ -48,19 +48,19 @@ const time = (ms: number) => formatDurationMs(Math.ceil(ms));
  * The trials of each round, and what is left out.
  * @throws UsageError if a fault of `--only-faults` does not apply
  */
-export function planDefaultTrials(circumstances: Circumstances): { rounds: PlannedTrial[][]; leftOut: string[] } {
-  const { plan, profile, skipped, only } = circumstances;
+export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial[][]; leftOut: string[] } {
+  const { plan, profile, skipped, only } = context;
   const roles = listRoles(plan);
-  const clocks = profile.ticks ? [] : roles.map((role) => withWrongClock(role, circumstances));
+  const clocks = profile.ticks ? [] : roles.map((role) => withWrongClock(role, context));
   const trials = profile.ticks
-    ? listTickTrials(plan, profile, circumstances.hasPostgres)
+    ? listTickTrials(plan, profile, context.hasPostgres)
     : [
-        ...faultsOfConnections(circumstances),
+        ...faultsOfConnections(context),
         ...clocks.filter((clock) => typeof clock === "object"),
-        ...roles.flatMap((role) => faultsOfWorkers(role, circumstances)),
-        ...faultsOfServers(circumstances),
+        ...roles.flatMap((role) => faultsOfWorkers(role, context)),
+        ...faultsOfServers(context),
       ];
-  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && lookUpFault(fault).isOfRedis));
+  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && lookUpFault(fault).isRedisOnly));
   const isWanted = (fault: string) =>
     (only.length === 0 || only.includes(fault)) && !skipped.includes(fault) && !skipped.includes(fault.split("(")[0]!);
   const wanted = all
@@ -73,7 +73,7 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
   }
   const reasons = new Set(clocks.filter((clock) => typeof clock === "string"));
   return {
-    rounds: profile.ticks ? wanted.map((trial) => [trial]) : groupIntoRounds(wanted, circumstances),
+    rounds: profile.ticks ? wanted.map((trial) => [trial]) : groupIntoRounds(wanted, context),
     leftOut: [
       ...(profile.ticks ? listLeftOutOfTicks(profile) : []),
       ...(!profile.ticks && isWanted("worker-kill") ? listLeftOutKills(plan, profile) : []),
@@ -89,22 +89,22 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
 const takesJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
 
 /** Each trial has its own round. But if the program's timeouts are long, the trials that wait for them do so side by side, in one round. */
-function groupIntoRounds(trials: readonly PlannedTrial[], circumstances: Circumstances): PlannedTrial[][] {
-  const { profile, topology } = circumstances;
+function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext): PlannedTrial[][] {
+  const { profile, topology } = context;
   // Sentinels answer a pause with a failover, whose lost writes would excuse the harm of the other faults.
   const endsLeases = ({ fault }: PlannedTrial) => fault === "redis-pause" && topology !== "sentinel";
-  const isWaitLong = profile.timeoutsMs > LATE_MS && trials.some(takesJob);
+  const isWaitLong = profile.timeoutsMs > PAST_CLIENT_TIMEOUT_MS && trials.some(takesJob);
   const together = isWaitLong ? trials.filter((trial) => takesJob(trial) || endsLeases(trial)) : [];
   return trials.flatMap((trial) => {
     if (together.includes(trial)) return trial === together[0] ? [together] : [];
-    return [[endsLeases(trial) ? aimAtLease(trial, circumstances) : trial]];
+    return [[endsLeases(trial) ? aimAtLease(trial, context) : trial]];
   });
 }
 
 /** A pause of Redis does harm only to a job in hand, which chance alone would often miss. */
-function aimAtLease(trial: PlannedTrial, { plan, profile }: Circumstances): PlannedTrial {
+function aimAtLease(trial: PlannedTrial, { plan, profile }: TrialContext): PlannedTrial {
   const { text, ...rest } = trial;
-  if (text === undefined || !profile.jobLocks.some(({ ofLeader }) => !ofLeader)) return trial;
+  if (text === undefined || !profile.jobLocks.some(({ isLeaderLock }) => !isLeaderLock)) return trial;
   return { ...rest, aimed: true, aims: [{ at: "take", workers: listWorkers(plan), fault: () => text }] };
 }
 
@@ -123,7 +123,7 @@ const makeTrial = (fault: string, parameters: string, lastsMs: number, timing: P
 });
 
 /** These begin while no job is under way, so that the trial need not wait for a lease. */
-function faultsOfConnections({ plan, profile, topology }: Circumstances): PlannedTrial[] {
+function faultsOfConnections({ plan, profile, topology }: TrialContext): PlannedTrial[] {
   const target = targetWorkers(plan);
   const { lateWrite, isProducerProxied } = profile;
   const write = lateWrite && `command=${quoteIfNeeded(lateWrite.command)}, key=${quoteIfNeeded(lateWrite.key)}`;
@@ -134,21 +134,21 @@ function faultsOfConnections({ plan, profile, topology }: Circumstances): Planne
     makeTrial("reset-handshake", `for=2s, ${target}`, 2_000),
     // A script that only a timer runs is missed long after the probe.
     topology !== "external" && {
-      ...makeTrial("redis-restart", "emptied=no, target=node:1", LATE_MS, "idle"),
-      watchMs: LATE_MS,
+      ...makeTrial("redis-restart", "emptied=no, target=node:1", PAST_CLIENT_TIMEOUT_MS, "idle"),
+      keepRunningMs: PAST_CLIENT_TIMEOUT_MS,
     },
     makeTrial("drop-idle", `idle=1s, for=2s, ${target}`, 2_000, "idle"),
     write !== undefined && makeTrial("delay-request", `${write}, delay=700ms, for=5s, ${target}`, 5_000),
-    plan.effects?.in === "requests" && makeTrial(RECEIVER_HANG, "", LATE_MS),
+    plan.effects?.in === "requests" && makeTrial(RECEIVER_HANG, "", PAST_CLIENT_TIMEOUT_MS),
   ].filter((trial) => trial !== false);
 }
 
-function faultsOfServers({ plan, profile, topology, hasPostgres }: Circumstances): PlannedTrial[] {
+function faultsOfServers({ plan, profile, topology, hasPostgres }: TrialContext): PlannedTrial[] {
   const target = targetWorkers(plan);
-  const awayMs = (profile.leaseMs ?? LATE_MS - 1_000) + 1_000;
+  const awayMs = (profile.leaseMs ?? PAST_CLIENT_TIMEOUT_MS - 1_000) + 1_000;
   const away =
     topology === "sentinel"
-      ? makeTrial("redis-pause", "for=1h, target=node:1", LATE_MS, "until replaced")
+      ? makeTrial("redis-pause", "for=1h, target=node:1", PAST_CLIENT_TIMEOUT_MS, "until replaced")
       : makeTrial("redis-pause", `for=${time(awayMs)}`, awayMs, "amid");
   const isPausable = topology !== "external" && topology !== "cluster";
   const isManaged = !announcesAddresses(topology);
@@ -169,7 +169,7 @@ function chooseWrites(plan: AppPlan, { earlyWrites, claims }: Profile): EarlyWri
   return [...groupBy(earlyWrites, ({ kind }) => `${claims?.kinds.has(kind)}`).values()].flatMap((writes) =>
     [...groupBy(writes.toReversed(), ({ kind }) => kind).values()]
       .slice(0, LAST_WRITES[plan.effects?.in ?? "requests"])
-      .flatMap((stages) => stages.slice(0, MOST_STAGES))
+      .flatMap((stages) => stages.slice(0, MAX_STAGES))
       .reverse(),
   );
 }
@@ -180,22 +180,22 @@ function listLeftOutKills(plan: AppPlan, profile: Profile): string[] {
   return names.length > 0 ? [`a kill after ${names.join(", ")} (only the last writes of a job get one)`] : [];
 }
 
-function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circumstances): PlannedTrial[] {
-  const { timeoutsMs, paceMs, leaseMs, lateWrite, takers } = profile;
+function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: TrialContext): PlannedTrial[] {
+  const { timeoutsMs, paceMs, leaseMs, lateWrite, consumerWorkers } = profile;
   // A role that takes no jobs from Redis, such as an API or a scheduler, is hit at any of its commands.
-  const takesJobs = role === undefined || workers.some((worker) => takers.includes(worker));
+  const takesJobs = role === undefined || workers.some((worker) => consumerWorkers.includes(worker));
   const aimed = (fault: string, parameters: string, ...moments: Pick<Aim, "at" | "lock" | "endsWhenTakenOver">[]) => ({
     fault,
     role,
     aimed: true,
-    lastsMs: Math.max(fault === "partition" ? LATE_MS : 0, 0.7 * timeoutsMs) + 2 * paceMs,
+    lastsMs: Math.max(fault === "partition" ? PAST_CLIENT_TIMEOUT_MS : 0, 0.7 * timeoutsMs) + 2 * paceMs,
     aims: (takesJobs ? moments : [{ at: "any command" } as const]).map((moment) => ({
       ...moment,
       workers,
       fault: (worker: number) => `${fault}(${parameters}:${worker})`,
     })),
   });
-  const locks = profile.jobLocks.filter(({ ofLeader }) => !ofLeader).slice(0, 3);
+  const locks = profile.jobLocks.filter(({ isLeaderLock }) => !isLeaderLock).slice(0, 3);
   const kills = aimed(
     "worker-kill",
     "target=worker",
@@ -206,7 +206,8 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circu
     ...(locks.length > 1 ? locks.map(({ name }) => ({ at: "take" as const, lock: name })) : [{ at: "take" as const }]),
   );
   // The pause ends sooner if it can. Each kill may block a shared key for another lease, before somebody writes it.
-  const pauseMs = LATE_MS + (takesJobs ? timeoutsMs + 2 * paceMs + (lateWrite ? 2 * (leaseMs ?? 0) : 0) : 0);
+  const pauseMs =
+    PAST_CLIENT_TIMEOUT_MS + (takesJobs ? timeoutsMs + 2 * paceMs + (lateWrite ? 2 * (leaseMs ?? 0) : 0) : 0);
   const stop = `grace=${time(STOP_GRACE_MS)}, target=worker`;
   // Nobody takes a worker out of a client's own list, or off its channel, before it is told to end. So it is told between two jobs.
   const getsWorkUnasked = (servesHttp(plan) && !plan.http && profile.jobLocks.length === 0) || !profile.usesKeys;
@@ -221,7 +222,7 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Circu
       aimed("worker-stop", `for=${time(pauseMs)}, target=worker`, { at: "last read", endsWhenTakenOver: true }),
     kills,
     aimed("reset", "for=1ms, target=client", { at: "take" }),
-    aimed("partition", `direction=replies, for=${time(LATE_MS)}, target=client`, { at: "take" }),
+    aimed("partition", `direction=replies, for=${time(PAST_CLIENT_TIMEOUT_MS)}, target=client`, { at: "take" }),
   ].filter((trial) => trial !== false);
 }
 
@@ -237,11 +238,8 @@ export function describeTimeouts(plan: Pick<AppPlan, "recoverWithinMs">, profile
 }
 
 /** The trial in which the wall clock of one process is ahead from its start, or the reason why there is none. */
-function withWrongClock(
-  { name: role, command, workers: [first] }: Role,
-  circumstances: Circumstances,
-): PlannedTrial | string {
-  const { plan, temporaryFolder, environment } = circumstances;
+function withWrongClock({ name: role, command, workers: [first] }: Role, context: TrialContext): PlannedTrial | string {
+  const { plan, temporaryFolder, environment } = context;
   if (plan.workers === 1) return "it needs two workers";
   const timetable = findTimetable(plan);
   const offsetMs = timetable ? chooseSkewMs(Math.min(...listGapsMs(timetable, Date.now()))) : CLOCK_OFFSET_MS;

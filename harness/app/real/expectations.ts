@@ -11,7 +11,7 @@ const WIDE_PROBE = { requestsPerWorker: 10, sendMs: 2_000, workMs: 10_000 };
 /** What a trial may expect of the program. Without a profile, in the baseline, nothing is known yet. */
 export function makeExpectations(plan: AppPlan, profile: Profile | undefined, servers: AppServers): Expectations {
   const { jobLocks = [], paceMs = 0, timeoutsMs = 0, regularWorkers = [], periodicLocks = [] } = profile ?? {};
-  const heldLocks = jobLocks.some(({ ofLeader }) => ofLeader) ? "leader" : "of jobs";
+  const heldLocks = jobLocks.some(({ isLeaderLock }) => isLeaderLock) ? "leader" : "of jobs";
   const ownQueue = profile?.pollCommands.size ? "polled" : "stored";
   // A missed tick does not wait in a row.
   const claims = findTimetable(plan) ? undefined : profile?.claims;
@@ -43,8 +43,8 @@ function sizeProbes({ work, workers }: AppPlan, profile: Profile, isCluster: boo
   const jobsPerWorker = profile.jobMs > 1_000 ? 1 : 2;
   const first = workers * (isSpread ? KEYS_FOR_ALL_SHARDS : jobsPerWorker);
   const requestsPerWorker = Math.min(WIDE_PROBE.requestsPerWorker, WIDE_PROBE.workMs / profile.jobMs);
-  const mostSent = work.from === "requests" ? (WIDE_PROBE.sendMs / 1000) * work.perSecond : 0;
-  const wide = Math.floor(Math.min(requestsPerWorker * workers, mostSent));
+  const maxSent = work.from === "requests" ? (WIDE_PROBE.sendMs / 1000) * work.perSecond : 0;
+  const wide = Math.floor(Math.min(requestsPerWorker * workers, maxSent));
   if (wide > first) return { first, confirming: wide };
   return { first, confirming: profile.regularWorkers.length > 0 ? first : 0 };
 }

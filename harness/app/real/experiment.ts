@@ -5,7 +5,7 @@ import { JOURNALS_FOLDER, journalPath } from "../../history/journal.ts";
 import { jobsOf, listWorkers } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { FindingKey } from "../../verdict/finding-key.ts";
-import { createStudy, type Profile } from "../infer/profile.ts";
+import { createProfiler, type Profile } from "../infer/profile.ts";
 import { scriptNames } from "../infer/script-names.ts";
 import { baselineStep } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
@@ -18,8 +18,8 @@ import { ProducerTurns } from "./producer-turns.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
 import { describeDisturbance, RoundQueue } from "./round-queue.ts";
 import { USUAL_PORT } from "./servers.ts";
-import type { Step } from "./stage.ts";
-import { givenStep, trialStep } from "./steps.ts";
+import { trialStep, userFaultsStep } from "./steps.ts";
+import type { Step } from "./testbed.ts";
 
 export interface ExperimentOptions
   extends LaneOptions,
@@ -54,15 +54,16 @@ export interface ExperimentProgress {
 const BASELINE_JOBS = 20;
 
 /** What the rounds of a run have in common. */
-type Common = ExperimentOptions & Pick<RoundOptions, "nextId" | "inTurn" | "producers" | "nameOfScript">;
+type SharedRoundOptions = ExperimentOptions &
+  Pick<RoundOptions, "nextId" | "runSequentially" | "producers" | "nameOfScript">;
 type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
 
 /** What the baseline shows of the program. */
-interface Studied {
+interface ProfiledBaseline {
   profile: Profile;
   footprint: Footprint;
   /** False: it had a known finding, or one that is in doubt. */
-  wasWell: boolean;
+  wasHealthy: boolean;
 }
 
 /** Plays a round without faults, which shows how the program works, and then rounds with faults. The journals have what happened. */
@@ -73,11 +74,11 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
   let lastId = options.usedIds ?? 0;
   let scripts: ReadonlyMap<string, string> | undefined;
   let checking = Promise.resolve();
-  const common: Common = {
+  const common: SharedRoundOptions = {
     ...options,
     nextId: () => ++lastId,
     producers: new ProducerTurns(),
-    inTurn(check) {
+    runSequentially(check) {
       checking = checking.then(check, check);
       return checking;
     },
@@ -97,52 +98,60 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
 }
 
 /** Resolves with what the baseline shows of the program, or with the reason why no faults follow. */
-async function playBaseline(options: Common, lane: Lane): Promise<Studied | { leftOut: string[] }> {
+async function playBaseline(
+  options: SharedRoundOptions,
+  lane: Lane,
+): Promise<ProfiledBaseline | { leftOut: string[] }> {
   const { plan, given, signal } = options;
   const isLastRound = given?.faults.length === 0;
   const jobs = isLastRound ? jobsOf(plan.work) : Math.min(jobsOf(plan.work), BASELINE_JOBS);
-  const study = createStudy();
+  const profiler = createProfiler();
   const onPhase = (phase: RoundPhase) =>
     options.onProgress(() => ({ phases: [phase], leftMs: undefined, violations: 0 }));
   const step = baselineStep(jobs, !isLastRound);
   let footprint!: Footprint;
-  const playWatched: Step["play"] = async (stage) => {
-    const endWatch = await watchFootprint({
-      listWorkerPids: () => listWorkers(plan).flatMap((worker) => stage.workers.pidOf(worker) ?? []),
+  const playWithFootprint: Step["play"] = async (testbed) => {
+    const finishFootprint = await watchFootprint({
+      listWorkerPids: () => listWorkers(plan).flatMap((worker) => testbed.workers.pidOf(worker) ?? []),
       supervisorPid: lane.supervisor.pid,
       givenPorts: lane.freePorts,
       fixedPorts: [USUAL_PORT, options.listen ?? USUAL_PORT],
     });
-    return await step.play(stage).finally(async () => {
-      footprint = await endWatch();
+    return await step.play(testbed).finally(async () => {
+      footprint = await finishFootprint();
     });
   };
   const { facts } = await playRound(
-    { ...options, ...lane, round: 1, study, profile: undefined, onPhase },
-    isLastRound ? step : { ...step, play: playWatched },
+    { ...options, ...lane, round: 1, profiler, profile: undefined, onPhase },
+    isLastRound ? step : { ...step, play: playWithFootprint },
   );
   if (!signal.aborted) options.afterBaseline?.();
   if (isLastRound) return { leftOut: ["recovery (--faults none)"] };
   if (signal.aborted) return { leftOut: [] };
-  const { hasBaselineFailed, isBaselineDoubtful, violations, newViolations, baselineEvents } = await judgeRound(
+  const { hasBaselineFailed, isBaselineInconclusive, violations, newViolations, baselineEvents } = await judgeRound(
     options,
     1,
   );
   const isAllKnown = violations > 0 && newViolations === 0;
   if (hasBaselineFailed && !isAllKnown) return { leftOut: ["all faults, as it went wrong without them"] };
   return {
-    profile: study.profileOf(plan, baselineEvents, facts),
+    profile: profiler.profileOf(plan, baselineEvents, facts),
     footprint,
-    wasWell: violations === 0 && !isBaselineDoubtful,
+    wasHealthy: violations === 0 && !isBaselineInconclusive,
   };
 }
 
-async function playFaults(options: Common, lanes: Lanes, studied: Studied, startedMs: number): Promise<Outcome> {
+async function playFaults(
+  options: SharedRoundOptions,
+  lanes: Lanes,
+  profiled: ProfiledBaseline,
+  startedMs: number,
+): Promise<Outcome> {
   const { plan, folder, bail, tell, signal } = options;
-  const { profile } = studied;
+  const { profile } = profiled;
   const timeouts = describeTimeouts(plan, profile);
-  tell(studied.wasWell ? `Nothing went wrong without faults. ${timeouts}` : timeouts);
-  const { steps, leftOut, ...width } = planSteps(options, studied);
+  tell(profiled.wasHealthy ? `Nothing went wrong without faults. ${timeouts}` : timeouts);
+  const { steps, leftOut, ...width } = planSteps(options, profiled);
   const pace = { lanes: width.lanes, batchMs: profile.batchMs };
   const longRun = describeLongRun(steps, pace);
   for (const sentence of [width.reason, longRun]) if (sentence) tell(sentence);
@@ -157,11 +166,11 @@ async function playFaults(options: Common, lanes: Lanes, studied: Studied, start
     async play({ round, step }, signal, onStarted) {
       const beganMs = performance.now();
       const onPhase = (phase: RoundPhase) => running.set(round, { ...phase, beganMs });
-      const play: Step["play"] = (stage) => {
+      const play: Step["play"] = (testbed) => {
         onStarted();
-        return step.play(stage);
+        return step.play(testbed);
       };
-      const own = { round, study: undefined, profile, onPhase, signal };
+      const own = { round, profiler: undefined, profile, onPhase, signal };
       const { again } = await lanes
         .use((lane) => playRound({ ...options, ...lane, ...own }, { ...step, play }))
         .finally(() => running.delete(round));
@@ -184,11 +193,14 @@ async function playFaults(options: Common, lanes: Lanes, studied: Studied, start
 }
 
 /** The steps with faults in their order, and how many of them may run at once. */
-function planSteps(options: ExperimentOptions, studied: Studied): LaneCount & { steps: Step[]; leftOut: string[] } {
+function planSteps(
+  options: ExperimentOptions,
+  profiled: ProfiledBaseline,
+): LaneCount & { steps: Step[]; leftOut: string[] } {
   const { given } = options;
-  if (given) return { steps: [givenStep(given.faults, given.lastsMs)], leftOut: [], lanes: 1 };
-  const circumstances = { ...options, ...studied, hasPostgres: options.gateway !== undefined };
-  const { rounds, leftOut } = planDefaultTrials(circumstances);
-  const count = countLanes({ ...circumstances, rounds: rounds.length });
+  if (given) return { steps: [userFaultsStep(given.faults, given.lastsMs)], leftOut: [], lanes: 1 };
+  const context = { ...options, ...profiled, hasPostgres: options.gateway !== undefined };
+  const { rounds, leftOut } = planDefaultTrials(context);
+  const count = countLanes({ ...context, rounds: rounds.length });
   return { ...count, leftOut, steps: orderRounds(rounds, count.lanes).map(trialStep) };
 }

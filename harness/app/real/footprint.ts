@@ -14,7 +14,7 @@ export interface Footprint {
   cores: number;
 }
 
-interface Watched {
+interface FootprintTargets {
   /** The first process of each worker. */
   listWorkerPids(): number[];
   /** All lanes have this one supervisor. */
@@ -26,12 +26,12 @@ interface Watched {
 }
 
 /** A connection or a file that is always open for a shorter time may be missed. */
-const LOOK_EVERY_MS = 50;
+const POLL_INTERVAL_MS = 50;
 /** Devices, files that no other process can open, and what Python has compiled hold no state of the program. */
-const NO_STATE = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\//;
+const STATELESS_FILES = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\//;
 
 /** Resolves with the function that ends the watch. Only Linux shows anything. */
-export async function watchFootprint(watched: Watched): Promise<() => Promise<Footprint>> {
+export async function watchFootprint(watched: FootprintTargets): Promise<() => Promise<Footprint>> {
   const listPids = () => watched.listWorkerPids().flatMap(listFamily);
   const measure = async () => ({
     atMs: performance.now(),
@@ -48,7 +48,9 @@ export async function watchFootprint(watched: Watched): Promise<() => Promise<Fo
 
   function findShared(): string | undefined {
     const files = listPids().flatMap((pid) => listOpenFiles(pid).map((file) => ({ ...file, pid })));
-    const changed = files.find((file) => file.name.startsWith("/") && !NO_STATE.test(file.name) && mayChange(file));
+    const changed = files.find(
+      (file) => file.name.startsWith("/") && !STATELESS_FILES.test(file.name) && mayChange(file),
+    );
     if (changed) return `writes or locks ${changed.name}`;
     const sockets = files
       .map(({ name }) => name)
@@ -56,13 +58,13 @@ export async function watchFootprint(watched: Watched): Promise<() => Promise<Fo
     for (const name of sockets) seenSockets.add(name);
     return sockets.length > 0 ? findSharedPort(sockets, watched) : undefined;
   }
-  const look = () => {
+  const poll = () => {
     shared ??= findShared();
   };
-  const timer = setInterval(look, LOOK_EVERY_MS).unref();
+  const timer = setInterval(poll, POLL_INTERVAL_MS).unref();
   return async () => {
     clearInterval(timer);
-    look();
+    poll();
     shared ??= await findUnixServer(seenSockets);
     const after = await measure();
     const started = listFamily(process.pid).filter((pid) => pid !== process.pid && pid !== watched.supervisorPid);
@@ -86,7 +88,7 @@ const hasPrivateFile = (pid: number): boolean =>
 const mayChange = ({ pid, descriptor }: { pid: number; descriptor: string }): boolean =>
   /^flags:\s*\d*[12]$|^lock:/m.test(readProcFile(`${pid}/fdinfo/${descriptor}`));
 
-function findSharedPort(names: readonly string[], { givenPorts, fixedPorts }: Watched): string | undefined {
+function findSharedPort(names: readonly string[], { givenPorts, fixedPorts }: FootprintTargets): string | undefined {
   const open = listFamily(process.pid).flatMap(listOpenFiles);
   const ofRun = new Set(open.map(({ name }) => name));
   const tcp = [...listTcpSockets("tcp"), ...listTcpSockets("tcp6")];

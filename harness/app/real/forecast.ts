@@ -1,7 +1,7 @@
 // The order of the rounds of a real run, and how long they will take: for its progress line, and to warn of a long run.
 import { duration } from "../../core/words.ts";
-import type { Step } from "./stage.ts";
 import type { PlannedTrial } from "./steps.ts";
+import type { Step } from "./testbed.ts";
 
 /** About how long new workers take to start. */
 const START_MS = 2_000;
@@ -25,7 +25,7 @@ export function orderRounds(rounds: readonly PlannedTrial[][], lanes: number): P
   return rounds.toSorted((a, b) => rank(a) - rank(b) || (lanes > 1 ? b[0]!.lastsMs - a[0]!.lastsMs : 0));
 }
 
-interface Pace {
+interface RunSpeed {
   lanes: number;
   /** How long the command of `--start` takes to add a batch. */
   batchMs: number;
@@ -35,7 +35,7 @@ interface Pace {
  * About how long these rounds still take, if each goes to the lane that is free first.
  * @param rounds `beganMs` is by `performance.now()`, and absent if a round has not begun
  */
-export function forecastMs(rounds: readonly { step: Step; beganMs?: number }[], { lanes, batchMs }: Pace): number {
+export function forecastMs(rounds: readonly { step: Step; beganMs?: number }[], { lanes, batchMs }: RunSpeed): number {
   const nowMs = performance.now();
   const busyMs = Array.from({ length: lanes }, () => 0);
   for (const { step, beganMs = nowMs } of rounds) {
@@ -46,17 +46,17 @@ export function forecastMs(rounds: readonly { step: Step; beganMs?: number }[], 
 }
 
 /** Says how long these steps will take, and how to shorten that. Undefined: they are not long, or there is only one. */
-export function describeLongRun(steps: readonly Step[], pace: Pace): string | undefined {
+export function describeLongRun(steps: readonly Step[], pace: RunSpeed): string | undefined {
   const { batchMs } = pace;
   const rounds = steps.map((step) => ({ step }));
   if (steps.length <= 1 || forecastMs(rounds, { ...pace, lanes: 1 }) <= LONG_RUN_MS) return undefined;
   const totalMs = forecastMs(rounds, pace);
   if (totalMs <= FAILED_RUN_MS) return undefined;
-  const isOfBatch = BATCHES_PER_TRIAL * batchMs > 10 * START_MS;
-  const cause = isOfBatch
+  const isBatchSlow = BATCHES_PER_TRIAL * batchMs > 10 * START_MS;
+  const cause = isBatchSlow
     ? `, because --start takes ${duration(batchMs * 1e6)}, and each trial runs it up to four times`
     : "";
-  const smaller = isOfBatch ? "let --start add fewer jobs, or one job with {id}, or " : "";
+  const smaller = isBatchSlow ? "let --start add fewer jobs, or one job with {id}, or " : "";
   return (
     `This run will take about ${Math.round(totalMs / 60_000)} minutes${cause}. To shorten it, ${smaller}choose trials with --only-faults. ` +
     `If it finds a violation, it starts no trial after the first ${duration(FAILED_RUN_MS * 1e6)}.`

@@ -13,21 +13,21 @@ import { isStatement, type SentStatement } from "../record/statements.ts";
 interface JobTrail {
   note(request: Request): void;
   /** The commands that name these jobs, as events of the history. The effects show how the names of jobs stand in Redis. */
-  follow(jobs: readonly Followed[], effects: readonly HistoryEvent[]): HistoryEvent[];
+  follow(jobs: readonly TrackedJob[], effects: readonly HistoryEvent[]): HistoryEvent[];
   /** The jobs that workers got from Redis or a table, or that others added, and that had none of these effects. */
   undone(effects: readonly HistoryEvent[]): string[];
   /** The jobs that workers got as rows, by their names there and by those of their effects. */
   fetchedAsRows(effects: readonly HistoryEvent[]): string[];
 }
 
-export type Followed = Pick<HistoryEvent, "round" | "arm"> & { job: string };
+export type TrackedJob = Pick<HistoryEvent, "round" | "arm"> & { job: string };
 
 /** The size limit of the trail. Above it, the older half of the requests is dropped. */
 const MAX_CHARACTERS = 50e6;
 /** Of a job with more commands than this, the first and the last ones are kept. */
 const MAX_COMMANDS = 60;
 /** So many effects show how the names of jobs stand in Redis. */
-const SAMPLE = 50;
+const SAMPLED_EFFECTS = 50;
 
 /** @param nameOfScript the name of the script with this SHA-1, if it is known */
 export function createJobTrail(nameOfScript: (hash: string) => string | undefined = () => undefined): JobTrail {
@@ -56,7 +56,7 @@ export function createJobTrail(nameOfScript: (hash: string) => string | undefine
       byWord ??= indexOf(redisOnly());
       const index = byWord;
       const withWord = (word: string) => index.get(word) ?? [];
-      const done = new Set(effects.slice(0, SAMPLE).map(({ job }) => nameAtServer(`${job}`, index)));
+      const done = new Set(effects.slice(0, SAMPLED_EFFECTS).map(({ job }) => nameAtServer(`${job}`, index)));
       const label = labelOf([...done], withWord);
       const rows = readRows(noted.filter(isStatement), effects);
       return jobs.flatMap((job) => {
@@ -64,13 +64,13 @@ export function createJobTrail(nameOfScript: (hash: string) => string | undefine
         const names = namesOf(name, label, withWord(name));
         const about = [...new Set([name, ...names].flatMap(withWord))]
           .filter((each) => isAbout(each, name, names))
-          .map((request) => ({ request, isGotten: label !== undefined && gets(request, names) }))
+          .map((request) => ({ request, deliversJob: label !== undefined && gets(request, names) }))
           .concat(
-            rows.about(rows.nameOf(job.job)).map(({ statement, gets }) => ({ request: statement, isGotten: gets })),
+            rows.about(rows.nameOf(job.job)).map(({ statement, gets }) => ({ request: statement, deliversJob: gets })),
           )
           .sort((a, b) => a.request.atNs - b.request.atNs);
         about.splice(MAX_COMMANDS / 2, about.length - MAX_COMMANDS);
-        return about.map(({ request, isGotten }) => eventOf(job, request, isGotten, nameOfScript));
+        return about.map(({ request, deliversJob }) => eventOf(job, request, deliversJob, nameOfScript));
       });
     },
     undone(effects) {
@@ -162,11 +162,11 @@ function indexOf(noted: readonly Request[]): Map<string, Request[]> {
 }
 
 /** The text is the name itself. */
-const BARE = "=";
+const NO_LABEL = "=";
 
 /** The words that stand before a name in a text: `invoice` in `{"invoice":7}`. */
 function labelsIn(text: string, name: string): string[] {
-  if (text === name) return [BARE];
+  if (text === name) return [NO_LABEL];
   const words = wordsOf(text);
   return words.flatMap((word, at) => (word === name ? [(words[at - 1] ?? "").replace(/.*\d.*/, "#")] : []));
 }
@@ -177,7 +177,7 @@ function labelOf(names: readonly string[], withWord: (word: string) => readonly 
     ...new Set(withWord(name).flatMap(({ texts }) => texts.flatMap((text) => labelsIn(text, name)))),
   ]);
   // A bare number may also be a count, or an id that the queue gave to another job.
-  const weight = ([label, { length }]: readonly [string, readonly string[]]) => (label === BARE ? 0.8 : 1) * length;
+  const weight = ([label, { length }]: readonly [string, readonly string[]]) => (label === NO_LABEL ? 0.8 : 1) * length;
   const [best] = [...groupBy(labels, (label) => label)].sort((a, b) => weight(b) - weight(a));
   return best && 2 * best[1].length >= names.length ? best[0] : undefined;
 }
@@ -217,7 +217,7 @@ const isAbout = (request: Request, job: string, names: ReadonlySet<string>): boo
       (!isScript(name) && keys.flatMap(partsOf).includes(job)),
   );
 
-const LONGEST_ARGUMENT = 60;
+const MAX_ARGUMENT = 60;
 const MAX_ARGUMENTS = 12;
 
 /** The name of the script or function that a command calls, or the beginning of its hash. */
@@ -231,9 +231,9 @@ export function nameScript(
 }
 
 function eventOf(
-  followed: Followed,
+  followed: TrackedJob,
   request: Request,
-  isGotten: boolean,
+  deliversJob: boolean,
   nameOfScript: (hash: string) => string | undefined,
 ): HistoryEvent {
   const { atNs, worker, incarnation, commands, texts, value } = request;
@@ -245,22 +245,22 @@ function eventOf(
     script === undefined
       ? args.slice(0, isStatement(request) ? undefined : MAX_ARGUMENTS)
       : [script, ...keys.slice(0, 1)];
-  const reply = isGotten
+  const reply = deliversJob
     ? "the job"
     : value === "null"
       ? "nil"
       : (value ?? (onlyReads(request) ? texts[0] : undefined));
   const command: CommandEvent["detail"] = {
     command: name,
-    args: shown.map((arg) => blankSecrets(arg).slice(0, LONGEST_ARGUMENT)),
+    args: shown.map((arg) => blankSecrets(arg).slice(0, MAX_ARGUMENT)),
     keys,
     does,
-    gets: isGotten,
+    gets: deliversJob,
     ...(isStatement(request) && { isStatement: true }),
     kindOfRequest: kindOf(request),
-    reply: reply === undefined ? undefined : blankSecrets(String(reply)).slice(0, LONGEST_ARGUMENT),
+    reply: reply === undefined ? undefined : blankSecrets(String(reply)).slice(0, MAX_ARGUMENT),
     ids:
-      isGotten && !isStatement(request)
+      deliversJob && !isStatement(request)
         ? texts.filter((text) => /^[\w-]{1,60}$/.test(text) && /\d/.test(text)).slice(0, 20)
         : undefined,
   };

@@ -7,7 +7,7 @@ import { nameHarmKind } from "../../results/tested.ts";
 import { covers, type FindingKey } from "../../verdict/finding-key.ts";
 import { type JudgedHarm, judgeApp } from "../judge/judge.ts";
 import type { SeenIncident } from "../record/incidents.ts";
-import { type ReadRecord, readRecord } from "../record/read-record.ts";
+import { type RunRecord, readRecord } from "../record/read-record.ts";
 import { type ParsedRound, parseRounds } from "../record/read-round.ts";
 import { findAssumptions } from "../result/assumptions.ts";
 import { findLibraryDefect } from "../result/library-defect.ts";
@@ -22,7 +22,7 @@ interface JudgedRun {
 export interface JudgedRound {
   hasBaselineFailed: boolean;
   /** True: something went wrong without faults, for which a busy machine may be to blame. */
-  isBaselineDoubtful: boolean;
+  isBaselineInconclusive: boolean;
   violations: number;
   /** The violations that end a run with `--bail`. */
   newViolations: number;
@@ -55,7 +55,7 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
     // A job that was lost or repeated stays a finding. It might not come again.
     dependsOnLoad: violations.length > 0 ? violations.every((harm) => isLateness(harm, record)) : guessesLoad,
     hasBaselineFailed,
-    isBaselineDoubtful: ofBaseline.length > 0,
+    isBaselineInconclusive: ofBaseline.length > 0,
     violations: violations.length,
     newViolations: fresh.length,
     baselineEvents: rounds[0]?.events ?? [],
@@ -71,11 +71,11 @@ function listGuessesOfLoad(plan: AppPlan, rounds: readonly ParsedRound[]): strin
 }
 
 /** The default bound of recovery grows on a busy machine. The user's bounds do not, and may be tight. */
-const isLateness = ({ kind, property, incidents }: JudgedHarm<SeenIncident>, { hasOwnBound }: ReadRecord): boolean =>
+const isLateness = ({ kind, property, incidents }: JudgedHarm<SeenIncident>, { hasOwnBound }: RunRecord): boolean =>
   kind === "slow" || (property === "recovery" && hasOwnBound) || incidents?.[0]?.check === "answers";
 
 /** Unlike in the baseline, work failed or a worker crashed before any fault, or a job was done that this round had not offered. */
-function showsSharing({ rounds: [, round], incidents, ledger }: ReadRecord): boolean {
+function showsSharing({ rounds: [, round], incidents, ledger }: RunRecord): boolean {
   if (!round) return false;
   const faultNs = round.faults[0]?.startNs ?? Number.POSITIVE_INFINITY;
   const crashes = incidents.filter(({ check, atNs }) => check === "crashes" && atNs < faultNs);

@@ -18,7 +18,7 @@ interface LaneNeeds {
 /** The rest of 2 GB is for Holdfast itself, and for the commands that add jobs. */
 const MEMORY_OF_LANES_MB = { withCommands: 1_500, without: 1_700 };
 const MAX_LANES = 8;
-const GUESS = "separate-trials";
+const GUESS_NAME = "separate-trials";
 
 export interface LaneCount {
   lanes: number;
@@ -31,13 +31,13 @@ export function countLanes(
   machine = { cores: availableParallelism(), freeMb: process.availableMemory() / 2 ** 20 },
 ): LaneCount {
   const { plan, footprint, rounds } = needs;
-  const stated = plan.assume?.[GUESS];
+  const stated = plan.assume?.[GUESS_NAME];
   if (rounds <= 1 || stated === false) return { lanes: 1 };
   const inRow = (why: string) => ({ lanes: 1, reason: `Trials run one at a time, because ${why}.` });
   const certain = findCertainSharing(needs);
   if (certain) return inRow(certain);
   const likely = stated ? undefined : findLikelySharing(needs);
-  if (likely) return inRow(`${likely}. If copies of it cannot disturb each other, add --assume ${GUESS}`);
+  if (likely) return inRow(`${likely}. If copies of it cannot disturb each other, add --assume ${GUESS_NAME}`);
 
   const budgetMb = MEMORY_OF_LANES_MB["command" in plan.work ? "withCommands" : "without"];
   const byMemory = Math.min(budgetMb, machine.freeMb / 2) / footprint.memoryMb;
@@ -45,7 +45,7 @@ export function countLanes(
   const lanes = Math.floor(Math.min(byMemory, byCores, rounds, hasProc() ? MAX_LANES : 2));
   if (lanes <= 1)
     return inRow(byMemory < 2 ? `each needs ${Math.round(footprint.memoryMb)} MB` : "one keeps the processors busy");
-  const guess = stated ? "" : `, because the program was seen to use nothing else (--assume no-${GUESS})`;
+  const guess = stated ? "" : `, because the program was seen to use nothing else (--assume no-${GUESS_NAME})`;
   return { lanes, reason: `Up to ${lanes} trials run side by side on servers of their own${guess}.` };
 }
 

@@ -16,7 +16,7 @@ interface LastCommands {
   record(): void;
 }
 
-const LONGEST_TEXT = 160;
+const MAX_TEXT = 160;
 
 export function watchLastCommands(
   recorder: Pick<Recorder, "events" | "noteWorker">,
@@ -41,7 +41,7 @@ export function watchLastCommands(
       for (const process of new Set(deaths.map(processOf))) {
         const request = latest.get(process);
         if (!request) continue;
-        const command = cut(request.commands.map(showCommand).join("; "), LONGEST_TEXT);
+        const command = cut(request.commands.map(showCommand).join("; "), MAX_TEXT);
         recorder.noteWorker(request.worker, "last-command", { command }, request.incarnation);
       }
     },

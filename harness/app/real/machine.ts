@@ -8,10 +8,10 @@ import type { Recorder } from "../../program/record/recorder.ts";
 import type { Workers } from "../../program/workers.ts";
 import type { AppServers } from "./servers.ts";
 
-const LOOK_EVERY_MS = 100;
+const POLL_INTERVAL_MS = 100;
 const STALL_MS = 250;
 
-interface WatchedWorker {
+interface MonitoredWorker {
   pid: number | undefined;
   /** The processes of the run for which it may have waited since then. */
   listServing(sinceNs: number): number[];
@@ -24,22 +24,22 @@ export function watchMachine(
   journal: Journal,
   recorder: Recorder,
   { runId, group = 0 }: Supervisor,
-  listWorkers: () => WatchedWorker[],
+  listWorkers: () => MonitoredWorker[],
 ): { stalledMs(): number; stop(): void } {
   let stalledMs = 0;
   let lastNs = journal.now();
   const stalls = setInterval(() => {
-    const loopDelayMaxMs = (journal.now() - lastNs) / 1e6 - LOOK_EVERY_MS;
+    const loopDelayMaxMs = (journal.now() - lastNs) / 1e6 - POLL_INTERVAL_MS;
     lastNs = journal.now();
     stalledMs += Math.max(0, loopDelayMaxMs);
     if (loopDelayMaxMs > STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
-  }, LOOK_EVERY_MS);
+  }, POLL_INTERVAL_MS);
 
   // This process counts, too: requests and statements pass through it. The programs of other lanes do not.
   const listOwn = () => listFamily(process.pid).filter((pid) => (groupOf(pid, runId) ?? group) === group);
   const readWaits = () => new Map(listOwn().map((pid) => [pid, waitedForProcessorMs(pid)]));
   let before = process.platform === "linux" ? readWaits() : new Map<number, number>();
-  let lookedNs = 0;
+  let polledNs = 0;
   const noteWaits = () => {
     const now = readWaits();
     const findLongestMs = (pids: readonly number[]) =>
@@ -47,23 +47,23 @@ export function watchMachine(
     const waitedMs = findLongestMs([...now.keys()]);
     if (waitedMs > WAITS_EVERY_MS / 10) {
       const byWorkerMs = listWorkers().map(({ pid, listServing }) =>
-        findLongestMs([...(pid ? listFamily(pid) : []), ...listServing(lookedNs)]),
+        findLongestMs([...(pid ? listFamily(pid) : []), ...listServing(polledNs)]),
       );
       recorder.mark("waited", { waitedMs, byWorkerMs });
     }
     before = now;
-    lookedNs = journal.now();
+    polledNs = journal.now();
   };
   const waits = process.platform === "linux" ? setInterval(noteWaits, WAITS_EVERY_MS) : undefined;
   return { stalledMs: () => stalledMs, stop: () => [stalls, waits].forEach(clearInterval) };
 }
 
-export async function measureWorkers(stage: {
+export async function measureWorkers(testbed: {
   servers: AppServers;
   workers: Workers;
   recorder: Recorder;
 }): Promise<Usage[]> {
-  const { servers, workers, recorder } = stage;
+  const { servers, workers, recorder } = testbed;
   const owners = (await servers.stored.clients().catch(() => [])).map(({ address }) => servers.workerAt(address));
   return workers.all.map((_, index) => {
     const pid = workers.pidOf(index + 1) ?? 0;

@@ -3,24 +3,24 @@ import { createFailureChannel } from "../../core/waiting.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { Database } from "../../program/effect-lists.ts";
-import { type EffectWatch, type SeenEffect, watchEffects } from "../../program/effects.ts";
+import { type EffectObserver, type SeenEffect, watchEffects } from "../../program/effects.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Activity, LockStep } from "../../program/record/activity.ts";
 import { listAnswers, listEffects, type WorkerDetail, type WorkerEventName } from "../../program/record/events.ts";
 import { ARM, type Recorder } from "../../program/record/recorder.ts";
 import { quotable, type Shell } from "../../program/shell.ts";
 import { crossSlot } from "../../redis/cluster-slots.ts";
-import { LastingKeys } from "../infer/lasting-keys.ts";
 import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
-import type { Profile, Study } from "../infer/profile.ts";
+import { PersistentKeys } from "../infer/persistent-keys.ts";
+import type { Profile, Profiler } from "../infer/profile.ts";
 import { needsSharedKeys, SharedKeys } from "../infer/shared-keys.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import { readLedger } from "../record/ledger.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
+import type { FaultTriggers } from "./fault-triggers.ts";
 import { createJobTrail } from "./job-trail.ts";
 import { watchLastCommands } from "./last-commands.ts";
 import { watchListening } from "./listening.ts";
-import type { Moments } from "./moments.ts";
 import { observeStatements } from "./observe-statements.ts";
 import type { AppServers } from "./servers.ts";
 import { watchTraffic } from "./traffic.ts";
@@ -28,7 +28,7 @@ import { watchTraffic } from "./traffic.ts";
 /** The limit of kept commands of other clients. These commands show how jobs were added. */
 const MAX_FOREIGN_COMMANDS = 100_000;
 /** Commands are recorded for this many jobs of the baseline. */
-const FOLLOWED = 50;
+const MAX_TRACED_BASELINE_JOBS = 50;
 const MAX_LASTING_KEYS = 500;
 const SAMPLE_NS = 500e6;
 /** A line that reports an error. Indented lines are the rest of one. */
@@ -38,7 +38,7 @@ const OTHER_TOPOLOGY_MS = 3_000;
 
 /** What is seen of the workers from outside: their output, their effects, their answers, and their commands and statements. */
 export interface Observation {
-  effects: EffectWatch;
+  effects: EffectObserver;
   periodicCommands: PeriodicCommands;
   /** Only the baseline of a run without effects and answers has it. */
   sharedKeys: SharedKeys | undefined;
@@ -73,13 +73,13 @@ export interface Observation {
   close(): Promise<void>;
 }
 
-export interface Observed {
+export interface ObservationOptions {
   plan: AppPlan;
   round: number;
   servers: AppServers;
   startedAtMonotonicNs: string;
   /** The baseline is studied. Later rounds have its profile. */
-  study: Study | undefined;
+  profiler: Profiler | undefined;
   profile: Profile | undefined;
   nameOfScript(hash: string): string | undefined;
   shell: Shell;
@@ -88,16 +88,16 @@ export interface Observed {
   journal: Journal;
   recorder: Recorder;
   activity: Activity;
-  moments: Moments;
+  moments: FaultTriggers;
 }
 
-export async function observeRound(observed: Observed): Promise<Observation> {
-  const { plan, round, servers, study, profile, journal, recorder, activity, moments } = observed;
+export async function observeRound(observed: ObservationOptions): Promise<Observation> {
+  const { plan, round, servers, profiler, profile, journal, recorder, activity, moments } = observed;
   const { incarnationOf } = recorder;
   const startNs = BigInt(observed.startedAtMonotonicNs);
   const trail = createJobTrail(observed.nameOfScript);
   const lastCommands = watchLastCommands(recorder, observed.nameOfScript);
-  const lastingKeys = new LastingKeys();
+  const persistentKeys = new PersistentKeys();
   const listeners = new Set<(request: Request) => void>([lastCommands.note]);
   const noteListening = watchListening(recorder);
   const idleKinds = new Set<string>();
@@ -128,9 +128,9 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     hadEffects = true;
     if (!isAdding || statements.isLeftOver(effect.identity)) return;
     recorder.noteEffect(effect, worker);
-    study?.noteEffect(worker);
+    profiler?.noteEffect(worker);
     // A line of a file may come from any worker.
-    for (let one = 1; one <= plan.workers; one++) if (worker === 0 || worker === one) moments.come(one, "effect");
+    for (let one = 1; one <= plan.workers; one++) if (worker === 0 || worker === one) moments.notify(one, "effect");
   }
 
   /** Redis has accepted a request of a worker. */
@@ -150,7 +150,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     if (error !== undefined) noteError(worker, requests[0]?.[0]?.toUpperCase() ?? "", error, commands.length > 0);
     for (const words of requests) noteListening(worker, words);
     const [name, verb, field, library] = requests[0] ?? [];
-    if (study && worker > 0 && `${name} ${verb} ${field}`.toUpperCase() === "CLIENT SETINFO LIB-NAME")
+    if (profiler && worker > 0 && `${name} ${verb} ${field}`.toUpperCase() === "CLIENT SETINFO LIB-NAME")
       sample(worker, "library", () => ({ name: library }));
     if (worker === 0 || commands.length === 0) return;
     const request = {
@@ -162,14 +162,14 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       value,
     };
     hasUsedKeys = true;
-    const refusable = study && !hasWarned && !servers.topology.cluster ? crossSlot(requests) : undefined;
+    const refusable = profiler && !hasWarned && !servers.topology.cluster ? crossSlot(requests) : undefined;
     if (refusable)
       recorder.noteWorker(0, "warning", {
         text: `On a cluster, ${refusable.command} would fail with CROSSSLOT. Try --topology cluster.`,
       });
     hasWarned ||= refusable !== undefined;
     trail.note(request);
-    study?.noteRequest(request, activity.workInHand(worker) !== "none", servers.clock?.nowMs());
+    profiler?.noteRequest(request, activity.currentJobState(worker) !== "none", servers.clock?.nowMs());
     for (const listener of listeners) listener(request);
     if (value === "error") return;
     noteAccepted(request);
@@ -203,7 +203,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
 
   const statements = observeStatements(observed, (statement) => {
     trail.note(statement);
-    if (statement.value !== "error") study?.statements.note(statement, isAdding, servers.clock?.nowMs());
+    if (statement.value !== "error") profiler?.statements.note(statement, isAdding, servers.clock?.nowMs());
     for (const listener of listeners) listener(statement);
   });
   const effects = await watchEffects(plan.effects, {
@@ -218,9 +218,9 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       const incarnation = incarnationOf(step.worker);
       activity.noteLockStep(step, incarnation);
       recordStep(journal, step, incarnation, atNs);
-      if (step.step === "granted" && activity.isJobLock(step.key)) moments.come(step.worker, "grant");
+      if (step.step === "granted" && activity.isJobLock(step.key)) moments.notify(step.worker, "grant");
     },
-    onExecuted: (command, atNs) => lastingKeys.note(command, incarnationOf(command.worker), atNs),
+    onExecuted: (command, atNs) => persistentKeys.note(command, incarnationOf(command.worker), atNs),
     onCommand(words, { worker, client, atNs }) {
       // The proxy reports a command with its reply. A blocking command may never get one.
       if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
@@ -229,7 +229,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
         blocking.set(client, commands);
         noteAccepted({ worker, commands });
       } else if (worker === 0 && !onlyReads({ commands })) {
-        for (const { keys } of commands) sharedKeys?.note("producer", keys, () => isOfProducer({ client }));
+        for (const { keys } of commands) sharedKeys?.note("producer", keys, () => isFromProducer({ client }));
         if (foreign.length === MAX_FOREIGN_COMMANDS) foreign.pop();
         foreign.push({ client, atNs, worker, incarnation: 1, commands, texts: [] });
       }
@@ -240,9 +240,9 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     await effects.close();
     throw error;
   });
-  const isOfProducer = ({ client }: { client: string }) => servers.workerAt(client) === 0;
+  const isFromProducer = ({ client }: { client: string }) => servers.workerAt(client) === 0;
   const noteProducer = () => {
-    for (const request of foreign.splice(0).filter(isOfProducer)) trail.note(request);
+    for (const request of foreign.splice(0).filter(isFromProducer)) trail.note(request);
   };
 
   return {
@@ -260,7 +260,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       isAdding = true;
     },
     hadEffects: () => hadEffects,
-    producedNs: () => foreign.findLast(isOfProducer)?.atNs ?? 0,
+    producedNs: () => foreign.findLast(isFromProducer)?.atNs ?? 0,
     hasReceived: () => hasReceived || activity.workedNs() > 0 || listAnswers(recorder.events).length > 0,
     lastError: () => lastError,
     onRequest(listener) {
@@ -290,7 +290,9 @@ export async function observeRound(observed: Observed): Promise<Observation> {
         ];
       });
       // Without faults, a few jobs that were done once show by which commands the program gets its jobs.
-      const jobs = [...new Set([...seen.slice(0, study ? FOLLOWED : 0).map(({ job }) => job), ...wrong])];
+      const jobs = [
+        ...new Set([...seen.slice(0, profiler ? MAX_TRACED_BASELINE_JOBS : 0).map(({ job }) => job), ...wrong]),
+      ];
       if (jobs.length === 0) return;
       for (const event of trail.follow(
         jobs.map((job) => ({ round, arm: ARM, job })),
@@ -303,16 +305,16 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       const isRelayed = servers.isPostgresUsed || plan.effects?.in === "requests";
       const own = isRelayed || activity.workedNs(worker) > sinceNs ? [process.pid] : [];
       if (!isRelayed && lastCommands.repliedNs(worker) <= sinceNs) return own;
-      return [...own, servers.proxy.pid, ...servers.watched.map(({ server }) => server?.pid)].flatMap(
+      return [...own, servers.proxy.pid, ...servers.monitoredNodes.map(({ server }) => server?.pid)].flatMap(
         (pid) => pid ?? [],
       );
     },
     async recordRemains() {
       lastCommands.record();
-      const listed = lastingKeys.list().slice(0, MAX_LASTING_KEYS);
+      const listed = persistentKeys.list().slice(0, MAX_LASTING_KEYS);
       const confirmed = await servers.stored.withoutTtl(listed.map(({ key }) => key)).catch((): string[] => []);
       const keys = listed.filter(({ key }) => confirmed.includes(key));
-      recorder.mark("lasting-keys", { keys, temporary: [...lastingKeys.temporary].slice(0, MAX_LASTING_KEYS) });
+      recorder.mark("lasting-keys", { keys, temporary: [...persistentKeys.temporary].slice(0, MAX_LASTING_KEYS) });
     },
     async close() {
       clearTimeout(otherTopology);

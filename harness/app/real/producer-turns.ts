@@ -1,18 +1,18 @@
 // A probe starts several commands of `--start` at once. If the probes of several lanes did so together, their memory and load would add up.
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 
-const MOST_OF_OTHER_ROUNDS = 2;
+const MAX_PRODUCERS_IN_OTHER_ROUNDS = 2;
 /** A command may hang or stay. So it counts only for this time, and none waits longer. */
 const TURN_MS = 1_000;
-const LOOK_EVERY_MS = 20;
+const POLL_INTERVAL_MS = 20;
 
 export class ProducerTurns {
   private readonly running = new Set<{ round: number; startedMs: number }>();
 
   /** Runs a command when the other rounds are starting few of theirs. A round that is alone never waits. */
   async run<End>(round: number, signal: AbortSignal, command: () => Promise<End>): Promise<End> {
-    for (let waitedMs = 0; waitedMs < TURN_MS && this.isCrowded(round); waitedMs += LOOK_EVERY_MS)
-      await sleepUnlessAborted(LOOK_EVERY_MS, signal);
+    for (let waitedMs = 0; waitedMs < TURN_MS && this.isCrowded(round); waitedMs += POLL_INTERVAL_MS)
+      await sleepUnlessAborted(POLL_INTERVAL_MS, signal);
     const own = { round, startedMs: performance.now() };
     this.running.add(own);
     return await command().finally(() => this.running.delete(own));
@@ -21,7 +21,8 @@ export class ProducerTurns {
   private isCrowded(round: number): boolean {
     const sinceMs = performance.now() - TURN_MS;
     return (
-      [...this.running].filter((one) => one.round !== round && one.startedMs > sinceMs).length > MOST_OF_OTHER_ROUNDS
+      [...this.running].filter((one) => one.round !== round && one.startedMs > sinceMs).length >
+      MAX_PRODUCERS_IN_OTHER_ROUNDS
     );
   }
 }

@@ -1,7 +1,7 @@
 // Decides when each round with faults is played, and whether it must be played again alone.
 import { HarnessError } from "../../core/errors.ts";
 import type { JudgedRound } from "./judge-round.ts";
-import type { Step } from "./stage.ts";
+import type { Step } from "./testbed.ts";
 
 export interface PlannedRound {
   /** From 2. A round that is played again alone keeps its number. */
@@ -50,7 +50,7 @@ export class RoundQueue {
   /** What is in `waiting` afterwards was left out. */
   async playAll(lanes: number): Promise<void> {
     const { play, signal } = this.options;
-    if (lanes > 1) await this.playSideBySide(lanes);
+    if (lanes > 1) await this.playInParallel(lanes);
     while (this.mayBegin()) {
       const planned = this.waiting.shift()!;
       this.waiting.unshift(...this.keep(planned, await play(planned, signal, () => {})));
@@ -70,7 +70,7 @@ export class RoundQueue {
     return [{ round: ++this.lastRound, step: again, tries: tries + 1 }];
   }
 
-  private async playSideBySide(lanes: number): Promise<void> {
+  private async playInParallel(lanes: number): Promise<void> {
     const all = [...this.waiting];
     const running = new Set<Promise<void>>();
     const ending = new AbortController();
@@ -83,7 +83,7 @@ export class RoundQueue {
       }
       // The start of workers costs most of a round's processor time, so only one round starts at a time.
       await new Promise<void>((onStarted) => {
-        const playing = this.playBeside(this.waiting.shift()!, ending, onStarted)
+        const playing = this.playInLane(this.waiting.shift()!, ending, onStarted)
           .catch((error: unknown) => {
             errors.push(error);
             ending.abort();
@@ -106,7 +106,7 @@ export class RoundQueue {
     this.violations = 0;
   }
 
-  private async playBeside(planned: PlannedRound, ending: AbortController, onStarted: () => void): Promise<void> {
+  private async playInLane(planned: PlannedRound, ending: AbortController, onStarted: () => void): Promise<void> {
     const { play, discard, tell, bail, signal } = this.options;
     const { name } = planned.step;
     // A refusal that is not due to the other rounds will come again when this one is alone.

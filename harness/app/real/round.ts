@@ -23,21 +23,21 @@ import { beforeSecondBatch } from "../infer/job-names.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
 import { readLedger } from "../record/ledger.ts";
-import { DIAGNOSED } from "../record/read-record.ts";
+import { MAX_DIAGNOSED_JOBS } from "../record/read-record.ts";
 import { makeExpectations } from "./expectations.ts";
+import { createFaultTriggers } from "./fault-triggers.ts";
 import { watchMachine } from "./machine.ts";
-import { createMoments } from "./moments.ts";
 import { MovedTicks, moveToFirstTick } from "./moved-ticks.ts";
-import { type Observation, type Observed, observeRound } from "./observe-round.ts";
+import { type Observation, type ObservationOptions, observeRound } from "./observe-round.ts";
 import type { ProducerTurns } from "./producer-turns.ts";
-import { makeRealTime, type RealTestbed, type Step } from "./stage.ts";
-import { hasConnected, untilStarted, watchConnections } from "./start.ts";
+import { hasConnected, rejectIfNeverConnected, untilStarted } from "./start.ts";
+import { makeRealTime, type RealTestbed, type Step } from "./testbed.ts";
 import { findStartDelayMs } from "./ticks.ts";
 
 export interface RoundOptions
   extends Pick<
-    Observed,
-    "plan" | "round" | "servers" | "startedAtMonotonicNs" | "study" | "profile" | "nameOfScript" | "database"
+    ObservationOptions,
+    "plan" | "round" | "servers" | "startedAtMonotonicNs" | "profiler" | "profile" | "nameOfScript" | "database"
   > {
   topology: TopologyName;
   /** A free port for each worker, if the program serves HTTP. */
@@ -45,7 +45,7 @@ export interface RoundOptions
   /** All jobs of a run have different numbers. */
   nextId(): number;
   /** Runs the checks of all rounds one after the other, because they may share scratch files. */
-  inTurn(check: () => Promise<void>): Promise<void>;
+  runSequentially(check: () => Promise<void>): Promise<void>;
   producers: ProducerTurns;
   supervisor: Supervisor;
   folder: string;
@@ -71,7 +71,7 @@ interface PlayedRound {
 }
 
 /** Workers whose end is not judged are cleared away within this time. */
-const CLEAR_AWAY_MS = 1_000;
+const CLEANUP_GRACE_MS = 1_000;
 const CHECK_LIMIT_MS = 300_000;
 /** So many names of jobs without an effect are recorded. */
 const MAX_UNDONE = 1_000;
@@ -150,11 +150,11 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     },
   };
   const ports = listWorkers(plan).map((worker) => Number(programOf(worker).env.PORT));
-  const moments = createMoments({
+  const moments = createFaultTriggers({
     workers: () => workers?.all ?? [],
-    async workInHand(worker) {
+    async currentJobState(worker) {
       await observation?.caughtUp();
-      return activity.workInHand(worker);
+      return activity.currentJobState(worker);
     },
   });
   try {
@@ -207,7 +207,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       producedNs: seen.producedNs,
     });
     const expected = makeExpectations(plan, profile, servers);
-    const stage: RealTestbed = {
+    const testbed: RealTestbed = {
       plan,
       expected,
       clock: { ...makeRealTime(signal), stalledMs: machine.stalledMs, slowdown: measureSlowdown },
@@ -220,7 +220,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       isRunning: ({ worker, incarnation }) => incarnation === recorder.incarnationOf(worker),
       restartWorkers: running.restart,
       show(doing) {
-        const activeFaults = () => stage.faults.flatMap((active) => active());
+        const activeFaults = () => testbed.faults.flatMap((active) => active());
         options.onPhase({ step, activity: doing, effects: () => activity.done.size, activeFaults });
       },
       profile,
@@ -236,53 +236,59 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       signal,
     };
 
-    stage.show("starting the workers");
-    const broken = Promise.race([workers.broken, servers.broken, seen.broken, load.broken, watchConnections(stage)]);
+    testbed.show("starting the workers");
+    const broken = Promise.race([
+      workers.broken,
+      servers.broken,
+      seen.broken,
+      load.broken,
+      rejectIfNeverConnected(testbed),
+    ]);
     broken.catch(() => {});
-    let played: Awaited<ReturnType<Step["play"]>> = { isWell: false };
-    let started: Pick<BaselineFacts, "eager" | "listeners"> = { eager: [], listeners: [] };
+    let played: Awaited<ReturnType<Step["play"]>> = { isHealthy: false };
+    let started: Pick<BaselineFacts, "eagerWorkers" | "listeners"> = { eagerWorkers: [], listeners: [] };
     let baselineUndone: string[] = [];
     const play = async () => {
       const startedMs = performance.now();
-      if (servers.clock) stage.movedTicks = new MovedTicks(stage, servers.clock, { ...profile?.ticks, leadMs });
-      else started = await untilStarted(stage, ports);
+      if (servers.clock) testbed.movedTicks = new MovedTicks(testbed, servers.clock, { ...profile?.ticks, leadMs });
+      else started = await untilStarted(testbed, ports);
       expected.startupMs = performance.now() - startedMs;
       seen.startAdding();
       const timetable = findTimetable(plan);
-      stage.ticker = stage.movedTicks?.ticker ?? (timetable && new Ticker(timetable, recorder));
+      testbed.ticker = testbed.movedTicks?.ticker ?? (timetable && new Ticker(timetable, recorder));
       // Its sleep rejects when the round is over.
-      stage.ticker?.run(stage.clock.sleep).catch(() => {});
-      stage.loadStartNs = journal.now();
+      testbed.ticker?.run(testbed.clock.sleep).catch(() => {});
+      testbed.loadStartNs = journal.now();
       const commands = [...(producerOutput ? ["start"] : []), ...(plan.check ? ["check"] : [])];
       recorder.mark("load-start", { output: [...listWorkers(plan).map(nameOf), ...commands].map(logOf) });
       recorder.mark("step", { name: step.name });
-      stage.show("working");
-      played = await step.play(stage);
+      testbed.show("working");
+      played = await step.play(testbed);
       recorder.mark("healed", {});
       await seen.effects.caughtUp();
       await seen.recordRemains();
       recorder.mark("drained", { givenUp: await servers.stored.givenUp().catch(() => []) });
       if (plan.check !== undefined)
-        await options.inTurn(() => check(plan.check!, stage, { ...options, shell, log: logOf("check") }));
+        await options.runSequentially(() => check(plan.check!, testbed, { ...options, shell, log: logOf("check") }));
       if (!profile && plan.work.from === "command") baselineUndone = seen.undone();
-      await step.afterwards?.(stage);
+      await step.afterwards?.(testbed);
     };
     // If the run is interrupted, what it has recorded until now counts.
     await Promise.race([broken, unlessAborted(signal, play())]).catch((error: unknown) => {
       if (!signal.aborted) throw error;
     });
 
-    stage.show("ending");
+    testbed.show("ending");
     over.abort();
-    const ignoresSigterm = await endWorkers(stage, played.isWell && !options.signal.aborted);
+    const ignoresSigterm = await endWorkers(testbed, played.isHealthy && !options.signal.aborted);
     const producerUsesRedis = seen.producedNs() > 0;
-    recordWrongJobs(stage, baselineUndone);
+    recordWrongJobs(testbed, baselineUndone);
     const facts = {
       ...started,
       idleKinds: seen.idleKinds,
       periodicCommands: seen.periodicCommands.measurePeriods(),
       producerUsesRedis,
-      ticks: stage.movedTicks?.habits,
+      ticks: testbed.movedTicks?.tickProfile,
       ignoresSigterm,
       usesOnlyPostgres: servers.connected.size === 0 && servers.isPostgresUsed,
       isProducerProxied: servers.connected.has(0),
@@ -304,10 +310,10 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
  * Resolves with true if a worker outlasted its grace. Waiting that long would show nothing new if the workers are stuck, or if those of the
  * baseline have ignored SIGTERM already.
  */
-async function endWorkers({ workers, profile, observation }: RealTestbed, areWell: boolean): Promise<boolean> {
+async function endWorkers({ workers, profile, observation }: RealTestbed, areHealthy: boolean): Promise<boolean> {
   let isInTime = true;
-  if (areWell && !profile?.ignoresSigterm) isInTime = await workers.stop();
-  else await workers.end(CLEAR_AWAY_MS);
+  if (areHealthy && !profile?.ignoresSigterm) isInTime = await workers.stop();
+  else await workers.end(CLEANUP_GRACE_MS);
   await observation.caughtUp();
   return !isInTime;
 }
@@ -323,7 +329,7 @@ function recordWrongJobs({ plan, profile, recorder, observation }: RealTestbed, 
   const named = wrong.flatMap(({ name }) => name ?? []);
   const undone = (named.length < wrong.length ? observation.undone() : baselineUndone).slice(0, MAX_UNDONE);
   recorder.mark("copies-ended", { undone });
-  observation.recordJobs([...named.slice(0, DIAGNOSED), ...undone.slice(0, DIAGNOSED)]);
+  observation.recordJobs([...named.slice(0, MAX_DIAGNOSED_JOBS), ...undone.slice(0, MAX_DIAGNOSED_JOBS)]);
 }
 
 /** Sentinels also promote a replica when a busy machine lets the primary wait. Such a failover loses writes, too. */
@@ -337,19 +343,19 @@ function recordFailover(journal: Journal, former: string): void {
 /** Runs the user's check. The workers still run, so that it can ask them. */
 async function check(
   command: string,
-  stage: RealTestbed,
+  testbed: RealTestbed,
   at: { shell: Shell; folder: string; temporaryFolder: string; log: string },
 ) {
-  stage.signal.throwIfAborted();
-  stage.show("checking");
+  testbed.signal.throwIfAborted();
+  testbed.show("checking");
   const file = join(at.temporaryFolder, "effects.ndjson");
-  writeFileSync(file, stage.recorder.formatEffects());
+  writeFileSync(file, testbed.recorder.formatEffects());
   const output = outputFile(join(at.folder, at.log));
   const shell = { ...at.shell, env: { ...at.shell.env, EFFECTS_FILE: file } };
-  const signal = AbortSignal.any([stage.signal, AbortSignal.timeout(CHECK_LIMIT_MS)]);
+  const signal = AbortSignal.any([testbed.signal, AbortSignal.timeout(CHECK_LIMIT_MS)]);
   const { failure, wasEnded, lastLines } = await runCommand(command, shell, { signal, onLine: output.write });
   await output.close();
-  if (!stage.profile && /code 12[67]$/.test(failure ?? ""))
+  if (!testbed.profile && /code 12[67]$/.test(failure ?? ""))
     throw new UsageError(`--check ${command} cannot be run.${quotedLines(lastLines)}`, { code: "BAD_VALUE" });
-  stage.recorder.mark("check", { failure, wasEnded, lines: lastLines });
+  testbed.recorder.mark("check", { failure, wasEnded, lines: lastLines });
 }

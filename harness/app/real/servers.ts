@@ -53,7 +53,7 @@ export interface AppServers {
   /** The server that clients are given first. */
   node: RedisNodeHandle;
   /** The servers whose commands are read. */
-  watched: readonly RedisNodeHandle[];
+  monitoredNodes: readonly RedisNodeHandle[];
   proxy: FaultProxy;
   postgres: ProxiedPostgres | undefined;
   /** The wall clock of these servers and their workers. Undefined: the true one. */
@@ -155,16 +155,16 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     }
   };
   // The members of a quorum all get the same commands.
-  const watched = options.topology === "redlock" ? [node] : nodes;
+  const monitoredNodes = options.topology === "redlock" ? [node] : nodes;
   return {
     topology,
     node,
-    watched,
+    monitoredNodes,
     proxy,
     postgres,
     connected,
     clock: options.clock,
-    stored: storedWork(() => primariesOf(watched)),
+    stored: storedWork(() => primariesOf(monitoredNodes)),
     variablesOf(worker) {
       // A process that starts after a failover in a cluster gets a node that is left.
       const left = topology.cluster && nodes.find(({ server }) => server?.alive);

@@ -6,14 +6,14 @@ import { connectTo } from "../../program/http.ts";
 import { findTimetable, listRoles, servesHttp } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
-import { type RealTestbed, until } from "./stage.ts";
+import { type RealTestbed, until } from "./testbed.ts";
 
 /** How long a worker may take to connect to Redis, or to listen, on an idle machine, ms. */
 const START_LIMIT_MS = 30_000;
 /** Some programs connect only when they have a job. So after this time, the baseline adds jobs anyway, ms. */
-const SOON_MS = 5_000;
+const LAZY_CONNECT_WAIT_MS = 5_000;
 /** A worker that has sent no new kind of command for this long has started, ms. */
-const STARTED_MS = 300;
+const STARTUP_QUIET_MS = 300;
 /** The proxy may report a connection this long after the program has reported its first job, ms. */
 const PROXY_DELAY_MS = 200;
 
@@ -22,10 +22,10 @@ const nameOf = ({ plan }: RealTestbed): string => (plan.roles ? "The program" : 
 
 /** Waits until the workers are ready for jobs. In the baseline, this finds out which of them listen, and which connect unasked. */
 export async function untilStarted(
-  stage: RealTestbed,
+  testbed: RealTestbed,
   ports: readonly number[],
-): Promise<Pick<BaselineFacts, "eager" | "listeners">> {
-  const { plan, profile, servers, observation, workers, signal } = stage;
+): Promise<Pick<BaselineFacts, "eagerWorkers" | "listeners">> {
+  const { plan, profile, servers, observation, workers, signal } = testbed;
   const roles = listRoles(plan).map((role) => role.workers);
   let listeners: number[] = [];
   const areListening = async () => {
@@ -37,27 +37,31 @@ export async function untilStarted(
     if (profile) return profile.listeners.every(listens);
     return listeners.length > 0 && roles.every((role) => role.every(listens) || !role.some(listens));
   };
-  const soonMs = plan.startWithinMs ?? SOON_MS * measureSlowdown();
-  const waitMs = plan.http || profile ? limitMs(stage) : soonMs;
+  const soonMs = plan.startWithinMs ?? LAZY_CONNECT_WAIT_MS * measureSlowdown();
+  const waitMs = plan.http || profile ? limitMs(testbed) : soonMs;
   if (servesHttp(plan) && !(await until(signal, areListening, waitMs)) && plan.http) {
     throw new UsageError(
-      `${plan.roles && listeners.length === 0 ? "No role listened" : `${nameOf(stage)} did not listen`} at the port in the variable PORT within ${duration(waitMs * 1e6)}. If it needs longer: --start-within. ` +
+      `${plan.roles && listeners.length === 0 ? "No role listened" : `${nameOf(testbed)} did not listen`} at the port in the variable PORT within ${duration(waitMs * 1e6)}. If it needs longer: --start-within. ` +
         `If it reads another variable: --env 'NAME={http}'.${quotedLines(workers.lastLines())}`,
       { code: "NEVER_CONNECTED" },
     );
   }
   // Worker 0 stands for a connection whose worker is not known. All workers share one port, and this system does not say whose connection it is.
   const areConnected = () =>
-    servers.connected.has(0) || (profile?.eager ?? roles.flat()).every((one) => servers.connected.has(one));
-  await until(signal, areConnected, profile ? limitMs(stage) : plan.http && !plan.roles ? SOON_MS : soonMs);
+    servers.connected.has(0) || (profile?.eagerWorkers ?? roles.flat()).every((one) => servers.connected.has(one));
+  await until(
+    signal,
+    areConnected,
+    profile ? limitMs(testbed) : plan.http && !plan.roles ? LAZY_CONNECT_WAIT_MS : soonMs,
+  );
   // Only its first run shows that a scheduler has started. No tick is owed before that.
-  if (findTimetable(plan)) await until(signal, observation.hadEffects, limitMs(stage));
+  if (findTimetable(plan)) await until(signal, observation.hadEffects, limitMs(testbed));
   for (let kinds = -1, tries = 0; kinds < observation.idleKinds.size && tries < 10; tries++) {
     kinds = observation.idleKinds.size;
-    await sleepUnlessAborted(STARTED_MS * measureSlowdown(), signal);
+    await sleepUnlessAborted(STARTUP_QUIET_MS * measureSlowdown(), signal);
   }
   if (servesHttp(plan)) await areListening();
-  return { listeners, eager: [...servers.connected] };
+  return { listeners, eagerWorkers: [...servers.connected] };
 }
 
 const WHERE_REDIS_IS =
@@ -71,28 +75,28 @@ export const hasConnected = ({ plan, servers }: Pick<RealTestbed, "plan" | "serv
 const adviseOnAddress = ({ servers }: RealTestbed): string =>
   servers.postgres ? WHERE_REDIS_IS : `${WHERE_REDIS_IS} ${ONLY_POSTGRES}`;
 
-export const describeOtherRedis = (stage: RealTestbed): UsageError =>
+export const describeOtherRedis = (testbed: RealTestbed): UsageError =>
   new UsageError(
-    `${nameOf(stage)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${adviseOnAddress(stage)}${quotedLines(stage.workers.lastLines())}`,
+    `${nameOf(testbed)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${adviseOnAddress(testbed)}${quotedLines(testbed.workers.lastLines())}`,
     { code: "OTHER_REDIS" },
   );
 
 /** Rejects if the program uses no server of the run. Never resolves. */
-export async function watchConnections(stage: RealTestbed): Promise<never> {
-  const { servers, signal, workers, observation } = stage;
+export async function rejectIfNeverConnected(testbed: RealTestbed): Promise<never> {
+  const { servers, signal, workers, observation } = testbed;
   // A scheduled job without a lock needs no server to run twice. The baseline decides when its ticks are over.
-  if (findTimetable(stage.plan)) return await new Promise(() => {});
+  if (findTimetable(testbed.plan)) return await new Promise(() => {});
   // A program that serves HTTP may connect only at its first request.
-  const waitMs = limitMs(stage) + (stage.plan.http ? SOON_MS * measureSlowdown() + START_LIMIT_MS : 0);
-  const isConnected = () => hasConnected(stage);
+  const waitMs = limitMs(testbed) + (testbed.plan.http ? LAZY_CONNECT_WAIT_MS * measureSlowdown() + START_LIMIT_MS : 0);
+  const isConnected = () => hasConnected(testbed);
   const isInTime = await until(signal, () => isConnected() || observation.hadEffects(), waitMs);
   if (await until(signal, isConnected, isInTime ? PROXY_DELAY_MS * measureSlowdown() : 0))
     return await new Promise(() => {});
   const lines = quotedLines(workers.lastLines());
-  const advice = adviseOnAddress(stage);
-  if (isInTime) throw describeOtherRedis(stage);
+  const advice = adviseOnAddress(testbed);
+  if (isInTime) throw describeOtherRedis(testbed);
   throw new UsageError(
-    `${nameOf(stage)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +
+    `${nameOf(testbed)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +
       `${servers.isUsualPortTaken ? "Another program listens at port 6379. If yours always uses this port, end the other one. " : ""}` +
       `If it always uses another port: --listen PORT.${lines}`,
     { code: "NEVER_CONNECTED" },

@@ -7,10 +7,10 @@ import { listRoles } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { formatTime } from "../../program/timetable.ts";
 import { capital } from "../../results/causes.ts";
-import { findTickClaims } from "../infer/tick-habits.ts";
+import { findTickClaims } from "../infer/tick-profile.ts";
 import { nsToMs } from "../trial/testbed.ts";
 import type { MovedTicks, PlayedTick } from "./moved-ticks.ts";
-import type { RealTestbed } from "./stage.ts";
+import type { RealTestbed } from "./testbed.ts";
 import { describeFixedClock, SHORT_TICKS_REMEDY } from "./ticks.ts";
 
 /** The first ticks wait at least this long for their effect. */
@@ -19,50 +19,53 @@ const FIRST_EFFECT_MS = 15_000;
 const LEAD_MARGIN_MS = 6_000;
 
 /** @throws UsageError if the program does not follow the moved clock */
-export async function playBaselineTicks(stage: RealTestbed, ticks: MovedTicks): Promise<void> {
-  const { habits } = ticks;
-  const first = await findLead(stage, ticks);
-  habits.claims = findTickClaims(first.requests, first.tick.opensNs, first.effects[0]!);
-  habits.leadMs += Math.min(habits.leadMs / 2, LEAD_MARGIN_MS);
+export async function playBaselineTicks(testbed: RealTestbed, ticks: MovedTicks): Promise<void> {
+  const { tickProfile } = ticks;
+  const first = await findLead(testbed, ticks);
+  tickProfile.claims = findTickClaims(first.requests, first.tick.opensNs, first.effects[0]!);
+  tickProfile.leadMs += Math.min(tickProfile.leadMs / 2, LEAD_MARGIN_MS);
   let [before, last] = [first, await ticks.play()];
   // A tick that did not count must not hide a job that runs only at every second one.
   while (last.effects.length > 0 && last.tick.wallMs - last.tick.gapMs !== before.tick.wallMs)
     [before, last] = [last, await ticks.play()];
-  habits.endMs = last.tick.wallMs;
+  tickProfile.endMs = last.tick.wallMs;
   const [effect] = last.effects;
   if (!effect) {
     const hasTried = last.requests.some(({ atNs }) => atNs >= last.tick.opensNs);
-    if (hasTried || stage.servers.isPostgresUsed) return;
-    throw describeSilence(stage, ticks, last);
+    if (hasTried || testbed.servers.isPostgresUsed) return;
+    throw describeSilence(testbed, ticks, last);
   }
-  habits.runMs = Math.max(habits.runMs, measureRunMs(last));
+  tickProfile.runMs = Math.max(tickProfile.runMs, measureRunMs(last));
   const again = findTickClaims(last.requests, last.tick.opensNs, effect);
-  habits.claims = habits.claims.filter(({ kind }) => again.some((claim) => claim.kind === kind));
+  tickProfile.claims = tickProfile.claims.filter(({ kind }) => again.some((claim) => claim.kind === kind));
 }
 
 const measureRunMs = ({ tick, effects }: PlayedTick): number =>
   Math.max(0, ...effects.map(({ atNs }) => nsToMs(atNs - tick.dueNs)));
 
 /** Plays ticks with longer and longer leads, and resolves with the first that counts. */
-async function findLead(stage: RealTestbed, ticks: MovedTicks): Promise<PlayedTick> {
-  const { habits } = ticks;
+async function findLead(testbed: RealTestbed, ticks: MovedTicks): Promise<PlayedTick> {
+  const { tickProfile } = ticks;
   for (;;) {
     const tick = await ticks.approach();
-    const played = await ticks.finish(tick, Math.max(FIRST_EFFECT_MS, habits.leadMs, stage.plan.recoverWithinMs ?? 0));
+    const played = await ticks.finish(
+      tick,
+      Math.max(FIRST_EFFECT_MS, tickProfile.leadMs, testbed.plan.recoverWithinMs ?? 0),
+    );
     const isSilent = played.effects.length === 0;
     if (isSilent) refuseFixedClock(ticks);
-    habits.runMs = measureRunMs(played);
+    tickProfile.runMs = measureRunMs(played);
     // A late effect may be one that the program has whenever it starts. With a longer lead, that one comes before the tick.
-    const mayBeStarting = isSilent || habits.runMs > habits.leadMs / 2 || hasStraggler(stage, played);
+    const mayBeStarting = isSilent || tickProfile.runMs > tickProfile.leadMs / 2 || hasUnstartedWorker(testbed, played);
     const counts = !mayBeStarting || !ticks.lengthenLead();
     ticks.close(tick, counts);
-    if (counts && isSilent) throw describeSilence(stage, ticks, played);
+    if (counts && isSilent) throw describeSilence(testbed, ticks, played);
     if (counts) return played;
   }
 }
 
 /** Whether a worker has shown no sign of life while another of its role has. Had it been there, it might have done the job again. */
-function hasStraggler({ plan, servers }: RealTestbed, { effects }: PlayedTick): boolean {
+function hasUnstartedWorker({ plan, servers }: RealTestbed, { effects }: PlayedTick): boolean {
   // The run does not know which workers are behind these connections.
   if (effects.length > 1 || servers.connected.has(0) || servers.isPostgresUsed) return false;
   const isThere = (worker: number) => servers.connected.has(worker) || effects[0]?.worker === worker;
@@ -86,9 +89,13 @@ function findExecutable(pid: number): string | undefined {
   }
 }
 
-function describeSilence({ workers }: RealTestbed, { ticker, habits }: MovedTicks, { tick }: PlayedTick): UsageError {
+function describeSilence(
+  { workers }: RealTestbed,
+  { ticker, tickProfile }: MovedTicks,
+  { tick }: PlayedTick,
+): UsageError {
   const lines = [
-    `Work was due at ${formatTime(ticker.timetable, tick.wallMs)}, and no effect came. The workers had started ${duration(habits.leadMs * 1e6)} before, with moved clocks.`,
+    `Work was due at ${formatTime(ticker.timetable, tick.wallMs)}, and no effect came. The workers had started ${duration(tickProfile.leadMs * 1e6)} before, with moved clocks.`,
     "Check --due, its zone and the effect. If the start takes longer: --start-within. If the job does: --recover-within.",
     "If the scheduler keeps its last run in a file, as Celery beat does, remove that file.",
     `A timer that counts from the start, such as setInterval, does not follow a moved clock. Nor does Go, a static binary or a container. For these, ${SHORT_TICKS_REMEDY}.`,

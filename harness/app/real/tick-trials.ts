@@ -2,7 +2,7 @@
 import { type AppPlan, listRoles, listWorkers, type Role } from "../../program/plan.ts";
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import type { Profile } from "../infer/profile.ts";
-import { isClaim, type TickClaim } from "../infer/tick-habits.ts";
+import { isClaim, type TickClaim } from "../infer/tick-profile.ts";
 import type { Aim } from "./aim.ts";
 import type { PlannedTrial } from "./steps.ts";
 
@@ -41,19 +41,19 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
       };
       return { fault, lastsMs, aimed: true, aims: [aim] };
     }
-    const hasRival = workers.length > 1;
+    const hasCompetitor = workers.length > 1;
     // Without a lock or a queue, nothing is left to do after the effect.
-    const hasAftermath = profile.jobLocks.length > 0 || own.length > 1;
+    const hasCleanupStep = profile.jobLocks.length > 0 || own.length > 1;
     const deploy = first
       ? atClaim(first, "worker-terminate", `grace=${STOP_GRACE_MS}ms, target=worker`)
       : beforeTick("worker-terminate", `grace=${STOP_GRACE_MS}ms, ${target}`);
     const kills = own.slice(-KILLED_CLAIMS).map((claim) => atClaim(claim, "worker-kill", "target=worker"));
     if (!first) kills.push(beforeTick("worker-kill", target));
-    else if (hasAftermath) kills.push(atClaim(first, "worker-kill", "target=worker", { at: "effect" }));
+    else if (hasCleanupStep) kills.push(atClaim(first, "worker-kill", "target=worker", { at: "effect" }));
     const trials = [
       ...kills.map((kill, index) => (kills.length > 1 ? { ...kill, nth: index + 1 } : kill)),
       { ...deploy, graceful: true },
-      hasRival && beforeTick("worker-stop", `${across}, ${target}`),
+      hasCompetitor && beforeTick("worker-stop", `${across}, ${target}`),
       plan.workers > 1 && {
         ...beforeTick("worker-clock", `offset=-${SKEW_S}s, for=${SKEW_S + 1}s, ${target}`),
         clockBehindS: (worker: number) => (worker === workers[0] ? SKEW_S : 0),

@@ -7,9 +7,9 @@ import { findNextTick, findPreviousTick, listGapsMs } from "../../program/timeta
 import { findFaketime, preloadInRedis } from "../../redis/faketime.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 
-const LONGEST_GAP_MS = 10_000;
+const MAX_GAP_MS = 10_000;
 /** How far back a moved clock begins. A whole run needs about 30 ticks. */
-const PAST = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
+const CLOCK_REWIND = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
 
 /** This remedy works with every program, server and system, because it needs no moved clock. */
 export const SHORT_TICKS_REMEDY = "let the job run every 10s or more often in the test, and give that period to --due";
@@ -23,7 +23,7 @@ export function findLongGap(plan: AppPlan): number | undefined {
   if (!timetable) return undefined;
   const nowMs = Date.now();
   const gapMs = Math.max(findNextTick(timetable, nowMs) - nowMs, ...listGapsMs(timetable, nowMs));
-  return gapMs > LONGEST_GAP_MS ? gapMs : undefined;
+  return gapMs > MAX_GAP_MS ? gapMs : undefined;
 }
 
 /** The clock of one set of servers. Undefined: the true clock will do. @throws UnavailableError without libfaketime */
@@ -45,7 +45,7 @@ export async function openMovedClock(
  */
 export function chooseClockStartMs(timetable: Timetable, nowMs: number): number {
   let startMs = nowMs;
-  for (let ticks = 0; ticks < PAST.ticks && nowMs - startMs < PAST.longestMs; ticks++)
+  for (let ticks = 0; ticks < CLOCK_REWIND.ticks && nowMs - startMs < CLOCK_REWIND.longestMs; ticks++)
     startMs = findPreviousTick(timetable, startMs);
   return startMs;
 }

@@ -32,7 +32,7 @@ const MAX_LATE_MS = 2_000;
  * @throws UnavailableError if a server does not allow it
  */
 export async function watchTraffic(
-  { watched, workerAt }: AppServers,
+  { monitoredNodes, workerAt }: AppServers,
   now: () => number,
   listeners: TrafficListeners,
 ): Promise<Traffic> {
@@ -41,9 +41,9 @@ export async function watchTraffic(
   const markers = new Map<string, () => void>();
   // A replica shows the writes of its primary once more.
   const primaries = new Set(
-    watched.flatMap(({ address, direct }) => [address, direct]).map(({ host, port }) => `${host}:${port}`),
+    monitoredNodes.flatMap(({ address, direct }) => [address, direct]).map(({ host, port }) => `${host}:${port}`),
   );
-  const monitors = watched.map(({ direct, admin }) => {
+  const monitors = monitoredNodes.map(({ direct, admin }) => {
     /** The worker that sent the last script. The commands of the script follow. */
     let worker = 0;
     /** The smallest difference between the time at which a line is read and the server's time in it, in ms. */
@@ -63,10 +63,10 @@ export async function watchTraffic(
         const inScript = client === "lua";
         if (words[0]?.toLowerCase() === "echo") markers.get(words[1] ?? "")?.();
         if (!inScript) worker = workerAt(client);
-        const isOfRun = client.endsWith(`:${admin.stream?.localPort}`);
-        if (!inScript && !isOfRun) listeners.onCommand(words, { worker, client, atNs });
+        const isFromHarness = client.endsWith(`:${admin.stream?.localPort}`);
+        if (!inScript && !isFromHarness) listeners.onCommand(words, { worker, client, atNs });
         const command = { serverMs, db, client, words, worker };
-        if (!isOfRun) listeners.onExecuted(command, atNs);
+        if (!isFromHarness) listeners.onExecuted(command, atNs);
         for (const step of readLocks(command)) listeners.onStep(step, atNs);
       },
       onGap() {},
@@ -82,7 +82,7 @@ export async function watchTraffic(
       { code: "NO_MONITOR", cause: error },
     );
   });
-  const echo = ({ admin }: (typeof watched)[number]) =>
+  const echo = ({ admin }: (typeof monitoredNodes)[number]) =>
     new Promise<void>((resolve) => {
       const marker = `holdfast-${randomBytes(6).toString("hex")}`;
       const end = () => {
@@ -95,7 +95,8 @@ export async function watchTraffic(
       admin.echo(marker).catch(() => {});
     });
   return {
-    caughtUp: async () => void (await Promise.all(watched.filter(({ server }) => server?.alive !== false).map(echo))),
+    caughtUp: async () =>
+      void (await Promise.all(monitoredNodes.filter(({ server }) => server?.alive !== false).map(echo))),
     close,
   };
 }

@@ -2,12 +2,12 @@
 import type { Evidence } from "../../contracts/check.ts";
 import { duration } from "../../core/words.ts";
 import { type AppEvent, listEffects, listMarks, listWorkerEvents, processOf } from "../../program/record/events.ts";
-import type { Guess, Stated } from "../infer/guess.ts";
-import { READ_LATE_NS } from "../infer/locks.ts";
+import type { Guess, UserAssumptions } from "../infer/guess.ts";
+import { OUTPUT_SKEW_NS } from "../infer/locks.ts";
 import { findOverruns, type Overrun } from "../infer/overruns.ts";
 import { guessStalledHolder } from "../infer/stalls.ts";
 import { eventsOfHold } from "./evidence.ts";
-import type { WatchedRound } from "./read-round.ts";
+import type { ObservedRound } from "./read-round.ts";
 
 export interface EndedLease {
   event: AppEvent;
@@ -23,33 +23,33 @@ export interface EndedLease {
 }
 
 /** Leaves out the leases that a fault may have ended, and those that a worker gives back as it shuts down. */
-export function readEndedLeases(round: WatchedRound, stated: Stated): EndedLease[] {
+export function readEndedLeases(round: ObservedRound, stated: UserAssumptions): EndedLease[] {
   const { events } = round;
-  const calmUntilNs = findEndOfCalmNs(events);
+  const faultFreeUntilNs = findFaultsBeginNs(events);
   const healedNs = listMarks(events, "healing")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   const overNs = (listMarks(events, "attempt")[0] ?? listMarks(events, "healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
   const stops = listWorkerEvents(events, "stopping");
   return findOverruns(events, stated).flatMap((overrun): EndedLease | [] => {
     const { hold, sign } = overrun;
-    const isCalm = sign.atNs < calmUntilNs;
-    if (sign.atNs > overNs || !(isCalm || hold.grant.atNs > healedNs)) return [];
+    const isFaultFree = sign.atNs < faultFreeUntilNs;
+    if (sign.atNs > overNs || !(isFaultFree || hold.grant.atNs > healedNs)) return [];
     if (stops.some((stop) => processOf(stop) === processOf(sign) && stop.atNs < sign.atNs)) return [];
-    if (overrun.isDoubtful)
+    if (overrun.isInconclusive)
       return { event: sign, ...describeOverrun(overrun, round), cause: "design", guess: overrun.guess };
     const stall = guessStalledHolder(events, hold, sign, stated);
-    if (stall && !isCalm) return [];
-    const cause = stall ? "machine" : isCalm ? "program" : "aftermath";
+    if (stall && !isFaultFree) return [];
+    const cause = stall ? "machine" : isFaultFree ? "program" : "aftermath";
     return { event: sign, ...describeOverrun(overrun, round), cause, guess: stall ?? overrun.guess };
   });
 }
 
 /** The run holds replies back to aim a fault, before the fault is recorded. Older histories do not say since when. */
-function findEndOfCalmNs(events: readonly AppEvent[]): number {
+function findFaultsBeginNs(events: readonly AppEvent[]): number {
   if (events[0]?.round === 1) return Number.POSITIVE_INFINITY;
   return listMarks(events, "faults-begin")[0]?.atNs ?? 0;
 }
 
-function describeOverrun({ hold, sign }: Overrun, round: WatchedRound): Pick<EndedLease, "text" | "evidence"> {
+function describeOverrun({ hold, sign }: Overrun, round: ObservedRound): Pick<EndedLease, "text" | "evidence"> {
   const { key, grant, leaseEndNs, next } = hold;
   const rival = next && next.grant.atNs < sign.atNs ? next.grant : undefined;
   const did = sign.op === "effect" ? `did job ${sign.job}` : "tried to release it";
@@ -58,7 +58,9 @@ function describeOverrun({ hold, sign }: Overrun, round: WatchedRound): Pick<End
     `It ${did} ${duration(sign.atNs - leaseEndNs)} later`,
     ...(rival ? [`Meanwhile, ${round.nameWorker(rival.worker)} had got the lock`] : []),
   ].join(". ");
-  const effects = listEffects(round.events).filter(({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + READ_LATE_NS);
+  const effects = listEffects(round.events).filter(
+    ({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + OUTPUT_SKEW_NS,
+  );
   const acts = [sign, ...(rival ? [rival] : [])].flatMap(
     (holder) => effects.find((effect) => processOf(effect) === processOf(holder)) ?? [],
   );

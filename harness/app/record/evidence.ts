@@ -11,8 +11,8 @@ import {
   processOf,
   type WorkerEvent,
 } from "../../program/record/events.ts";
-import { partsOf, READ_LATE_NS, type SeenHold } from "../infer/locks.ts";
-import type { AppFault, ReadRound } from "./read-round.ts";
+import { OUTPUT_SKEW_NS, partsOf, type SeenHold } from "../infer/locks.ts";
+import type { AppFault, IndexedRound } from "./read-round.ts";
 import { wordsOf } from "./redis-commands.ts";
 
 interface Actor {
@@ -71,10 +71,14 @@ export function howEnded(end: WorkerEvent<"killed" | "stopping" | "crashed">, na
  * The holds of a job's locks, by whichever worker. A lock belongs to the job if its key has the job's name, or an id that came with the job. Any other
  * lock belongs to it only if it is the only one that a worker had during the effect.
  */
-export function holdsOfJob({ holds, commands }: ReadRound, job: string, effects: readonly EffectEvent[]): SeenHold[] {
+export function holdsOfJob(
+  { holds, commands }: IndexedRound,
+  job: string,
+  effects: readonly EffectEvent[],
+): SeenHold[] {
   const ofJob = commands.get(job) ?? [];
   const isNear = (hold: SeenHold, event: CommandEvent) =>
-    processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < READ_LATE_NS;
+    processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < OUTPUT_SKEW_NS;
   const byId = ofJob.flatMap((command) => {
     const { ids = [] } = command.detail;
     const near = holds.filter((hold) => isNear(hold, command) && partsOf(hold.key).some((part) => ids.includes(part)));
@@ -92,7 +96,7 @@ export function holdsOfJob({ holds, commands }: ReadRound, job: string, effects:
         ({ grant, release, ...hold }) =>
           processOf(hold) === processOf(effect) &&
           grant.atNs <= effect.atNs &&
-          (release?.atNs ?? effect.atNs) >= effect.atNs - READ_LATE_NS / 50,
+          (release?.atNs ?? effect.atNs) >= effect.atNs - OUTPUT_SKEW_NS / 50,
       );
       return during.length === 1 ? during : [];
     });
@@ -108,7 +112,11 @@ const MAX_EVENTS = 48;
  * The story of a job in the order of time: its commands, its locks with the ends of their leases, its effects, and the faults and
  * ends of processes in this time.
  */
-export function storyOf(round: ReadRound, own: readonly Evidence[], holds: readonly SeenHold[]): Evidence[] {
+export function buildJobTimeline(
+  round: IndexedRound,
+  own: readonly Evidence[],
+  holds: readonly SeenHold[],
+): Evidence[] {
   const events = [...own, ...holds.flatMap(eventsOfHold)].sort((a, b) => a.atNs - b.atNs);
   const ofWorkers = events.filter(({ worker, op }) => worker > 0 || op === "effect");
   const firstNs = (ofWorkers[0] ?? events[0])?.atNs ?? 0;
@@ -124,7 +132,9 @@ export function storyOf(round: ReadRound, own: readonly Evidence[], holds: reado
       endNs >= fromNs &&
       (process === undefined ? hit.length === 0 || hit.some((one) => workers.has(one)) : processes.has(process)),
   );
-  const crashes = round.ofWorkers("crashed").filter((crash) => processes.has(processOf(crash)) && crash.atNs <= toNs);
+  const crashes = round
+    .workerEvents("crashed")
+    .filter((crash) => processes.has(processOf(crash)) && crash.atNs <= toNs);
   const all = [...events, ...crashes, ...faults.flatMap(eventsOfFault)].sort((a, b) => a.atNs - b.atNs);
   all.splice(MAX_EVENTS / 2, all.length - MAX_EVENTS);
   return all;
@@ -135,7 +145,7 @@ export const eventsOfFault = ({ injected, healed }: FaultWindow): HistoryEvent[]
 
 export function eventsOfHold({ key, grant, renewal, release, leaseEndNs, next }: SeenHold): Evidence[] {
   const hasLease = Number.isFinite(leaseEndNs);
-  const hasExpired = hasLease && !release && (next === undefined || next.grant.atNs >= leaseEndNs - READ_LATE_NS);
+  const hasExpired = hasLease && !release && (next === undefined || next.grant.atNs >= leaseEndNs - OUTPUT_SKEW_NS);
   const { round, arm } = grant;
   const expiry = { kind: "expired", node: 1, physicalKey: key };
   const atNs = Math.round(Math.min(leaseEndNs, next?.grant.atNs ?? leaseEndNs)) - 1;

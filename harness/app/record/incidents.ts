@@ -18,7 +18,7 @@ import { describeDelayGuess, guessStarvedCrash, measureDelayByStalls } from "../
 import type { AppRecord, Incident } from "../judge/record.ts";
 import { readEndedLeases } from "./ended-leases.ts";
 import { eventsOfHold, findLastCommand, howEnded } from "./evidence.ts";
-import type { WatchedRound } from "./read-round.ts";
+import type { ObservedRound } from "./read-round.ts";
 
 /** An incident with its words and events, which the judge does not read. */
 export interface SeenIncident extends Incident {
@@ -31,42 +31,42 @@ export interface SeenIncident extends Incident {
   lines: readonly string[];
 }
 
-type Found = Pick<SeenIncident, "text" | "isUnavoidable"> &
+type FoundIncident = Pick<SeenIncident, "text" | "isUnavoidable"> &
   Partial<Pick<SeenIncident, "evidence" | "lines" | "class">> & { event: AppEvent };
 
-interface Watch {
+interface IncidentCheck {
   /** The name of the property. */
   name: string;
   check: string;
   class: string;
-  found: Found[];
+  found: FoundIncident[];
   /** Absent: it needs only that the program did some work. */
   support?: Support;
-  doubt?: string | undefined;
+  inconclusiveReason?: string | undefined;
   guesses?: Guess[];
 }
 
-type Rounds = readonly WatchedRound[];
+type Rounds = readonly ObservedRound[];
 
 export function readIncidents(
   plan: AppPlan,
   rounds: Rounds,
   trialAt: (event: AppEvent) => number,
-): Pick<AppRecord<SeenIncident>, "watched" | "incidents"> & { guesses: Guess[] } {
-  const watches = [
-    watchSlots(rounds),
-    watchCheck(plan, rounds),
-    watchLines(plan, rounds),
-    watchAnswers(plan, rounds),
-    watchOwnership(plan, rounds),
-    watchCrashes(plan, rounds),
-  ].filter((watch) => watch !== undefined);
-  const incidents = watches.flatMap((watch) =>
-    watch.found.map(({ event, evidence = [event], lines = [], ...found }) => ({
+): Pick<AppRecord<SeenIncident>, "incidentProperties" | "incidents"> & { guesses: Guess[] } {
+  const checks = [
+    checkHashSlots(rounds),
+    checkUserCommand(plan, rounds),
+    checkForbiddenLines(plan, rounds),
+    checkResponseTimes(plan, rounds),
+    checkLockOwnership(plan, rounds),
+    checkCrashes(plan, rounds),
+  ].filter((incidentCheck) => incidentCheck !== undefined);
+  const incidents = checks.flatMap((incidentCheck) =>
+    incidentCheck.found.map(({ event, evidence = [event], lines = [], ...found }) => ({
       ...found,
-      property: watch.name,
-      check: watch.check,
-      class: found.class ?? watch.class,
+      property: incidentCheck.name,
+      check: incidentCheck.check,
+      class: found.class ?? incidentCheck.class,
       trial: trialAt(event),
       atNs: event.atNs,
       evidence,
@@ -75,26 +75,26 @@ export function readIncidents(
   );
   const anyWork: Support = { claim: "app: no incident", evidence: { "signs of work": rounds.some(showsWork) } };
   return {
-    watched: watches.map(({ name, support: { claim, evidence } = anyWork, doubt }) => ({
+    incidentProperties: checks.map(({ name, support: { claim, evidence } = anyWork, inconclusiveReason }) => ({
       name,
       claim,
       tested: evidence,
-      doubt,
+      inconclusiveReason,
     })),
     incidents,
-    guesses: watches.flatMap(({ guesses }) => guesses ?? []),
+    guesses: checks.flatMap(({ guesses }) => guesses ?? []),
   };
 }
 
 /** A run that sees neither effects nor answers may still see that the jobs of a probe have left their queue. */
-const showsWork = ({ events }: WatchedRound): boolean =>
+const showsWork = ({ events }: ObservedRound): boolean =>
   events.some((event) => isWork(event) || isLockEvent(event)) ||
   listMarks(events, "attempt").some(
     ({ detail }) => detail.probe?.resumedNs !== undefined && detail.waiting.length === 0,
   );
 
 /** Only a cluster refuses such commands, so the property is listed only if one did. */
-function watchSlots(rounds: Rounds): Watch | undefined {
+function checkHashSlots(rounds: Rounds): IncidentCheck | undefined {
   const found = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "cross-slot").map((event) => {
       const { command, text } = event.detail;
@@ -104,7 +104,7 @@ function watchSlots(rounds: Rounds): Watch | undefined {
   return found.length === 0 ? undefined : { name: "same slot", check: "cluster", class: "cross slot", found };
 }
 
-function watchCheck({ check }: AppPlan, rounds: Rounds): Watch | undefined {
+function checkUserCommand({ check }: AppPlan, rounds: Rounds): IncidentCheck | undefined {
   if (check === undefined) return undefined;
   const checks = rounds.flatMap(({ events }) => listMarks(events, "check"));
   const found = checks.flatMap((event) => {
@@ -113,12 +113,12 @@ function watchCheck({ check }: AppPlan, rounds: Rounds): Watch | undefined {
       ? []
       : { event, text: `the command ${check} ${failure}`, evidence: [], lines };
   });
-  const doubt = checks.some(({ detail }) => detail.wasEnded) ? `${check} did not end.` : undefined;
+  const inconclusiveReason = checks.some(({ detail }) => detail.wasEnded) ? `${check} did not end.` : undefined;
   const support: Support = { claim: "app: check", evidence: { checks: checks.length } };
-  return { name: "check", check: "check", class: "check failed", found, support, doubt };
+  return { name: "check", check: "check", class: "check failed", found, support, inconclusiveReason };
 }
 
-function watchLines({ never = [] }: AppPlan, rounds: Rounds): Watch | undefined {
+function checkForbiddenLines({ never = [] }: AppPlan, rounds: Rounds): IncidentCheck | undefined {
   if (never.length === 0) return undefined;
   const found = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "never").map((event) => {
@@ -129,7 +129,7 @@ function watchLines({ never = [] }: AppPlan, rounds: Rounds): Watch | undefined 
   return { name: "never", check: "never", class: "forbidden line", found };
 }
 
-function watchAnswers({ answerWithinMs, assume }: AppPlan, rounds: Rounds): Watch | undefined {
+function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds): IncidentCheck | undefined {
   if (answerWithinMs === undefined) return undefined;
   const requests = rounds.flatMap(({ events }) => listAnswers(events)).length;
   const late = rounds.flatMap(({ events, wasInterrupted }) => {
@@ -141,24 +141,24 @@ function watchAnswers({ answerWithinMs, assume }: AppPlan, rounds: Rounds): Watc
         const text = `${request} ${status === 0 ? "had no answer" : "was answered"} after ${duration(tookMs * 1e6)}`;
         const isUnavoidable = wasInterrupted(event.worker, sentNs(event), event.atNs);
         const delayMs = measureDelayMs(event);
-        const isDoubtful = !isUnavoidable && tookMs - delayMs <= answerWithinMs;
-        return { found: { event, text, isUnavoidable }, delayMs, isDoubtful };
+        const isInconclusive = !isUnavoidable && tookMs - delayMs <= answerWithinMs;
+        return { found: { event, text, isUnavoidable }, delayMs, isInconclusive };
       });
   });
-  const watch: Watch = {
+  const incidentCheck: IncidentCheck = {
     name: `answer within ${duration(answerWithinMs * 1e6)}`,
     check: "answers",
     class: "late answer",
-    found: late.filter(({ isDoubtful }) => !isDoubtful).map(({ found }) => found),
+    found: late.filter(({ isInconclusive }) => !isInconclusive).map(({ found }) => found),
     support: { claim: "app: answers", evidence: { requests } },
   };
-  const doubtful = late.find(({ isDoubtful }) => isDoubtful);
-  if (!doubtful) return watch;
-  const doubt = `${doubtful.found.text}, while this machine was overloaded. Run it on a quieter machine.`;
-  return { ...watch, doubt, guesses: [describeDelayGuess(doubtful.delayMs)] };
+  const inconclusive = late.find(({ isInconclusive }) => isInconclusive);
+  if (!inconclusive) return incidentCheck;
+  const inconclusiveReason = `${inconclusive.found.text}, while this machine was overloaded. Run it on a quieter machine.`;
+  return { ...incidentCheck, inconclusiveReason, guesses: [describeDelayGuess(inconclusive.delayMs)] };
 }
 
-function watchOwnership({ assume }: AppPlan, rounds: Rounds): Watch | undefined {
+function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): IncidentCheck | undefined {
   const ended = rounds
     .flatMap((round) => readEndedLeases(round, assume))
     .filter(({ cause }) => cause === "program" || cause === "machine");
@@ -175,20 +175,21 @@ function watchOwnership({ assume }: AppPlan, rounds: Rounds): Watch | undefined 
   const tooShort = ended
     .filter(({ cause }) => cause === "program")
     .map(({ event, text, evidence }) => ({ event, text, evidence, class: "lock too short" }));
-  const doubtful = ended.find(({ cause }) => cause === "machine");
+  const inconclusive = ended.find(({ cause }) => cause === "machine");
   return {
     name: "ownership",
     check: "locks",
     class: "lock deleted",
     found: [...tooShort, ...stolen],
-    doubt:
-      doubtful && `${capital(doubtful.text)}. This machine may have delayed the holder. Run it on a quieter machine.`,
+    inconclusiveReason:
+      inconclusive &&
+      `${capital(inconclusive.text)}. This machine may have delayed the holder. Run it on a quieter machine.`,
     guesses: ended.map(({ guess }) => guess),
     support: { claim: "app: ownership", evidence: { locks } },
   };
 }
 
-function watchCrashes({ assume }: AppPlan, rounds: Rounds): Watch {
+function checkCrashes({ assume }: AppPlan, rounds: Rounds): IncidentCheck {
   const crashes = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "crashed")
       // A worker may end with code 0, for example after a number of jobs.
@@ -202,9 +203,9 @@ function watchCrashes({ assume }: AppPlan, rounds: Rounds): Watch {
       }),
   );
   const found = crashes.filter(({ stall }) => !stall).map((crash) => crash.found);
-  const watch: Watch = { name: "no crash", check: "crashes", class: "worker crashed", found };
-  const doubtful = crashes.find(({ stall }) => stall);
-  if (!doubtful?.stall) return watch;
-  const doubt = `While this machine was overloaded, ${doubtful.found.text}. Run it on a quieter machine.`;
-  return { ...watch, doubt, guesses: [doubtful.stall] };
+  const incidentCheck: IncidentCheck = { name: "no crash", check: "crashes", class: "worker crashed", found };
+  const inconclusive = crashes.find(({ stall }) => stall);
+  if (!inconclusive?.stall) return incidentCheck;
+  const inconclusiveReason = `While this machine was overloaded, ${inconclusive.found.text}. Run it on a quieter machine.`;
+  return { ...incidentCheck, inconclusiveReason, guesses: [inconclusive.stall] };
 }

@@ -13,7 +13,7 @@ import {
 import type { Guess } from "../infer/guess.ts";
 import { chooseMatching, type JobNames, learnJobNames, type Matching } from "../infer/job-names.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import type { Unit } from "../judge/record.ts";
+import type { WorkUnit } from "../judge/record.ts";
 import { type Downtime, readTickLedger } from "./tick-ledger.ts";
 
 export interface LedgerOptions {
@@ -22,12 +22,12 @@ export interface LedgerOptions {
   /** The id of the trial. */
   trial?: number;
   /** Work that the same processes have done before these events. If it has another effect now, it is in this ledger, too. */
-  earlier?: readonly Unit[];
+  earlier?: readonly WorkUnit[];
   /** They excuse a tick at which no worker could run. */
   downtimes?: readonly Downtime[];
 }
 
-type Offer = Pick<Unit, "name" | "offeredNs"> & { accepted: boolean };
+type Offer = Pick<WorkUnit, "name" | "offeredNs"> & { accepted: boolean };
 
 /**
  * The ledger of one round. An effect belongs to the unit whose name it has. If the program names its effects in another way, they are
@@ -37,14 +37,14 @@ export function readLedger(
   plan: AppPlan,
   events: readonly AppEvent[],
   { names, trial = 0, earlier = [], downtimes = [] }: LedgerOptions = {},
-): { units: Unit[]; guess: Guess | undefined } {
+): { units: WorkUnit[]; guess: Guess | undefined } {
   if (findTimetable(plan)) return { units: readTickLedger(plan, events, trial, downtimes), guess: undefined };
   const before = new Map(earlier.filter(({ effects }) => effects.length > 0).map((unit) => [`${unit.name}`, unit]));
   // The batch of the baseline is the measure of all later ones, so it has no units of its own.
   const { batch, ...learned } = names ?? { ...learnJobNames(plan, events), batch: undefined };
   const matching = chooseMatching(plan, { batch, ...learned }, events, new Set(before.keys()));
   const offered = readOffers(events, [...(batch ?? [])]).map(
-    ({ name, ...offer }): Unit => ({
+    ({ name, ...offer }): WorkUnit => ({
       ...offer,
       name: matching.isByName ? name : undefined,
       trial,
@@ -54,12 +54,12 @@ export function readLedger(
   );
   const takeOpenUnit = matching.isByName ? matchByName(offered, matching) : matchByCount(offered, matching);
 
-  const unasked: Unit[] = [];
-  const known = new Map<string, Unit>();
-  function addUnasked(name: string, atNs: number): Unit {
+  const unasked: WorkUnit[] = [];
+  const known = new Map<string, WorkUnit>();
+  function addUnasked(name: string, atNs: number): WorkUnit {
     const old = before.get(name);
     const isSurplus = offered.length > 0;
-    const unit: Unit = old
+    const unit: WorkUnit = old
       ? { ...old, trial, effects: [...old.effects] }
       : { name, trial, offeredNs: atNs, accepted: undefined, owesEffect: false, isSurplus, effects: [] };
     unasked.push(unit);
@@ -77,7 +77,7 @@ export function readLedger(
   for (const { atNs, detail } of listWorkerEvents(events, "shared-key")) {
     if (known.has(detail.job)) continue;
     const [name] = matching.isByName ? matching.findJobs(detail.job) : [];
-    const isMeant = (unit: Unit) => isUndone(unit) && unit.name === name && unit.offeredNs < atNs;
+    const isMeant = (unit: WorkUnit) => isUndone(unit) && unit.name === name && unit.offeredNs < atNs;
     const unit = offered.length > 0 ? offered.findLast(isMeant) : addUnasked(detail.job, atNs);
     if (unit) known.set(detail.job, Object.assign(unit, { name: detail.job, owesEffect: true }));
   }
@@ -86,9 +86,9 @@ export function readLedger(
 }
 
 /** Gives the unit that an effect with this name fills. Undefined: there is none without an effect. */
-type TakeOpenUnit = (effect: string, atNs: number) => Unit | undefined;
+type TakeOpenUnit = (effect: string, atNs: number) => WorkUnit | undefined;
 
-function matchByName(offered: readonly Unit[], { findJobs }: Matching): TakeOpenUnit {
+function matchByName(offered: readonly WorkUnit[], { findJobs }: Matching): TakeOpenUnit {
   const byName = groupBy(offered, ({ name = "" }) => name);
   return (effect, atNs) => {
     const [job = ""] = findJobs(effect);
@@ -97,8 +97,8 @@ function matchByName(offered: readonly Unit[], { findJobs }: Matching): TakeOpen
 }
 
 /** Effects come in the order of time. Accepted work is filled first. */
-function matchByCount(offered: readonly Unit[], { isStray }: Matching): TakeOpenUnit {
-  const open: Unit[] = [];
+function matchByCount(offered: readonly WorkUnit[], { isStray }: Matching): TakeOpenUnit {
+  const open: WorkUnit[] = [];
   let next = 0;
   return (effect, atNs) => {
     if (isStray(effect)) return undefined;
@@ -133,8 +133,8 @@ function readOffers(events: readonly AppEvent[], batch: readonly string[]): Offe
  * The work of the user's own load. It may ask for what is not there, so of its requests only a status of 500 or more is a refusal. If the command
  * ends with an error, that is one more.
  */
-function readClient(events: readonly AppEvent[], trial: number): Unit[] {
-  const makeUnit = (name: string, offeredNs: number, accepted: boolean): Unit => {
+function readClient(events: readonly AppEvent[], trial: number): WorkUnit[] {
+  const makeUnit = (name: string, offeredNs: number, accepted: boolean): WorkUnit => {
     return { name, trial, offeredNs, accepted, owesEffect: false, effects: [] };
   };
   const requests = listAnswers(events).map((answer) => {

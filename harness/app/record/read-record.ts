@@ -10,41 +10,41 @@ import { describeLockGuess, seenHolds } from "../infer/locks.ts";
 import { describePeriodicGuess, isDeniedPeriodic } from "../infer/periodic-locks.ts";
 import { findStalls, guessStarvedRecovery } from "../infer/stalls.ts";
 import { isRepeated, isUndone } from "../judge/guarantee.ts";
-import type { AppRecord, Attempt, Healing, Trial, Unit } from "../judge/record.ts";
+import type { AppRecord, Attempt, Healing, Trial, WorkUnit } from "../judge/record.ts";
 import { diagnose } from "../result/diagnosis.ts";
 import { whichJobs } from "./evidence.ts";
 import { readIncidents, type SeenIncident } from "./incidents.ts";
 import { readLedger } from "./ledger.ts";
-import { type AppFault, indexRounds, type ParsedRound, type ReadRound, readLocks } from "./read-round.ts";
+import { type AppFault, type IndexedRound, indexRounds, type ParsedRound, readLocks } from "./read-round.ts";
 import type { Downtime } from "./tick-ledger.ts";
 
 /** A trial with the events of its round, and the faults that it injected. */
-export interface ReadTrial extends Trial {
-  events: ReadRound;
+export interface RecordedTrial extends Trial {
+  events: IndexedRound;
   faults: readonly AppFault[];
 }
 
-export interface ReadRecord extends AppRecord<SeenIncident> {
-  trials: readonly ReadTrial[];
-  rounds: readonly ReadRound[];
+export interface RunRecord extends AppRecord<SeenIncident> {
+  trials: readonly RecordedTrial[];
+  rounds: readonly IndexedRound[];
   /** The guesses that went into it, as far as they may matter. */
   guesses: readonly Guess[];
 }
 
-interface ReadPart {
-  trials: ReadTrial[];
-  units: Unit[];
+interface RoundRecord {
+  trials: RecordedTrial[];
+  units: WorkUnit[];
   guesses: (Guess | undefined)[];
 }
 
 /** So many wrong jobs of a round are diagnosed. The run records the commands of no more. */
-export const DIAGNOSED = 50;
+export const MAX_DIAGNOSED_JOBS = 50;
 
 /** Reads the ledger, the trials and the incidents from a history. */
-export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): ReadRecord {
+export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRecord {
   const rounds = indexRounds(plan, parsed);
   const names = learnJobNames(plan, parsed[0]?.events ?? []);
-  const trials: ReadTrial[] = [];
+  const trials: RecordedTrial[] = [];
   const parts = rounds.map((round, index) => {
     const part = index === 0 ? readBaseline(plan, round) : readTrials(plan, round, names, trials.length);
     trials.push(...part.trials);
@@ -61,9 +61,9 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): ReadR
     const own = trials.filter((trial) => trial.round === round);
     const isCause = (fault: AppFault) => fault.startNs <= atNs && worker > 0 && reachesWorker(fault, worker);
     const last = own[0]?.events.faults.findLast(isCause);
-    return (own.find(({ faults }) => last && faults.includes(last)) ?? own.find(isLead)!).id;
+    return (own.find(({ faults }) => last && faults.includes(last)) ?? own.find(ownsRecovery)!).id;
   };
-  const { watched, incidents, guesses: ofIncidents } = readIncidents(plan, rounds, trialAt);
+  const { incidentProperties, incidents, guesses: ofIncidents } = readIncidents(plan, rounds, trialAt);
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
@@ -75,34 +75,35 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): ReadR
       ...listLockGuesses(plan, rounds),
       ...ofIncidents,
     ],
-    watched,
+    incidentProperties,
     incidents,
   };
 }
 
 /** Whether a lock is that of a job matters only if a worker has deleted that of another. */
-function listLockGuesses(plan: AppPlan, rounds: readonly ReadRound[]): Guess[] {
+function listLockGuesses(plan: AppPlan, rounds: readonly IndexedRound[]): Guess[] {
   const stolen = rounds.flatMap(({ events }) => seenHolds(events)).filter(({ isStolen }) => isStolen);
   const patterns = new Set(stolen.map(({ key }) => keyPattern(key)));
   const locks = patterns.size === 0 ? [] : [...readLocks(plan, rounds.slice(0, 1)), ...readLocks(plan, rounds)];
   return locks.filter(({ name }) => patterns.has(name)).map(describeLockGuess);
 }
 
-const isLead = ({ sharesWith }: Trial): boolean => sharesWith === undefined;
+const ownsRecovery = ({ sharesWith }: Trial): boolean => sharesWith === undefined;
 
-const isGivenRound = ({ marks }: ReadRound): boolean => marks("step").every(({ detail }) => detail.name === GIVEN_STEP);
+const hasUserFaults = ({ marks }: IndexedRound): boolean =>
+  marks("step").every(({ detail }) => detail.name === GIVEN_STEP);
 
 /** What all trials of a round have in common. */
-function describeRound(plan: AppPlan, round: ReadRound) {
+function describeRound(plan: AppPlan, round: IndexedRound) {
   const { stalls, guess } = findStalls(round.events, round.holds, plan.assume);
   const common = { round: round.round, events: round, stalls, isComplete: round.marks("drained").length > 0 };
   return { common, stallGuess: guess };
 }
 
 /** The jobs that were seen in Redis, and had no effect. */
-const undoneIn = (round: ReadRound): readonly string[] => round.marks("copies-ended")[0]?.detail.undone ?? [];
+const undoneIn = (round: IndexedRound): readonly string[] => round.marks("copies-ended")[0]?.detail.undone ?? [];
 
-function readBaseline(plan: AppPlan, round: ReadRound): ReadPart {
+function readBaseline(plan: AppPlan, round: IndexedRound): RoundRecord {
   const { units, guess } = readLedger(plan, round.events);
   const { common, stallGuess } = describeRound(plan, round);
   // The effects of this batch are the measure of all later ones, so the ledger cannot show a loss in it.
@@ -114,9 +115,9 @@ function readBaseline(plan: AppPlan, round: ReadRound): ReadPart {
   return { trials: [{ ...common, id: 0, fault: null, faults: [], missed }], units, guesses: [guess, stallGuess] };
 }
 
-function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: number): ReadPart {
+function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId: number): RoundRecord {
   const planned = round.marks("trials")[0]?.detail.trials ?? [];
-  const isGiven = isGivenRound(round);
+  const isGiven = hasUserFaults(round);
   const { common, stallGuess } = describeRound(plan, round);
   const starved = guessStarvedRecovery(round.events, plan.assume);
   const lead = Math.max(
@@ -130,7 +131,7 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
     for (const [index, name] of undoneIn(round).entries()) undone[index]!.name = name;
   noteRows(round, units);
 
-  const trials = planned.map((kind, index): ReadTrial => {
+  const trials = planned.map((kind, index): RecordedTrial => {
     const strikes = round.marks("strike");
     const isOwnStrike = (id: string) => strikes.some(({ detail }) => detail.trial === index && detail.fault === id);
     const faults = round.faults.filter(({ id, name }) => (strikes.length > 0 ? isOwnStrike(id) : name === kind.fault));
@@ -157,7 +158,7 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
       // Sentinels also promote a replica by themselves.
       losesWrites:
         kind.losesWrites ||
-        round.faults.some(({ injected }) => injected?.outcome === "observed" && !isGivenLoss(round)),
+        round.faults.some(({ injected }) => injected?.outcome === "observed" && !hasRequestedDataLoss(round)),
       startNs: round.faults.find(isOwn)?.startNs,
       missed: why === undefined ? undefined : capital(`the fault ${name} ${why}.`),
       ...(index === lead ? { healing: readHealing(plan, round.events) } : { sharesWith: firstId + lead }),
@@ -165,14 +166,14 @@ function readTrials(plan: AppPlan, round: ReadRound, names: JobNames, firstId: n
   });
   const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || isUndone(unit)) : [];
   for (const [index, unit] of wrong.entries())
-    unit.trial = findTrial(unit, trials, index < DIAGNOSED)?.id ?? unit.trial;
+    unit.trial = findTrial(unit, trials, index < MAX_DIAGNOSED_JOBS)?.id ?? unit.trial;
   for (const trial of trials) if (trial.aimed) trial.faultsInJob = countFaultsInJob(trial, units);
   const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
   return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(describePeriodicGuess)] };
 }
 
 /** How many faults of this trial came while their worker had a job or a request. Harm to a job shows that one did. */
-function countFaultsInJob({ id, faults, events: round }: ReadTrial, units: readonly Unit[]): number {
+function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: readonly WorkUnit[]): number {
   const hasHarm = units.some((unit) => unit.trial === id && (isRepeated(unit) || isUndone(unit)));
   const answers = listAnswers(round.events);
   const inJob = faults.filter((fault) => {
@@ -186,26 +187,26 @@ function countFaultsInJob({ id, faults, events: round }: ReadTrial, units: reado
 }
 
 /** Marks the undone work that has a row, from which the program may yet bring it back. */
-function noteRows(round: ReadRound, units: readonly Unit[]): void {
+function noteRows(round: IndexedRound, units: readonly WorkUnit[]): void {
   const claims = round.marks("claims")[0]?.detail;
   if (!claims) return;
-  const wroteRow = ({ name = "" }: Unit) =>
+  const wroteRow = ({ name = "" }: WorkUnit) =>
     round.commands.get(name)?.some(({ detail }) => detail.isStatement && detail.does === "moves");
   for (const unit of units) if (isUndone(unit) && !unit.tick && (claims.isQueue || wroteRow(unit))) unit.inRow = claims;
 }
 
 /** A fault of one worker spares the others. A wrong clock stops nobody, and a stall of the machine everybody. */
-const listDowntimes = ({ faults }: ReadRound, stalls: Trial["stalls"]): Downtime[] => [
+const listDowntimes = ({ faults }: IndexedRound, stalls: Trial["stalls"]): Downtime[] => [
   ...faults.filter(({ name, healed }) => healed && name !== "worker-clock"),
   ...stalls.map((stall) => ({ ...stall, workers: [] })),
 ];
 
-const isGivenLoss = (round: ReadRound): boolean =>
-  isGivenRound(round) &&
+const hasRequestedDataLoss = (round: IndexedRound): boolean =>
+  hasUserFaults(round) &&
   round.faults.some(({ effects, injected }) => effects.takesKeys && injected?.outcome !== "observed");
 
 /** Which of several overlapping trials did the harm. The diagnosis chooses only among those whose harm counts alike. */
-function findTrial(unit: Unit, trials: readonly ReadTrial[], mayDiagnose: boolean): ReadTrial | undefined {
+function findTrial(unit: WorkUnit, trials: readonly RecordedTrial[], mayDiagnose: boolean): RecordedTrial | undefined {
   const isEnding = ({ process, startNs }: AppFault) =>
     unit.effects.some((effect) => processOf(effect) === process && effect.atNs > startNs);
   const fault = mayDiagnose ? diagnose(trials[0]!.events, unit).fault : undefined;
@@ -219,7 +220,12 @@ function findTrial(unit: Unit, trials: readonly ReadTrial[], mayDiagnose: boolea
 const BUSY_NS = 1e9;
 
 /** Whether a fault that the user has timed met any work. One of an instant is met by the work that follows. */
-function hitsWork(plan: AppPlan, fault: AppFault, { events, holds }: ReadRound, units: readonly Unit[]): boolean {
+function hitsWork(
+  plan: AppPlan,
+  fault: AppFault,
+  { events, holds }: IndexedRound,
+  units: readonly WorkUnit[],
+): boolean {
   const { process, startNs, endNs } = fault;
   if (units.some((unit) => isRepeated(unit) || isUndone(unit))) return true;
   const isNear = ({ atNs }: AppEvent) => atNs > startNs - BUSY_NS && atNs < endNs + BUSY_NS;

@@ -1,7 +1,7 @@
 import type { ArmRound } from "../../contracts/check.ts";
 import { type FaultWindow, faultWindows, intersects, reachesWorker } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
-import { type AppPlan, roleOf, seesLines } from "../../program/plan.ts";
+import { type AppPlan, hasSelfReportedEffects, roleOf } from "../../program/plan.ts";
 import {
   type AppEvent,
   type CommandEvent,
@@ -26,7 +26,7 @@ export interface AppFault extends FaultWindow {
 }
 
 /** A round, as far as incidents are read from it. A run in virtual time has this much, too. */
-export interface WatchedRound {
+export interface ObservedRound {
   events: readonly AppEvent[];
   /** The holds of the locks of jobs. */
   holds: readonly SeenHold[];
@@ -37,17 +37,17 @@ export interface WatchedRound {
 }
 
 /** A round of the history, indexed for the record and its explanations. If the program has roles, the events of workers name them. */
-export interface ReadRound extends WatchedRound {
+export interface IndexedRound extends ObservedRound {
   /** From 1, which is the baseline. */
   round: number;
   faults: readonly AppFault[];
   commands: ReadonlyMap<string, readonly CommandEvent[]>;
   marks<Name extends MarkName>(name: Name): Mark<Name>[];
-  ofWorkers<Name extends WorkerEventName>(name: Name): WorkerEvent<Name>[];
+  workerEvents<Name extends WorkerEventName>(name: Name): WorkerEvent<Name>[];
   /** The end of a process: the signal if the run ended it. */
   endOf(process: string): WorkerEvent<"killed" | "stopping" | "crashed"> | undefined;
   /** True: the workers report their effects themselves, so a report can be lost with its worker. */
-  seesLines: boolean;
+  hasSelfReportedEffects: boolean;
 }
 
 /** A stored round whose events have their types. */
@@ -87,14 +87,18 @@ export function readLocks(
   }));
 }
 
-export function indexRounds(plan: AppPlan, parsed: readonly ParsedRound[]): ReadRound[] {
+export function indexRounds(plan: AppPlan, parsed: readonly ParsedRound[]): IndexedRound[] {
   const rounds = parsed.map((round) => ({ ...round, events: beforeSecondBatch(round.events) }));
   const locks = [...readLocks(plan, rounds.slice(0, 1)), ...readLocks(plan, rounds)];
   const jobLocks = new Set(locks.filter(({ ofJobs }) => ofJobs).map(({ name }) => name));
   return rounds.map((round) => indexOne(plan, round, jobLocks));
 }
 
-function indexOne(plan: AppPlan, { round, events, ...parsed }: ParsedRound, jobLocks: ReadonlySet<string>): ReadRound {
+function indexOne(
+  plan: AppPlan,
+  { round, events, ...parsed }: ParsedRound,
+  jobLocks: ReadonlySet<string>,
+): IndexedRound {
   const marks = events.filter(({ op }) => op === "round");
   const ofWorkers = events.filter((event) => event.op === "worker");
   const starts = listWorkerEvents(ofWorkers, "started");
@@ -114,9 +118,9 @@ function indexOne(plan: AppPlan, { round, events, ...parsed }: ParsedRound, jobL
     faults,
     holds: seenHolds(events).filter(({ key }) => jobLocks.has(keyPattern(key))),
     commands: commandsByJob(events),
-    seesLines: seesLines(plan),
+    hasSelfReportedEffects: hasSelfReportedEffects(plan),
     marks: (name) => listMarks(marks, name),
-    ofWorkers: (name) => listWorkerEvents(ofWorkers, name),
+    workerEvents: (name) => listWorkerEvents(ofWorkers, name),
     endOf: (process) => ends.find((event) => processOf(event) === process),
     nameWorker: (worker) => (worker === 0 ? "a worker" : `${roleOf(plan, worker).name ?? "worker"} ${worker}`),
     wasInterrupted: (worker, fromNs, toNs) =>

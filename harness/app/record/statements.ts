@@ -19,12 +19,12 @@ export type SentStatement = Statement & Request;
 
 export const isStatement = (request: Request): request is SentStatement => "sql" in request;
 
-export const meetsRows = ({ value }: Statement): boolean => typeof value === "number";
+export const matchesRows = ({ value }: Statement): boolean => typeof value === "number";
 
 export const tablesOf = ({ commands }: Statement): string[] => [...new Set(commands.flatMap(({ keys }) => keys))];
 
 const READ_CHARACTERS = 20_000;
-const MOST_PARTS = 100;
+const MAX_PARTS = 100;
 const LITERAL = new RegExp(String.raw`${STRING}|(?<![\w$.])\d+\b`, "g");
 const CONTROL = /^\s*(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET|SHOW|(UN)?LISTEN|DEALLOCATE)\b[^;]*;?\s*$/i;
 const TABLE = /\b(?:from|into|join|(?<!(?:for|key|do) )update) (?:only )?(?:public\.)?([a-z_][\w.]*)/gi;
@@ -40,7 +40,7 @@ export function createStatementReader(): (batch: AnsweredBatch) => Statement | u
   let open: Statement[] = [];
   return (batch) => {
     const statement = readStatement(batch);
-    if (statement && meetsRows(statement) && open.length < MOST_PARTS) open.push(statement);
+    if (statement && matchesRows(statement) && open.length < MAX_PARTS) open.push(statement);
     if (batch.isInTransaction) return statement;
     const parts = open;
     open = [];

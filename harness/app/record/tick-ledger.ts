@@ -2,7 +2,7 @@
 
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import { type AppEvent, listEffects, listMarks } from "../../program/record/events.ts";
-import type { Unit } from "../judge/record.ts";
+import type { WorkUnit } from "../judge/record.ts";
 
 /** A time in which workers could do no work. */
 export interface Downtime {
@@ -22,20 +22,20 @@ export function readTickLedger(
   events: readonly AppEvent[],
   trial: number,
   downtimes: readonly Downtime[],
-): Unit[] {
+): WorkUnit[] {
   const endNs = listMarks(events, "drained")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   const ticks = listMarks(events, "tick").filter(({ atNs }) => atNs <= endNs);
   const probedNs = listMarks(events, "attempt")[0]?.detail.probe?.endNs;
   const counts = new Map(listMarks(events, "tick-over").map(({ detail }) => [detail.dueNs, detail.counts]));
-  const isCounted = ({ tick }: Unit) => counts.get(tick!.dueNs) !== false;
+  const isCounted = ({ tick }: WorkUnit) => counts.get(tick!.dueNs) !== false;
   const moves = listMarks(events, "clock-moved");
-  const units = ticks.map(({ detail: { name, dueNs, opensNs } }, index): Unit => {
+  const units = ticks.map(({ detail: { name, dueNs, opensNs } }, index): WorkUnit => {
     const wasAwaited = probedNs === undefined ? index < ticks.length - 1 || counts.has(dueNs) : opensNs <= probedNs;
     const tick = { dueNs, wasAwaited, couldRun: couldRunAt(plan, dueNs, downtimes) };
     return { name, trial, offeredNs: opensNs, accepted: true, owesEffect: true, effects: [], tick };
   });
   const skippedNs = listMarks(events, "ticks-skipped")[0]?.atNs ?? Number.POSITIVE_INFINITY;
-  const byName = new Map<string, Unit>();
+  const byName = new Map<string, WorkUnit>();
   let areNamesOfRuns = true;
   for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
     const latest = units.findLast(({ offeredNs }) => offeredNs <= atNs);
@@ -49,7 +49,7 @@ export function readTickLedger(
     if (isAtStart && !open) continue;
     // A program may make up for skipped ticks at any later time, so a further effect is no repeat.
     if (!open && atNs > skippedNs) continue;
-    const unit: Unit = open === latest && !harmless ? latest : (named ?? open ?? latest);
+    const unit: WorkUnit = open === latest && !harmless ? latest : (named ?? open ?? latest);
     if (unit.effects.length === 0) {
       areNamesOfRuns &&= !byName.has(job);
       byName.set(job, unit);

@@ -13,13 +13,13 @@ import { verdictOf } from "../../verdict/verdict.ts";
 import { isMissing, isRepeated, realEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { Harm } from "../judge/record.ts";
-import { type ReadRecord, type ReadTrial, readRecord } from "../record/read-record.ts";
-import { parseRounds, type ReadRound, readLocks } from "../record/read-round.ts";
+import { type RecordedTrial, type RunRecord, readRecord } from "../record/read-record.ts";
+import { type IndexedRound, parseRounds, readLocks } from "../record/read-round.ts";
 import { findAssumptions } from "./assumptions.ts";
 import { describeLimit, explain, findFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
-import { findWarnings, warnOfDoubtfulLock, warnOfEndedLease } from "./warnings.ts";
+import { findWarnings, warnOfEndedLease, warnOfPossibleLock } from "./warnings.ts";
 
 type Envelope = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
 
@@ -63,7 +63,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     if (property.state !== "violated") return property;
     const own = findings.filter((finding) => finding.property === property.name);
     const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];
-    const words = { message: tellFirstOfEach(own), findings: [...new Set(own.map(tagOf))] };
+    const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(tagOf))] };
     return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
   });
   const ofRedelivery = meta.redelivery?.properties?.filter(({ name }) => name === IDEMPOTENT) ?? [];
@@ -79,9 +79,10 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
-  const doubts = [...new Set(untested), ...(refusals ? quoteRefusals(record.rounds[0]!) : [])];
+  const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRefusals(record.rounds[0]!) : [])];
   const redeliveryHarm = ofRedelivery.flatMap((one) => (one.state === "violated" ? one.message : [])).join(" ");
-  const reason = tellFirstOfEach(findings) || redeliveryHarm || doubts.join(" ") || describePass(record, jobs);
+  const reason =
+    joinFirstMessagePerCheck(findings) || redeliveryHarm || inconclusiveReasons.join(" ") || describePass(record, jobs);
   return {
     schema: "harness.result/1",
     kind: "app",
@@ -105,23 +106,23 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     outcomes: record.trials.flatMap((trial) => makeOutcomes(trial, trials[trial.id]!)),
     takeOvers: record.rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
     help: findFix(findings[0]?.class ?? "", record.rounds) ?? null,
-    locks: locks.map(({ unguarded: _, ofLeader: __, ...lock }) => lock),
+    locks: locks.map(({ unguarded: _, isLeaderLock: __, ...lock }) => lock),
     ...makeSeries(record, violations[0]?.trial.round),
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],
     warnings: [
       ...missed.map(({ name, target, error }) => sentence(`The fault ${name} on ${target} ${error}`)),
       ...warnOfEndedLease(record.rounds, plan.assume),
-      ...warnOfDoubtfulLock(record.rounds, plan.assume),
+      ...warnOfPossibleLock(record.rounds, plan.assume),
       ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
     ],
   };
 }
 
-const tellFirstOfEach = (findings: readonly { check: string; message: string }[]): string =>
+const joinFirstMessagePerCheck = (findings: readonly { check: string; message: string }[]): string =>
   [...groupBy(findings, ({ check }) => check).values()].map(([first]) => first!.message).join(" ");
 
 /** The first two refusals of a round as one sentence, if it has any. Their times tell a service that refuses at once from one that begins to. */
-function quoteRefusals({ events, nameWorker }: ReadRound): string[] {
+function quoteRefusals({ events, nameWorker }: IndexedRound): string[] {
   const answers = listAnswers(events);
   const refusals = answers.filter(({ phase }) => phase === "fail").slice(0, 2);
   const firstNs = answers.reduce((leastNs, answer) => Math.min(leastNs, sentNs(answer)), Number.POSITIVE_INFINITY);
@@ -134,8 +135,8 @@ function quoteRefusals({ events, nameWorker }: ReadRound): string[] {
 
 /** The command that runs these trials alone. Faults that the user gave run as they were given. */
 function commandOfTrials(
-  trials: readonly ReadTrial[],
-  { rounds }: ReadRecord,
+  trials: readonly RecordedTrial[],
+  { rounds }: RunRecord,
   { replay, replayAll }: AppRun["meta"],
 ): string {
   const isGiven = rounds.some(({ marks }) => marks("step")[0]?.detail.name === GIVEN_STEP);
@@ -146,7 +147,7 @@ function commandOfTrials(
 }
 
 /** The jobs of the rounds with faults, or of the baseline if there is no other. */
-function countJobs({ ledger, trials, guarantee }: ReadRecord): AppResult["jobs"] {
+function countJobs({ ledger, trials, guarantee }: RunRecord): AppResult["jobs"] {
   const units = ledger.filter(({ trial }) => guarantee && (trial > 0 || trials.length === 1));
   const done = units.filter(({ effects }) => effects.length > 0);
   const undone = units.filter(isMissing);
@@ -165,7 +166,7 @@ function countJobs({ ledger, trials, guarantee }: ReadRecord): AppResult["jobs"]
   };
 }
 
-function describePass({ trials, guarantee }: ReadRecord, { harmless, expected }: AppResult["jobs"]): string {
+function describePass({ trials, guarantee }: RunRecord, { harmless, expected }: AppResult["jobs"]): string {
   if (trials.length === 0) return "Nothing was recorded.";
   const faults = [...new Set(trials.flatMap(({ fault, missed }) => (!missed && fault) || []))];
   return [
@@ -189,7 +190,7 @@ const STEPS = 60;
 const NO_LATENCIES = { acquireP50Ms: null, acquireP90Ms: null, acquireP99Ms: null, acquireMaxMs: null };
 
 /** The effects over time in one round. Default: the last. */
-function makeSeries({ rounds, ledger, trials }: ReadRecord, round = rounds.at(-1)?.round ?? 1) {
+function makeSeries({ rounds, ledger, trials }: RunRecord, round = rounds.at(-1)?.round ?? 1) {
   const events = rounds.find((one) => one.round === round)?.events ?? [];
   const loadStartNs = events.find(({ op, outcome }) => op === "round" && outcome === "load-start")?.atNs ?? 0;
   const endNs = events.findLast(({ op }) => op === "round")?.atNs ?? loadStartNs;

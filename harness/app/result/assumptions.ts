@@ -48,7 +48,7 @@ function findAbandonedRows(record: AppRecord): Assumption[] {
   return [{ name: "abandoned-row", message, override: "--recover-within" }];
 }
 
-const WOULD = { held: "would hold", violated: "would be violated", "not tested": "would be open" };
+const HYPOTHETICAL_STATE_TEXTS = { held: "would hold", violated: "would be violated", "not tested": "would be open" };
 
 /** How the properties would change. One that only comes or goes, and holds, changes no verdict. */
 function listChanges(record: AppRecord, opposite: AppRecord): string[] {
@@ -57,7 +57,7 @@ function listChanges(record: AppRecord, opposite: AppRecord): string[] {
   return [...new Set([...now.keys(), ...otherwise.keys()])].flatMap((name) => {
     const state = otherwise.get(name);
     if ((now.get(name) ?? "held") === (state ?? "held")) return [];
-    return `"${name}" ${state ? WOULD[state] : "would not be tested"}`;
+    return `"${name}" ${state ? HYPOTHETICAL_STATE_TEXTS[state] : "would not be tested"}`;
   });
 }
 

@@ -1,24 +1,24 @@
 // Names what a fault has left in the way of the work: the command after which a worker died, and a key without a TTL.
-import { type LastingKey, processOf } from "../../program/record/events.ts";
+import { type PersistentKey, processOf } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { capital } from "../../results/causes.ts";
 import { partsOf } from "../infer/locks.ts";
-import type { Unit } from "../judge/record.ts";
+import type { WorkUnit } from "../judge/record.ts";
 import { findLastCommand } from "../record/evidence.ts";
-import type { ReadRound } from "../record/read-round.ts";
+import type { IndexedRound } from "../record/read-round.ts";
 
 /** The default trial of worker-kill has several kills, and any of them may be the cause. */
 const MAX_DEATHS = 6;
 const MAX_FURTHER_KEYS = 3;
 
 /** The workers that the run ends after the first attempt, to try new ones, are no cause. */
-const findEndOfTrialNs = ({ marks }: ReadRound): number =>
+const findEndOfTrialNs = ({ marks }: IndexedRound): number =>
   (marks("attempt")[0] ?? marks("healed")[0])?.atNs ?? Infinity;
 
-function listDeaths(round: ReadRound, untilNs = Infinity) {
-  const crashes = round.ofWorkers("crashed").filter(({ detail }) => detail.code !== 0);
+function listDeaths(round: IndexedRound, untilNs = Infinity) {
+  const crashes = round.workerEvents("crashed").filter(({ detail }) => detail.code !== 0);
   const endNs = Math.min(untilNs, findEndOfTrialNs(round));
-  return [...round.ofWorkers("killed"), ...crashes].filter(({ atNs }) => atNs < endNs);
+  return [...round.workerEvents("killed"), ...crashes].filter(({ atNs }) => atNs < endNs);
 }
 
 /**
@@ -26,7 +26,7 @@ function listDeaths(round: ReadRound, untilNs = Infinity) {
  * @param process names only this one
  */
 export function describeDeaths(
-  round: ReadRound,
+  round: IndexedRound,
   { process, untilNs }: { process?: string; untilNs?: number } = {},
 ): string {
   const deaths = listDeaths(round, untilNs).filter((death) => process === undefined || processOf(death) === process);
@@ -42,26 +42,30 @@ export function describeDeaths(
  * The keys without a TTL that the failed work has met, the likeliest cause first. Most keys without a TTL are plain data. So a key must have
  * the name of a failed job, or be of a kind that the program otherwise removes.
  */
-export function findBlockingKeys(round: ReadRound, baseline: ReadRound, failed: readonly Unit[]): LastingKey[] {
+export function findBlockingKeys(
+  round: IndexedRound,
+  baseline: IndexedRound,
+  failed: readonly WorkUnit[],
+): PersistentKey[] {
   const temporary = new Set([baseline, round].flatMap(({ marks }) => marks("lasting-keys")[0]?.detail.temporary ?? []));
   const jobs = new Set(failed.map(({ name }) => name));
   const deaths = listDeaths(round);
   const healedNs = round.marks("healing")[0]?.atNs ?? 0;
-  const hasDeadWriter = (key: LastingKey) =>
+  const hasDeadWriter = (key: PersistentKey) =>
     deaths.some((death) => processOf(death) === processOf(key) && death.atNs < key.askedNs);
-  function blocks(lasting: LastingKey): boolean {
+  function blocks(lasting: PersistentKey): boolean {
     const { key, command, writtenNs, askedNs, wasRefused } = lasting;
     const isCounter = /^(INCR|DECR)/.test(command);
     if (!isCounter && partsOf(key).some((part) => jobs.has(part))) return wasRefused || hasDeadWriter(lasting);
     if (!temporary.has(keyPattern(key)) || askedNs < healedNs) return false;
     return hasDeadWriter(lasting) || (writtenNs < healedNs && (wasRefused || isCounter));
   }
-  const rank = (key: LastingKey) => Number(key.wasRefused) + Number(hasDeadWriter(key));
+  const rank = (key: PersistentKey) => Number(key.wasRefused) + Number(hasDeadWriter(key));
   return (round.marks("lasting-keys")[0]?.detail.keys ?? []).filter(blocks).sort((a, b) => rank(b) - rank(a));
 }
 
 /** Names the keys and the death of the first one's writer. Without such a writer, it names the deaths of the round. */
-export function describeBlockers(round: ReadRound, [first, ...others]: readonly LastingKey[]): string {
+export function describeBlockers(round: IndexedRound, [first, ...others]: readonly PersistentKey[]): string {
   if (!first) return describeDeaths(round);
   const { key, command, worker, wasRefused } = first;
   const writer = worker === 0 ? "the producer" : round.nameWorker(worker);

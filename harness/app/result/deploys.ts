@@ -6,19 +6,19 @@ import { listEffects, processOf } from "../../program/record/events.ts";
 import { listStops, type Stop } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { type SeenHold, seenLocks } from "../infer/locks.ts";
-import type { ReadTrial } from "../record/read-record.ts";
-import type { ReadRound } from "../record/read-round.ts";
+import type { RecordedTrial } from "../record/read-record.ts";
+import type { IndexedRound } from "../record/read-round.ts";
 
 export const OUTLASTS_GRACE =
   "The program, or a process that it started, did not end within its grace after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.";
 
 /** A process that ends within this time after SIGTERM has waited for nothing. */
-const AT_ONCE_NS = 10e6;
+const IMMEDIATE_EXIT_NS = 10e6;
 
 export function describeStop({ startNs, endNs, wasKilled }: Stop, name: string): string {
   const tookNs = endNs - startNs;
   if (wasKilled) return `${name} got SIGTERM, and was killed after its grace of ${duration(tookNs)}`;
-  return `${name} got SIGTERM, and ended ${tookNs < AT_ONCE_NS ? "at once" : `${duration(tookNs)} later`}`;
+  return `${name} got SIGTERM, and ended ${tookNs < IMMEDIATE_EXIT_NS ? "at once" : `${duration(tookNs)} later`}`;
 }
 
 /** @param key the lock of the job that the process had when it ended. Absent: the job has no lock */
@@ -31,20 +31,20 @@ export function describeCutJob(stop: Stop, name: string, key?: string): string {
 }
 
 /** The first job that a mere deploy cut off in a real run. Another fault may leave a lock behind, too, so its round does not count. */
-export function findCutJob(trials: readonly ReadTrial[]): string | undefined {
-  const leaderLocks = seenLocks(trials[0]?.events.events ?? []).filter(({ ofLeader }) => ofLeader);
+export function findCutJob(trials: readonly RecordedTrial[]): string | undefined {
+  const leaderLocks = seenLocks(trials[0]?.events.events ?? []).filter(({ isLeaderLock }) => isLeaderLock);
   // A key that also stays without any fault, such as the claim of a tick, shows no job that was cut off.
   // Only the baseline's first half counts, because its own end may cut jobs off.
   const { holds = [] } = trials[0]?.events ?? {};
   const kept = holds.slice(0, Math.ceil(holds.length / 2)).filter(({ release }) => !release);
   const lasting = [...leaderLocks.map(({ name }) => name), ...kept.map(({ key }) => keyPattern(key))];
-  const isOfJob = ({ key }: SeenHold) => !lasting.includes(keyPattern(key));
+  const belongsToJob = ({ key }: SeenHold) => !lasting.includes(keyPattern(key));
   for (const { events: round, faults } of trials) {
     if (round.faults.some(({ name }) => name !== "worker-terminate")) continue;
     for (const stop of listStops(round.events)) {
       const fault = faults.find(({ process }) => process === processOf(stop));
       if (!fault) continue;
-      const hold = round.holds.find((one) => isLeftBy(stop, one) && isOfJob(one));
+      const hold = round.holds.find((one) => isLeftBy(stop, one) && belongsToJob(one));
       if (hold) return describeCutJob(stop, round.nameWorker(stop.worker), hold.key);
       if (diedBeforeEffect(round, stop, fault.id)) return describeCutJob(stop, round.nameWorker(stop.worker));
     }
@@ -53,9 +53,9 @@ export function findCutJob(trials: readonly ReadTrial[]): string | undefined {
 }
 
 /** Whether a signal ended a process that had taken a job without a lock. A process that exits by itself may have given its job back. */
-function diedBeforeEffect({ marks, ofWorkers, events }: ReadRound, stop: Stop, fault: string): boolean {
+function diedBeforeEffect({ marks, workerEvents, events }: IndexedRound, stop: Stop, fault: string): boolean {
   const { inJob, heldSinceNs, keys } = marks("aimed").find(({ detail }) => detail.fault === fault)?.detail ?? {};
-  const exit = ofWorkers("exited").find((event) => processOf(event) === processOf(stop));
+  const exit = workerEvents("exited").find((event) => processOf(event) === processOf(stop));
   if (!inJob || heldSinceNs === undefined || keys?.length || !exit?.detail.signal) return false;
   const later = listEffects(events).filter(({ atNs }) => atNs > heldSinceNs);
   // An effect without a worker may be that of this job.

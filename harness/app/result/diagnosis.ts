@@ -13,12 +13,12 @@ import {
 import { capital } from "../../results/causes.ts";
 import type { SeenHold } from "../infer/locks.ts";
 import { realEffects } from "../judge/guarantee.ts";
-import type { Unit } from "../judge/record.ts";
-import { holdsOfJob, howEnded, storyOf, whatHappened, who } from "../record/evidence.ts";
-import type { AppFault, ReadRound } from "../record/read-round.ts";
+import type { WorkUnit } from "../judge/record.ts";
+import { buildJobTimeline, holdsOfJob, howEnded, whatHappened, who } from "../record/evidence.ts";
+import type { AppFault, IndexedRound } from "../record/read-round.ts";
 
 /** What the events prove about one job. The message has only recorded facts, and the class names a cause only if they leave no other. */
-export interface Diagnosis {
+export interface JobDiagnosis {
   class: string;
   message: string;
   evidence: readonly Evidence[];
@@ -28,7 +28,7 @@ export interface Diagnosis {
   process?: string;
 }
 
-type Cause = Omit<Diagnosis, "evidence">;
+type Cause = Omit<JobDiagnosis, "evidence">;
 
 const textOf = (event: CommandEvent): string => {
   const { command, args, keys } = event.detail;
@@ -36,11 +36,11 @@ const textOf = (event: CommandEvent): string => {
 };
 
 /** Why a unit had no effect, or more than one. */
-export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
+export function diagnose(whole: IndexedRound, unit: WorkUnit): JobDiagnosis {
   const { name, offeredNs, effects: seen } = unit;
   if (name === undefined) return { class: "no effect", message: "", evidence: [] };
   if (unit.tick) return diagnoseTick(whole, unit, name);
-  const ignored = whole.ofWorkers("shared-key").find(({ detail }) => detail.job === name);
+  const ignored = whole.workerEvents("shared-key").find(({ detail }) => detail.job === name);
   if (ignored && seen.length === 0) return diagnoseSharedKey(whole, ignored);
   // Other batches may have a job of the same name. A repeat may then be that of an earlier one, which a fault has hit.
   const isReused = whole.events.some(
@@ -52,10 +52,10 @@ export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
     Math.min(hitNs ?? offeredNs, offeredNs),
     offers.find((ns) => ns > (seen.at(-1)?.atNs ?? offeredNs)),
   ];
-  const isOfUnit = ({ atNs, worker }: AppEvent) =>
+  const belongsToUnit = ({ atNs, worker }: AppEvent) =>
     !isReused || (atNs >= (worker === 0 ? offeredNs : fromNs) && atNs < (toNs ?? Infinity));
-  const commands = new Map([[name, (whole.commands.get(name) ?? []).filter(isOfUnit)]]);
-  const round = { ...whole, commands, holds: whole.holds.filter(({ grant }) => isOfUnit(grant)) };
+  const commands = new Map([[name, (whole.commands.get(name) ?? []).filter(belongsToUnit)]]);
+  const round = { ...whole, commands, holds: whole.holds.filter(({ grant }) => belongsToUnit(grant)) };
   if (seen.length === 0) return diagnoseLoss(round, name);
   const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(whole.events).filter(({ job, atNs }) => job === name && times.has(atNs));
@@ -63,7 +63,7 @@ export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
 }
 
 /** Neither effects nor commands have the name of their tick, so only the times tell which belong to it. */
-function diagnoseTick(round: ReadRound, unit: Unit, name: string): Diagnosis {
+function diagnoseTick(round: IndexedRound, unit: WorkUnit, name: string): JobDiagnosis {
   if (unit.effects.length === 0) return { class: "no effect", message: "", evidence: [] };
   const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(round.events).filter(({ atNs }) => times.has(atNs));
@@ -77,13 +77,13 @@ function diagnoseTick(round: ReadRound, unit: Unit, name: string): Diagnosis {
 export const describeSharedKey = ({ detail }: WorkerEvent<"shared-key">, name: string): string =>
   `Different jobs share one Idempotency-Key: ${name} sent "${detail.key}" for ${detail.job}, after it had been used for ${detail.firstJob}. A receiver carries out only the first of these requests.`;
 
-function diagnoseSharedKey({ events }: ReadRound, ignored: WorkerEvent<"shared-key">): Diagnosis {
+function diagnoseSharedKey({ events }: IndexedRound, ignored: WorkerEvent<"shared-key">): JobDiagnosis {
   const first = listEffects(events).filter(({ detail }) => detail.key === ignored.detail.key);
   const evidence = [...first.slice(0, 1), { ...ignored, note: "the same key, so the receiver ignores it" }];
   return { class: "shared key", message: describeSharedKey(ignored, who(ignored)), evidence };
 }
 
-function diagnoseRepeat(round: ReadRound, effects: readonly EffectEvent[]): Diagnosis {
+function diagnoseRepeat(round: IndexedRound, effects: readonly EffectEvent[]): JobDiagnosis {
   const [first, second] = effects as [EffectEvent, EffectEvent];
   const job = first.job;
   const commands = round.commands.get(job) ?? [];
@@ -107,12 +107,12 @@ function diagnoseRepeat(round: ReadRound, effects: readonly EffectEvent[]): Diag
     message: [twice, taken?.message, ...mistakes.map((cause) => cause?.message), isFaultFree && "There was no fault."]
       .filter(Boolean)
       .join(" "),
-    evidence: storyOf(round, [...commands, ...noted], holds),
+    evidence: buildJobTimeline(round, [...commands, ...noted], holds),
   };
 }
 
 /** How a lock came to another worker before its holder had released it. */
-function lostLock({ faults, endOf, ofWorkers }: ReadRound, lost: SeenHold): Cause {
+function lostLock({ faults, endOf, workerEvents }: IndexedRound, lost: SeenHold): Cause {
   const { key, grant, renewal = grant, release, leaseEndNs } = lost;
   const next = (lost.next as SeenHold).grant;
   const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${duration(leaseEndNs - renewal.atNs)})` : ""}`;
@@ -133,7 +133,7 @@ function lostLock({ faults, endOf, ofWorkers }: ReadRound, lost: SeenHold): Caus
     : (during.find((one) => own.includes(one)) ??
       during.find((one) => one.process === undefined && reachesWorker(one, lost.worker)));
   const handOver = `The ${lock} of ${who(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "was gone before its time" : "ran out"}, and ${who(next)} got it.`;
-  const exit = ofWorkers("exited").find((one) => processOf(one) === processOf(lost));
+  const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
     const message = `${capital(howEnded(ended))}. It went on with its job, but stopped renewing the lock while it shut down. ${handOver}`;
     return { class: "renewal stopped", message, fault };
@@ -157,7 +157,7 @@ function classOf({ name, effects }: AppFault): string {
 
 /** Without a lock: a fault that hit a process after it had got the job, and before it said anything more about it. */
 function takenFrom(
-  round: ReadRound,
+  round: IndexedRound,
   effects: readonly [EffectEvent, EffectEvent],
   commands: readonly CommandEvent[],
 ): Cause | undefined {
@@ -231,9 +231,9 @@ function checkedThenActed(effects: readonly EffectEvent[], commands: readonly Co
   };
 }
 
-function diagnoseLoss(round: ReadRound, job: string): Diagnosis {
+function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
   const commands = round.commands.get(job) ?? [];
-  const evidence = storyOf(round, commands, holdsOfJob(round, job, []));
+  const evidence = buildJobTimeline(round, commands, holdsOfJob(round, job, []));
   const ofWorkers = commands.filter(({ worker }) => worker > 0);
   // Workers that the run ends after the faults, to try new ones, are not the cause.
   const healedNs = (round.marks("healing")[0] ?? round.marks("healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
@@ -251,7 +251,7 @@ function diagnoseLoss(round: ReadRound, job: string): Diagnosis {
     // The worker never got the reply, so it cannot have chosen to skip the job afterwards.
     const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));
     const unseen =
-      round.seesLines && knewOfIt && (later !== undefined || !gets)
+      round.hasSelfReportedEffects && knewOfIt && (later !== undefined || !gets)
         ? " If the line that shows the effect follows this command, the job may be done, and only its line is lost. --effect-http, --effect-sql and --effect-command see effects where they arrive."
         : "";
     return {

@@ -9,24 +9,24 @@ import type { Healing } from "../judge/record.ts";
 import { ledgerOfRound, measureRecovery, unitsOfProbe } from "../judge/recovery.ts";
 import { eventsOfFault, eventsOfHold, whatHappenedIn, whichJobs, who } from "../record/evidence.ts";
 import type { SeenIncident } from "../record/incidents.ts";
-import { DIAGNOSED, type ReadRecord, type ReadTrial } from "../record/read-record.ts";
-import type { ReadRound } from "../record/read-round.ts";
+import { MAX_DIAGNOSED_JOBS, type RecordedTrial, type RunRecord } from "../record/read-record.ts";
+import type { IndexedRound } from "../record/read-round.ts";
 import { describeBlockers, describeDeaths, findBlockingKeys } from "./blockers.ts";
-import { type Diagnosis, diagnose } from "./diagnosis.ts";
+import { diagnose, type JobDiagnosis } from "./diagnosis.ts";
 import { appFindingTexts } from "./finding-texts.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
 
 /** A harm in words and events. */
-export interface Explanation extends Pick<Diagnosis, "class" | "message" | "evidence"> {
+export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "evidence"> {
   check: string;
   count: number;
   /** The trials of which one did it: several if their faults overlapped, and the events do not tell which. */
-  suspects: readonly ReadTrial[];
+  suspects: readonly RecordedTrial[];
 }
 
-export function explain(harm: Harm, record: ReadRecord): Explanation {
+export function explain(harm: Harm, record: RunRecord): Explanation {
   const trial = record.trials[harm.trial.id]!;
   const together = record.trials.filter(({ id, sharesWith }) => id === trial.id || sharesWith === trial.id);
   if (harm.incidents) return { ...explainIncidents(harm.incidents, trial), suspects: together };
@@ -34,14 +34,14 @@ export function explain(harm: Harm, record: ReadRecord): Explanation {
     return { check: "recovery", count: 1, ...explainRecovery(harm, trial, record), suspects: together };
 
   const { units, kind } = harm;
-  const hasCause = ({ class: name }: Diagnosis) => !/^(unexplained|no effect)$/.test(name);
-  const length = ({ evidence }: Diagnosis) =>
+  const hasCause = ({ class: name }: JobDiagnosis) => !/^(unexplained|no effect)$/.test(name);
+  const length = ({ evidence }: JobDiagnosis) =>
     new Set(evidence.flatMap(({ worker }) => worker || [])).size > 1 ? evidence.length : 1_000;
   // The job with a cause, and with the shortest story of two workers, stands for all.
   const [best] = units
-    .slice(0, DIAGNOSED)
+    .slice(0, MAX_DIAGNOSED_JOBS)
     .map((unit) => diagnose(trial.events, unit))
-    .sort((a, b) => Number(hasCause(b)) - Number(hasCause(a)) || length(a) - length(b)) as [Diagnosis];
+    .sort((a, b) => Number(hasCause(b)) - Number(hasCause(a)) || length(a) - length(b)) as [JobDiagnosis];
   const names = units.flatMap(({ name }) => name ?? []);
   const givenUp = trial.events.marks("drained")[0]?.detail.givenUp ?? [];
   const keys = kind === "lost" ? findBlockingKeys(trial.events, record.rounds[0]!, units) : [];
@@ -68,7 +68,7 @@ const inOrder = (events: readonly Evidence[]): Evidence[] =>
     (a, b) => a.atNs - b.atNs,
   );
 
-function explainIncidents(incidents: readonly SeenIncident[], { events }: ReadTrial) {
+function explainIncidents(incidents: readonly SeenIncident[], { events }: RecordedTrial) {
   const [first] = incidents as [SeenIncident];
   const faults = events.faults.filter(({ startNs }) => startNs <= first.atNs).slice(-6);
   const when = faults.length === 0 ? "There was no fault." : `Before that, ${whatHappenedIn(faults)}.`;
@@ -84,13 +84,13 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: ReadTr
 }
 
 /** What the attempt with new workers has shown. */
-export const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
+export const RESTART_OUTCOME_MESSAGES: Partial<Record<Harm["kind"], string>> = {
   "stuck process": "New workers went on, so the processes were stuck, or slower than --recover-within allows.",
   "stuck data": "New workers did not go on either.",
   "keeps losing": "New workers lost jobs too.",
 };
 
-function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
+function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
   const { kind, units } = harm;
   const ledger = ledgerOfRound(record, trial);
   const { events: round } = trial;
@@ -125,8 +125,8 @@ function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
   ];
   const failed = listAnswers(round.events).filter(({ phase }) => phase === "fail");
   // A consumer makes sure that its group exists, and expects this error.
-  const refusals = round.ofWorkers("refused").filter(({ detail }) => !/^BUSYGROUP/.test(detail.text));
-  const said = [...refusals, ...round.ofWorkers("error"), ...failed, ...round.marks("producer")].filter(
+  const refusals = round.workerEvents("refused").filter(({ detail }) => !/^BUSYGROUP/.test(detail.text));
+  const said = [...refusals, ...round.workerEvents("error"), ...failed, ...round.marks("producer")].filter(
     ({ atNs }) => atNs > healing.healedNs && atNs < endNs,
   );
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(
@@ -143,11 +143,11 @@ function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
   );
   const endless = holds.find(({ leaseEndNs }) => leaseEndNs === Number.POSITIVE_INFINITY);
   const ofProcess = stillHangs ? "stays on the hung primary" : classifyErrors(errors);
-  const error = round.ofWorkers("refused").findLast((one) => said.includes(one))?.detail.text;
+  const error = round.workerEvents("refused").findLast((one) => said.includes(one))?.detail.text;
   const defect = findLibraryDefect(harm, record);
   function findCause(): [name: string, ...sentences: (string | undefined)[]] {
     if (defect) return [defect.class, defect.message];
-    if (kind === "stuck process") return [ofProcess, OF_NEW_WORKERS[kind], describeDeaths(round)];
+    if (kind === "stuck process") return [ofProcess, RESTART_OUTCOME_MESSAGES[kind], describeDeaths(round)];
     if (endless) {
       const lock = `${capital(who(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`;
       return ["locked for ever", describeDeaths(round, { process: processOf(endless) }), lock];
@@ -156,7 +156,12 @@ function explainRecovery(harm: Harm, trial: ReadTrial, record: ReadRecord) {
     const [longest] = holds.toSorted((a, b) => b.leaseEndNs - a.leaseEndNs);
     const lease = longest && duration(longest.leaseEndNs - (longest.renewal ?? longest.grant).atNs);
     const lock = longest && `${capital(who(longest.grant))} ended with the lock ${longest.key}, whose TTL is ${lease}.`;
-    return [keys.length > 0 ? "key without a TTL" : kind, OF_NEW_WORKERS[kind], describeBlockers(round, keys), lock];
+    return [
+      keys.length > 0 ? "key without a TTL" : kind,
+      RESTART_OUTCOME_MESSAGES[kind],
+      describeBlockers(round, keys),
+      lock,
+    ];
   }
   const [name, ...why] = findCause();
   const when = round.marks("clock-moved").length > 0 ? "At the next ticks" : `For ${bound} afterwards`;
@@ -193,7 +198,7 @@ export const NOBODY_COULD_RUN =
   "A tick at which no server could run, as in an outage or a deploy of all servers, was not made up for.";
 
 /** The sentence of a harm that is a limit. Harms with the same excuse are told together. */
-export function describeLimit(harms: readonly Harm[], record: ReadRecord): string {
+export function describeLimit(harms: readonly Harm[], record: RunRecord): string {
   const [harm] = harms as [Harm];
   const { kind, excuse, trial, property } = harm;
   const times = harms.reduce((sum, { units, incidents }) => sum + (incidents ?? units).length, 0);
@@ -223,9 +228,9 @@ export function describeLongWait(waitedNs: number, events: readonly AppEvent[]):
 }
 
 /** The fix for a class of findings. It names an option only of the client library that the program has told Redis it uses. */
-export function findFix(name: string, [baseline]: readonly ReadRound[]): string | undefined {
+export function findFix(name: string, [baseline]: readonly IndexedRound[]): string | undefined {
   const fix = appFindingTexts[name]?.fix;
-  const usesIoredis = baseline?.ofWorkers("library").some(({ detail }) => detail.name?.startsWith("ioredis"));
+  const usesIoredis = baseline?.workerEvents("library").some(({ detail }) => detail.name?.startsWith("ioredis"));
   return name === "stays on the replica" && usesIoredis
     ? `${fix} In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. The 2 sends the refused command again.`
     : fix;

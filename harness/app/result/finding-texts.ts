@@ -14,7 +14,7 @@ const foreignLock = {
 const SEE_EVENTS = "The events show the commands of the job. They do not prove one cause.";
 
 /** Classes that only stored results of version 0.1 have, with their titles. Their fix is in the result. */
-const FORMER: Readonly<Record<string, string>> = {
+const LEGACY_FINDING_TITLES: Readonly<Record<string, string>> = {
   "taken back at a start": "A worker that was started again took back jobs on which others worked",
   "taken back too early": "A job was taken back while a worker still worked on it",
   "taken back twice": "A job was taken back twice, and then it was in the queue twice",
@@ -36,7 +36,7 @@ const FORMER: Readonly<Record<string, string>> = {
 /** The explanations of the findings of `harness app`, by their class. */
 export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   ...Object.fromEntries(
-    Object.entries(FORMER).map(([name, title]) => [
+    Object.entries(LEGACY_FINDING_TITLES).map(([name, title]) => [
       name,
       { title, why: "An earlier version of Holdfast inferred this from the events." },
     ]),

@@ -2,12 +2,12 @@
 import { QUEUES } from "../../program/queues.ts";
 import { listEffects, processOf, type WorkerEvent } from "../../program/record/events.ts";
 import type { Harm } from "../judge/record.ts";
-import type { ReadRecord } from "../record/read-record.ts";
-import type { ReadRound } from "../record/read-round.ts";
-import type { Diagnosis } from "./diagnosis.ts";
+import type { RunRecord } from "../record/read-record.ts";
+import type { IndexedRound } from "../record/read-round.ts";
+import type { JobDiagnosis } from "./diagnosis.ts";
 
 /** Undefined: the harm may be the user's own. One stuck worker without the signs of the defect is enough for that, or one refused request. */
-export function findLibraryDefect({ kind, trial, units }: Harm, { trials }: ReadRecord): Diagnosis | undefined {
+export function findLibraryDefect({ kind, trial, units }: Harm, { trials }: RunRecord): JobDiagnosis | undefined {
   if (kind !== "stuck process" || units.some(({ accepted }) => accepted === false)) return undefined;
   const round = trials[trial.id]!.events;
   const signs = listNotListening(round);
@@ -29,11 +29,11 @@ export function findLibraryDefect({ kind, trial, units }: Harm, { trials }: Read
 }
 
 /** The processes that connected after a fault, and had not asked for a job when their time to recover was over. */
-function listNotListening({ faults, marks, ofWorkers, endOf }: ReadRound): WorkerEvent<"not-listening">[] {
+function listNotListening({ faults, marks, workerEvents, endOf }: IndexedRound): WorkerEvent<"not-listening">[] {
   const overNs = marks("attempt")[0]?.atNs ?? 0;
-  return ofWorkers("not-listening").filter((sign) => {
+  return workerEvents("not-listening").filter((sign) => {
     const process = processOf(sign);
-    const ends = [endOf(process), ...ofWorkers("listening").filter((event) => processOf(event) === process)];
+    const ends = [endOf(process), ...workerEvents("listening").filter((event) => processOf(event) === process)];
     const hasEnded = ends.some((end) => end && end.atNs > sign.atNs && end.atNs < overNs);
     return sign.atNs < overNs && !hasEnded && faults.some(({ startNs }) => startNs < sign.detail.connectedNs);
   });

@@ -5,10 +5,10 @@ import type { FaultOutcome, TrialRow } from "../../results/app-schema.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
 import type { Harm } from "../judge/record.ts";
 import { ledgerOfRound, measureRecovery } from "../judge/recovery.ts";
-import type { ReadRecord, ReadTrial } from "../record/read-record.ts";
+import type { RecordedTrial, RunRecord } from "../record/read-record.ts";
 
 /** The row of a trial in the reports. */
-export function makeTrialRow(trial: ReadTrial, { ledger, trials }: ReadRecord, harms: readonly Harm[]): TrialRow {
+export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord, harms: readonly Harm[]): TrialRow {
   const { id, round, fault, role, missed, sharesWith } = trial;
   const lead = trials[sharesWith ?? id]!;
   const units = ledger.filter((unit) => unit.trial === id);
@@ -34,7 +34,7 @@ export function makeTrialRow(trial: ReadTrial, { ledger, trials }: ReadRecord, h
 }
 
 /** What the program did from the start of each fault of a trial until its probe. */
-export function makeOutcomes({ faults, events: round }: ReadTrial, { recoveredAfterMs }: TrialRow): FaultOutcome[] {
+export function makeOutcomes({ faults, events: round }: RecordedTrial, { recoveredAfterMs }: TrialRow): FaultOutcome[] {
   const overNs = round.marks("attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return faults.map((fault) => {
     const { id, name, target, startNs, endNs } = fault;

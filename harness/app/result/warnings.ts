@@ -1,16 +1,16 @@
 import { duration } from "../../core/words.ts";
 import { listWorkerEvents } from "../../program/record/events.ts";
-import type { Stated } from "../infer/guess.ts";
+import type { UserAssumptions } from "../infer/guess.ts";
 import type { SeenLock } from "../infer/locks.ts";
 import { readEndedLeases } from "../record/ended-leases.ts";
-import type { ReadTrial } from "../record/read-record.ts";
-import type { ParsedRound, ReadRound } from "../record/read-round.ts";
+import type { RecordedTrial } from "../record/read-record.ts";
+import type { IndexedRound, ParsedRound } from "../record/read-round.ts";
 import { findCutJob, OUTLASTS_GRACE } from "./deploys.ts";
 
 /** What did no harm in this run, and may in production. */
 export function findWarnings(
   rounds: readonly ParsedRound[],
-  trials: readonly ReadTrial[],
+  trials: readonly RecordedTrial[],
   locks: readonly SeenLock[],
 ): string[] {
   const events = rounds.flatMap((round) => round.events.filter(({ op }) => op === "worker"));
@@ -27,7 +27,7 @@ export function findWarnings(
 }
 
 /** The first key that ran out like a lock, but was taken for none. */
-export function warnOfDoubtfulLock(rounds: readonly ReadRound[], stated: Stated): string[] {
+export function warnOfPossibleLock(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
   const ended = rounds.flatMap((round) => readEndedLeases(round, stated)).find(({ cause }) => cause === "design");
   if (!ended) return [];
   return [
@@ -36,7 +36,7 @@ export function warnOfDoubtfulLock(rounds: readonly ReadRound[], stated: Stated)
 }
 
 /** The first lease that ended too early after the faults had healed. The baseline may have had no job that is so long. */
-export function warnOfEndedLease(rounds: readonly ReadRound[], stated: Stated): string[] {
+export function warnOfEndedLease(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
   const ended = rounds.flatMap((round) => readEndedLeases(round, stated)).find(({ cause }) => cause === "aftermath");
   if (!ended) return [];
   return [
@@ -45,7 +45,7 @@ export function warnOfEndedLease(rounds: readonly ReadRound[], stated: Stated): 
 }
 
 /** The first trial after which a process no longer sent what it had sent regularly. One that was served comes before one that failed anyway. */
-function findStoppedCommands(trials: readonly ReadTrial[]): string[] {
+function findStoppedCommands(trials: readonly RecordedTrial[]): string[] {
   const marked = trials.filter(({ healing, events }) => healing && events.marks("stopped").length > 0);
   const trial = marked.find(({ healing }) => healing?.attempts.length === 1) ?? marked[0];
   if (!trial) return [];
@@ -64,7 +64,7 @@ const LEAKS = [
 ] as const;
 
 /** The greatest growth of each kind that stayed after a probe. */
-function findLeaks(trials: readonly ReadTrial[]): string[] {
+function findLeaks(trials: readonly RecordedTrial[]): string[] {
   const pairs = trials.flatMap((trial) => {
     const { before = [], after = [] } = trial.events.marks("usage")[0]?.detail ?? {};
     return before.flatMap((one, index) => {

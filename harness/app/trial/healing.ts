@@ -6,12 +6,12 @@ import { isUndone } from "../judge/guarantee.ts";
 import type { Attempt, Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
 import { canProbe, probeSilentWorkers, probeUntilServed } from "./probe.ts";
-import { awaitWork, isQuiet, SETTLE_MS, UNSEEN_MS, unseenMs, type WaitEnd } from "./progress.ts";
-import { findBound } from "./recovery-bound.ts";
-import { isEndless, msToNs, nsToMs, type Testbed } from "./testbed.ts";
+import { awaitWork, isQuiet, SETTLE_MS, UNTRACED_JOB_WAIT_MS, untracedJobWaitMs, type WaitEnd } from "./progress.ts";
+import { findRecoveryBound } from "./recovery-bound.ts";
+import { findsOwnWork, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
 /** How long restarted workers may take to look for abandoned jobs. Celery first looks after 10 s. */
-const RESTARTED_MS = 15_000;
+const NEW_WORKER_WAIT_MS = 15_000;
 const HOUR_MS = 3_600_000;
 
 export interface HealingOptions {
@@ -22,7 +22,7 @@ export interface HealingOptions {
   /** Runs when the old processes have served the probe, before any is ended. Only virtual time can afford it. */
   awaitLateWork?: (() => Promise<void>) | undefined;
   /** Runs after the first attempt, while the old processes are still there. */
-  afterFirstAttempt?: ((healedNs: number, isWell: boolean) => Promise<void>) | undefined;
+  afterFirstAttempt?: ((healedNs: number, isHealthy: boolean) => Promise<void>) | undefined;
 }
 
 /** How long an attempt waits while nothing moves: for the first work, and for any later work. */
@@ -35,7 +35,7 @@ interface Outcome {
   /** True: the probe was served, or there was none. */
   works: boolean;
   /** True: besides, every worker is back, and no work is stuck. */
-  isWell: boolean;
+  isHealthy: boolean;
   /** The keys that still have entries, also of jobs that are done. */
   left: string[];
 }
@@ -47,106 +47,106 @@ interface Outcome {
  * 2. If they do not, new workers try. That tells stuck processes from stuck data.
  * 3. If jobs still wait for a time in Redis, an hour passes there. That tells stuck data from a long timeout.
  */
-export async function heal(bed: Testbed, options: HealingOptions): Promise<boolean> {
-  const { expected, recorder } = bed;
+export async function heal(testbed: Testbed, options: HealingOptions): Promise<boolean> {
+  const { expected, recorder } = testbed;
   const { isTolerated = false } = options;
   const healedNs = recorder.now();
-  const mayJobsWait = expected.locks === "none" || listLeftBehind(bed, healedNs).length > 0;
-  const bound = findBound(bed, mayJobsWait && !isTolerated);
+  const mayJobsWait = expected.locks === "none" || listLeftBehind(testbed, healedNs).length > 0;
+  const bound = findRecoveryBound(testbed, mayJobsWait && !isTolerated);
   recorder.mark("healing", { healedNs, ...bound, longTimeoutMs: expected.longTimeoutMs });
 
-  bed.show("waiting for recovery");
-  const limits = { firstMs: bound.boundMs, laterMs: findBound(bed, !isTolerated).boundMs };
-  const first = await attempt(bed, "healing", limits, options);
-  await options.afterFirstAttempt?.(healedNs, first.isWell);
+  testbed.show("waiting for recovery");
+  const limits = { firstMs: bound.boundMs, laterMs: findRecoveryBound(testbed, !isTolerated).boundMs };
+  const first = await attempt(testbed, "healing", limits, options);
+  await options.afterFirstAttempt?.(healedNs, first.isHealthy);
 
   let last = first;
-  if (!first.isWell) {
-    bed.show("stuck: trying new workers");
-    await bed.restartWorkers();
+  if (!first.isHealthy) {
+    testbed.show("stuck: trying new workers");
+    await testbed.restartWorkers();
     // The stuck processes may have left locks.
-    const hasLeftLocks = !first.works && listLeftBehind(bed, recorder.now()).length > 0;
-    last = await attempt(bed, "new workers", limitNewWorkers(bed, hasLeftLocks && !isTolerated), options);
+    const hasLeftLocks = !first.works && listLeftBehind(testbed, recorder.now()).length > 0;
+    last = await attempt(testbed, "new workers", limitNewWorkers(testbed, hasLeftLocks && !isTolerated), options);
   }
   const isDone = last.works && last.left.length === 0;
-  if (isDone || isTolerated || !(await letAnHourPass(bed, last.left))) return first.isWell;
-  await attempt(bed, "an hour", limitNewWorkers(bed, false), options);
+  if (isDone || isTolerated || !(await letAnHourPass(testbed, last.left))) return first.isHealthy;
+  await attempt(testbed, "an hour", limitNewWorkers(testbed, false), options);
   return false;
 }
 
 /** The locks of jobs that nobody has touched since then. */
-function listLeftBehind(bed: Testbed, sinceNs: number): HeldLock[] {
-  const isOfLeader = (lock: HeldLock) => bed.expected.locks === "leader" && bed.isRunning(lock);
-  return bed.activity.heldLocks().filter((lock) => lock.renewedNs <= sinceNs && !isOfLeader(lock));
+function listLeftBehind(testbed: Testbed, sinceNs: number): HeldLock[] {
+  const belongsToLeader = (lock: HeldLock) => testbed.expected.locks === "leader" && testbed.isRunning(lock);
+  return testbed.activity.heldLocks().filter((lock) => lock.renewedNs <= sinceNs && !belongsToLeader(lock));
 }
 
 function limitNewWorkers({ expected, clock }: Testbed, waitsForTimeouts: boolean): Limits {
-  const soonMs = (RESTARTED_MS + 2 * expected.paceMs) * clock.slowdown() + expected.startupMs;
+  const soonMs = (NEW_WORKER_WAIT_MS + 2 * expected.paceMs) * clock.slowdown() + expected.startupMs;
   const limitMs = soonMs + (waitsForTimeouts ? expected.timeoutsMs : 0);
   return { firstMs: limitMs, laterMs: limitMs };
 }
 
 /** Some queues wait for an hour until they give the job of a dead worker to another. Resolves with false if nothing in Redis waits for a time. */
-async function letAnHourPass(bed: Testbed, left: readonly string[]): Promise<boolean> {
-  const { expected, recorder, activity, stored } = bed;
+async function letAnHourPass(testbed: Testbed, left: readonly string[]): Promise<boolean> {
+  const { expected, recorder, activity, stored } = testbed;
   if (expected.queue === "hidden") return false;
   const nowNs = recorder.now();
   const endsWithinHour = ({ untilNs }: HeldLock) => untilNs > nowNs && untilNs < nowNs + msToNs(HOUR_MS);
-  const abandoned = activity.heldLocks().filter((lock) => endsWithinHour(lock) && !bed.isRunning(lock));
+  const abandoned = activity.heldLocks().filter((lock) => endsWithinHour(lock) && !testbed.isRunning(lock));
   const sets = await stored.keptUntilLater(left).catch(() => []);
   const kept = [...sets, ...new Set(abandoned.map(({ key }) => keyPattern(key)))];
   if (kept.length === 0) return false;
-  bed.show("letting an hour pass in Redis");
+  testbed.show("letting an hour pass in Redis");
   recorder.mark("hour-passed", { kept });
-  await bed.restartWorkers(() => stored.letAnHourPass(sets));
+  await testbed.restartWorkers(() => stored.letAnHourPass(sets));
   return true;
 }
 
 /** One look at whether the program works: older work, a probe, and the work that is left after it. */
 async function attempt(
-  bed: Testbed,
+  testbed: Testbed,
   after: Attempt["after"],
   limits: Limits,
   options: HealingOptions,
 ): Promise<Outcome> {
-  const { expected, recorder, activity } = bed;
+  const { expected, recorder, activity } = testbed;
   const sinceNs = recorder.now();
   // Without an open request, a service has nothing by which to show that it is back.
-  const hadRequests = bed.load.isClient() && bed.load.pending() > 0;
+  const hadRequests = testbed.load.isClient() && testbed.load.pending() > 0;
   // The old processes have had their time for the jobs that the ledger still misses.
-  const older = await awaitOlderWork(bed, after === "healing" ? 0 : sinceNs, limits, options);
+  const older = await awaitOlderWork(testbed, after === "healing" ? 0 : sinceNs, limits, options);
   const probeNs = recorder.now();
   const firstJobNs = activity.firstWorkNs(sinceNs);
   const hadWorkWaiting = older.waiting.length > 0;
 
   let probe: Probe | undefined;
-  if (canProbe(bed) && !(expected.reusesNames && hadWorkWaiting)) {
+  if (canProbe(testbed) && !(expected.reusesNames && hadWorkWaiting)) {
     const backlogMs = backlogTimeMs({
       sinceNs,
       firstJobNs,
       probeNs,
       hadWorkWaiting: hadWorkWaiting || hadRequests,
     });
-    const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), unseenTimeoutMs(bed));
+    const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), unseenTimeoutMs(testbed));
     const excusedMs = Math.min(backlogMs + timeoutMs, nsToMs(probeNs - sinceNs)) + options.usualMs;
-    probe = await probeUntilServed(bed, { sinceNs, boundMs: limits.firstMs, excusedMs });
+    probe = await probeUntilServed(testbed, { sinceNs, boundMs: limits.firstMs, excusedMs });
   } else if (firstJobNs !== undefined) {
     // Without fresh work, the rest of the batch is the probe.
     const silent = { silentWorkers: [], silentLocks: [] };
     probe = { offeredNs: sinceNs, endNs: probeNs, resumedNs: firstJobNs, excusedMs: options.usualMs, ...silent };
   }
-  let works = !probe || isServed(probe, bed.ledger());
+  let works = !probe || isServed(probe, testbed.ledger());
 
-  const left = await awaitLastWork(bed, { sinceNs, probeNs }, works && !hadWorkWaiting ? limits.laterMs : 0, works);
+  const left = await awaitLastWork(testbed, { sinceNs, probeNs }, works && !hadWorkWaiting ? limits.laterMs : 0, works);
   if (after === "healing" && works) await options.awaitLateWork?.();
-  const waiting = isAllDone(bed) ? [] : left;
+  const waiting = isAllDone(testbed) ? [] : left;
   if (after === "healing" && works && waiting.length === 0) {
-    const alone = await probeSilentWorkers(bed, sinceNs, limits.firstMs + 2 * expected.timeoutsMs);
-    works = !alone || isServed(alone, bed.ledger());
+    const alone = await probeSilentWorkers(testbed, sinceNs, limits.firstMs + 2 * expected.timeoutsMs);
+    works = !alone || isServed(alone, testbed.ledger());
     if (!works) probe = alone;
   }
   recorder.mark("attempt", { after, probe, waiting, standstillMs: older.standstillMs });
-  return { works, isWell: works && !probe?.silentWorkers.length && waiting.length === 0, left };
+  return { works, isHealthy: works && !probe?.silentWorkers.length && waiting.length === 0, left };
 }
 
 /** How long a job may wait for a timeout that the run does not see. The user's bound leaves no time for that. */
@@ -154,30 +154,30 @@ const unseenTimeoutMs = ({ plan, expected }: Testbed): number =>
   plan.recoverWithinMs === undefined ? (expected.unseen?.timeoutMs ?? 0) : 0;
 
 /** How long a job of which there is no trace may take. If the guarantee allows its loss, no unseen timeout is awaited. */
-function limitGoneMs(bed: Testbed, knownMs: number): number {
-  const { plan, expected } = bed;
+function limitGoneMs(testbed: Testbed, knownMs: number): number {
+  const { plan, expected } = testbed;
   if (expected.claimedRows && plan.guarantee !== "at-most-once") return Number.POSITIVE_INFINITY;
   if (!expected.unseen || plan.guarantee === "at-most-once") return knownMs;
   return Math.max(knownMs, plan.recoverWithinMs ?? expected.unseen.timeoutMs);
 }
 
 async function awaitOlderWork(
-  bed: Testbed,
+  testbed: Testbed,
   offeredNs: number,
   limits: Limits,
   options: HealingOptions,
 ): Promise<WaitEnd> {
-  const { expected, clock, recorder, activity } = bed;
+  const { expected, clock, recorder, activity } = testbed;
   const sinceNs = recorder.now();
   const timeoutsMs = options.isTolerated ? 0 : expected.timeoutsMs;
-  const end = await awaitWork(bed, {
+  const end = await awaitWork(testbed, {
     offeredNs,
-    stuckMs: () => Math.max(activity.workedNs() > sinceNs ? limits.laterMs : limits.firstMs, unseenTimeoutMs(bed)),
-    goneMs: limitGoneMs(bed, unseenMs(bed) + timeoutsMs + expected.startupMs),
+    stuckMs: () => Math.max(activity.workedNs() > sinceNs ? limits.laterMs : limits.firstMs, unseenTimeoutMs(testbed)),
+    goneMs: limitGoneMs(testbed, untracedJobWaitMs(testbed) + timeoutsMs + expected.startupMs),
     isOver: () => true,
   });
   // What began before the healing proves nothing.
-  if (isEndless(bed)) await clock.sleep((2 * expected.paceMs + SETTLE_MS) * clock.slowdown());
+  if (findsOwnWork(testbed)) await clock.sleep((2 * expected.paceMs + SETTLE_MS) * clock.slowdown());
   return end;
 }
 
@@ -200,31 +200,32 @@ function backlogTimeMs({ sinceNs, firstJobNs, probeNs, hadWorkWaiting }: Backlog
 
 /**
  * Waits for the jobs of the probes, and for repeats. Resolves with the keys that still have entries.
- * @param patienceMs 0: work is stuck anyway, so there is only one look
+ * @param maxWaitMs 0: work is stuck anyway, so there is only one look
  */
 async function awaitLastWork(
-  bed: Testbed,
+  testbed: Testbed,
   { sinceNs, probeNs }: { sinceNs: number; probeNs: number },
-  patienceMs: number,
+  maxWaitMs: number,
   works: boolean,
 ): Promise<string[]> {
-  const { expected, recorder } = bed;
-  const seesQueue = expected.queue === "polled" && !isEndless(bed);
-  const endNs = probeNs + msToNs(patienceMs);
+  const { expected, recorder } = testbed;
+  const seesQueue = expected.queue === "polled" && !findsOwnWork(testbed);
+  const endNs = probeNs + msToNs(maxWaitMs);
   /** If the run cannot see the queue, the job of a lock that nobody has released may come again when the lease is over. */
   function mayJobReturn(): boolean {
-    const leaseEndsNs = listLeftBehind(bed, sinceNs).map(({ untilNs }) => untilNs);
+    const leaseEndsNs = listLeftBehind(testbed, sinceNs).map(({ untilNs }) => untilNs);
     if (expected.unseen?.leaseMs) leaseEndsNs.push(sinceNs + msToNs(expected.unseen.leaseMs));
     if (expected.claimedRows?.repeatMs) leaseEndsNs.push(sinceNs + msToNs(expected.claimedRows.repeatMs));
-    const isDue = (leaseEndNs: number) => leaseEndNs + msToNs(UNSEEN_MS) > recorder.now() && leaseEndNs < endNs;
+    const isDue = (leaseEndNs: number) =>
+      leaseEndNs + msToNs(UNTRACED_JOB_WAIT_MS) > recorder.now() && leaseEndNs < endNs;
     return !seesQueue && leaseEndsNs.some(isDue);
   }
   function isOver(): boolean {
     if (!works || recorder.now() > endNs) return true;
-    return !mayJobReturn() && (isEndless(bed) || isQuiet(bed, 0, expected.paceMs));
+    return !mayJobReturn() && (findsOwnWork(testbed) || isQuiet(testbed, 0, expected.paceMs));
   }
-  const goneMs = limitGoneMs(bed, unseenMs(bed));
-  return (await awaitWork(bed, { offeredNs: probeNs, stuckMs: () => patienceMs, goneMs, isOver })).waiting;
+  const goneMs = limitGoneMs(testbed, untracedJobWaitMs(testbed));
+  return (await awaitWork(testbed, { offeredNs: probeNs, stuckMs: () => maxWaitMs, goneMs, isOver })).waiting;
 }
 
 /** A job that is done, and not acknowledged, is no stuck work. */

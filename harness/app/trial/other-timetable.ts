@@ -4,18 +4,18 @@ import type { AppPlan } from "../../program/plan.ts";
 import { type AppEvent, listEffects } from "../../program/record/events.ts";
 import type { Ticker } from "../../program/ticker.ts";
 import { isMissing } from "../judge/guarantee.ts";
-import type { Unit } from "../judge/record.ts";
+import type { WorkUnit } from "../judge/record.ts";
 import { readLedger } from "../record/ledger.ts";
 import { msToNs } from "./testbed.ts";
 
 /** Time zones differ by half an hour or more, so a job that seems to take longer may rather be in another zone. */
-const LONGEST_RUN_MS = 29 * 60_000;
+const MAX_RUN_MS = 29 * 60_000;
 /** The effects of several servers within this time are those of one tick. */
 const SAME_TICK_MS = 900;
-const SHOWN = 4;
+const MAX_SHOWN_ITEMS = 4;
 
 /** How long after its tick a run may have its effect without a fault. */
-export const limitRunMs = ({ recoverWithinMs = 0 }: AppPlan): number => Math.max(LONGEST_RUN_MS, recoverWithinMs);
+export const limitRunMs = ({ recoverWithinMs = 0 }: AppPlan): number => Math.max(MAX_RUN_MS, recoverWithinMs);
 
 /**
  * @param events those of work without faults
@@ -30,7 +30,7 @@ export function refuseOtherTimetable(
 ): void {
   const { units } = readLedger(plan, events);
   const longestNs = msToNs(limitRunMs(plan));
-  function isFollowed(unit: Unit, index: number): boolean {
+  function isFollowed(unit: WorkUnit, index: number): boolean {
     const { dueNs } = unit.tick!;
     const times = unit.effects.map(({ atNs }) => atNs);
     if (times.length === 0) return index > 0 && (!isMissing(unit) || wasTried(dueNs));
@@ -54,4 +54,5 @@ export function refuseOtherTimetable(
 }
 
 const listFirst = (times: readonly string[]): string =>
-  times.slice(0, SHOWN).join(", ") + (times.length > SHOWN ? `, and ${times.length - SHOWN} more` : "");
+  times.slice(0, MAX_SHOWN_ITEMS).join(", ") +
+  (times.length > MAX_SHOWN_ITEMS ? `, and ${times.length - MAX_SHOWN_ITEMS} more` : "");

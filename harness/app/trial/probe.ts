@@ -6,10 +6,10 @@ import type { Tick, Ticker } from "../../program/ticker.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
-import { awaitWork, unseenMs } from "./progress.ts";
-import { isEndless, msToNs, nsToMs, type Testbed } from "./testbed.ts";
+import { awaitWork, untracedJobWaitMs } from "./progress.ts";
+import { findsOwnWork, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
-export const canProbe = (bed: Testbed): boolean => isEndless(bed) || bed.load.canAdd();
+export const canProbe = (testbed: Testbed): boolean => findsOwnWork(testbed) || testbed.load.canAdd();
 
 interface ProbeTime {
   /** The time counts from here, and workers must have been active since. */
@@ -21,64 +21,69 @@ interface ProbeTime {
 
 /** Offers fresh work, and waits for it. */
 async function offerProbe(
-  bed: Testbed,
+  testbed: Testbed,
   jobs: number,
   sinceNs: number,
   leftMs: number,
 ): Promise<Omit<Probe, "excusedMs">> {
-  const { plan, expected, clock, recorder, activity, load } = bed;
+  const { plan, expected, clock, recorder, activity, load } = testbed;
   const offeredNs = recorder.now();
   // A retry would go to another worker, and hide the one that has failed.
   await load.add(jobs, { tries: 1 });
-  await awaitWork(bed, { offeredNs, stuckMs: () => Math.max(leftMs, unseenMs(bed)), goneMs: unseenMs(bed) });
-  const isUnseenInLedger = isEndless(bed) || !plan.effects || load.isClient();
-  if (isUnseenInLedger) await waitUntil(clock, () => activity.workedNs() > offeredNs, plan.http ? 0 : unseenMs(bed));
-  await bed.catchUp();
+  await awaitWork(testbed, {
+    offeredNs,
+    stuckMs: () => Math.max(leftMs, untracedJobWaitMs(testbed)),
+    goneMs: untracedJobWaitMs(testbed),
+  });
+  const isUnseenInLedger = findsOwnWork(testbed) || !plan.effects || load.isClient();
+  if (isUnseenInLedger)
+    await waitUntil(clock, () => activity.workedNs() > offeredNs, plan.http ? 0 : untracedJobWaitMs(testbed));
+  await testbed.catchUp();
   const isSilentLock = (key: string) => activity.grantedNs(key) > 0 && activity.grantedNs(key) <= sinceNs;
   return {
     offeredNs,
     endNs: recorder.now(),
     resumedNs: activity.firstWorkNs(offeredNs),
     silentWorkers: expected.regularWorkers.filter((worker) => activity.activeNs(worker) <= sinceNs),
-    silentLocks: isEndless(bed) ? expected.periodicLocks.filter(isSilentLock) : [],
+    silentLocks: findsOwnWork(testbed) ? expected.periodicLocks.filter(isSilentLock) : [],
   };
 }
 
 /** Resolves with the next tick, when it has had its effect or its time. */
-async function awaitTick(bed: Testbed, ticker: Ticker): Promise<{ tick: Tick; lastNs: number }> {
-  const { clock, recorder, activity } = bed;
-  if (bed.movedTicks) return { tick: (await bed.movedTicks.play()).tick, lastNs: recorder.now() };
+async function awaitTick(testbed: Testbed, ticker: Ticker): Promise<{ tick: Tick; lastNs: number }> {
+  const { clock, recorder, activity } = testbed;
+  if (testbed.movedTicks) return { tick: (await testbed.movedTicks.play()).tick, lastNs: recorder.now() };
   const passUntil =
-    bed.passUntil ??
+    testbed.passUntil ??
     ((endNs: number, isOver = (): boolean => false) => waitUntil(clock, isOver, nsToMs(endNs - recorder.now())));
   const tick = ticker.next;
   await passUntil(tick.dueNs);
   await waitUntil(clock, () => ticker.next.dueNs > tick.dueNs);
   const lastNs = ticker.next.opensNs - msToNs(2);
   await passUntil(lastNs, () => activity.workedNs() >= tick.opensNs);
-  await bed.catchUp();
+  await testbed.catchUp();
   return { tick, lastNs };
 }
 
 /** The probe of scheduled work is its next tick. Ticks may be missed until the bound, and the first one after it must run. */
-async function probeTicks(bed: Testbed, ticker: Ticker, { sinceNs, boundMs }: ProbeTime): Promise<Probe> {
-  const { recorder, activity } = bed;
+async function probeTicks(testbed: Testbed, ticker: Ticker, { sinceNs, boundMs }: ProbeTime): Promise<Probe> {
+  const { recorder, activity } = testbed;
   const skippedBeforeMs = ticker.skippedMs;
   /** The time that a moved clock has skipped until the last missed tick. For the program, it has passed. */
   let skippedMs = 0;
   // One missed tick does not show that processes are stuck, so they get a second one.
   for (let ticksAfterBound = 0; ; ) {
-    const { tick, lastNs } = await awaitTick(bed, ticker);
+    const { tick, lastNs } = await awaitTick(testbed, ticker);
     const { opensNs: offeredNs, dueNs } = tick;
     const resumedNs = activity.firstWorkNs(offeredNs);
     // The program took until its last missed tick to recover. The rest of the time it only waited for a tick.
-    const missed = bed.ledger().findLast((unit) => isUndone(unit) && unit.offeredNs < offeredNs);
+    const missed = testbed.ledger().findLast((unit) => isUndone(unit) && unit.offeredNs < offeredNs);
     const excusedMs = nsToMs((resumedNs ?? dueNs) - Math.max(sinceNs, missed?.tick?.dueNs ?? 0)) - skippedMs;
     const endNs = Math.min(recorder.now(), lastNs);
     const probe = { offeredNs, endNs, resumedNs, excusedMs, silentWorkers: [], silentLocks: [] };
     skippedMs = ticker.skippedMs - skippedBeforeMs;
     if (nsToMs(dueNs - sinceNs) + skippedMs > boundMs) ticksAfterBound += 1;
-    if (isServed(probe, bed.ledger()) || ticksAfterBound === 2) return probe;
+    if (isServed(probe, testbed.ledger()) || ticksAfterBound === 2) return probe;
   }
 }
 
@@ -88,33 +93,33 @@ async function probeTicks(bed: Testbed, ticker: Ticker, { sinceNs, boundMs }: Pr
  * 1. Small probes tell when work resumes. They are repeated until each regular worker has had a part.
  * 2. A wider one confirms it. A worker may finish what it had asked for and never ask again, and a small probe misses a dead connection in a pool.
  */
-export async function probeUntilServed(bed: Testbed, time: ProbeTime): Promise<Probe> {
-  if (bed.ticker) return await probeTicks(bed, bed.ticker, time);
-  const { expected, clock, recorder } = bed;
+export async function probeUntilServed(testbed: Testbed, time: ProbeTime): Promise<Probe> {
+  if (testbed.ticker) return await probeTicks(testbed, testbed.ticker, time);
+  const { expected, clock, recorder } = testbed;
   const { first, confirming } = expected.probeJobs;
   const stalledBeforeMs = clock.stalledMs();
   const excusedMs = () => time.excusedMs + clock.stalledMs() - stalledBeforeMs;
   const elapsedMs = () => nsToMs(recorder.now() - time.sinceNs);
   let { boundMs } = time;
   const leftMs = () => boundMs + excusedMs() - elapsedMs();
-  let activeSinceNs = isEndless(bed) ? recorder.now() : time.sinceNs;
+  let activeSinceNs = findsOwnWork(testbed) ? recorder.now() : time.sinceNs;
   let isConfirming = false;
   let firstServed: Probe | undefined;
   for (;;) {
-    const offered = await offerProbe(bed, isConfirming ? confirming : first, activeSinceNs, leftMs());
+    const offered = await offerProbe(testbed, isConfirming ? confirming : first, activeSinceNs, leftMs());
     const probe = { ...offered, excusedMs: excusedMs() };
-    const isGood = isServed(probe, bed.ledger());
+    const isGood = isServed(probe, testbed.ledger());
     firstServed = isGood ? (firstServed ?? probe) : undefined;
     // The time of recovery is that of the first probe in a row of served ones.
     if (firstServed) probe.excusedMs = firstServed.excusedMs + nsToMs(probe.resumedNs! - firstServed.resumedNs!);
     const reachesAll = isGood && probe.silentWorkers.length === 0;
     const isOver = reachesAll ? isConfirming || confirming === 0 : leftMs() <= 0;
-    if (isOver || !canProbe(bed)) return probe;
+    if (isOver || !canProbe(testbed)) return probe;
     if (reachesAll) {
       isConfirming = true;
       activeSinceNs = recorder.now();
       // It may take a few probes until each worker has had a part again, also if the bound is nearly over.
-      boundMs += Math.max(0, 2 * unseenMs(bed) - leftMs());
+      boundMs += Math.max(0, 2 * untracedJobWaitMs(testbed) - leftMs());
     }
     const pauseMs = Math.max(3 * clock.lookAfterMs(elapsedMs() - excusedMs()), elapsedMs() / 10);
     await clock.sleep(Math.max(0, Math.min(pauseMs, leftMs())));
@@ -125,16 +130,20 @@ export async function probeUntilServed(bed: Testbed, time: ProbeTime): Promise<P
  * A fault may leave one worker stuck, and the others hide that. So those that have been silent since the healing must serve a probe alone.
  * Resolves with undefined if no worker has fallen silent beside an active one of its role, or if the run has a better way to tell.
  */
-export async function probeSilentWorkers(bed: Testbed, healedNs: number, boundMs: number): Promise<Probe | undefined> {
-  const { plan, activity, recorder } = bed;
+export async function probeSilentWorkers(
+  testbed: Testbed,
+  healedNs: number,
+  boundMs: number,
+): Promise<Probe | undefined> {
+  const { plan, activity, recorder } = testbed;
   // The balancer gives each worker that listens its share of a probe.
-  if (!bed.retireWorkers || servesHttp(plan)) return undefined;
+  if (!testbed.retireWorkers || servesHttp(plan)) return undefined;
   const isActive = (worker: number) => activity.workedNs(worker) > healedNs;
   const isSilent = (worker: number) => activity.workedNs(worker) > 0 && !isActive(worker);
   const workers = listRoles(plan).flatMap((role) => (role.workers.some(isSilent) ? role.workers : []));
   const active = workers.filter(isActive);
   if (active.length === 0) return undefined;
   recorder.mark("retired", { workers: active });
-  await bed.retireWorkers(active, workers.filter(isSilent));
-  return await probeUntilServed(bed, { sinceNs: recorder.now(), boundMs, excusedMs: 0 });
+  await testbed.retireWorkers(active, workers.filter(isSilent));
+  return await probeUntilServed(testbed, { sinceNs: recorder.now(), boundMs, excusedMs: 0 });
 }

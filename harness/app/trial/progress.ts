@@ -2,39 +2,40 @@
 
 import { waitUntil } from "../../program/clock.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import { isEndless, msToNs, nsToMs, type Testbed } from "./testbed.ts";
+import { findsOwnWork, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
 /** How long a job may take while Redis shows no trace of it, beside the program's timeouts. */
-export const UNSEEN_MS = 5_000;
+export const UNTRACED_JOB_WAIT_MS = 5_000;
 /** How long to wait for the last effects when no work is left. */
 export const SETTLE_MS = 500;
 /** Effects that bring the end no nearer, as of a job that runs again and again, prolong a wait by at most this. */
-const LONGEST_WITHOUT_PROGRESS_MS = 120_000;
+const MAX_WITHOUT_PROGRESS_MS = 120_000;
 
 export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 
 /** `UNSEEN_MS` for this program on this machine. */
-export const unseenMs = ({ expected, clock }: Testbed): number => (UNSEEN_MS + 2 * expected.paceMs) * clock.slowdown();
+export const untracedJobWaitMs = ({ expected, clock }: Testbed): number =>
+  (UNTRACED_JOB_WAIT_MS + 2 * expected.paceMs) * clock.slowdown();
 
 /** The number of jobs that Redis has, by key. If a server does not answer, there is no known work. */
 export const readOpenWork = ({ stored }: Testbed, areJobsMissing: boolean): Promise<ReadonlyMap<string, number>> =>
   stored.open({ areJobsMissing }).catch(() => new Map());
 
 /** Whether a running worker has the lock of a job. A leader has its lock all the time, so it shows nothing. */
-export function isAtWork(bed: Testbed): boolean {
-  if (bed.expected.locks === "leader") return false;
-  const nowNs = bed.recorder.now();
-  return bed.activity.heldLocks().some((lock) => lock.untilNs > nowNs && bed.isRunning(lock));
+export function holdsJobLock(testbed: Testbed): boolean {
+  if (testbed.expected.locks === "leader") return false;
+  const nowNs = testbed.recorder.now();
+  return testbed.activity.heldLocks().some((lock) => lock.untilNs > nowNs && testbed.isRunning(lock));
 }
 
 /** Whether nothing has happened for so long that no job can be under way. Without locks, this takes longer. */
-export function isQuiet(bed: Testbed, sinceNs: number, paceMs: number): boolean {
-  const settleMs = SETTLE_MS + (bed.expected.locks === "none" ? 2 * paceMs : 0);
-  const lastNs = Math.max(sinceNs, bed.activity.workedNs());
-  return bed.recorder.now() - lastNs > msToNs(settleMs) && !isAtWork(bed);
+export function isQuiet(testbed: Testbed, sinceNs: number, paceMs: number): boolean {
+  const settleMs = SETTLE_MS + (testbed.expected.locks === "none" ? 2 * paceMs : 0);
+  const lastNs = Math.max(sinceNs, testbed.activity.workedNs());
+  return testbed.recorder.now() - lastNs > msToNs(settleMs) && !holdsJobLock(testbed);
 }
 
-interface Wait {
+interface WaitOptions {
   /** Only work that was offered from then on is awaited. */
   offeredNs: number;
   /** How long work may stand still while Redis has it. */
@@ -53,10 +54,11 @@ export interface WaitEnd {
 }
 
 /** Waits for as long as work moves. */
-export async function awaitWork(bed: Testbed, wait: Wait): Promise<WaitEnd> {
-  const { plan, expected, clock, recorder, activity, load } = bed;
+export async function awaitWork(testbed: Testbed, wait: WaitOptions): Promise<WaitEnd> {
+  const { plan, expected, clock, recorder, activity, load } = testbed;
   const stalledBeforeMs = clock.stalledMs();
-  const countMissing = () => bed.ledger().filter((unit) => unit.offeredNs >= wait.offeredNs && isUndone(unit)).length;
+  const countMissing = () =>
+    testbed.ledger().filter((unit) => unit.offeredNs >= wait.offeredNs && isUndone(unit)).length;
   let progressNs = recorder.now();
   let leastOpen = Number.POSITIVE_INFINITY;
   let idleMs = 0;
@@ -72,8 +74,8 @@ export async function awaitWork(bed: Testbed, wait: Wait): Promise<WaitEnd> {
     if (open < leastOpen) progressNs = recorder.now();
     leastOpen = load.pending() > 0 ? open : Math.min(leastOpen, open);
     // The runs of later ticks bring a missed one no nearer.
-    const workedNs = (plan.effects && !bed.ticker) || load.isClient() ? activity.workedNs() : 0;
-    const movedNs = Math.max(progressNs, Math.min(workedNs, progressNs + msToNs(LONGEST_WITHOUT_PROGRESS_MS)));
+    const workedNs = (plan.effects && !testbed.ticker) || load.isClient() ? activity.workedNs() : 0;
+    const movedNs = Math.max(progressNs, Math.min(workedNs, progressNs + msToNs(MAX_WITHOUT_PROGRESS_MS)));
     return nsToMs(recorder.now() - movedNs) - (clock.stalledMs() - stalledBeforeMs);
   }
 
@@ -84,7 +86,7 @@ export async function awaitWork(bed: Testbed, wait: Wait): Promise<WaitEnd> {
       noteIdle(0);
       return wait.isOver === undefined;
     }
-    const stored = isEndless(bed) ? new Map<string, number>() : await readOpenWork(bed, missing > 0);
+    const stored = findsOwnWork(testbed) ? new Map<string, number>() : await readOpenWork(testbed, missing > 0);
     const depth = sum(stored.values());
     if (!isLedgerOpen && depth === 0) {
       noteIdle(0);
@@ -94,7 +96,7 @@ export async function awaitWork(bed: Testbed, wait: Wait): Promise<WaitEnd> {
     const isLocked = activity.heldLocks().some(({ untilNs }) => untilNs > recorder.now());
     const isGone = expected.queue !== "hidden" && depth + load.pending() === 0 && !isLocked;
     if (idleMs < (isGone ? Math.min(wait.goneMs, wait.stuckMs()) : wait.stuckMs())) return false;
-    await bed.catchUp();
+    await testbed.catchUp();
     if (countMissing() < missing) return false;
     end.waiting = [...stored.keys(), ...(load.pending() > 0 && load.isClient() ? ["a request"] : [])];
     return true;

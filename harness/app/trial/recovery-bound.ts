@@ -15,7 +15,7 @@ export const recoveryBoundMs = (
   { timeoutsMs, paceMs }: Pick<Expectations, "timeoutsMs" | "paceMs">,
 ): number => recoverWithinMs ?? Math.ceil((RECONNECT_MS + timeoutsMs + 2 * paceMs) / 1000) * 1000;
 
-export interface Bound {
+export interface RecoveryBound {
   boundMs: number;
   /** The bound without guesses. */
   knownBoundMs: number;
@@ -29,7 +29,7 @@ export interface Bound {
  * The bound of one trial. The user's bound is a promise. The default one allows for workers that start again, and for a busy machine.
  * @param waitsForTimeouts false: no job can be waiting for a timeout of the program
  */
-export function findBound({ plan, expected, clock }: Testbed, waitsForTimeouts: boolean): Bound {
+export function findRecoveryBound({ plan, expected, clock }: Testbed, waitsForTimeouts: boolean): RecoveryBound {
   const { recoverWithinMs } = plan;
   if (recoverWithinMs !== undefined) return { boundMs: recoverWithinMs, knownBoundMs: recoverWithinMs, allowances: [] };
   const timeoutsMs = waitsForTimeouts ? expected.timeoutsMs : 0;

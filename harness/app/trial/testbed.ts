@@ -8,7 +8,7 @@ import type { Allowance } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 import type { Tick, Ticker } from "../../program/ticker.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
-import type { Unit } from "../judge/record.ts";
+import type { WorkUnit } from "../judge/record.ts";
 
 /** What the baseline has shown of the program, as far as it decides how long a trial waits, and for what. */
 export interface Expectations {
@@ -55,7 +55,7 @@ export interface Testbed {
   /** Waits until a moment that may be days away, or until `isOver`. Absent: the clock does that well enough. */
   readonly passUntil?: ((endNs: number, isOver?: () => boolean) => Promise<void>) | undefined;
   /** The work of this trial until now. */
-  ledger(): Unit[];
+  ledger(): WorkUnit[];
   /** Resolves when the effects and commands that have happened until now are known. */
   catchUp(): Promise<void>;
   /** Whether this process of a worker still runs. */
@@ -72,4 +72,4 @@ export const nsToMs = (ns: number): number => ns / 1e6;
 export const msToNs = (ms: number): number => ms * 1e6;
 
 /** Whether the program finds fresh work by itself, and so never runs out of it. */
-export const isEndless = ({ plan }: Pick<Testbed, "plan">): boolean => plan.work.from === "program";
+export const findsOwnWork = ({ plan }: Pick<Testbed, "plan">): boolean => plan.work.from === "program";

@@ -10,15 +10,18 @@ const WEEK_MS = 7 * DAY_MS;
 /** Virtual time begins on the first of January, so the day of the month comes again after 31 days. */
 const MONTH_MS = 31 * DAY_MS;
 /** A multiple of the spans is looked for this often. Any period of whole minutes up to an hour has its minute again within 60 hours. */
-const MOST_MULTIPLES = 60;
+const MAX_MULTIPLES = 60;
 /** Each tick is played for an hour, or for a week if ticks are an hour or more apart. 28 hourly ticks are more than a day. */
-const UNBROKEN = { frequent: { ms: HOUR_MS, ticks: 60 }, rare: { ms: WEEK_MS, ticks: 28 } };
+const CONSECUTIVE_TICK_LIMITS = { frequent: { ms: HOUR_MS, ticks: 60 }, rare: { ms: WEEK_MS, ticks: 28 } };
 /** New workers get this long, beside their start, to elect a leader and to make up for skipped ticks. */
 const WARM_UP_MS = 65_000;
 
 /** How many ticks after the first are played without a break. */
-export function countUnbrokenTicks(timetable: Timetable, firstMs: number): number {
-  const most = findNextTick(timetable, firstMs) - firstMs < HOUR_MS ? UNBROKEN.frequent : UNBROKEN.rare;
+export function countConsecutiveTicks(timetable: Timetable, firstMs: number): number {
+  const most =
+    findNextTick(timetable, firstMs) - firstMs < HOUR_MS
+      ? CONSECUTIVE_TICK_LIMITS.frequent
+      : CONSECUTIVE_TICK_LIMITS.rare;
   let ticks = 0;
   for (let atMs = firstMs; atMs < firstMs + most.ms && ticks < most.ticks; atMs = findNextTick(timetable, atMs))
     ticks += 1;
@@ -28,7 +31,7 @@ export function countUnbrokenTicks(timetable: Timetable, firstMs: number): numbe
 /** The ticks that have the minute, the time on a 12-hour clock, the time of day, the weekday and the day of the month of the first one, in the order of time. */
 export function listRecurrences(timetable: Timetable, firstMs: number): number[] {
   function findRecurrence(spanMs: number): number {
-    const lastMs = firstMs + Math.min(MOST_MULTIPLES * spanMs, 2 * MONTH_MS - 1);
+    const lastMs = firstMs + Math.min(MAX_MULTIPLES * spanMs, 2 * MONTH_MS - 1);
     for (let atMs = firstMs + spanMs; atMs <= lastMs; atMs += spanMs)
       if (findNextTick(timetable, atMs - 1) === atMs) return atMs;
     return findNextTick(timetable, firstMs + spanMs);

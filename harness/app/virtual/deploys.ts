@@ -6,7 +6,7 @@ import { listStops, type Stop } from "../../program/stops.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { createLockReader } from "../infer/lock-traffic.ts";
 import { realEffects } from "../judge/guarantee.ts";
-import type { Unit } from "../judge/record.ts";
+import type { WorkUnit } from "../judge/record.ts";
 import { describeCutJob, OUTLASTS_GRACE } from "../result/deploys.ts";
 
 /**
@@ -40,11 +40,11 @@ export function watchDeploys({ recorder, nameWorker, workers, place }: Service):
 }
 
 /** The stop that met the process of a job's first effect, before the job had its second. */
-export function findStopBeforeRepeat({ recorder }: Service, unit: Unit): Stop | undefined {
+export function findStopBeforeRepeat({ recorder }: Service, unit: WorkUnit): Stop | undefined {
   const [first, second] = realEffects(unit);
   if (!first || !second) return undefined;
   // An effect in a table has no worker, so any stop may have met it.
-  const isOfJob = (stop: Stop) =>
+  const belongsToJob = (stop: Stop) =>
     first.worker === 0 ? first.atNs <= stop.endNs : processOf(stop) === processOf(first);
-  return listStops(recorder.events).find((stop) => isOfJob(stop) && stop.startNs < second.atNs);
+  return listStops(recorder.events).find((stop) => belongsToJob(stop) && stop.startNs < second.atNs);
 }

@@ -4,24 +4,24 @@ import { listMarks } from "../../program/record/events.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
-import type { Trial, Unit } from "../judge/record.ts";
+import type { Trial, WorkUnit } from "../judge/record.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
 import { awaitLateWork, passUntil } from "./pass-time.ts";
 
 /** pg-boss takes a job back after 15 minutes, and graphile-worker after 4 hours. */
-const LONGEST_WAIT_MS = 24 * 3_600_000;
+const MAX_WAIT_MS = 24 * 3_600_000;
 /** Each tick must be played. So many are five hours for a job that runs each minute. */
-const MOST_TICKS = 300;
+const MAX_TICKS = 300;
 /** No pause comes before one of these is used up. They are enough for pg-boss. */
 const WITHOUT_PAUSE = { events: 4_000, ms: 15 * 60_000 };
 /** By then, a pause has outlasted any lease of up to ten minutes. */
-const SOON_MS = 3_600_000;
+const REPLAY_WITHOUT_PAUSES_MS = 3_600_000;
 
 /** For a schedule that is played again, how long it waits without a pause. */
 const cameAfterPauses = new WeakMap<FaultSchedule, number>();
 
 /** @param isDone whether each job that seemed lost has had its effect */
-export async function runOn(service: Service, isDone: () => boolean): Promise<void> {
+export async function waitForLateJobs(service: Service, isDone: () => boolean): Promise<void> {
   const { recorder, ticker, clock } = service;
   const { scene } = service.place;
   // Real processes would take these hours.
@@ -30,8 +30,8 @@ export async function runOn(service: Service, isDone: () => boolean): Promise<vo
   recorder.mark("runs-on", {});
   scene.note(TEST, "life", "waits for late work");
   if (!ticker) return await awaitJobs(service, isDone, countEvents);
-  const endNs = listMarks(recorder.events, "healing")[0]!.atNs + msToNs(LONGEST_WAIT_MS);
-  for (let ticks = 0; ticks < MOST_TICKS && ticker.next.opensNs < endNs; ticks++) {
+  const endNs = listMarks(recorder.events, "healing")[0]!.atNs + msToNs(MAX_WAIT_MS);
+  for (let ticks = 0; ticks < MAX_TICKS && ticker.next.opensNs < endNs; ticks++) {
     // To read the ledger costs more than a tick.
     if (ticks % 10 === 0 && isDone()) return;
     await passUntil(service, ticker.next.opensNs, () => false);
@@ -50,13 +50,14 @@ async function awaitJobs(service: Service, isDone: () => boolean, countEvents: (
   const cameAfterMs = cameAfterPauses.get(order.schedule);
   if (cameAfterMs !== undefined) return await awaitLateWork(service, isDone, cameAfterMs, () => false);
   let pausedAfterMs: number | undefined;
-  await awaitLateWork(service, isDone, LONGEST_WAIT_MS, () => {
+  await awaitLateWork(service, isDone, MAX_WAIT_MS, () => {
     const waitedMs = clock.nowMs() - startMs;
     if (countEvents() - startEvents > WITHOUT_PAUSE.events || waitedMs > WITHOUT_PAUSE.ms) pausedAfterMs ??= waitedMs;
     return pausedAfterMs !== undefined;
   });
   const waitedMs = clock.nowMs() - startMs;
-  if (pausedAfterMs === undefined || !isDone() || waitedMs > Math.max(SOON_MS, 2 * pausedAfterMs)) return;
+  if (pausedAfterMs === undefined || !isDone() || waitedMs > Math.max(REPLAY_WITHOUT_PAUSES_MS, 2 * pausedAfterMs))
+    return;
   cameAfterPauses.set(order.schedule, 1.25 * waitedMs);
   stage.beginAgain?.();
 }
@@ -64,9 +65,9 @@ async function awaitJobs(service: Service, isDone: () => boolean, countEvents: (
 /** The work that was done only after the trial had given up on it, and the runs that came later than the bound. */
 export function listLateUnits(
   { recorder, paceMs }: Service,
-  units: readonly Unit[],
+  units: readonly WorkUnit[],
   { healing, fault }: Trial,
-): Unit[] {
+): WorkUnit[] {
   const givenUpNs = listMarks(recorder.events, "runs-on")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   // What new workers do shows that the old ones were stuck.
   const endNs = listMarks(recorder.events, "attempt")[0]?.atNs ?? 0;

@@ -6,7 +6,7 @@ import type { Service } from "../../program/virtual/service.ts";
 import type { LoadOffer } from "../../search/observed.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
 import { isUndone } from "../judge/guarantee.ts";
-import { isEndless, type Testbed } from "../trial/testbed.ts";
+import { findsOwnWork, type Testbed } from "../trial/testbed.ts";
 
 /** Faults may last for this long, and be injected for at least as long. */
 export const WINDOW_MS = 60_000;
@@ -15,7 +15,7 @@ const OFFER_EVERY_MS = 10_000;
 /** The default pools of pg, postgres.js, Knex and TypeORM have 10 connections. */
 const BURST_FOR_EACH_WORKER = 12;
 /** A fault is no longer repeated once it has met no command in this many offers of work. */
-const MOST_IDLE_OFFERS = 4;
+const MAX_IDLE_OFFERS = 4;
 
 const QUIET_HOUR = "quiet hour";
 /** Counterexamples of earlier releases have this load. They count the commands that their workers sent within this grace. */
@@ -29,33 +29,33 @@ export function listLoads(service: Service): LoadOffer[] {
   const { plan, place } = service;
   const loads: LoadOffer[] = [];
   // A restart would meet a job of a program that never rests.
-  if (!isEndless(service)) loads.push({ name: QUIET_HOUR, aimsAt: "new kinds" });
+  if (!findsOwnWork(service)) loads.push({ name: QUIET_HOUR, aimsAt: "new kinds" });
   const canBurst = plan.work.from === "requests" || plan.work.from === "bullmq";
   if (canBurst && place.scene.stage.postgres) loads.push({ name: "burst", aimsAt: "statements" });
   return loads;
 }
 
-export async function offerLoad(service: Service, bed: Testbed, stored: StoredWork): Promise<void> {
+export async function offerLoad(service: Service, testbed: Testbed, stored: StoredWork): Promise<void> {
   const { plan, clock, load, loadName } = service;
   const { traffic } = service.place.scene;
-  if (hasQuietHour(service)) await startCold(service, bed, stored);
+  if (hasQuietHour(service)) await startCold(service, testbed, stored);
   const startMs = clock.nowMs();
   // Faults must also meet the last commands of a slow job.
   const windowMs = Math.max(WINDOW_MS, 2 * service.paceMs);
   const leftMs = () => startMs + windowMs - clock.nowMs();
-  if (loadName === "burst") await load.add(BURST_FOR_EACH_WORKER * plan.workers, { isAtOnce: true });
+  if (loadName === "burst") await load.add(BURST_FOR_EACH_WORKER * plan.workers, { isBurst: true });
   else await load.add(jobsOf(plan.work));
-  await clock.sleep(isEndless(service) ? 2 * service.paceMs + 1_000 : 100);
+  await clock.sleep(findsOwnWork(service) ? 2 * service.paceMs + 1_000 : 100);
   await feedRepeats(service, leftMs);
-  await workWhileFaultsLast(service, bed, leftMs());
+  await workWhileFaultsLast(service, testbed, leftMs());
   // Timers send their commands while nothing else happens.
   if (hasQuietHour(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
 }
 
 /** New processes after a quiet hour: some commands are sent only at a start, at the first request, or when a key has expired. */
-async function startCold(service: Service, bed: Testbed, stored: StoredWork): Promise<void> {
+async function startCold(service: Service, testbed: Testbed, stored: StoredWork): Promise<void> {
   const { workers, place } = service;
-  await bed.restartWorkers(async () => {
+  await testbed.restartWorkers(async () => {
     await stored.letAnHourPass([]);
     place.scene.traffic.forgetCommands();
     service.startedMs = service.clock.nowMs();
@@ -68,7 +68,7 @@ async function startCold(service: Service, bed: Testbed, stored: StoredWork): Pr
 /** Offers work for as long as a fault wants to strike again, and still meets its command. */
 async function feedRepeats({ plan, clock, load, paceMs, place }: Service, leftMs: () => number): Promise<void> {
   const { traffic } = place.scene;
-  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MOST_IDLE_OFFERS && leftMs() > 0; ) {
+  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_IDLE_OFFERS && leftMs() > 0; ) {
     const before = traffic.repeatsLeft;
     if (load.canAdd()) await load.add(2 * plan.workers);
     await clock.sleep(Math.min(leftMs(), 1_000 + 2 * paceMs));

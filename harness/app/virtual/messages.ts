@@ -2,7 +2,7 @@
 
 import { count, duration } from "../../core/words.ts";
 import { describeAnswer } from "../../program/http.ts";
-import { seesLines } from "../../program/plan.ts";
+import { hasSelfReportedEffects } from "../../program/plan.ts";
 import {
   type AnswerEvent,
   listAnswers,
@@ -20,7 +20,7 @@ import { unitsOfProbe } from "../judge/recovery.ts";
 import type { SeenIncident } from "../record/incidents.ts";
 import { describeStop } from "../result/deploys.ts";
 import { describeSharedKey } from "../result/diagnosis.ts";
-import { describeLongWait, NOBODY_COULD_RUN, OF_NEW_WORKERS } from "../result/explain.ts";
+import { describeLongWait, NOBODY_COULD_RUN, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
 import { listStruckServers } from "./causes.ts";
 import { findStopBeforeRepeat } from "./deploys.ts";
 import { hasQuietHour } from "./loads.ts";
@@ -28,21 +28,21 @@ import { describeSilences } from "./residue.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
 
-const ONLY_THE_LINE =
+const LOST_OUTPUT_HINT =
   "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http see effects where they arrive.";
-const ONLY_COUNTED =
+const UNNAMED_JOB_HINT =
   "The effects were only counted, so the job has no name. It gets one if each effect has the {id} or {uuid} of its job.";
-const USED_UP =
+const POOL_EXHAUSTED_HINT =
   "The fault had to happen several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
 const MAY_BE_REPEAT =
   "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
-const WOKE_LATE =
+const LATE_TIMER_HINT =
   "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
 const AFTER_QUIET_HOUR = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
 const AFTER_SKIP = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
-const PART_OF_TIME =
+const PARTIAL_TIMESTAMP_HINT =
   "Earlier ticks had run. If a key or a row claims each tick, let it hold the whole date and time: a minute, an hour or a day alone comes again, and so does the time on a 12-hour clock.";
-const SHOWN = 4;
+const MAX_SHOWN_ITEMS = 4;
 
 const LOADS: Record<string, string> = {
   "clocks forward": "The clocks had gone forward, for summer time.",
@@ -63,7 +63,7 @@ function describeLoad(service: Service, { kind }: Harm): string[] {
     LOADS[loadName] ?? [],
     hasQuietHour(service) ? AFTER_QUIET_HOUR : [],
     listMarks(recorder.events, "ticks-skipped").length > 0 ? AFTER_SKIP : [],
-    loadName === "calendar" && kind === "lost" ? PART_OF_TIME : [],
+    loadName === "calendar" && kind === "lost" ? PARTIAL_TIMESTAMP_HINT : [],
   ].flat();
 }
 
@@ -127,9 +127,9 @@ export function listJobWords(service: Service, { ledger }: AppRecord, harm: Harm
 }
 
 const quoteRefusals = ({ nameWorker }: Service, refusals: readonly AnswerEvent[]): string[] =>
-  refusals.slice(0, SHOWN).map(({ worker, detail }) => `${nameWorker(worker)}: ${describeAnswer(detail)}`);
+  refusals.slice(0, MAX_SHOWN_ITEMS).map(({ worker, detail }) => `${nameWorker(worker)}: ${describeAnswer(detail)}`);
 
-export const describeCalmRefusals = (service: Service, refusals: readonly AnswerEvent[], cause: string): string =>
+export const describeBaselineRefusals = (service: Service, refusals: readonly AnswerEvent[], cause: string): string =>
   [
     `Without any fault, ${count(refusals.length, "request")} got an error or no answer.`,
     cause,
@@ -137,9 +137,13 @@ export const describeCalmRefusals = (service: Service, refusals: readonly Answer
   ].join("\n");
 
 /** Adds what the service answered. */
-export function describeCalmDoubt(service: Service, doubt: string, refusals: readonly AnswerEvent[]): string {
+export function describeInconclusiveBaseline(
+  service: Service,
+  inconclusiveReason: string,
+  refusals: readonly AnswerEvent[],
+): string {
   const quoted = quoteRefusals(service, refusals).slice(0, 2);
-  const facts = quoted.length > 0 ? `${doubt} ${quoted.join("; ")}.` : doubt;
+  const facts = quoted.length > 0 ? `${inconclusiveReason} ${quoted.join("; ")}.` : inconclusiveReason;
   return `${facts} timeline.txt in the run's folder shows what the program did.`;
 }
 
@@ -163,7 +167,7 @@ function nameJob(service: Service, harm: Harm): string {
 }
 
 /** The other jobs with the same harm, and why the guarantee does not excuse it. */
-function describeRest({ guarantee }: AppRecord, { kind, units, trial }: Harm): string {
+function describeOtherJobsAndGuarantee({ guarantee }: AppRecord, { kind, units, trial }: Harm): string {
   const others =
     units.length > 1
       ? ` The same goes for ${count(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
@@ -181,7 +185,7 @@ function describeLoss(service: Service, record: AppRecord, harm: Harm): string[]
   const waited = hasRunOn
     ? [`The test waited ${duration(recorder.now() - harm.units[0]!.offeredNs)} of virtual time for it.`]
     : [];
-  const lost = `${nameJob(service, harm)} was ${service.ticker ? "due" : "accepted"}, and had no effect.${describeRest(record, harm)}`;
+  const lost = `${nameJob(service, harm)} was ${service.ticker ? "due" : "accepted"}, and had no effect.${describeOtherJobsAndGuarantee(record, harm)}`;
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(
     ({ detail }) => detail.job === harm.units[0]!.name,
   );
@@ -190,8 +194,8 @@ function describeLoss(service: Service, record: AppRecord, harm: Harm): string[]
   if (keys.length > 0) return [`${lost} Work still waits in ${keys.join(", ")}.`];
   return [
     lost,
-    ...(findJobName(service, harm) === undefined ? [ONLY_COUNTED] : []),
-    ...(seesLines(plan) && harm.trial.startNs !== undefined ? [ONLY_THE_LINE] : []),
+    ...(findJobName(service, harm) === undefined ? [UNNAMED_JOB_HINT] : []),
+    ...(hasSelfReportedEffects(plan) && harm.trial.startNs !== undefined ? [LOST_OUTPUT_HINT] : []),
     ...waited,
   ];
 }
@@ -207,15 +211,15 @@ function describeRepeat(service: Service, record: AppRecord, harm: Harm): string
   const stop = findStopBeforeRepeat(service, harm.units[0]!);
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
-    `${nameJob(service, harm)} was done ${times}.${describeRest(record, harm)}`,
+    `${nameJob(service, harm)} was done ${times}.${describeOtherJobsAndGuarantee(record, harm)}`,
     ...effects
-      .slice(0, SHOWN)
+      .slice(0, MAX_SHOWN_ITEMS)
       .map(
         ({ worker, atNs, text }) =>
           `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? duration(atNs)}: ${text}`,
       ),
     ...(stop ? [`Before the repeat, ${describeStop(stop, nameWorker(stop.worker))}.`] : []),
-    ...(wasPausedAtTick(service) ? [WOKE_LATE] : []),
+    ...(wasPausedAtTick(service) ? [LATE_TIMER_HINT] : []),
   ];
 }
 
@@ -254,8 +258,10 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
     `${duration(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}, ${sayWhatFailed()}.`,
     ...quoteRefusals(service, refusals),
     kind === "stuck process" && probe ? listSilences(service, probe.offeredNs, refusals) : [],
-    OF_NEW_WORKERS[kind] ?? [],
-    kind === "stuck process" && service.place.scene.traffic.struck.some(({ times }) => times) ? USED_UP : [],
+    RESTART_OUTCOME_MESSAGES[kind] ?? [],
+    kind === "stuck process" && service.place.scene.traffic.struck.some(({ times }) => times)
+      ? POOL_EXHAUSTED_HINT
+      : [],
   ].flat();
 }
 
@@ -268,5 +274,5 @@ function listSilences(service: Service, probeNs: number, refusals: readonly Answ
   const servers = listStruckServers(service);
   const isMeant = (process: string, server: string) =>
     names.includes(process) && (servers.length === 0 || servers.includes(server));
-  return afterProbe ? describeSilences(afterProbe, probeNs / 1e6, isMeant).slice(0, SHOWN) : [];
+  return afterProbe ? describeSilences(afterProbe, probeNs / 1e6, isMeant).slice(0, MAX_SHOWN_ITEMS) : [];
 }

@@ -8,13 +8,13 @@ import { msToNs, nsToMs } from "../trial/testbed.ts";
 /** After a tick and before the next, the program runs for this long. That outlasts the usual leases and retries. */
 const AROUND_TICK_MS = 65_000;
 /** Between two pauses it runs for at least this long, beside the time of its jobs. */
-const LEAST_AWAKE_MS = 5_000;
+const MIN_AWAKE_MS = 5_000;
 /** A stretch of time is played in full unless it would take more events than this. */
-const MOST_EVENTS = { betweenTicks: 4_000, betweenLooks: 200 };
+const MAX_EVENTS = { betweenTicks: 4_000, betweenPolls: 200 };
 /** Fewer events tell nothing of their rate. */
-const LEAST_SAMPLE = 20;
+const MIN_SAMPLE = 20;
 /** A replay on real processes waits for no tick that is further away. */
-const LONGEST_REAL_WAIT_MS = 600_000;
+const MAX_REAL_WAIT_MS = 600_000;
 
 const IDLE_WAITS = {
   name: "idle-waits",
@@ -31,7 +31,7 @@ export async function awaitLateWork(
   mayPause?: () => boolean,
 ): Promise<void> {
   const { clock } = service;
-  const sleep = (ms: number) => passStretch(service, ms, LEAST_AWAKE_MS, MOST_EVENTS.betweenLooks, mayPause);
+  const sleep = (ms: number) => passStretch(service, ms, MIN_AWAKE_MS, MAX_EVENTS.betweenPolls, mayPause);
   await waitUntil({ ...clock, sleep }, isDone, limitMs);
 }
 
@@ -49,13 +49,13 @@ export async function passUntil(
   const { clock, recorder } = service;
   const { scene } = service.place;
   const leftMs = () => Math.max(0, nsToMs(endNs - recorder.now()));
-  if (!scene.stage.countEvents && !isOver && leftMs() > LONGEST_REAL_WAIT_MS)
+  if (!scene.stage.countEvents && !isOver && leftMs() > MAX_REAL_WAIT_MS)
     scene.giveUp(
       `Real processes would wait ${duration(msToNs(leftMs()))} for the next tick. Give the job a shorter period.`,
     );
   if (leftMs() > 5 * AROUND_TICK_MS) {
     await awaitLateWork(service, isOver ?? isIdle, leftMs() - AROUND_TICK_MS);
-    if (!isOver) await passStretch(service, leftMs() - AROUND_TICK_MS, AROUND_TICK_MS, MOST_EVENTS.betweenTicks);
+    if (!isOver) await passStretch(service, leftMs() - AROUND_TICK_MS, AROUND_TICK_MS, MAX_EVENTS.betweenTicks);
   }
   await (isOver ? waitUntil(clock, isOver, leftMs()) : clock.sleep(leftMs()));
 }
@@ -64,7 +64,7 @@ async function passStretch(
   service: Service,
   ms: number,
   leastAwakeMs: number,
-  mostEvents: number,
+  maxEvents: number,
   mayPause = (): boolean => true,
 ): Promise<void> {
   const { plan, clock, effects } = service;
@@ -72,10 +72,10 @@ async function passStretch(
   const isPausable = ms > AROUND_TICK_MS && plan.assume?.[IDLE_WAITS.name] !== false;
   const [startMs, startEvents] = [clock.nowMs(), countEvents()];
   const leftMs = () => startMs + ms - clock.nowMs();
-  const wake = ms > LEAST_AWAKE_MS ? effects.rest() : undefined;
+  const wake = ms > MIN_AWAKE_MS ? effects.pausePolling() : undefined;
   for (let stepMs = leastAwakeMs + 2 * service.paceMs; leftMs() > 0.5; stepMs = clock.nowMs() - startMs) {
     const events = countEvents() - startEvents;
-    const isCostly = events >= LEAST_SAMPLE && (events * leftMs()) / (ms - leftMs()) > mostEvents;
+    const isCostly = events >= MIN_SAMPLE && (events * leftMs()) / (ms - leftMs()) > maxEvents;
     await (isPausable && isCostly && mayPause()
       ? pauseWorkers(service, leftMs())
       : clock.sleep(Math.min(stepMs, leftMs())));

@@ -17,13 +17,13 @@ export interface Leftover {
 }
 
 export const findResidue = (baseline: Inventory, now: Inventory): Leftover[] => [
-  ...findImmortalKeys(baseline, now),
+  ...findKeysWithoutTtl(baseline, now),
   ...findAbandonedConnections(now),
   ...findOpenTransactions(baseline, now),
   ...findAdvisoryLocks(baseline, now),
 ];
 
-function findImmortalKeys(baseline: Inventory, now: Inventory): Leftover[] {
+function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leftover[] {
   const lasting = new Set(baseline.keys.filter(({ expires }) => !expires).map(({ key }) => withoutIds(key)));
   const alwaysExpired = (pattern: string) => baseline.expiring.has(pattern) && !lasting.has(pattern);
   return now.keys

@@ -7,13 +7,13 @@ import { TEST } from "../../simulation/scene/traffic.ts";
 import type { JobNames } from "../infer/job-names.ts";
 import { type StoredWork, storedWork } from "../infer/stored-work.ts";
 import { guessLease } from "../infer/timeouts.ts";
-import type { Unit } from "../judge/record.ts";
+import type { WorkUnit } from "../judge/record.ts";
 import { readLedger } from "../record/ledger.ts";
 import type { Expectations, Testbed } from "../trial/testbed.ts";
 import { OLDER_QUIET_HOUR } from "./loads.ts";
 
 /** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
-export const PATIENCE_MS = 300_000;
+export const NO_PROGRESS_TIMEOUT_MS = 300_000;
 /** The run looks into Redis by this name, so that its commands stay out of the timeline. */
 const ADMIN_HOST = "holdfast-admin";
 
@@ -21,7 +21,7 @@ const ADMIN_HOST = "holdfast-admin";
 export interface Baseline {
   /** The number of its events. */
   events: number;
-  units: readonly Unit[];
+  units: readonly WorkUnit[];
   names: JobNames;
   inventory: Inventory;
 }
@@ -78,14 +78,14 @@ export function makeTestbed(
     // The TTLs of the program come to light one by one.
     get expected(): Expectations {
       // Ticks are missed until a dead holder's lease ends. So their time to recover counts leases as long as a queued job may wait.
-      const lease = guessLease(scene.traffic.ttlsMs, service.ticker && PATIENCE_MS);
+      const lease = guessLease(scene.traffic.ttlsMs, service.ticker && NO_PROGRESS_TIMEOUT_MS);
       const leaseMs = lease?.ms ?? 0;
       return {
         paceMs: service.paceMs,
         startupMs: 0,
         timeoutsMs: leaseMs,
         guessedTimeout: lease,
-        unseen: { leaseMs: service.hasHadFaults ? leaseMs : 0, timeoutMs: PATIENCE_MS },
+        unseen: { leaseMs: service.hasHadFaults ? leaseMs : 0, timeoutMs: NO_PROGRESS_TIMEOUT_MS },
         // Each job costs time in every schedule.
         probeJobs: { first: plan.workers, confirming: 0 },
         locks: "none",

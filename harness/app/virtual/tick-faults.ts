@@ -26,7 +26,7 @@ const LONG_FAULT_MS = 75_000;
 /** From the end of the start to the first tick. The odd figure keeps the program's polls away from the ticks. */
 const LEAD_MS = 17_300;
 /** A change of the clocks is played with at most so many ticks on each side. */
-const MOST_TICKS_AT_CHANGE = 61;
+const MAX_TICKS_AT_CHANGE = 61;
 /** The first commands of a run come within this time after its tick. */
 const AT_TICK_MS = 100;
 /** One of so many commands before an effect is taken to be its claim. */
@@ -81,9 +81,9 @@ export function listClockChangeLoads(plan: AppPlan, timetable: Timetable): Offer
   function offer({ atMs, isForward }: { atMs: number; isForward: boolean }): Offered {
     // The hour that comes twice is played both times, because a key with the local time may still be there.
     const ticks = [findPreviousTick(timetable, atMs)];
-    while (ticks[0]! >= atMs - HOUR_MS && ticks.length < MOST_TICKS_AT_CHANGE)
+    while (ticks[0]! >= atMs - HOUR_MS && ticks.length < MAX_TICKS_AT_CHANGE)
       ticks.unshift(findPreviousTick(timetable, ticks[0]!));
-    const most = ticks.length + MOST_TICKS_AT_CHANGE;
+    const most = ticks.length + MAX_TICKS_AT_CHANGE;
     while (ticks.at(-1)! < atMs + HOUR_MS && ticks.length < most) ticks.push(findNextTick(timetable, ticks.at(-1)!));
     const trial = [isForward ? "clocks forward" : "clocks back", String(ticks.length - 1)];
     return { trial, faults: [], startMs: chooseStartMs(plan, timetable, ticks[0]) };

@@ -9,10 +9,10 @@ import { isUndone } from "../judge/guarantee.ts";
 import { readLedger } from "../record/ledger.ts";
 import { limitRunMs, refuseOtherTimetable } from "../trial/other-timetable.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
-import { countUnbrokenTicks, listRecurrences, listWarmUpTicks } from "./calendar.ts";
+import { countConsecutiveTicks, listRecurrences, listWarmUpTicks } from "./calendar.ts";
 import { isFaultOn, WINDOW_MS } from "./loads.ts";
 import { passUntil } from "./pass-time.ts";
-import { PATIENCE_MS, startWorkers, stopWorkers } from "./testbed.ts";
+import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./testbed.ts";
 import {
   chooseLongFaultMs,
   JUST_BEFORE_MS,
@@ -26,7 +26,7 @@ const WAKES_WITHIN_MS = 200;
 /** The commands after an effect, such as the release of a lock, get faults for this long. */
 const AFTER_EFFECT_MS = 500;
 /** The calendar plays fewer than 500 ticks. A program with far more effects makes up for the skipped ones. */
-const MOST_EFFECTS = 2_000;
+const MAX_EFFECTS = 2_000;
 
 export class TickLoad {
   private readonly service: Service;
@@ -80,7 +80,7 @@ export class TickLoad {
 
   private async playCalendar(): Promise<void> {
     const { ticker, firstMs } = this;
-    for (let left = countUnbrokenTicks(ticker.timetable, firstMs); left > 0; left--)
+    for (let left = countConsecutiveTicks(ticker.timetable, firstMs); left > 0; left--)
       await this.passUntil(ticker.next.dueNs);
     for (const tickMs of listRecurrences(ticker.timetable, firstMs)) {
       if (tickMs < ticker.next.wallMs) continue;
@@ -89,7 +89,7 @@ export class TickLoad {
       await this.service.effects.caughtUp();
       // A run of a skipped tick would pass for the late run of a missed one.
       if (!this.isIdle()) return;
-      if (listEffects(this.service.recorder.events).length > MOST_EFFECTS) {
+      if (listEffects(this.service.recorder.events).length > MAX_EFFECTS) {
         this.service.place.scene.remarks.warnings.calendar = `The program makes up for each skipped tick, so a whole month would take too long. No tick after ${ticker.formatTime(ticker.next.dueNs)} was tested.`;
         return;
       }
@@ -104,7 +104,7 @@ export class TickLoad {
     const { plan, recorder } = service;
     const [startMs, ...warmUp] = listWarmUpTicks(ticker.timetable, tickMs, plan.startWithinMs ?? START_WITHIN_MS);
     // The leases of the old workers might outlast a shorter break.
-    if (startMs! - ticker.next.wallMs < PATIENCE_MS) return;
+    if (startMs! - ticker.next.wallMs < NO_PROGRESS_TIMEOUT_MS) return;
     recorder.mark("ticks-skipped", {});
     service.place.scene.mayBeBusy = true;
     ticker.omitUntil(tickMs);

@@ -17,13 +17,13 @@ import type { StoredWork } from "../infer/stored-work.ts";
 import { isMissing, isUndone } from "../judge/guarantee.ts";
 import { readLedger } from "../record/ledger.ts";
 import { RECONNECT_MS } from "../trial/recovery-bound.ts";
-import { isEndless, msToNs, nsToMs } from "../trial/testbed.ts";
+import { findsOwnWork, msToNs, nsToMs } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
 import { watchDeploys } from "./deploys.ts";
-import { runOn } from "./late-work.ts";
+import { waitForLateJobs } from "./late-work.ts";
 import { listLoads, offerLoad } from "./loads.ts";
 import { describeResidue, findResidue, type Leftover } from "./residue.ts";
-import { type Baseline, makeTestbed, openStoredWork, PATIENCE_MS } from "./testbed.ts";
+import { type Baseline, makeTestbed, NO_PROGRESS_TIMEOUT_MS, openStoredWork } from "./testbed.ts";
 import { TickLoad } from "./tick-load.ts";
 import { watchUntakenJobs } from "./untaken-jobs.ts";
 import { concludeBaseline, concludeTrial, hasNewLoss, narrowPlan } from "./verdict.ts";
@@ -53,18 +53,18 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   // A clock that is wrong from the start makes the first tick a part of the trial.
   if (!(ticks && service.hasHadFaults) && concludeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
-  const bed = makeTestbed(service, stored, baseline, ticks?.passUntil);
+  const testbed = makeTestbed(service, stored, baseline, ticks?.passUntil);
   let left: Leftover[] = [];
-  const outcome = await playTrial(bed, {
+  const outcome = await playTrial(testbed, {
     usualMs: 2 * service.paceMs,
     async inject() {
-      await (ticks ? ticks.play() : sim.run(() => offerLoad(service, bed, stored)));
+      await (ticks ? ticks.play() : sim.run(() => offerLoad(service, testbed, stored)));
       await sim.settle();
     },
     async awaitLateWork() {
       ticks?.checkTimetable();
-      const isDone = () => !bed.ledger().some(isMissing) || !hasNewLoss(service, baseline);
-      if (!isDone()) await runOn(service, isDone);
+      const isDone = () => !testbed.ledger().some(isMissing) || !hasNewLoss(service, baseline);
+      if (!isDone()) await waitForLateJobs(service, isDone);
     },
     // New workers would take the connections of the old ones with them.
     async afterFirstAttempt() {
@@ -80,12 +80,16 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   if (left.length > 0) place.scene.residue = describeResidue(left);
   concludeTrial(service, baseline);
   if (place.scene.isOver || outcome !== "well") return;
-  const lasting = await keepLasting(service, baseline, left);
+  const lasting = await filterPersistentLeftovers(service, baseline, left);
   place.scene.residue = lasting.length > 0 ? describeResidue(lasting) : undefined;
 }
 
 /** Of what is left now, that which nothing touches for a while. */
-async function keepLasting(service: Service, baseline: Baseline, left: readonly Leftover[]): Promise<Leftover[]> {
+async function filterPersistentLeftovers(
+  service: Service,
+  baseline: Baseline,
+  left: readonly Leftover[],
+): Promise<Leftover[]> {
   if (left.length === 0) return [];
   await service.clock.sleep(RESIDUE_STAYS_MS);
   const later = findResidue(baseline.inventory, takeInventory(service.place.scene));
@@ -136,7 +140,7 @@ async function playBaseline(
   }
   function isDone(): boolean {
     const times = listWorkTimes();
-    if (isEndless(service)) return times.length > plan.workers;
+    if (findsOwnWork(service)) return times.length > plan.workers;
     if (load.pending() > 0 || readUnits().some(isUndone)) return false;
     if (plan.work.from !== "command") return true;
     // Nobody knows how many jobs a batch has.
@@ -144,9 +148,9 @@ async function playBaseline(
   }
 
   await load.add(plan.workers);
-  await waitUntil(clock, isDone, PATIENCE_MS);
+  await waitUntil(clock, isDone, NO_PROGRESS_TIMEOUT_MS);
   await service.effects.caughtUp();
-  const advice = isEndless(service) ? " If it is a scheduled job, say when it runs with --due." : "";
+  const advice = findsOwnWork(service) ? " If it is a scheduled job, say when it runs with --due." : "";
   if (listWorkTimes().length === 0)
     throw refuse(
       service,
@@ -157,7 +161,7 @@ async function playBaseline(
   if (untaken) throw refuse(service, untaken);
   service.paceMs = Math.max(measurePaceMs(), clock.nowMs() - acceptedMs);
   const names = learnJobNames(plan, recorder.events);
-  const [later] = isEndless(service) ? [] : await stored.noteAllDone();
+  const [later] = findsOwnWork(service) ? [] : await stored.noteAllDone();
   if (later !== undefined)
     service.place.scene.remarks.warnings.later = `Without any fault, jobs stayed in ${later}, and the run does not wait for them. If they are retries, they may repeat an effect: shorten their delay for the test.`;
   return { events: recorder.events.length, units: readUnits(), names, inventory: takeInventory(service.place.scene) };

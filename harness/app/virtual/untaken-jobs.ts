@@ -3,7 +3,7 @@ import type { Service } from "../../program/virtual/service.ts";
 import { findKeys } from "../../redis/commands.ts";
 import { needsSharedKeys, SharedKeys } from "../infer/shared-keys.ts";
 import type { StoredWork } from "../infer/stored-work.ts";
-import { PATIENCE_MS } from "./testbed.ts";
+import { NO_PROGRESS_TIMEOUT_MS } from "./testbed.ts";
 
 /**
  * Watches the keys from before the workers start. Returns the function that waits for a worker to ask for the producer's jobs,
@@ -22,7 +22,7 @@ export function watchUntakenJobs(
   };
   const describe = () => sharedKeys.describeUntaken(() => stored.open({ areJobsMissing: false }));
   return async () => {
-    await waitUntil(clock, async () => !(await describe()), PATIENCE_MS);
+    await waitUntil(clock, async () => !(await describe()), NO_PROGRESS_TIMEOUT_MS);
     traffic.onRequest = undefined;
     return describe();
   };

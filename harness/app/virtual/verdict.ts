@@ -10,17 +10,23 @@ import type { Violation } from "../../search/properties.ts";
 import { covers } from "../../verdict/finding-key.ts";
 import { realEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
-import type { Harm, Trial, Unit } from "../judge/record.ts";
+import type { Harm, Trial, WorkUnit } from "../judge/record.ts";
 import { readIncidents, type SeenIncident } from "../record/incidents.ts";
 import { readLedger } from "../record/ledger.ts";
 import { readHealing } from "../record/read-record.ts";
-import type { WatchedRound } from "../record/read-round.ts";
+import type { ObservedRound } from "../record/read-round.ts";
 import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
 import { findCauses, findSpan } from "./causes.ts";
 import { findStopBeforeRepeat } from "./deploys.ts";
 import { listLateUnits } from "./late-work.ts";
 import { hasQuietHour } from "./loads.ts";
-import { describeCalmDoubt, describeCalmRefusals, describeHarm, describeLimit, listJobWords } from "./messages.ts";
+import {
+  describeBaselineRefusals,
+  describeHarm,
+  describeInconclusiveBaseline,
+  describeLimit,
+  listJobWords,
+} from "./messages.ts";
 import type { Baseline } from "./testbed.ts";
 import { listDowntimes } from "./tick-faults.ts";
 
@@ -115,24 +121,24 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   const { units } = during;
   const restarts = trial ? splitOffRestarts(service, trial, units) : [];
   // A service may refuse a part of a burst, and what follows it.
-  const isShed = ({ accepted, effects }: Unit) => !accepted && effects.length === 0;
-  const isCalmBurst = service.loadName === "burst" && !trial?.fault;
+  const isShed = ({ accepted, effects }: WorkUnit) => !accepted && effects.length === 0;
+  const isFaultFreeBurst = service.loadName === "burst" && !trial?.fault;
   const probe = trial?.healing?.attempts[0]?.probe;
-  const isJudgedUnit = (unit: Unit) =>
-    !isCalmBurst || !isShed(unit) || unit.offeredNs >= (probe?.offeredNs ?? Infinity);
+  const isJudgedUnit = (unit: WorkUnit) =>
+    !isFaultFreeBurst || !isShed(unit) || unit.offeredNs >= (probe?.offeredNs ?? Infinity);
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
     ledger: [...before.units, ...units.filter(isJudgedUnit)],
     trials: trial ? [BASELINE, { ...trial, late: listLateUnits(service, units, trial) }, ...restarts] : [BASELINE],
-    ...readIncidents(plan, [watchRound(service)], () => (trial ?? BASELINE).id),
+    ...readIncidents(plan, [toObservedRound(service)], () => (trial ?? BASELINE).id),
     guesses: [before.guess, during.guess].filter((guess) => guess !== undefined),
     eventsOf: () => events,
   };
 }
 
 /** A stop that the run itself has made is a deploy, too. A repeat that follows it, and no fault, is moved to a trial of that stop. */
-function splitOffRestarts(service: Service, trial: Trial, units: readonly Unit[]): Trial[] {
+function splitOffRestarts(service: Service, trial: Trial, units: readonly WorkUnit[]): Trial[] {
   const restarts = new Map<string, Trial>();
   for (const unit of units) {
     const stop = findStopBeforeRepeat(service, unit);
@@ -145,7 +151,7 @@ function splitOffRestarts(service: Service, trial: Trial, units: readonly Unit[]
   return [...restarts.values()];
 }
 
-function watchRound({ recorder, nameWorker, place }: Service): WatchedRound {
+function toObservedRound({ recorder, nameWorker, place }: Service): ObservedRound {
   const { struck, struckAtMs } = place.scene.traffic;
   return {
     events: recorder.events,
@@ -154,8 +160,8 @@ function watchRound({ recorder, nameWorker, place }: Service): WatchedRound {
     wasInterrupted: (worker, fromNs, toNs) =>
       struck.some(({ name, at, ms = 0 }, index) => {
         const startMs = struckAtMs[index]!;
-        const isOfWorker = (name === "worker-stop" || name === "worker-kill") && at.process === nameWorker(worker);
-        return isOfWorker && startMs * 1e6 <= toNs && (startMs + ms) * 1e6 >= fromNs;
+        const hitsWorker = (name === "worker-stop" || name === "worker-kill") && at.process === nameWorker(worker);
+        return hitsWorker && startMs * 1e6 <= toNs && (startMs + ms) * 1e6 >= fromNs;
       }),
   };
 }
@@ -166,7 +172,7 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   const record = readRecord(plan);
   const { properties, harms } = judgeApp(record);
   const wasStruck = scene.traffic.struck.length > 0;
-  const doubt = properties.find((one) => one.state === "not tested")?.message;
+  const inconclusiveReason = properties.find((one) => one.state === "not tested")?.message;
   const violations = harms.filter((harm) => !harm.excuse && isJudged(service, harm));
   scene.remarks.assumptions.push(...findAssumptions(plan, record, readRecord));
   for (const harm of harms) {
@@ -189,9 +195,9 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   const isLockedOut = stray !== undefined && hasErrors && !wasStruck && !service.loadName;
   if (isLockedOut) {
     const span = { fromMs: 0, untilMs: refusals[0]!.atNs / 1e6 };
-    violate("recovery", "stuck", describeCalmRefusals(service, refusals, stray), { span });
+    violate("recovery", "stuck", describeBaselineRefusals(service, refusals, stray), { span });
   }
-  let reason = isLockedOut ? undefined : doubt;
+  let reason = isLockedOut ? undefined : inconclusiveReason;
   for (const harm of violations) {
     if (scene.isOver) break;
     const { property, kind } = harm;
@@ -205,7 +211,8 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   }
   // What a known harm leaves open in its schedule, the other schedules test. So does the usual load for the others.
   const isTestedElsewhere = (wasStruck && harms.some(({ excuse }) => !excuse)) || service.loadName !== undefined;
-  if (reason && !isTestedElsewhere) scene.giveUp(wasStruck ? reason : describeCalmDoubt(service, reason, refusals));
+  if (reason && !isTestedElsewhere)
+    scene.giveUp(wasStruck ? reason : describeInconclusiveBaseline(service, reason, refusals));
   for (const { name, state } of properties)
     if (state === "held" && (wasStruck || name !== "recovery")) scene.checked.add(name);
 }

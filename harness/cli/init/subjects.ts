@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { hasSteadyLoad } from "../../../reports/compare/stored-speed.ts";
-import { chooseMode, findTwin, type Mode } from "../../api/app/modes.ts";
+import { chooseMode, findCounterpartMode, type Mode } from "../../api/app/modes.ts";
 import { listObstacles } from "../../api/app/obstacles.ts";
 import { findLatestAppPlan, readAppPlan } from "../../api/app/stored-options.ts";
 import { SERVICE_OPTIONS } from "../../api/app/virtual/read-options.ts";
@@ -106,7 +106,7 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
     ["app", isVirtual && "--virtual", ...more, shellCommand(flags)].filter(Boolean).join(" ");
 
   const ran = chooseMode(options);
-  const twin = findTwin(ran);
+  const twin = findCounterpartMode(ran);
   const given = Object.fromEntries(REPEATED.map((key) => [key, options[key]]));
   // Jobs run in both modes if they can. Actions stay in theirs: a service that ran on real processes may use what no simulation has.
   const [obstacle] = ran.work === "jobs" ? await listObstacles(twin, { given, plan, cwd }) : [];

@@ -30,7 +30,7 @@ export interface HeldLock {
 }
 
 /** The work that a worker has now: a job before its effect, a job after its effect, or none. */
-export type WorkInHand = "job" | "done job" | "none";
+export type JobState = "job" | "done job" | "none";
 
 /** What the workers of a running round have done by now. Times are ns since the start of the run, and 0 stands for never. */
 export class Activity {
@@ -127,7 +127,7 @@ export class Activity {
     return [...this.held.values()].filter(({ key }) => this.isJobLock(key));
   }
 
-  workInHand(worker: number): WorkInHand {
+  currentJobState(worker: number): JobState {
     if (this.jobLocks?.size === 0) return "job";
     const own = this.heldLocks().filter((lock) => lock.worker === worker && lock.untilNs > this.now());
     if (own.length === 0) return "none";

@@ -44,7 +44,7 @@ const lastingKeySchema = z.object({
   /** True: a later SETNX or SET NX found it. */
   wasRefused: z.boolean(),
 });
-export type LastingKey = z.infer<typeof lastingKeySchema>;
+export type PersistentKey = z.infer<typeof lastingKeySchema>;
 
 /** How often a real run asks the scheduler about its processes. */
 export const WAITS_EVERY_MS = 500;
@@ -186,7 +186,7 @@ const lockSchema = z.object({
 });
 
 /** The other events, by their `op`. */
-const OTHERS = {
+const OTHER_EVENTS = {
   /** A job is offered (`invoke`), and accepted (`ok`) or not. Without `job`, the command of `--start` adds a batch. */
   arrive: z.object({ uuid: z.string().optional() }),
   /** A request to a worker has ended. */
@@ -240,8 +240,8 @@ export type WorkerEvent<Name extends WorkerEventName = WorkerEventName> = {
   [Each in Name]: Envelope & { op: "worker"; outcome: Each; detail: WorkerDetail<Each> };
 }[Name];
 
-type OtherEvent<Op extends keyof typeof OTHERS> = {
-  [Each in Op]: Envelope & { op: Each; detail: z.output<(typeof OTHERS)[Each]> };
+type OtherEvent<Op extends keyof typeof OTHER_EVENTS> = {
+  [Each in Op]: Envelope & { op: Each; detail: z.output<(typeof OTHER_EVENTS)[Each]> };
 }[Op];
 
 export type AnswerEvent = OtherEvent<"deliver">;
@@ -260,7 +260,8 @@ export type AppEvent =
   | CommandEvent;
 
 function findSchema({ op, outcome = "" }: HistoryEvent): z.ZodType<object> | undefined {
-  const [schemas, name] = op === "round" ? [MARKS, outcome] : op === "worker" ? [WORKER_EVENTS, outcome] : [OTHERS, op];
+  const [schemas, name] =
+    op === "round" ? [MARKS, outcome] : op === "worker" ? [WORKER_EVENTS, outcome] : [OTHER_EVENTS, op];
   return Object.hasOwn(schemas, name) ? (schemas as Record<string, z.ZodType<object>>)[name] : undefined;
 }
 

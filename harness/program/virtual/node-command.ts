@@ -29,7 +29,7 @@ const ADVICE = `Leave out --virtual, or ${NODE_REMEDY}.`;
 const NEEDLESS_FLAG =
   /^(-T|--transpile-only|--enable-source-maps|--no-(warnings|deprecation)|--trace-warnings|--experimental-(strip|transform)-types|--max-old-space-size=\d+)$/;
 const NEEDLESS_PRELOAD = /^(tsx|ts-node|tsconfig-paths|source-map-support)(\/|$)/;
-const MOST_NESTED_SCRIPTS = 10;
+const MAX_NESTED_SCRIPTS = 10;
 
 /**
  * Reads `node FILE`, `tsx FILE`, a Node script such as `next start`, or a script of package.json that is one of these.
@@ -47,7 +47,7 @@ export function readNodeCommand(command: readonly string[], cwd: string, given: 
     });
   let words = command.length === 1 ? split(command[0]!) : [...command];
   let folder = cwd;
-  for (let nested = 0; nested <= MOST_NESTED_SCRIPTS; ) {
+  for (let nested = 0; nested <= MAX_NESTED_SCRIPTS; ) {
     const [first = "", ...rest] = words;
     const [, name, value] = /^([A-Za-z_]\w*)=(.*)$/s.exec(first) ?? [];
     const program = basename(first);

@@ -14,7 +14,7 @@ import { TEST } from "../../simulation/scene/traffic.ts";
 import { SENDS_ONCE } from "../bullmq-queue.ts";
 import { type Clock, waitUntil } from "../clock.ts";
 import type { Database } from "../effect-lists.ts";
-import { type EffectWatch, watchEffects } from "../effects.ts";
+import { type EffectObserver, watchEffects } from "../effects.ts";
 import { makeEnvironment } from "../environment.ts";
 import { type Balancer, connectTo, startBalancer } from "../http.ts";
 import { chooseJobOptions } from "../job-options.ts";
@@ -53,7 +53,7 @@ export class Service {
   /** Worker 1 comes first. */
   readonly workers: Actor[] = [];
   load!: Load;
-  effects!: EffectWatch;
+  effects!: EffectObserver;
   ticker: Ticker | undefined;
   isInBaseline = true;
   /** How long the program needs for a piece of work without faults. */

@@ -1,5 +1,5 @@
 // The effects of `--effect`, `--effect-file` and `--effect-http`, as a table that the judge can compare.
-import { type EffectWatch, watchEffects } from "../../program/effects.ts";
+import { type EffectObserver, watchEffects } from "../../program/effects.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Tables } from "../outcome.ts";
 import type { ServiceProcess } from "./processes.ts";
@@ -11,7 +11,7 @@ export class JobEffects {
   /** The time of the latest effect, relative to the start of the schedule. */
   lastMs = 0;
   private seen: { identity: string; key?: string | undefined }[] = [];
-  private watch: EffectWatch | undefined;
+  private watch: EffectObserver | undefined;
 
   /** Starts collecting effects. `--effect-sql` needs nothing here, because all rows are compared anyway. */
   async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: WarmTraffic): Promise<void> {

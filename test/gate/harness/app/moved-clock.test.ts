@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findTickClaims } from "../../../../harness/app/infer/tick-habits.ts";
+import { findTickClaims } from "../../../../harness/app/infer/tick-profile.ts";
 import { isMissing, judgeGuarantee } from "../../../../harness/app/judge/guarantee.ts";
 import { chooseClockStartMs } from "../../../../harness/app/real/ticks.ts";
 import { readCommands } from "../../../../harness/app/record/redis-commands.ts";

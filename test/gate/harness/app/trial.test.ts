@@ -37,7 +37,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
       else if (job) world.queue.splice(index, 1);
     }
   }
-  const bed = {
+  const testbed = {
     plan,
     recorder,
     activity,
@@ -94,11 +94,11 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
     show() {},
   };
   let startNs: number | undefined;
-  await playTrial(bed, {
+  await playTrial(testbed, {
     async inject() {
       step();
       startNs = now();
-      await bed.load.add(2);
+      await testbed.load.add(2);
       harm(world);
     },
   });
@@ -107,18 +107,18 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
   const { harms } = judgeApp({
     guarantee: "exactly-once",
     hasOwnBound: plan.recoverWithinMs !== undefined,
-    ledger: bed.ledger(),
+    ledger: testbed.ledger(),
     trials: [
       { ...common, id: 0, round: 1, fault: null },
       { ...common, id: 1, round: 2, fault: "refuse", startNs, healing },
     ],
-    watched: [],
+    incidentProperties: [],
     incidents: [],
   });
   return {
     harms: harms.map(({ kind, excuse }) => (excuse ? `${kind} (${excuse})` : kind)),
     attempts: healing.attempts.map(({ after }) => after),
-    recoveryMs: measureRecovery(healing, bed.ledger()),
+    recoveryMs: measureRecovery(healing, testbed.ledger()),
     standstillMs: listMarks(recorder.events, "attempt")[0].detail.standstillMs,
   };
 }

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { LastingKeys } from "../../../../harness/app/infer/lasting-keys.ts";
+import { PersistentKeys } from "../../../../harness/app/infer/persistent-keys.ts";
 import { CALM, judgeStories, mark, stuckUntil, trialOf } from "./judge-stories.ts";
 
 /** The mark that a round records after these commands, each written as `ms worker command`. */
 function markKeys(lines: readonly string[]): string {
-  const keys = new LastingKeys();
+  const keys = new PersistentKeys();
   for (const line of lines) {
     const [ms, worker, ...words] = line.split(" ");
     keys.note({ serverMs: Number(ms), db: 0, worker: Number(worker), client: "", words }, 1, Number(ms) * 1e6);

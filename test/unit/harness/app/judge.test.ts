@@ -46,7 +46,7 @@ const kill = {
 
 function judge({ units = [], trial = {}, ofCalm = {}, ...record } = {}) {
   const judgement = judgeApp({
-    ...{ guarantee: "exactly-once", hasOwnBound: false, watched: [], incidents: [] },
+    ...{ guarantee: "exactly-once", hasOwnBound: false, incidentProperties: [], incidents: [] },
     ledger: [calmUnit([2]), ...units],
     trials: [
       { ...calm, ...ofCalm },
@@ -86,7 +86,7 @@ test("a good run says how much it tested", () => {
   const judgement = judge({
     units,
     trial: { aimed: true },
-    watched: [{ name: "check", claim: "app: check", tested: { checks: 2 } }],
+    incidentProperties: [{ name: "check", claim: "app: check", tested: { checks: 2 } }],
   });
   expect(judgement.properties).toEqual([
     { name: "exactly once", state: "held", tested: { jobs: 2, "faults in a job": 1 } },
@@ -299,7 +299,7 @@ describe("refusals without any fault", () => {
     ];
     const { properties, hasBaselineFailed } = judge({
       ledger,
-      watched: [{ name: "no crash", claim: "app: no incident", tested: { "signs of work": true } }],
+      incidentProperties: [{ name: "no crash", claim: "app: no incident", tested: { "signs of work": true } }],
     });
     expect(properties.map((one) => one.state)).toEqual([state, state, state]);
     expect(hasBaselineFailed).toBe(state !== "held");
@@ -442,7 +442,7 @@ describe("recovery", () => {
 });
 
 describe("the other properties", () => {
-  const watched = ["check", "no crash"].map((name) => ({
+  const incidentProperties = ["check", "no crash"].map((name) => ({
     name,
     claim: "app: no incident",
     tested: { "signs of work": true },
@@ -458,7 +458,7 @@ describe("the other properties", () => {
     ["check", 150, {}, { losesWrites: true }, "incident: lost writes"],
     ["check", 150, {}, {}, "incident"],
   ])("%s at %i ms, %j, in the trial %j", ([property, ms, more, trial, harm]) => {
-    const judgement = judge({ watched, incidents: [incident(property, ms, more)], trial });
+    const judgement = judge({ incidentProperties, incidents: [incident(property, ms, more)], trial });
     expect(judgement.harms).toEqual([harm]);
     expect(judgement.all[0]).toMatchObject({ property, trial: { id: 1 }, units: [] });
     expect(judgement.property(property).state).toBe(harm === "incident" ? "violated" : "held");
@@ -466,19 +466,24 @@ describe("the other properties", () => {
 
   test("incidents are told together, apart from those with an excuse", () => {
     const incidents = [incident("check", 50), incident("check", 150), incident("check", 60)];
-    const { all } = judge({ watched, incidents, trial: { tolerated: true } });
+    const { all } = judge({ incidentProperties, incidents, trial: { tolerated: true } });
     expect(all.map((harm) => harm.incidents.length)).toEqual([2, 1]);
   });
 
   test("a doubt leaves a property open, unless it is violated", () => {
-    const doubtful = [
-      { name: "check", claim: "app: no incident", tested: { "signs of work": true }, doubt: "It did not end." },
+    const inconclusive = [
+      {
+        name: "check",
+        claim: "app: no incident",
+        tested: { "signs of work": true },
+        inconclusiveReason: "It did not end.",
+      },
     ];
-    expect(judge({ watched: doubtful }).property("check")).toMatchObject({
+    expect(judge({ incidentProperties: inconclusive }).property("check")).toMatchObject({
       state: "not tested",
       message: "It did not end.",
     });
-    expect(judge({ watched: doubtful, incidents: [incident("check", 1, { trial: 0 })] })).toMatchObject({
+    expect(judge({ incidentProperties: inconclusive, incidents: [incident("check", 1, { trial: 0 })] })).toMatchObject({
       properties: [{ state: "held" }, { state: "held" }, { state: "violated" }],
       hasBaselineFailed: true,
     });
@@ -495,7 +500,7 @@ describe("the other properties", () => {
       trialWith(4, [dead, attempt("new workers")]),
     ];
     const units = [unit(50, [60, 70]), unit(50, [], { trial: 2 })];
-    expect(judge({ trials, units, watched, incidents: [incident("check", 1)] }).harms.join()).toBe(
+    expect(judge({ trials, units, incidentProperties, incidents: [incident("check", 1)] }).harms.join()).toBe(
       "stuck process,stuck data,stuck,lost,twice,incident,slow",
     );
   });
@@ -503,7 +508,14 @@ describe("the other properties", () => {
   test("of two trials with one kind of harm, that with more work comes first", () => {
     const trials = [calm, { ...kill, id: 1 }, { ...kill, id: 2 }];
     const ledger = [1, 2, 2].map((trial) => unit(50, [], { trial }));
-    const record = { guarantee: "exactly-once", hasOwnBound: false, ledger, trials, watched: [], incidents: [] };
+    const record = {
+      guarantee: "exactly-once",
+      hasOwnBound: false,
+      ledger,
+      trials,
+      incidentProperties: [],
+      incidents: [],
+    };
     expect(judgeApp(record).harms.map(({ trial }) => trial.id)).toEqual([2, 1]);
   });
 });

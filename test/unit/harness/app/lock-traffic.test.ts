@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { createLockReader, type SeenCommand } from "../../../../harness/app/infer/lock-traffic.ts";
 
-type Sent = [atMs: number, worker: number, words: string, inScript?: "script"];
+type SentRequest = [atMs: number, worker: number, words: string, inScript?: "script"];
 
 /** The steps of a conversation, as `worker step key`. */
-function stepsOf(sent: readonly Sent[]): string[] {
+function stepsOf(sent: readonly SentRequest[]): string[] {
   const read = createLockReader();
   return sent.flatMap(([serverMs, worker, words, inScript]) => {
     const command: SeenCommand = {

@@ -10,17 +10,17 @@ const roles = [
 function watch(requests, incarnations = {}) {
   let nowMs = 0;
   const current = {};
-  const habits = watchPeriodicCommands(
+  const commands = watchPeriodicCommands(
     { roles, workers: 3 },
     () => nowMs * 1e6,
     (worker) => current[worker] ?? 1,
   );
   for (const [ms, worker, kind] of requests.split(", ").map((one) => one.split(" "))) {
     nowMs = Number(ms);
-    habits.note({ worker: Number(worker), commands: kind.split("+").map((name) => ({ name, keys: [] })) });
+    commands.note({ worker: Number(worker), commands: kind.split("+").map((name) => ({ name, keys: [] })) });
   }
   Object.assign(current, incarnations);
-  return habits;
+  return commands;
 }
 
 test.for([
@@ -43,6 +43,6 @@ test.for([
   ["the process was replaced", "200 1 poll, 200 2 poll, 200 1 claim", { 3: 2 }, []],
 ])("after a fault, %s", ([, after, incarnations, stopped]) => {
   const kinds = new Map(["poll", "claim", "tick"].map((kind) => [kind, 1_000]));
-  const habits = watch(`0 1 once, 0 1 poll, 0 2 poll, 0 1 claim, 0 3 tick, ${after}`, incarnations);
-  expect(habits.findStopped(kinds, 100e6).map(({ worker, kind }) => `${worker} ${kind}`)).toEqual(stopped);
+  const commands = watch(`0 1 once, 0 1 poll, 0 2 poll, 0 1 claim, 0 3 tick, ${after}`, incarnations);
+  expect(commands.findStopped(kinds, 100e6).map(({ worker, kind }) => `${worker} ${kind}`)).toEqual(stopped);
 });

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { createStudy } from "../../../../harness/app/infer/profile.ts";
+import { createProfiler } from "../../../../harness/app/infer/profile.ts";
 import { sizeBacklog } from "../../../../harness/app/real/backlog.ts";
 import { describeTimeouts, planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
 import { makeExpectations } from "../../../../harness/app/real/expectations.ts";
@@ -24,9 +24,9 @@ function profileOf(job: string, periodicCommands = new Map()) {
         .replaceAll("1-0", `${n}-0`),
     ),
   );
-  const study = createStudy();
-  const { events } = roundOf(1, story.join(";;"), { study });
-  return study.profileOf({ ...plan, workers: 2, work: { from: "program" } }, parseEvents(events), {
+  const profiler = createProfiler();
+  const { events } = roundOf(1, story.join(";;"), { profiler });
+  return profiler.profileOf({ ...plan, workers: 2, work: { from: "program" } }, parseEvents(events), {
     idleKinds: new Set(),
     periodicCommands,
   });
@@ -117,12 +117,12 @@ test("a counter that gets its TTL in a second command is known with the reply af
 });
 
 /** The default faults of each round, joined by `+`, with `?` after a tolerated one. */
-function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...circumstances }) {
+function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...context }) {
   const temporaryFolder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
   onTestFinished(() => rmSync(temporaryFolder, { recursive: true }));
   const { rounds, leftOut } = planDefaultTrials({
     ...{ plan: { ...plan, ...stated }, profile: profileOf(job), topology: "single", skipped: [], only: [] },
-    ...{ temporaryFolder, environment: {}, hasPostgres: false, ...circumstances },
+    ...{ temporaryFolder, environment: {}, hasPostgres: false, ...context },
   });
   const nameOf = ({ fault, role, tolerated }) => `${fault}${role ? ` ${role}` : ""}${tolerated ? "?" : ""}`;
   return { faults: rounds.map((trials) => trials.map(nameOf).join("+")), leftOut, rounds };
@@ -214,7 +214,7 @@ test.for([
   const second = names.split(" ").flatMap((name) => (name ? `9 1 does ${name}` : []));
   const { events } = roundOf(1, ["1 1 does a", "2 1 does b", "5 0 mark again", ...second].join(";;"));
   expect(
-    createStudy().profileOf({ ...plan, ...stated }, events, { idleKinds: new Set(), periodicCommands: new Map() }),
+    createProfiler().profileOf({ ...plan, ...stated }, events, { idleKinds: new Set(), periodicCommands: new Map() }),
   ).toMatchObject(expected);
 });
 

@@ -168,21 +168,21 @@ test("a fault of an instant hits the work that follows, and any fault hits a pro
 
 describe("incidents", () => {
   const watch = (story, stated = {}) => {
-    const { watched, incidents } = read([`${planned({ fault: "reset" })};; ${story}`], stated);
+    const { incidentProperties, incidents } = read([`${planned({ fault: "reset" })};; ${story}`], stated);
     return {
-      watched,
+      incidentProperties,
       told: incidents.map((one) => `${one.property}|${one.check}|${one.class}|${one.text}`),
       incidents,
     };
   };
 
   test("a run watches only what it was asked for, or has seen", () => {
-    expect(watch("").watched).toEqual([
+    expect(watch("").incidentProperties).toEqual([
       { name: "ownership", claim: "app: ownership", tested: { locks: 1 } },
       { name: "no crash", claim: "app: no incident", tested: { "signs of work": true } },
     ]);
-    expect(read([], {}, "1 1 does a").watched).toHaveLength(1);
-    expect(watch("", { check: "c", never: ["x"], answerWithinMs: 100 }).watched.slice(0, 3)).toEqual([
+    expect(read([], {}, "1 1 does a").incidentProperties).toHaveLength(1);
+    expect(watch("", { check: "c", never: ["x"], answerWithinMs: 100 }).incidentProperties.slice(0, 3)).toEqual([
       { name: "check", tested: { checks: 0 }, claim: "app: check" },
       { name: "never", tested: { "signs of work": true }, claim: "app: no incident" },
       { name: "answer within 100 ms", tested: { requests: 0 }, claim: "app: answers" },
@@ -221,15 +221,18 @@ describe("incidents", () => {
     ["a stall during an earlier request that had ended", "70 0 stalls 20;; 80 1 answers 200 70", false],
     ["a stall during a request to another worker", "70 0 stalls 20;; 90 2 answers 200 80", false],
   ])("an answer is 20 ms late, beside %s", (_, story, isDoubt) => {
-    const { watched, incidents } = watch(`${story};; 200 1 answers 200 120`, { answerWithinMs: 100 });
-    expect([watched[0].doubt !== undefined, incidents.length]).toEqual([isDoubt, isDoubt ? 0 : 1]);
+    const { incidentProperties, incidents } = watch(`${story};; 200 1 answers 200 120`, { answerWithinMs: 100 });
+    expect([incidentProperties[0].inconclusiveReason !== undefined, incidents.length]).toEqual([
+      isDoubt,
+      isDoubt ? 0 : 1,
+    ]);
   });
 
   test("a check that the run has ended is a doubt, and no violation", () => {
     const passed = '1 0 mark check {"lines":[]}';
     const ended = watch(`${passed};; 2 0 mark check {"failure":"f","wasEnded":true,"lines":[]}`, { check: "c" });
-    expect([ended.told, ended.watched[0].doubt]).toEqual([[], "c did not end."]);
-    expect(watch(passed, { check: "c" }).watched[0]).toEqual({
+    expect([ended.told, ended.incidentProperties[0].inconclusiveReason]).toEqual([[], "c did not end."]);
+    expect(watch(passed, { check: "c" }).incidentProperties[0]).toEqual({
       name: "check",
       claim: "app: check",
       tested: { checks: 1 },
@@ -275,8 +278,10 @@ test.each([
   ["output", true],
   ["file", true],
   ["requests", false],
-])("effects in %s are lines, which a kill can lose: %s", (source, seesLines) => {
-  expect(read([], { effects: { ...plan.effects, in: source } }).rounds[0].seesLines).toBe(seesLines);
+])("effects in %s are lines, which a kill can lose: %s", (source, hasSelfReportedEffects) => {
+  expect(read([], { effects: { ...plan.effects, in: source } }).rounds[0].hasSelfReportedEffects).toBe(
+    hasSelfReportedEffects,
+  );
 });
 
 test("lost work that has a name keeps it", () => {

@@ -8,7 +8,7 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
  * after the lease `unlocks-late KEY`, `deletes-late KEY`, `compares-late KEY` and `looks-late KEY`, or
  * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
  */
-export function roundOf(round: number, story: string, { study } = {}) {
+export function roundOf(round: number, story: string, { profiler } = {}) {
   // A script is written with its name in place of its hash.
   const trail = createJobTrail((hash) => hash);
   const events = [];
@@ -88,7 +88,7 @@ export function roundOf(round: number, story: string, { study } = {}) {
         value,
       };
       trail.note(request);
-      study?.noteRequest(request, false);
+      profiler?.noteRequest(request, false);
     }
   }
   const effects = events.filter(({ op }) => op === "effect");

@@ -3,7 +3,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { isBlocking, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 
-export interface TickHabits {
+export interface TickProfile {
   /** How long before a tick the workers must start. */
   leadMs: number;
   /** The longest time from a tick to its effect. */

@@ -1,24 +1,24 @@
 import type { FaultWorker } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../../faults/triggers.ts";
-import type { WorkInHand } from "../../program/record/activity.ts";
+import type { JobState } from "../../program/record/activity.ts";
 
-interface MomentOptions {
+interface FaultTriggerOptions {
   workers(): readonly FaultWorker[];
-  workInHand(worker: number): Promise<WorkInHand>;
+  currentJobState(worker: number): Promise<JobState>;
 }
 
 /** The events for which the user's faults wait, such as the third job of the second worker. */
-export interface Moments {
+export interface FaultTriggers {
   /** @param onTrigger is called when the event of a fault happens; returns false if the fault no longer waits */
   arm(triggers: readonly (readonly ArmedTrigger[])[], onTrigger: (line: TriggerLine) => boolean): void;
   /** Reports an event of a worker. */
-  come(worker: number, event: TriggerEvent): void;
+  notify(worker: number, event: TriggerEvent): void;
 }
 
-interface Waiting extends ArmedTrigger {
+interface PendingTrigger extends ArmedTrigger {
   worker: number;
   seen: number;
-  isLooking: boolean;
+  isChecking: boolean;
 }
 
 /**
@@ -32,17 +32,17 @@ const MAX_TRIES = 50;
  * The workers of Holdfast stop themselves exactly at the event for which a fault waits. The program of a user is stopped from outside, a little
  * later. Its job may be done by then. In this case the program goes on at once, and the fault waits for the next event.
  */
-export function createMoments({ workers, workInHand }: MomentOptions): Moments {
-  let waiting: Waiting[] = [];
+export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOptions): FaultTriggers {
+  let waiting: PendingTrigger[] = [];
   let onTrigger: (line: TriggerLine) => boolean = () => false;
 
-  async function stopAtWork(moment: Waiting): Promise<void> {
+  async function stopAtWork(moment: PendingTrigger): Promise<void> {
     const target = workers()[moment.worker - 1];
-    if (!target || moment.isLooking) return;
-    moment.isLooking = true;
+    if (!target || moment.isChecking) return;
+    moment.isChecking = true;
     try {
       await target.stop();
-      const inHand = await workInHand(moment.worker);
+      const inHand = await currentJobState(moment.worker);
       const tries = moment.seen - moment.nth;
       if (inHand === "job" || tries >= (inHand === "none" ? MAX_TRIES : TRIES_FOR_A_JOB)) {
         waiting = waiting.filter((other) => other !== moment);
@@ -52,7 +52,7 @@ export function createMoments({ workers, workInHand }: MomentOptions): Moments {
     } catch {
       // The process has ended in the meantime. The one that replaces it will have such an event too.
     } finally {
-      moment.isLooking = false;
+      moment.isChecking = false;
     }
   }
 
@@ -60,10 +60,10 @@ export function createMoments({ workers, workInHand }: MomentOptions): Moments {
     arm(triggers, listener) {
       onTrigger = listener;
       waiting = triggers.flatMap((each, index) =>
-        each.map((trigger) => ({ ...trigger, worker: index + 1, seen: 0, isLooking: false })),
+        each.map((trigger) => ({ ...trigger, worker: index + 1, seen: 0, isChecking: false })),
       );
     },
-    come(worker, event) {
+    notify(worker, event) {
       for (const moment of waiting) {
         if (moment.worker !== worker || moment.event !== event) continue;
         moment.seen += 1;
@@ -80,7 +80,7 @@ export function createMoments({ workers, workInHand }: MomentOptions): Moments {
   };
 }
 
-const lineOf = ({ faultId, event, stopHere }: Waiting): TriggerLine => ({
+const lineOf = ({ faultId, event, stopHere }: PendingTrigger): TriggerLine => ({
   faultId,
   event,
   atNs: 0,

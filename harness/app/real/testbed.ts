@@ -12,7 +12,7 @@ import type { Workers } from "../../program/workers.ts";
 import type { Profile } from "../infer/profile.ts";
 import type { Testbed } from "../trial/testbed.ts";
 import { expandAppFaults, makeFaultContext } from "./fault-language.ts";
-import type { Moments } from "./moments.ts";
+import type { FaultTriggers } from "./fault-triggers.ts";
 import type { MovedTicks } from "./moved-ticks.ts";
 import type { Observation } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
@@ -27,7 +27,7 @@ export interface RealTestbed extends Testbed {
   servers: AppServers;
   workers: Workers;
   observation: Observation;
-  moments: Moments;
+  moments: FaultTriggers;
   movedTicks?: MovedTicks | undefined;
   /** Faults write their own events to it. */
   journal: Journal;
@@ -40,7 +40,7 @@ export interface RealTestbed extends Testbed {
   signal: AbortSignal;
 }
 
-export type TrialStage = RealTestbed & { profile: Profile };
+export type ProfiledTestbed = RealTestbed & { profile: Profile };
 
 /** What happens in one round, with new workers on an empty Redis. */
 export interface Step {
@@ -53,15 +53,15 @@ export interface Step {
   /** Further environment of a worker. */
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
   /** `again`: the faults that missed their jobs, which are worth another round. */
-  play(stage: RealTestbed): Promise<{ isWell: boolean; again?: Step | undefined }>;
+  play(testbed: RealTestbed): Promise<{ isHealthy: boolean; again?: Step | undefined }>;
   /** Runs after the user's check. */
-  afterwards?: ((stage: RealTestbed) => Promise<void>) | undefined;
+  afterwards?: ((testbed: RealTestbed) => Promise<void>) | undefined;
 }
 
-const LOOK_EVERY_MS = 100;
+const POLL_INTERVAL_MS = 100;
 
 /** Real time. Its waits reject when the signal aborts. */
-export const makeRealTime = (signal: AbortSignal, everyMs = LOOK_EVERY_MS) => ({
+export const makeRealTime = (signal: AbortSignal, everyMs = POLL_INTERVAL_MS) => ({
   nowMs: () => performance.now(),
   lookAfterMs: () => everyMs,
   async sleep(ms: number) {
@@ -84,10 +84,17 @@ export async function until(
 const DAY_MS = 86_400_000;
 
 /** One fault, written in the fault language. */
-export function planned({ plan, topology, servers }: RealTestbed, text: string): PlannedFault {
+export function parseFault({ plan, topology, servers }: RealTestbed, text: string): PlannedFault {
   if (text.startsWith(RECEIVER_HANG)) {
     const trigger = { kind: "at", atMs: 0 } as const;
-    return { id: "", name: RECEIVER_HANG, targets: ["receiver"], parameters: {}, trigger, forMs: LATE_MS };
+    return {
+      id: "",
+      name: RECEIVER_HANG,
+      targets: ["receiver"],
+      parameters: {},
+      trigger,
+      forMs: PAST_CLIENT_TIMEOUT_MS,
+    };
   }
   // The program got its wrong clock when it started, so this one fault inside a worker needs no worker of Holdfast.
   const context = {
@@ -105,23 +112,23 @@ export function planned({ plan, topology, servers }: RealTestbed, text: string):
 
 type DriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs" | "signal" | "fulfilled">;
 
-/** A driver for faults on this stage. */
-export function driverOf(stage: RealTestbed, options: DriverOptions): ReturnType<typeof driveFaults> {
-  const { servers, workers, journal, observation } = stage;
+/** A driver for faults on this testbed. */
+export function driverOf(testbed: RealTestbed, options: DriverOptions): ReturnType<typeof driveFaults> {
+  const { servers, workers, journal, observation } = testbed;
   const { topology, proxy, postgres } = servers;
   const ownFaults = [receiverHang(observation), postgres?.restart];
   const driver = driveFaults({
     ...options,
     journal,
     system: { nodes: topology.nodes, topology, network: proxy, workers: workers.all },
-    startNs: BigInt(stage.startedAtMonotonicNs),
+    startNs: BigInt(testbed.startedAtMonotonicNs),
     definitionOf: (name) => ownFaults.find((fault) => fault?.name === name) ?? definitionOf(name),
   });
-  stage.faults.push(driver.active);
+  testbed.faults.push(driver.active);
   return driver;
 }
 
-export interface Injected {
+export interface InjectedFault {
   id: string;
   /** Resolves when the fault is in force, or over. */
   begun: Promise<unknown>;
@@ -130,12 +137,12 @@ export interface Injected {
 }
 
 /** Injects one fault now, for the trial with this index in its round. `early` heals it before its time is over. */
-export function inject(stage: RealTestbed, fault: PlannedFault, trial: number, early?: AbortSignal): Injected {
-  const { journal, loadStartNs, signal } = stage;
-  const id = `f${stage.faults.length + 1}`;
-  stage.recorder.mark("strike", { trial, fault: id });
+export function inject(testbed: RealTestbed, fault: PlannedFault, trial: number, early?: AbortSignal): InjectedFault {
+  const { journal, loadStartNs, signal } = testbed;
+  const id = `f${testbed.faults.length + 1}`;
+  testbed.recorder.mark("strike", { trial, fault: id });
   const trigger = { kind: "at", atMs: Math.floor((journal.now() - loadStartNs) / 1e6) } as const;
-  const driver = driverOf(stage, {
+  const driver = driverOf(testbed, {
     faults: [{ ...fault, id, trigger }],
     roundMs: DAY_MS,
     signal,
@@ -152,7 +159,7 @@ export function inject(stage: RealTestbed, fault: PlannedFault, trial: number, e
 
 export const RECEIVER_HANG = "receiver-hang";
 /** Longer than the 10 s after which many clients give up. */
-export const LATE_MS = 11_000;
+export const PAST_CLIENT_TIMEOUT_MS = 11_000;
 
 /** Only this kind of run has a receiver, so the fault language does not know this fault. */
 const receiverHang = ({ effects }: Observation): FaultDefinition => ({

@@ -1,11 +1,11 @@
 // Follows the flags and counters that are written without a TTL. If a dead worker leaves one behind, it can block work for ever.
 import { type KeyChange, keyChangeOf } from "../../history/key-changes.ts";
 import { hasRole } from "../../program/queues.ts";
-import type { LastingKey } from "../../program/record/events.ts";
+import type { PersistentKey } from "../../program/record/events.ts";
 import { findKeys, keyPattern } from "../../redis/commands.ts";
 import type { SeenCommand } from "./lock-traffic.ts";
 
-type KeyWrite = Pick<LastingKey, "command" | "worker" | "incarnation" | "writtenNs">;
+type KeyWrite = Pick<PersistentKey, "command" | "worker" | "incarnation" | "writtenNs">;
 
 interface KeyState {
   /** The writes that nobody has undone, the oldest first. A counter has one for each step up. */
@@ -20,7 +20,7 @@ const MAX_KEYS = 10_000;
 const MAX_WRITES = 100;
 
 /** The commands do not show a restart or a refused write. So Redis must confirm that a listed key is there, and has no TTL. */
-export class LastingKeys {
+export class PersistentKeys {
   /** The patterns of the written keys that the program also deletes, counts down, or gives a TTL. */
   readonly temporary = new Set<string>();
   private readonly states = new Map<string, KeyState>();
@@ -38,7 +38,7 @@ export class LastingKeys {
   }
 
   /** The keys that somebody asked for after the write that lasts, the latest request first. */
-  list(): LastingKey[] {
+  list(): PersistentKey[] {
     return [...this.states]
       .flatMap(([key, { writes, askedNs = 0, wasRefused = false }]) =>
         writes[0] && askedNs > writes[0].writtenNs ? { key, ...writes[0], askedNs, wasRefused } : [],
