@@ -1,9 +1,7 @@
 // The wall clock of one set of servers and of its workers, which libfaketime sets.
-import { chmodSync, mkdtempSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import type { Supervisor } from "../core/supervisor/parent.ts";
-import { CLOCK_FILE, mendFaketime, WALL_CLOCK_ONLY } from "../redis/faketime.ts";
+import { chmodSync, renameSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { CLOCK_FILE, followClockFile, WALL_CLOCK_ONLY } from "../redis/faketime.ts";
 import type { Environment } from "./shell.ts";
 
 /** Servers follow each move at once. A program keeps the clock with which it has started, because its timers would not notice a move. */
@@ -12,32 +10,31 @@ export class MovedClock {
   readonly serverEnvironment: Record<string, string>;
   private readonly file: string;
   /** The offset is in whole seconds, because libfaketime reads a fraction by the locale of the program. */
-  private offsetS: number;
+  private offsetS = 0;
 
-  /** @param installed the path of libfaketime. The supervisor removes the copy when the run ends */
-  constructor(installed: string, startMs: number, supervisor: Pick<Supervisor, "ownFolder">) {
-    const folder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
-    supervisor.ownFolder(folder);
-    // PostgreSQL may run as another user.
-    chmodSync(folder, 0o755);
-    this.library = join(folder, "libfaketime.so.1");
-    this.file = join(folder, CLOCK_FILE);
-    publish(this.library, mendFaketime(readFileSync(installed)));
-    this.offsetS = Math.floor((startMs - Date.now()) / 1000);
+  /** @param library from `prepareFaketime`. The clock keeps its offset in the same folder */
+  constructor(library: string) {
+    this.library = library;
+    this.file = join(dirname(library), CLOCK_FILE);
+    this.serverEnvironment = followClockFile(library, this.file);
     this.advance(0);
-    this.serverEnvironment = {
-      ...WALL_CLOCK_ONLY,
-      LD_PRELOAD: this.library,
-      FAKETIME_TIMESTAMP_FILE: this.file,
-      FAKETIME_NO_CACHE: "1",
-    };
+  }
+
+  get isMoved(): boolean {
+    return this.offsetS !== 0;
+  }
+
+  /** Sets the clock to this time or up to a second later. Set it back only if no stored data is newer. */
+  set(timeMs: number): void {
+    this.offsetS = Math.ceil((timeMs - Date.now()) / 1000);
+    this.advance(0);
   }
 
   nowMs(): number {
     return Date.now() + this.offsetS * 1000;
   }
 
-  /** Moves the clock forward by the whole seconds of this time, and returns them in ms. It never goes back, because rows outlast a round. */
+  /** Moves the clock forward by the whole seconds of this time, and returns them in ms.  */
   advance(ms: number): number {
     const stepS = Math.max(0, Math.floor(ms / 1000));
     this.offsetS += stepS;
@@ -47,6 +44,7 @@ export class MovedClock {
 
   /** The environment of a program that starts now. @param behindS by how much its clock is wrong */
   applyTo(env: Environment, behindS = 0): Environment {
+    if (this.offsetS === behindS) return env;
     return {
       ...env,
       ...WALL_CLOCK_ONLY,
@@ -59,7 +57,7 @@ export class MovedClock {
 const formatOffset = (seconds: number): string => `${seconds < 0 ? "" : "+"}${seconds}`;
 
 /** Writes a file for all users, none of whom ever sees half of it. */
-function publish(file: string, content: string | Buffer): void {
+function publish(file: string, content: string): void {
   writeFileSync(`${file}.new`, content);
   chmodSync(`${file}.new`, 0o644);
   renameSync(`${file}.new`, file);

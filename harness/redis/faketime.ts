@@ -1,4 +1,15 @@
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
@@ -12,7 +23,7 @@ export const CLOCK_FILE = "faketime";
 
 export interface FindFaketimeOptions {
   onProgress?: ((line: string) => void) | undefined;
-  supervisor?: Supervisor | undefined;
+  supervisor: Supervisor;
   system?: FindSystem;
   cache?: string;
 }
@@ -23,7 +34,7 @@ export interface FindFaketimeOptions {
  */
 export async function faketimeEnvironment(
   redis: RedisInstallation,
-  options: FindFaketimeOptions = {},
+  options: FindFaketimeOptions,
 ): Promise<Record<string, string>> {
   const { system = thisMachine(options.supervisor) } = options;
   const unavailable = (why: string) =>
@@ -34,12 +45,7 @@ export async function faketimeEnvironment(
     );
   try {
     const preload = await preloadInRedis(redis, system);
-    return {
-      LD_PRELOAD: preload(await findFaketime({ ...options, system })),
-      FAKETIME_TIMESTAMP_FILE: CLOCK_FILE,
-      FAKETIME_NO_CACHE: "1",
-      FAKETIME_DONT_FAKE_MONOTONIC: "1",
-    };
+    return followClockFile(preload(await prepareFaketime({ ...options, system })), CLOCK_FILE);
   } catch (error) {
     throw unavailable(messageOf(error));
   }
@@ -60,9 +66,34 @@ export async function preloadInRedis(
   return (library) => `${library}:${libc}`;
 }
 
-/** The path of libfaketime, which is fetched if need be. @throws Error with the reason */
-export const findFaketime = async (options: FindFaketimeOptions): Promise<string> =>
-  installedFaketime() ?? (await privateCopy({ system: thisMachine(options.supervisor), ...options }));
+/** The environment of a server that reads its clock offset from `file` whenever it asks for the time. */
+export const followClockFile = (preload: string, file: string): Record<string, string> => ({
+  ...WALL_CLOCK_ONLY,
+  LD_PRELOAD: preload,
+  FAKETIME_TIMESTAMP_FILE: file,
+  FAKETIME_NO_CACHE: "1",
+});
+
+/** Python 3.11 sleeps until a monotonic deadline, which a defective libfaketime breaks. Without Python, only a plain sleep is checked. */
+const SLEEP_CHECK =
+  "sleep 0.001 && { [ ! -x /usr/bin/python3 ] || /usr/bin/python3 -ISc 'import time; time.sleep(0.001)'; }";
+let hasPassedSleepCheck = false;
+
+/** Finds or fetches libfaketime, and returns the path of a working copy in a new temporary folder. @throws Error with the reason */
+export async function prepareFaketime(options: FindFaketimeOptions): Promise<string> {
+  const { supervisor, system = thisMachine(supervisor) } = options;
+  const original = installedFaketime() ?? (await privateCopy({ ...options, system }));
+  const folder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
+  supervisor.ownFolder(folder);
+  const library = join(folder, LIBRARY);
+  writeFileSync(library, patchOldFaketime(readFileSync(original)));
+  // PostgreSQL may run as another user.
+  for (const path of [folder, library]) chmodSync(path, 0o755);
+  const env = { ...system.env, ...WALL_CLOCK_ONLY, LD_PRELOAD: library, FAKETIME: "+60" };
+  hasPassedSleepCheck ||= (await system.run("sh", ["-c", SLEEP_CHECK], { env })).exitCode === 0;
+  if (!hasPassedSleepCheck) throw new Error(`a program cannot sleep with ${original}`);
+  return library;
+}
 
 /**
  * With a faked monotonic clock, Python's timed waits never end. With libfaketime's "monotonic fix", those of Ruby spin.
@@ -73,9 +104,10 @@ export const WALL_CLOCK_ONLY = {
   FAKETIME_FORCE_MONOTONIC_FIX: "0",
   NO_FAKE_STAT: "1",
   FAKE_UTIME: "0",
+  FAKETIME_DISABLE_SHM: "1",
 } as const;
 
-/** libfaketime 0.9.10 has no settings for these two defects. So a copy gets other names of the same length, which switch the parts off. */
+/** Two defects that libfaketime fixed in 0.9.11. In older versions, renaming a string in the binary switches the defective part off. */
 const RENAMED = {
   // It also shifts deadlines of the monotonic clock, so `time.sleep` of Python 3.11 fails with EINVAL. Programs now get the function of libc.
   "clock_nanosleep\0": "Clock_nanosleep\0",
@@ -83,15 +115,16 @@ const RENAMED = {
   "/faketime_sem_": "/faketime/sem_",
 };
 
-/** The bytes of a libfaketime that any program can run with. */
-export function mendFaketime(library: Buffer): Buffer {
-  const mended = Buffer.from(library);
+/** Returns version 0.9.11 and later unchanged. The binary has no version number, but 0.9.11 introduced FAKETIME_DISABLE_SHM. */
+export function patchOldFaketime(library: Buffer): Buffer {
+  if (library.includes("FAKETIME_DISABLE_SHM")) return library;
+  const patched = Buffer.from(library);
   for (const [name, other] of Object.entries(RENAMED)) {
     // The table of dynamic symbols comes before any other use of a function's name.
-    const at = mended.indexOf(name);
-    if (at >= 0) mended.write(other, at);
+    const at = patched.indexOf(name);
+    if (at >= 0) patched.write(other, at);
   }
-  return mended;
+  return patched;
 }
 
 async function libcOf({ server, env }: RedisInstallation, system: FindSystem): Promise<string | undefined> {
@@ -100,7 +133,7 @@ async function libcOf({ server, env }: RedisInstallation, system: FindSystem): P
 }
 
 /** Finds libfaketime where the usual distributions install it. */
-export function installedFaketime(): string | undefined {
+function installedFaketime(): string | undefined {
   const folders = ["/usr/lib", "/usr/lib64", "/usr/local/lib"].flatMap((folder) =>
     existsSync(folder) ? [folder, ...readdirSync(folder).map((name) => join(folder, name))] : [],
   );
@@ -120,7 +153,7 @@ async function privateCopy({
   if (!hasApt(system)) throw new Error("it is not installed, and can be fetched only on Debian and Ubuntu");
   onProgress?.(`No libfaketime is installed: fetching a private copy, once, into ${cache}`);
   const fresh = `${folder}.making-${process.pid}`;
-  supervisor?.ownFolder(fresh);
+  supervisor.ownFolder(fresh);
   try {
     mkdirSync(join(fresh, "packages"), { recursive: true, mode: 0o700 });
     const apt = createApt(system, join(fresh, "apt"));
@@ -139,7 +172,7 @@ async function privateCopy({
     if (libraryIn(folder) === undefined) renameSync(fresh, folder);
   } finally {
     rmSync(fresh, { recursive: true, force: true });
-    supervisor?.disownFolder(fresh);
+    supervisor.disownFolder(fresh);
   }
   const library = libraryIn(folder);
   if (library === undefined) throw new Error(`the package libfaketime holds no ${LIBRARY}`);

@@ -126,8 +126,8 @@ export class Instance {
         `advanceClock cannot change TTLs during ${blocking}. Heal it first, or use a fault of the network, such as black-hole or refuse.`,
       );
     }
-    const { shortenTtls } = await import("./shorten-ttls.ts");
-    await shortenTtls(await this.#servers.topology(), ms);
+    const { ageTtlsWithEvents } = await import("../redis/age-ttls.ts");
+    await ageTtlsWithEvents(await this.#servers.topology(), ms);
   }
 
   async reset(): Promise<void> {

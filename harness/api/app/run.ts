@@ -72,14 +72,11 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         first = await (await import("./redeliver-first.ts")).redeliverFirst(request.redelivery, folder, io);
       io.signal.throwIfAborted();
       const known = selectAccepted(request.accepted ?? [], "app", [nameProgram(plan.command, config.role)]);
-      if (
-        request.bail &&
-        readTested(resultOf([], undefined))!.found.some((found) => !isCoveredBy(known, found))
-      ) {
+      if (request.bail && readTested(resultOf([], undefined))!.found.some((found) => !isCoveredBy(known, found))) {
         decided.leftOut = ["all trials (--bail)"];
         return resultOf([], undefined);
       }
-      surroundings = await openSurroundings(request, run, io);
+      surroundings = await openSurroundings({ ...request, movesClock: true }, run, io);
       const { guard, stopped, requireDatabaseUse } = surroundings;
       decided = await runAppExperiment({
         ...request,

@@ -39,6 +39,8 @@ interface SurroundingsOptions {
   externalServer: NodeAddress | undefined;
   /** True: Node processes may connect only to this machine. */
   refusesOutside?: boolean;
+  /** Whether the run needs a clock that it can move. */
+  movesClock?: boolean;
 }
 
 export interface Surroundings {
@@ -91,7 +93,9 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
   const hooks = { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) };
   const redis: PrivateServer = { ...REDIS_PLACES, password: externalServer?.password };
   async function openForLane(owner: Supervisor, shown: CommandIo) {
-    const clock = await openMovedClock(plan, owner, (line) => shown.progress.note(line));
+    const clock = wanted.movesClock
+      ? await openMovedClock(plan, owner, (line) => shown.progress.note(line))
+      : undefined;
     const database = postgres === undefined ? undefined : await startDatabase(postgres, hooks, owner, shown, clock);
     const redirected = redirectAddresses(addresses, { postgres: database?.address, redis });
     // With several servers, the run has a better value for it.

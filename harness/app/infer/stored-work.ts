@@ -1,5 +1,6 @@
 import type { Redis } from "ioredis";
 import { hasRole } from "../../program/queues.ts";
+import { ageTtls } from "../../redis/age-ttls.ts";
 import { keyPattern } from "../../redis/commands.ts";
 
 /** The jobs that Redis has. A server of the user has data of others, too, so nothing is read there. */
@@ -68,14 +69,13 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
       }),
     async letAnHourPass(kept) {
       for (const admin of await primaries()) {
-        for (const key of await keysIn(admin)) {
-          const jobs = kept.includes(key) ? await admin.zrange(key, "0", "-1", "WITHSCORES").catch(() => []) : [];
+        for (const key of kept) {
+          const jobs = await admin.zrange(key, "0", "-1", "WITHSCORES").catch(() => []);
           for (let at = 0; at < jobs.length; at += 2) {
             await admin.zincrby(key, -(hourOn(Number(jobs[at + 1])) ?? 0), jobs[at] ?? "");
           }
-          const leftMs = await admin.pttl(key);
-          if (leftMs >= 0 && leftMs <= HOUR_S * 1000) await admin.del(key);
         }
+        await ageTtls(admin, HOUR_S * 1000);
       }
     },
   };

@@ -1,14 +1,14 @@
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import type { TopologyName } from "../../contracts/fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
+import type { MovedClock } from "../../program/moved-clock.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../../program/plan.ts";
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
-import { installedFaketime, mendFaketime, WALL_CLOCK_ONLY } from "../../redis/faketime.ts";
 import { lookUpFault } from "../default-faults.ts";
 import { type EarlyWrite, nameWrite } from "../infer/early-writes.ts";
 import type { Profile } from "../infer/profile.ts";
@@ -28,6 +28,7 @@ interface TrialContext {
   /** Empty: all. */
   only: readonly string[];
   temporaryFolder: string;
+  clock: MovedClock | undefined;
   environment: Readonly<Record<string, string | undefined>>;
 }
 
@@ -243,22 +244,19 @@ function withWrongClock({ name: role, command, workers: [first] }: Role, context
   if (plan.workers === 1) return "it needs two workers";
   const timetable = findTimetable(plan);
   const offsetMs = timetable ? chooseSkewMs(Math.min(...listGapsMs(timetable, Date.now()))) : CLOCK_OFFSET_MS;
-  const trialWith = (variables: Record<string, string>) => ({
+  const trial = {
     ...makeTrial("worker-clock", `offset=${time(offsetMs)}, for=4s, target=worker:${first}`, 4_000),
     role,
-    environmentOf: (worker: number) => (worker === first ? variables : {}),
-  });
+  };
   if (/^(node|npm|npx|pnpm|yarn|tsx|ts-node)$/.test(basename(command[0]?.split(" ")[0] ?? ""))) {
     const file = join(temporaryFolder, "wrong-clock.cjs");
     writeFileSync(file, writeWrongDate(offsetMs));
     const options = plan.env.NODE_OPTIONS ?? environment.NODE_OPTIONS ?? "";
-    return trialWith({ NODE_OPTIONS: `${options} --require ${JSON.stringify(file)}` });
+    const variables = { NODE_OPTIONS: `${options} --require ${JSON.stringify(file)}` };
+    return { ...trial, environmentOf: (worker) => (worker === first ? variables : {}) };
   }
-  const installed = installedFaketime();
-  if (installed === undefined) return "install libfaketime, or start the program with node";
-  const library = join(temporaryFolder, "libfaketime.so.1");
-  writeFileSync(library, mendFaketime(readFileSync(installed)));
-  return trialWith({ ...WALL_CLOCK_ONLY, LD_PRELOAD: library, FAKETIME: `+${offsetMs / 1000}` });
+  if (!context.clock) return "install libfaketime, or start the program with node";
+  return { ...trial, clockBehindS: (worker) => (worker === first ? -offsetMs / 1000 : 0) };
 }
 
 const writeWrongDate = (offsetMs: number): string => `const trueNow = Date.now;

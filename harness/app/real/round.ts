@@ -171,8 +171,9 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     );
     const seen = await observeRound({ ...options, shell, journal, recorder, activity, moments });
     observation = seen;
-    const leadMs = servers.clock ? moveToFirstTick(plan, servers.clock, profile?.ticks) : 0;
-    if (!servers.clock) await sleepUnlessAborted(findStartDelayMs(plan), signal);
+    const tickClock = findTimetable(plan) && servers.clock?.isMoved ? servers.clock : undefined;
+    const leadMs = tickClock ? moveToFirstTick(plan, tickClock, profile?.ticks) : 0;
+    if (!tickClock) await sleepUnlessAborted(findStartDelayMs(plan), signal);
     const running = startWorkers({
       supervisor,
       recorder,
@@ -250,7 +251,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     let baselineUndone: string[] = [];
     const play = async () => {
       const startedMs = performance.now();
-      if (servers.clock) testbed.movedTicks = new MovedTicks(testbed, servers.clock, { ...profile?.ticks, leadMs });
+      if (tickClock) testbed.movedTicks = new MovedTicks(testbed, tickClock, { ...profile?.ticks, leadMs });
       else started = await untilStarted(testbed, ports);
       expected.startupMs = performance.now() - startedMs;
       seen.startAdding();

@@ -240,7 +240,7 @@ async function openTopology(options: AppServerOptions, proxy: FaultProxy): Promi
     addNode: (node) => proxy.addNode({ ...node, ...shared }),
     ...(topology !== "single" && (await canComeFrom([sourceAddress("node:1")])) && { sourceAddress }),
   };
-  const env = redis && options.clock ? await makeRedisFollow(options.clock, redis) : {};
+  const env = redis && options.clock?.isMoved ? await makeRedisFollow(options.clock, redis) : {};
   if (redis && topology !== "external")
     return await startTopology[topology]({ redis, supervisor, folder: temporaryFolder, network, primaryName, env });
   return await connectExternal({

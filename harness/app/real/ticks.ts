@@ -4,7 +4,7 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { MovedClock } from "../../program/moved-clock.ts";
 import { type AppPlan, findTimetable, type Timetable } from "../../program/plan.ts";
 import { findNextTick, findPreviousTick, listGapsMs } from "../../program/timetable.ts";
-import { findFaketime, preloadInRedis } from "../../redis/faketime.ts";
+import { preloadInRedis, prepareFaketime } from "../../redis/faketime.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 
 const MAX_GAP_MS = 10_000;
@@ -26,17 +26,21 @@ export function findLongGap(plan: AppPlan): number | undefined {
   return gapMs > MAX_GAP_MS ? gapMs : undefined;
 }
 
-/** The clock of one set of servers. Undefined: the true clock will do. @throws UnavailableError without libfaketime */
+/** The clock of one set of servers. Undefined without libfaketime. @throws UnavailableError if `--due` needs it */
 export async function openMovedClock(
   plan: AppPlan,
   supervisor: Supervisor,
   onProgress: (line: string) => void,
 ): Promise<MovedClock | undefined> {
-  if (findLongGap(plan) === undefined) return undefined;
-  const library = await findFaketime({ supervisor, onProgress }).catch((error: unknown) => {
+  const skipsTicks = findLongGap(plan) !== undefined;
+  try {
+    const clock = new MovedClock(await prepareFaketime({ supervisor, onProgress }));
+    if (skipsTicks) clock.set(chooseClockStartMs(findTimetable(plan)!, Date.now()));
+    return clock;
+  } catch (error) {
+    if (!skipsTicks) return undefined;
     throw makeUnavailable(`libfaketime is missing: ${messageOf(error)}`, "Install the package libfaketime");
-  });
-  return new MovedClock(library, chooseClockStartMs(findTimetable(plan)!, Date.now()), supervisor);
+  }
 }
 
 /**

@@ -1,32 +1,10 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { ageTtls } from "../../redis/age-ttls.ts";
 import { CLOCK_FILE } from "../../redis/faketime.ts";
 import type { RedisServer } from "../../redis/server.ts";
-import { nowNs } from "../fault.ts";
-import { adminsOf, ownServers, redisFault, WITHOUT_CLUSTER, whileWritable } from "./servers.ts";
-
-/**
- * Redis stores the end of a key's TTL as a time of its wall clock. If the clock steps forward, every key expires earlier.
- * This script shortens the TTL of every key by the step, or lengthens it if the step is negative.
- * ARGV: step in ms. Gives the number of keys changed and deleted.
- */
-const SHIFT_TTLS = `
-local step, moved, deleted, cursor = tonumber(ARGV[1]), 0, 0, "0"
-repeat
-  local page = redis.call("SCAN", cursor, "COUNT", 1000)
-  cursor = page[1]
-  for _, key in ipairs(page[2]) do
-    local ttl = redis.call("PTTL", key)
-    if ttl >= 0 then
-      if ttl - step <= 0 then
-        deleted = deleted + redis.call("DEL", key)
-      else
-        moved = moved + redis.call("PEXPIRE", key, ttl - step)
-      end
-    end
-  end
-until cursor == "0"
-return {moved, deleted}`;
+import { nowNs, targetsIn } from "../fault.ts";
+import { ownServers, redisFault, WITHOUT_CLUSTER, whileWritable } from "./servers.ts";
 
 /** Changes the TTLs on a server as a step of its wall clock would. `TIME` and stream ids do not change. */
 export const redisClock = redisFault({
@@ -44,7 +22,9 @@ export const redisClock = redisFault({
   async inject(system, fault) {
     const step = Number(fault.parameters.step);
     await Promise.all(
-      adminsOf(system, fault).map((admin) => whileWritable(admin, () => admin.eval(SHIFT_TTLS, 0, step))),
+      targetsIn(system.nodes, fault).map(({ admin, owned }) =>
+        whileWritable(admin, () => ageTtls(admin, step, !owned)),
+      ),
     );
     return {};
   },

@@ -21,7 +21,8 @@ function writeFile(content) {
 }
 
 test("a clock moves only forward, and only for its own servers and workers", () => {
-  const [moved, other] = [1, 2].map(() => new MovedClock(writeFile(""), 0, { ownFolder }));
+  const [moved, other] = [1, 2].map(() => new MovedClock(writeFile("")));
+  moved.set(0);
   const read = (clock) => Number(readFileSync(clock.serverEnvironment.FAKETIME_TIMESTAMP_FILE, "utf8"));
   const before = [moved, other].map(read);
   expect([moved.advance(60_900), moved.advance(-5_000)]).toEqual([60_000, 0]);

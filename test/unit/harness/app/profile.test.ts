@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { createProfiler } from "../../../../harness/app/infer/profile.ts";
 import { sizeBacklog } from "../../../../harness/app/real/backlog.ts";
 import { describeTimeouts, planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
@@ -10,8 +10,6 @@ import { recoveryBoundMs } from "../../../../harness/app/trial/recovery-bound.ts
 import { parseEvents } from "../../../../harness/program/record/events.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
-
-vi.mock("../../../../harness/redis/faketime.ts", () => ({ installedFaketime: () => undefined }));
 
 /** The profile of a baseline in which each of two workers does two jobs like this one. `J` is the job, `W` its worker, and times start at 0. */
 function profileOf(job: string, periodicCommands = new Map()) {
@@ -133,6 +131,8 @@ test("a wrong clock that the program cannot be given is named as left out", () =
   const { faults, leftOut } = planFaults({ stated: { command: ["python", "worker.py"] } });
   expect(faults).not.toContain("worker-clock");
   expect(leftOut).toEqual(["worker-clock (install libfaketime, or start the program with node)"]);
+  const { rounds } = planFaults({ stated: { command: ["python", "worker.py"] }, clock: {}, only: ["worker-clock"] });
+  expect([1, 2].map(rounds[0][0].clockBehindS)).toEqual([-2, 0]);
 });
 
 test("the outage lasts as long as the repair of a managed Redis, so a client that gives up after 12 s fails", () => {

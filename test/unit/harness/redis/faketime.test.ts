@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { UnavailableError } from "../../../../harness/core/errors.ts";
-import { faketimeEnvironment } from "../../../../harness/redis/faketime.ts";
+import { faketimeEnvironment, patchOldFaketime } from "../../../../harness/redis/faketime.ts";
 import type { RedisInstallation } from "../../../../harness/redis/find-system.ts";
 import { fakeSystem } from "./fake-system.ts";
 
@@ -28,11 +28,16 @@ function cacheWith(library?: string): string {
   return cache;
 }
 
-test("libfaketime stands before libc in LD_PRELOAD", async () => {
+test("libfaketime must let a program sleep, and stands before libc in LD_PRELOAD", async () => {
   const library = "faketime/x64/root/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
   const cache = cacheWith(library);
-  const { system } = fakeSystem({ "/usr/bin/ldd": () => ldd });
-  const { LD_PRELOAD } = await faketimeEnvironment(redis, { system, cache });
+  const supervisor = { ownFolder: (folder) => onTestFinished(() => rmSync(folder, { recursive: true })) };
+  const prepare = (exitCode) => {
+    const { system } = fakeSystem({ "/usr/bin/ldd": () => ldd, "/bin/sh": () => ({ exitCode }) });
+    return faketimeEnvironment(redis, { system, cache, supervisor });
+  };
+  await expect(prepare(1)).rejects.toThrow("cannot sleep");
+  const { LD_PRELOAD } = await prepare(0);
   expect(LD_PRELOAD).toMatch(/libfaketime\.so\.1:\/lib\/x86_64-linux-gnu\/libc\.so\.6$/);
 });
 
@@ -57,4 +62,10 @@ test.each([
   expect(error).toBeInstanceOf(UnavailableError);
   expect(error.message).toMatch(why);
   expect(error.message).toMatch(/apt-get install libfaketime.*redis-clock/);
+});
+
+test("only a libfaketime older than 0.9.11 is patched", () => {
+  const patch = (text) => String(patchOldFaketime(Buffer.from(text)));
+  expect(patch("clock_nanosleep\0")).toBe("Clock_nanosleep\0");
+  expect(patch("clock_nanosleep\0FAKETIME_DISABLE_SHM")).toBe("clock_nanosleep\0FAKETIME_DISABLE_SHM");
 });

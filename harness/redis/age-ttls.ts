@@ -1,9 +1,29 @@
+// Changes TTLs as if time had passed on a Redis server.
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
-import { roleOf } from "../redis/admin-client.ts";
-import type { RunningTopology } from "../redis/topologies/topology.ts";
+import { roleOf } from "./admin-client.ts";
+import type { RunningTopology } from "./topologies/topology.ts";
 
-/** What is due gets a TTL of 1 ms. After this time, a read makes the server remove it. */
+/**
+ * One script, so that no client changes a key between the read and the write of its TTL. Returns the keys that are about to expire.
+ * ARGV: the elapsed time in ms, "delete" or "expire", and the database ("" for the selected one).
+ */
+const AGE_KEYS = `
+if ARGV[3] ~= "" then redis.call("SELECT", ARGV[3]) end
+local due = {}
+for _, key in ipairs(redis.call("KEYS", "*")) do
+  local ttl = redis.call("PTTL", key)
+  local left = ttl - tonumber(ARGV[1])
+  if ttl >= 0 and left <= 0 and ARGV[2] == "delete" then
+    redis.call("DEL", key)
+  elseif ttl >= 0 then
+    redis.call("PEXPIRE", key, string.format("%.0f", math.max(1, left)))
+    if left <= 0 then due[#due + 1] = key end
+  end
+end
+return due`;
+
+/** A key or field that must expire gets a TTL of 1 ms. After this delay, reading it makes the server remove it. */
 const UNTIL_EXPIRED_MS = 3;
 
 /** Returns the fields whose time is up. The flag lets it write on a server that is out of memory. */
@@ -20,8 +40,19 @@ for _, field in ipairs(redis.call("HKEYS", KEYS[1])) do
 end
 return due`;
 
-/** Shortens the TTL of every key and hash field in every database. Keys whose time is up expire, with their keyspace event, and are not deleted. */
-export async function shortenTtls({ nodes }: RunningTopology, ms: number): Promise<void> {
+/**
+ * Subtracts `elapsedMs`, which may be negative, from each key's TTL, and deletes the keys whose time is up.
+ * @param isShared the server is the user's, so only the selected database is changed
+ */
+export async function ageTtls(admin: Redis, elapsedMs: number, isShared = false): Promise<void> {
+  for (const db of isShared ? [""] : await listDatabases(admin)) await admin.eval(AGE_KEYS, 0, elapsedMs, "delete", db);
+}
+
+const listDatabases = async (client: Redis): Promise<string[]> =>
+  (await client.info("keyspace")).match(/(?<=^db)\d+(?=:)/gm) ?? [];
+
+/** Like `ageTtls`, but on each primary and for hash fields too. Keys expire with their keyspace event, which takes a few ms. */
+export async function ageTtlsWithEvents({ nodes }: RunningTopology, ms: number): Promise<void> {
   for (const { admin, server } of nodes) {
     // Replicas follow their primaries.
     if (nodes.length > 1 && (!server?.alive || (await roleOf(admin)) !== "master")) continue;
@@ -30,7 +61,7 @@ export async function shortenTtls({ nodes }: RunningTopology, ms: number): Promi
       // The version does not tell: Valkey always gives 7.2.
       const hasFieldTtls =
         server !== undefined && ((await client.call("COMMAND", "INFO", "HPTTL")) as unknown[])[0] !== null;
-      for (const [, db] of (await client.info("keyspace")).matchAll(/^db(\d+):/gm)) {
+      for (const db of await listDatabases(client)) {
         await client.select(Number(db));
         await shortenKeys(client, ms);
         if (hasFieldTtls) await shortenFields(client, ms);
@@ -42,15 +73,7 @@ export async function shortenTtls({ nodes }: RunningTopology, ms: number): Promi
 }
 
 async function shortenKeys(client: Redis, ms: number): Promise<void> {
-  const expired: Buffer[] = [];
-  await Promise.all(
-    (await scanKeys(client)).map(async (key) => {
-      const ttlMs = await client.pttl(key);
-      if (ttlMs < 0) return;
-      await client.pexpire(key, Math.max(1, ttlMs - ms));
-      if (ttlMs <= ms) expired.push(key);
-    }),
-  );
+  const expired = (await client.callBuffer("EVAL", AGE_KEYS, 0, ms, "expire", "")) as Buffer[];
   if (expired.length === 0) return;
   await sleep(UNTIL_EXPIRED_MS);
   await Promise.all(expired.map((key) => client.exists(key)));
@@ -59,7 +82,7 @@ async function shortenKeys(client: Redis, ms: number): Promise<void> {
 async function shortenFields(client: Redis, ms: number): Promise<void> {
   const expired: [key: Buffer, field: Buffer][] = [];
   await Promise.all(
-    (await scanKeys(client, { type: "hash" })).map(async (key) => {
+    (await client.keysBuffer("*")).map(async (key) => {
       const fields = (await client.callBuffer("EVAL", SHORTEN_FIELDS, 1, key, ms)) as Buffer[];
       for (const field of fields) expired.push([key, field]);
     }),
@@ -67,13 +90,4 @@ async function shortenFields(client: Redis, ms: number): Promise<void> {
   if (expired.length === 0) return;
   await sleep(UNTIL_EXPIRED_MS);
   await Promise.all(expired.map(([key, field]) => client.hexists(key, field)));
-}
-
-async function scanKeys(client: Redis, filter: { type?: string } = {}): Promise<Buffer[]> {
-  // SCAN may give a key twice, and keys need not be text.
-  const keys = new Map<string, Buffer>();
-  for await (const page of client.scanBufferStream({ count: 1_000, ...filter })) {
-    for (const key of page as Buffer[]) keys.set(key.toString("latin1"), key);
-  }
-  return [...keys.values()];
 }
