@@ -85,13 +85,13 @@ module.exports = {
     {
       name: "servers-know-no-search",
       severity: "error",
-      from: { path: "^harness/(postgres|redis|faults)/" },
+      from: { path: "^harness/(postgres|redis|faults|traffic)/" },
       to: { path: "^harness/(search|program)/" },
     },
     {
       name: "searches-know-no-program",
       severity: "error",
-      from: { path: "^harness/(traffic|search|simulation)/" },
+      from: { path: "^harness/(search|simulation)/" },
       to: { path: "^harness/program/" },
     },
     {

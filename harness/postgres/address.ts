@@ -1,8 +1,8 @@
 /** The superuser of the private server. A user name that is no role leads to it. */
 export const SUPERUSER = "postgres";
-/** A name that is no database of the setup leads to this one. */
+/** The default database. A login to a database that does not exist is routed here. */
 export const MAIN_DATABASE = "app";
-/** Only Holdfast itself connects to it. */
+/** The database for Holdfast's own administrative connections. */
 export const OWN_DATABASE = "postgres";
 export const POSTGRES_PORT = 5432;
 

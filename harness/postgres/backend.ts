@@ -20,7 +20,7 @@ import { real } from "./real.ts";
 /** The real time that a statement may take. The watchdog of a simulating process ends it after 30 s without work. */
 export const STATEMENT_TIMEOUT_MS = 25_000;
 
-/** Of all backends that this process has used. */
+/** The processor time of all PostgreSQL backends that this process has used. */
 export const backendCpu = new CpuMeter();
 
 /** The server has refused a login. */

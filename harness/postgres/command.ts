@@ -30,7 +30,7 @@ export interface CommandOptions {
   file: string;
   /** Where the command runs. Default: the project of `file`. */
   cwd?: string | undefined;
-  /** That of the server. */
+  /** The folder with the server's Unix socket. */
   folder: string;
   supervisor: Supervisor;
   /** Ends the command at once. */

@@ -11,7 +11,7 @@ export class CpuMeter {
     try {
       this.files.set(pid, { descriptor: real.openSync(`/proc/${pid}/schedstat`, "r"), ms: 0 });
     } catch {
-      // Then a search takes longer than it was told.
+      // Without /proc, this backend's time does not count towards `--time`.
     }
   }
 

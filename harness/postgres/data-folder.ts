@@ -60,7 +60,7 @@ export async function makeRunnable(found: PostgresInstallation, supervisor: Supe
 }
 
 const MEMORY = "/dev/shm";
-/** A container has 64 MB there, which one server fills. */
+/** The free space required to use /dev/shm. A container's default of 64 MB is too small for a server. */
 const MIN_FREE_BYTES = 2 ** 30;
 
 /** In memory where there is room: each reset makes and removes files. */

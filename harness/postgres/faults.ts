@@ -6,7 +6,7 @@ import type { Batch } from "./batches.ts";
 import { ERRORS } from "./errors.ts";
 import { asksForEncryption, encode, encodeError, type SqlError } from "./protocol.ts";
 
-/** It is in no registry, since only a run with a PostgreSQL has it. */
+/** This fault is not in the registry, because it exists only in runs with a PostgreSQL. */
 export const POSTGRES_RESTART: Omit<ProcessFaultDefinition, "inject"> = {
   name: "postgres-restart",
   group: "postgres",

@@ -108,7 +108,7 @@ export async function findInstalledPostgres(
 
 const followLinks = (path: string): string => (existsSync(path) ? realpathSync(path) : path);
 
-/** A text: why the programs of this folder will not do. */
+/** Returns the installation in a folder, or a string that says why it is unusable. */
 async function inspectFolder(
   system: FindSystem,
   bin: string,

@@ -17,7 +17,7 @@ const LOOPBACK = "127.0.0.1";
 type AcceptFrom = (client: Wire, clientPort: number) => Wire;
 
 export interface GatewayOptions extends Omit<PlainOptions, "password"> {
-  /** That of DATABASE_URL. */
+  /** The URL scheme for DATABASE_URL, such as `postgresql+asyncpg`. */
   scheme?: string | undefined;
   /** Is notified of each port of the gateway. */
   onListen?(address: { host: string; port: number }): void;

@@ -5,13 +5,13 @@ import type { Batch } from "./batches.ts";
 import { CLIENT, encode, Framer, isReady, readField, readType, SERVER } from "./protocol.ts";
 import { COMMENT, QUOTED_NAME, STRING } from "./sql-text.ts";
 
-/** How a statement outside a transaction commits: at a moment that can be held, or within its own text. */
+/** Whether the relay can pause an autocommit statement before it commits. */
 export type Autocommit = "pausable" | "unpausable";
 
 const NOT_CODE = new RegExp(`${COMMENT}|${QUOTED_NAME}|${STRING}`, "g");
 const COMMITS_OR_COPIES = /(^|;)\s*(commit|end|rollback|abort|prepare\s+transaction|copy)\b/i;
 const BEGINS = /(^|;)\s*(begin|start\s+transaction)\b/i;
-/** Regular expressions overflow on megabytes. */
+/** Only this much of a statement is scanned, because the regular expressions overflow the stack on megabytes. */
 const MAX_READ_TEXT = 100_000;
 /** The server refuses a procedure that commits, and a statement such as VACUUM, within a transaction. */
 const NEEDS_NO_TRANSACTION = ["2D000", "25001"];
@@ -45,7 +45,7 @@ export class TransactionStatus {
   }
 }
 
-/** Of a batch that was sent outside a transaction. Undefined if it commits nothing. */
+/** Classifies a batch that was sent outside a transaction. Returns undefined if it commits nothing. */
 export function findAutocommit({ sql, type }: Batch, isInStep: boolean): Autocommit | undefined {
   if (sql === undefined) return undefined;
   const code = sql.slice(0, MAX_READ_TEXT).replace(NOT_CODE, " ");

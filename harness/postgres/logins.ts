@@ -13,7 +13,7 @@ export interface Directory {
   settings: { database: string | null; role: string | null; values: string[] }[];
 }
 
-/** One value of JSON. */
+/** An SQL expression that returns a `Directory` as JSON. */
 export const DIRECTORY = `json_build_object(
   'databases', array(select datname from pg_database where not datistemplate and datname <> '${OWN_DATABASE}' and datname !~ '^${KEPT_PREFIX}' order by 1),
   'roles', array(select rolname from pg_authid where rolname !~ '^pg_' order by 1),
@@ -72,7 +72,7 @@ export function listGivenSettings(startup: ReadonlyMap<string, string>): string[
   return [...options, ...given];
 }
 
-/** The superuser, who stands in for a role that the setup has not made, would not see that there are any. */
+/** Detects row-level security, which a superuser login would silently bypass. */
 export const HAS_POLICIES = "select from pg_policy limit 1";
 
 export const describeHiddenPolicies = (name: string, user: string): string =>

@@ -16,7 +16,7 @@ export interface SearchOptions {
   seed: number;
   /** Processor time of all cores together. */
   timeMs: number;
-  /** False: the time is only a default, and gives way to `schedules` and to the first pass of the search. */
+  /** Whether the user gave `--time`. A default time limit yields to `schedules`, and never cuts the first pass short. */
   isTimeGiven: boolean;
   /** These two override the options of the simulation. */
   schedules?: number | undefined;
@@ -26,13 +26,13 @@ export interface SearchOptions {
   cores?: number | undefined;
   /** `schedules` are those of all shards together, and `timeMs` is for each. */
   shard?: Shard | undefined;
-  /** The search goes on past these. */
+  /** Known findings, which do not stop the search. */
   known?: readonly FindingKey[] | undefined;
   /** True if each violation becomes a known one. */
   collects?: boolean | undefined;
   /** True if the search goes on for its time after a violation, and reports one for each property, kind and cause. */
   goesOn?: boolean | undefined;
-  /** Warnings name lines of code from here. */
+  /** The folder to which source paths in warnings are relative. */
   cwd?: string | undefined;
   onProgress?(progress: SearchProgress): void;
   /** Called for a violation before it is shrunk. */
@@ -41,7 +41,7 @@ export interface SearchOptions {
   onConfirmed?(findings: readonly Confirmed[]): void;
 }
 
-/** A violation as a fresh process showed it. */
+/** A violation that was reproduced. */
 export interface Confirmed {
   schedule: FaultSchedule;
   violation: Violation;

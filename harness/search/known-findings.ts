@@ -20,17 +20,14 @@ export interface Played<Run> {
   run: Run;
 }
 
-/**
- * The findings that a search goes on past. A run passes over a violation if the faults of a known finding have struck. This asks whether
- * the violation needs them. It costs one run for each of them, and no shrinking.
- */
+/** Known findings, which the search skips. To check that a violation really is the known one, its schedule is rerun without each of the known finding's faults. */
 export class KnownFindings<Run extends Observed> {
   readonly keys: FindingKey[];
-  /** Those of `keys` that this search has found and reports itself. Each stands for its causes under any faults. */
+  /** The keys that this search reported itself. They match by cause, regardless of the faults. */
   private readonly reported = new Set<FindingKey>();
   private readonly occurred = new Map<FindingKey, PassedOver>();
   private readonly play: (schedule: FaultSchedule) => Promise<Run>;
-  /** Most schedules have one fault, and are the same without it. So the last run without faults is kept. */
+  /** Caches the latest fault-free run, because removing the fault from most schedules gives that same run. */
   private baseline: { text: string; run: Run } | undefined;
 
   /** @param play runs a schedule, and passes over `keys` */
@@ -43,7 +40,7 @@ export class KnownFindings<Run extends Observed> {
     return [...this.occurred.values()];
   }
 
-  /** Resolves with a part of the schedule in which a violation is new. Without one, with what it was given. */
+  /** Looks for a subset of the faults under which a skipped violation counts as new. Returns `played` if there is none. */
   async lookBehind(played: Played<Run>, foundAfter: number): Promise<Played<Run>> {
     const { schedule, run } = played;
     if (run.violation) return played;

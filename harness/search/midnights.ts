@@ -1,4 +1,4 @@
-/** The days that begin: a plain one, the first after a month of 31 days that a shorter one follows, and that of a year. */
+/** The date boundaries to test: an ordinary midnight, the end of a 31-day month before a shorter one, and New Year. */
 const NEW_DAYS_MS = [Date.UTC(2026, 0, 15), Date.UTC(2026, 1, 1), Date.UTC(2027, 0, 1)];
 
 /** A moment of a run, and the `TZ` of the process that works then. */
@@ -7,7 +7,7 @@ export interface Moment {
   timeZone?: string | undefined;
 }
 
-/** The starts with which a new day begins at this moment, in UTC and in the zone of the process. Ms since the Unix epoch. */
+/** The start times (Unix ms) for which midnight falls on this moment, in UTC and in the process's time zone. */
 export function findStartsBeforeMidnight({ atMs, timeZone }: Moment): number[] {
   if (atMs === undefined) return [];
   const midnightsMs = NEW_DAYS_MS.flatMap((dayMs) => [dayMs, dayMs - findOffsetMs(timeZone, dayMs)]);

@@ -1,5 +1,6 @@
 import type { CommandFault, CommandPlace } from "../contracts/command-fault.ts";
 import type { Stop } from "../traffic/places/origins.ts";
+import type { StruckFault } from "../traffic/request-log.ts";
 import type { RecordedEntry } from "../traffic/timeline.ts";
 import type { Support } from "../verdict/evidence.ts";
 import type { Assumption, Limit } from "../verdict/property.ts";
@@ -34,13 +35,13 @@ export interface RunOrder {
   mostCpuMs?: number | undefined;
   /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */
   follows?: readonly TimedCommand[] | undefined;
-  /** What the search of a scenario tells its trial. */
+  /** The `PlayHints` of a scenario run. */
   hints?: unknown;
 }
 
 /** What a run has to say beside its verdict. */
 export interface Remarks {
-  /** By their subject. A search keeps the first of each. */
+  /** Warnings by subject. A search keeps the first for each subject. */
   warnings: Record<string, string>;
   limits: Limit[];
   assumptions: Assumption[];
@@ -48,7 +49,7 @@ export interface Remarks {
   masked: string[];
 }
 
-/** Another load of a simulation. A schedule names it as its `trial`. */
+/** An alternative workload that a simulation offers. A schedule selects it with `trial`. */
 export interface LoadOffer {
   name: string;
   /** Where its faults strike: at the kinds of commands that the usual load lacks, or at a statement in the midst of it. */
@@ -59,9 +60,9 @@ export interface LoadOffer {
 export interface Observed {
   /** The credentials of its requests, which the process that reports must hide, too. */
   seenSecrets?: string[] | undefined;
-  /** Only a simulation that plays scenarios has it. It describes them for their search. */
+  /** The outlines of the scenarios, if this simulation plays any. */
   scenarios?: unknown;
-  /** Only a simulation that offers work for as long as a fault is repeated has them. */
+  /** Alternative workloads, for simulations that can keep working while a fault is repeated. */
   loads?: LoadOffer[] | undefined;
   /** Schedules that the simulation asks for, such as faults at a tick. They bring their own wrong clocks, so no clock steps at a command. */
   schedules?: Omit<FaultSchedule, "seed">[] | undefined;
@@ -77,15 +78,15 @@ export interface Observed {
   isCutShort?: boolean | undefined;
   /** Why the run could not go on: the code needs something that is not simulated. */
   gap?: string | undefined;
-  /** True if the reason is `mostCpuMs`. */
+  /** Whether the run was abandoned because it exceeded `mostCpuMs`. */
   isOutOfTime?: boolean | undefined;
   /** How many events the processes had. */
   events?: number | undefined;
-  /** The faults whose commands came. */
+  /** The faults that were really injected. */
   struck: CommandFault[];
   /** The properties that were checked. */
   checked: string[];
-  /** By the name of a property, what happened that speaks for it. A search adds up that of all its runs. */
+  /** The evidence that each property was tested. A search sums it over all runs. */
   support?: Record<string, Support> | undefined;
   /** For each `sim.sometimes`, whether it was reached. */
   situations: Record<string, boolean>;
@@ -99,22 +100,11 @@ export interface Observed {
   /** A hash of who sent which kind of command when. */
   shape: number;
   timeline?: RecordedTimeline | undefined;
-  /** True if `skipsStarting` would have made another run of it. */
+  /** Whether a request waited for a starting process, so that `skipsStarting` would change this run. */
   hasWaitedForStart?: boolean | undefined;
-  /** The answer of a real run that tries a program out. Undefined if it has none. */
+  /** For a trial run on real processes: whether the program works. Undefined if that was not determined. */
   works?: boolean | undefined;
   endMs: number;
-}
-
-export interface StruckFault {
-  fault: CommandFault;
-  atMs: number;
-  /** The keys, channels, tables or hosts of its command. */
-  touches: readonly string[];
-  /** The line that sent its command, and the line that called that function. */
-  place: string | undefined;
-  caller: string | undefined;
-  stop: Stop | undefined;
 }
 
 export interface RecordedTimeline {

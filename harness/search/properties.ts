@@ -19,13 +19,13 @@ export interface Violation {
   atMs: number;
   /** Orders the findings of one search: 0 is the most severe. Default: 0. */
   rank?: number | undefined;
-  /** The words that name the job to which it happened, and those of all other jobs. They choose the excerpt. */
+  /** The strings that identify the affected job and all other jobs. They select the timeline entries to show. */
   jobs?: { own: string[]; others: string[] } | undefined;
   /** The part of the run that led to it. The excerpt has no entries from outside. Default: all. */
   span?: { fromMs: number; untilMs: number } | undefined;
-  /** Where its mistake may be. It is a case of an earlier finding if it has all causes of that one. */
+  /** The suspected causes. A violation that has all causes of an earlier finding is a duplicate of it. */
   causes?: string[] | undefined;
-  /** Only the finding of a scenario has them: the tables and hosts that differ, and all that its actions write. They choose the excerpt. */
+  /** For scenarios: the tables and hosts that differ, and all that the actions write. They select the timeline entries to show. */
   subjects?: { harmed: string[]; written: string[] } | undefined;
 }
 

@@ -7,10 +7,7 @@ interface Command {
 
 const MAX_SERIES = 20_000;
 
-/**
- * Strikes the last fault of a schedule again, at the next command of the same kind: at a retry, after a restart, or in the next process. A
- * counter of attempts shows no new branch until it runs over, so nothing else leads there.
- */
+/** Repeats a schedule's last fault at the next command of the same kind. Only repeated faults exhaust a retry counter, and coverage guidance would not find that. */
 export class Repeats<Schedule extends { faults: CommandFault[] }> {
   private readonly waiting: Schedule[] = [];
   /** The series of faults that have been drawn. Lengths within a factor of 4 count as one. */
@@ -23,7 +20,7 @@ export class Repeats<Schedule extends { faults: CommandFault[] }> {
     const series = faults.filter(({ name, at }) => name === last.name && at.command === last.at.command);
     const struck = new Set(series.map(({ at }) => at.process));
     const same = commands.filter((command) => command.kind === kind);
-    // A series goes through the processes only if it has done so from its start.
+    // A series moves on to the next process only if its earlier faults did too.
     const inNextProcess = struck.size === series.length ? same.find(({ at }) => !struck.has(at.process)) : undefined;
     for (const next of [same[0], inNextProcess]) {
       if (!next || this.known.size >= MAX_SERIES) continue;

@@ -22,7 +22,7 @@ export async function shrink<Schedule, Found extends { schedule: Schedule }>(
   return smallest;
 }
 
-/** The same schedule always shows the same, so it is run only once. */
+/** Caches outcomes, because a schedule is deterministic. */
 export function onceEach<Schedule, Outcome>(run: (schedule: Schedule) => Promise<Outcome>): typeof run {
   const known = new Map<string, Promise<Outcome>>();
   return (schedule) => {

@@ -2,7 +2,7 @@ import { type CommandFault, type CommandFaultName, SEARCH_FAULTS } from "../cont
 
 const DELAYS = ["delay-request", "delay-reply"] as const;
 
-/** The faults that do a part of what another one does. No way leads back, so shrinking ends. */
+/** For each fault, the simpler faults that have part of its effect. The relation has no cycles, so shrinking terminates. */
 const PARTS: Partial<Record<CommandFaultName, readonly CommandFaultName[]>> = {
   partition: DELAYS,
   "redis-kill": ["reset", "delay-request"],

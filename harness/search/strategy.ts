@@ -17,7 +17,7 @@ import { drawOvertaking } from "./overtaking.ts";
 import { Repeats } from "./repeats.ts";
 import { dealTo, WHOLE } from "./split.ts";
 
-/** A process may have `eventsPerSecond` for any time, and `events` beyond that. */
+/** A token bucket for a process's events: a sustained rate of `eventsPerSecond`, and a burst of `events`. */
 export interface EventBudget {
   events: number;
   eventsPerSecond: number;
@@ -35,9 +35,9 @@ export interface FaultSchedule {
   startMs?: number | undefined;
   /** Absent: events are only counted, as in the run without faults from which the budget is made. */
   budget?: EventBudget | undefined;
-  /** Only a counterexample has it, if `group.fetch` waited for a starting process while another one listened. */
+  /** Stored in a counterexample if `group.fetch` waited for a starting process while another one was listening. */
   waitsForStarts?: boolean | undefined;
-  /** Only a counterexample has it, if it made an HTTP connection. */
+  /** Stored in a counterexample that made an HTTP connection, so that its replay uses keep-alive too. */
   keepsHttpAlive?: boolean | undefined;
   /** Known findings. The run notes them, and goes on if it can. */
   passesOver?: FindingKey[] | undefined;
@@ -54,9 +54,9 @@ export interface SeenCommand extends Moment {
   /** Only the commands of a scenario have their text: that of a statement, or the words of a command to Redis. */
   sql?: string | undefined;
   words?: readonly string[] | undefined;
-  /** Only reused processes tell it. True: its transaction is still open after it. */
+  /** Whether a transaction is still open after this command. Known on real processes only. */
   isInTransaction?: boolean | undefined;
-  /** Only a statement of a scenario has it, if it was sent outside a transaction. */
+  /** For a scenario's statement outside a transaction: whether it can be paused before it commits. */
   autocommit?: Autocommit | undefined;
 }
 
@@ -68,11 +68,11 @@ export interface Times {
   windowMs: number;
 }
 
-/** Longer than a round trip, and shorter than any sensible timeout. */
+/** The length of a short fault: more than a round trip, and less than any sensible timeout. */
 export const SHORT_MS = 30;
 const MAX_FAULTS = 5;
 const MAX_REMEMBERED = 50_000;
-/** So often a schedule is drawn again if it has run before. */
+/** How often to redraw a random schedule that has already run. */
 const MAX_DRAWS = 100;
 const MAX_TARGETS = 2_000;
 const MAX_PLACES = 50;
@@ -160,10 +160,7 @@ interface Single {
   command: SeenCommand;
 }
 
-/**
- * Chooses the schedules of a search. First each fault strikes, and midnight comes, at one command of each kind. Then each fault at each further
- * command takes turns with the ways that combine faults.
- */
+/** Chooses the schedules of a search. The first pass injects each fault at one command of each kind. After it, the remaining single faults alternate with combinations. */
 export class Strategy {
   private readonly random: RandomStream;
   private readonly variants: readonly FaultVariant[];
@@ -173,7 +170,7 @@ export class Strategy {
   private readonly midnights: Iterator<Single, undefined>;
   /** The command of each systematic schedule that was drawn, and whether it belongs to the first pass. */
   private readonly aims = new WeakMap<FaultSchedule, { command: SeenCommand; isFirst: boolean }>();
-  /** How many single faults have still to run at a command, and how much of the first pass at a kind. Those that had all are not here. */
+  /** The number of pending single-fault schedules per command, and of first-pass schedules per kind. Finished entries are removed. */
   private readonly leftAtCommand = new Map<SeenCommand, number>();
   private readonly leftAtKind = new Map<string, number>();
   private readonly kinds: number;
@@ -327,7 +324,7 @@ export class Strategy {
     return { seed: this.drawSeed(), faults: [] };
   }
 
-  /** The same schedule always shows the same. */
+  /** Schedules are deterministic, so repeating one would add nothing. */
   private isNew(schedule: FaultSchedule): boolean {
     const text = JSON.stringify(schedule);
     if (this.known.has(text)) return false;
@@ -335,7 +332,7 @@ export class Strategy {
     return true;
   }
 
-  /** `npm run soak -- depth` measures these shares. A way that has nothing to try leaves its share to the others. */
+  /** Picks a strategy for combining faults at random, with weights measured by `npm run soak -- depth`. An exhausted strategy yields to the others. */
   private combine(): FaultSchedule | undefined {
     const way = this.random.float();
     if (way < 0.3) return this.repeats.next();
@@ -381,7 +378,7 @@ export class Strategy {
     return { ...schedule, faults: [...schedule.faults, fault] };
   }
 
-  /** The way to a branch, with other random numbers for the code under test and its packets. */
+  /** Reruns a schedule that reaches a target branch, with a different seed. */
   private withOtherSeed(): FaultSchedule {
     const { places } = this.random.pick([...this.targets.values()]);
     return { ...this.random.pick(places).schedule, seed: this.drawSeed() };
@@ -393,7 +390,7 @@ export class Strategy {
     return faults.length > 0 ? { seed: this.seed, faults } : undefined;
   }
 
-  /** Faults can do harm together although none shows a new branch. With few kinds in a schedule, many of one kind come together. */
+  /** Swarm testing: combines many faults of a few kinds, to find failures that no single fault hints at. */
   private swarm(): FaultSchedule | undefined {
     const { random } = this;
     if (this.commands.length === 0) return undefined;
@@ -410,7 +407,7 @@ export class Strategy {
     return this.random.whole(0, 0x7fff_ffff);
   }
 
-  /** Some times of the code are neither a TTL nor a timeout. Each order of magnitude is as likely, from a third of the short length on. */
+  /** Draws a log-uniform fault length, to hit time limits in the code that were not seen as a TTL or timeout. */
   private withOtherLength(variant: FaultVariant): FaultVariant {
     if (variant.ms === undefined) return variant;
     const leastMs = SHORT_MS / 3;

@@ -12,7 +12,7 @@ function bodyOf(stream: NodeJS.ReadableStream): Promise<Buffer> {
 const pairsOf = (raw: readonly string[]): [string, string][] =>
   raw.flatMap((name, index) => (index % 2 === 0 ? [[name, raw[index + 1]!] as [string, string]] : []));
 
-/** Makes a listener for `node:http` of a stub. @param failed gets the assertions that fail in the handler */
+/** Adapts a stub handler to a `node:http` listener. @param failed receives assertion failures from the handler */
 export function answerWith(
   handler: (request: Request) => Response | Promise<Response>,
   failed: (error: unknown) => void,
@@ -26,7 +26,7 @@ export function answerWith(
         body: body.length > 0 ? body : null,
       });
       const response = await handler(request);
-      // What is there at once leaves in one packet.
+      // Send the immediately available parts of the response in one packet.
       const { socket } = incoming;
       socket.cork();
       process.nextTick(() => socket.uncork());

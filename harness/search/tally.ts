@@ -16,7 +16,7 @@ export class Tally {
   schedules = 0;
   /** At each index, the schedules in which so many faults struck. */
   readonly schedulesByFaults: number[] = [];
-  /** Each once. */
+  /** Tolerated failures, without duplicates. */
   readonly limits: Limit[] = [];
   readonly assumptions: Assumption[] = [];
   private readonly held = new Map<string, number>();
@@ -69,7 +69,7 @@ export class Tally {
     for (const crash of crashes) if (this.crashes.size < MAX_CRASHES) this.crashes.add(crash);
   }
 
-  /** Also for what only the search knows, such as a checklist of all that it has to try. */
+  /** Adds evidence for a property, from a run or from the search as a whole. */
   addSupport(name: string, { claim, evidence }: Support): void {
     this.support.set(name, { claim, evidence: addEvidence(this.support.get(name)?.evidence ?? {}, evidence) });
   }
@@ -145,7 +145,7 @@ export class Tally {
   }
 }
 
-/** The same limit has other times and job numbers in each schedule. */
+/** Strips numbers, because the message of one tolerated failure has different times and job ids in each schedule. */
 const withoutFigures = (message: string): string => message.replace(/\d[\d.,]*/g, "");
 const isSameLimit = (one: Limit, other: Limit): boolean =>
   one.property === other.property && withoutFigures(one.message) === withoutFigures(other.message);

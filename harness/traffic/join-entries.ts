@@ -1,7 +1,7 @@
 import { effectOf } from "../contracts/command-fault.ts";
 import type { RecordedEntry } from "./timeline.ts";
 
-/** A reply that comes within this time stands with its command. */
+/** A reply within this time is shown on the same timeline row as its command. */
 const PROMPT_MS = 20;
 
 export const HTTP_REQUEST = /^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE) [\w.:-]+\/\S*$/;
@@ -56,7 +56,7 @@ function commandOf(
     if (found && one.process === process && hasLostReply(one)) break;
     if (one.kind === "command" && one.process === process && one.text === text && one.reply === undefined) found = one;
   }
-  // What has happened since such a request may have caused its reply.
+  // Keep the reply to a blocking or HTTP request separate if other events came in between, since they may have caused it.
   const waits = HTTP_REQUEST.test(text) || BLOCKING.test(text);
   return waits && found !== before.at(-1) ? undefined : found;
 }

@@ -36,13 +36,13 @@ class Gate {
 /** A command to Redis, a batch for PostgreSQL, or an HTTP request. */
 export interface Request {
   bytes: Buffer;
-  /** Only in a run that finds places. */
+  /** Present only while source lines are being captured. */
   sent?: SentRequest | undefined;
   /** Undefined if no fault is aimed at it. */
   kind: string | undefined;
-  /** Only a command has them. */
+  /** The arguments of a Redis command. */
   words?: readonly string[];
-  /** Only what goes to PostgreSQL has it. */
+  /** The messages of a PostgreSQL request. */
   batch?: Batch;
   /** If set, the commit of this request waits. */
   heldCommit?: { commit: HeldCommit; openGate?(): void };
@@ -63,7 +63,7 @@ export interface LinkEnds<From extends Sender = Sender> {
   isToReceiver?: boolean;
 }
 
-/** What a link asks and tells. */
+/** The callbacks by which a link reports its traffic and lets it be delayed. */
 export interface LinkWatcher<From extends Sender = Sender> {
   /** True if `record` needs no statements of PostgreSQL now. */
   skipsStatements?(): boolean;
@@ -122,7 +122,7 @@ export class Link<From extends Sender = Sender> implements Wire {
   private framer: ReplyFramer | undefined;
   private isSubscribed = false;
   private readonly transaction = new TransactionStatus();
-  /** It gets the bytes of the server until its commit has passed. */
+  /** While a commit is paused, this receives the server's bytes instead of the client. */
   private heldCommit: HeldCommit | undefined;
 
   constructor(client: Wire, accept: Accept, to: LinkEnds<From>, watcher: LinkWatcher<From>) {
@@ -299,7 +299,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     if (status) this.answered(status);
   }
 
-  /** A reply stands with its request, unless something has happened in between. */
+  /** Records a reply under the text of the request that it answers. */
   private answered(reply: string, isError = false): void {
     const request = this.unanswered.shift();
     const entry = request && ("text" in request ? request : isError && this.recordFailedSelect(request));

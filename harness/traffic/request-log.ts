@@ -1,9 +1,20 @@
 import { type CommandFault, effectOf } from "../contracts/command-fault.ts";
 import { groupBy } from "../core/collections.ts";
 import { findKeys } from "../redis/commands.ts";
-import type { StruckFault } from "../search/observed.ts";
 import type { Link, Request } from "./link.ts";
+import type { Stop } from "./places/origins.ts";
 import { type RecordedEntry, withTitles } from "./timeline.ts";
+
+export interface StruckFault {
+  fault: CommandFault;
+  atMs: number;
+  /** The keys, channels, tables or hosts of its command. */
+  touches: readonly string[];
+  /** The line that sent its command, and the line that called that function. */
+  place: string | undefined;
+  caller: string | undefined;
+  stop: Stop | undefined;
+}
 
 /** Joins the entries of a timeline with the requests that they show. */
 export class RequestLog {

@@ -29,6 +29,7 @@ afterAll(() => rmSync(house, { recursive: true, force: true }));
 const accomplice = { "harness/lock/ring-b.ts": 'import { a } from "./ring-a.ts";\nexport const b = () => a;\n' };
 
 const sound = {
+  "harness/search/pool.ts": "export const pool = 1;\n",
   "harness/scenario/warm/bed.ts": "export const bed = 1;\n",
   "harness/contracts/lock.ts": "export interface Lock { name: string }\n",
   "harness/statistics/mean.ts": "export const mean = (a: number, b: number) => (a + b) / 2;\n",
@@ -75,6 +76,7 @@ const planted = [
     'export { now } from "../../simulation/clock.ts";\n',
   ],
   ["servers-know-no-search", "harness/redis/bad-program.ts", 'export { plan } from "../program/plan.ts";\n'],
+  ["servers-know-no-search", "harness/traffic/bad.ts", 'export { pool } from "../search/pool.ts";\n'],
   ["searches-know-no-program", "harness/search/bad.ts", 'export { plan } from "../program/plan.ts";\n'],
   ["real-runs-know-no-simulation", "harness/postgres/bad.ts", 'export { now } from "../simulation/clock.ts";\n'],
   ["only-the-command-line-imports-the-api", "harness/lock/bad-api.ts", 'export { run } from "../api/run.ts";\n'],

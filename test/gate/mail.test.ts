@@ -14,10 +14,10 @@ const TEXT = "Grüße, Ann\n.\n..and a line with dots";
 const MAIL = { from: "shop@example.com", to: "ann@example.com", bcc: "bob@example.com", subject: "Grüße", text: TEXT };
 const RECEIVED = { url: "mailto:ann@example.com,bob@example.com", headers: { subject: "Grüße" }, body: TEXT };
 
-async function startStandIn(more = {}) {
+async function startStub(more = {}) {
   const mails = [];
   const sockets = [];
-  const mailbox = { offersStartTls: false, failsNow: () => false, add: (mail) => mails.push(mail), ...more };
+  const mailbox = { offersStartTls: false, shouldInjectFailure: () => false, add: (mail) => mails.push(mail), ...more };
   const server = net.createServer(serveMail(mailbox, certificate)).on("connection", (socket) => sockets.push(socket));
   onTestFinished(() => void server.close());
   await once(server.listen(0, host), "listening");
@@ -39,26 +39,26 @@ describe("Nodemailer", () => {
     ["XOAUTH2", { auth: { type: "OAuth2", user: "shop", accessToken: "token" } }],
     ["STARTTLS that was not offered", { auth, requireTLS: true, tls: { ca: certificate.cert } }],
   ])("hands over a mail with %s", async (_, options) => {
-    const { mails, send } = await startStandIn();
+    const { mails, send } = await startStub();
     await send(options);
     expect(mails).toMatchObject([RECEIVED]);
   });
 
   test("hands over a mail whose addresses have no domain", async () => {
-    const { mails, send } = await startStandIn();
+    const { mails, send } = await startStub();
     await send({}, { ...MAIL, envelope: { from: { address: "shop" }, to: [{ address: "ann" }] } });
     expect(mails).toMatchObject([{ url: "mailto:ann" }]);
   });
 
   test("gets a temporary error when the stand-in fails, and its next try arrives", async () => {
-    const { mails, send } = await startStandIn({ failsNow: vi.fn(() => false).mockReturnValueOnce(true) });
+    const { mails, send } = await startStub({ shouldInjectFailure: vi.fn(() => false).mockReturnValueOnce(true) });
     await expect(send()).rejects.toMatchObject({ responseCode: 451 });
     await send();
     expect(mails).toHaveLength(1);
   });
 
   test("leaves the stand-in working when it does not trust the certificate", async () => {
-    const { mails, send } = await startStandIn({ offersStartTls: true });
+    const { mails, send } = await startStub({ offersStartTls: true });
     await expect(send()).rejects.toThrow("self-signed");
     await send({ ignoreTLS: true });
     expect(mails).toHaveLength(1);
@@ -73,7 +73,7 @@ describe.skipIf(!python)("Python's smtplib", () => {
     ["AUTH LOGIN", 'smtp.auth("LOGIN", smtp.auth_login)'],
     ["STARTTLS", 'smtp.starttls(context=ssl.create_default_context(cadata=sys.argv[1])); smtp.login("shop", "secret")'],
   ])("hands over a mail with %s", async (_, step) => {
-    const { port, mails } = await startStandIn({ offersStartTls: true });
+    const { port, mails } = await startStub({ offersStartTls: true });
     const code = `import smtplib, ssl, sys
 from email.message import EmailMessage
 mail = EmailMessage()
@@ -90,7 +90,7 @@ with smtplib.SMTP("${host}", ${port}, local_hostname="localhost") as smtp:
 });
 
 test("the greeting waits for no timer", async () => {
-  const { port } = await startStandIn();
+  const { port } = await startStub();
   vi.useFakeTimers({ toFake: ["setTimeout"] });
   onTestFinished(() => vi.useRealTimers());
   const client = net.connect(port, host);
@@ -99,7 +99,7 @@ test("the greeting waits for no timer", async () => {
 });
 
 test("a mail whose connection breaks before its last dot is not taken", async () => {
-  const { port, mails, sockets, send } = await startStandIn();
+  const { port, mails, sockets, send } = await startStub();
   const client = net.connect(port, host);
   for (const line of [
     "EHLO shop",
@@ -118,7 +118,7 @@ test("a mail whose connection breaks before its last dot is not taken", async ()
 });
 
 test("the stand-in offers nothing that would change the packets of a stored counterexample", async () => {
-  const client = net.connect((await startStandIn()).port, host);
+  const client = net.connect((await startStub()).port, host);
   await once(client, "data");
   client.write("EHLO shop\r\n");
   const offers = String(await once(client, "data"));

@@ -6,6 +6,7 @@ import { text } from "node:stream/consumers";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { listInstalledFrameworks, SETUP_LINES } from "../../harness/scenario/recorded/frameworks.ts";
 import { prepareForwarding } from "../../harness/scenario/recorded/own-process.ts";
 import { project } from "../e2e/simulations/project.ts";
 
@@ -19,7 +20,8 @@ async function runTests(command, cwd) {
   const supervisor = await startSupervisor({ runId: `tests-as-written-${process.pid}-${Date.now()}` });
   onTestFinished(() => Promise.all([supervisor.close(), service.close()]));
   await once(service.listen(0, "127.0.0.1"), "listening");
-  const { env, readNotes } = prepareForwarding({}, `http://127.0.0.1:${service.address().port}`, cwd, supervisor);
+  const BASE_URL = `http://127.0.0.1:${service.address().port}`;
+  const { env, readNotes } = prepareForwarding({ BASE_URL }, BASE_URL, cwd, supervisor);
   const { exitCode, all } = await execa(command, { shell: true, cwd, env, all: true, reject: false });
   expect(exitCode, all).toBe(0);
   return { received: received.sort(), notes: readNotes() };
@@ -92,10 +94,33 @@ test.each([
     ["/express", "/hapi", "/hono", "/inject", "/plain", "/supertest?q=1"].map((path) => `POST ${path} x`),
   );
   expect(notes).toEqual({
-    forwarded: ["Fastify's inject", "Hapi's inject", `src/app.${extension}`, "supertest"],
+    forwarded: ["Fastify's inject", "Hapi's inject", "Hono's app.request", `src/app.${extension}`, "supertest"],
     mock: [`api.test.${extension}`],
     refused: [],
   });
+});
+
+test.each([
+  [
+    "hono",
+    'app = new (require("hono").Hono)()',
+    'app.request("/a", { method: "POST", body: "x" }).then((r) => r.text())',
+  ],
+  [
+    "fastify",
+    'app = require("fastify")()',
+    'app.inject({ method: "POST", url: "/a", payload: "x" }).then((r) => r.body)',
+  ],
+  [
+    "@hapi/hapi",
+    'server = require("@hapi/hapi").server()',
+    'server.inject({ method: "POST", url: "/a", payload: "x" }).then((r) => r.payload)',
+  ],
+])("without the preload, the suggested line of test setup forwards the requests of %s", async (name, create, call) => {
+  const script = `process.exitCode = 1; const ${create}; ${SETUP_LINES[name]} ${call}.then((text) => process.exit(text === "service" ? 0 : 1));`;
+  const cwd = project({ "test.cjs": script }, [name]);
+  expect(listInstalledFrameworks(cwd)).toContain(name);
+  expect((await runTests("NODE_OPTIONS= node test.cjs", cwd)).received).toEqual(["POST /a x"]);
 });
 
 test("a server of the project keeps a request from another process, and a closed port is noted", async () => {

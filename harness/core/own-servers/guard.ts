@@ -25,7 +25,7 @@ export interface Guard {
 export interface GuardOptions {
   project: Project;
   kinds: readonly ServerKind[];
-  /** Those that the project's variables name. */
+  /** The server addresses found in the project's environment variables. */
   addresses: readonly OwnAddress[];
   refusesOutside?: boolean | undefined;
   supervisor: Supervisor;
@@ -37,7 +37,7 @@ const CHECK_EVERY_MS = 100;
 
 export function openGuard(options: GuardOptions): Guard {
   const { project, kinds, addresses, refusesOutside = false, supervisor, onRefusal } = options;
-  // Files carry the news, because a process can read and write them at once, even just before it crashes.
+  // Guarded processes communicate through files, which they can use synchronously even just before a crash.
   const folder = makeOwnedFolder(supervisor);
   // A program may change its user. So all may enter the folder, but only the programs know the names in it.
   chmodSync(folder, 0o711);

@@ -1,26 +1,32 @@
-import type { Socket } from "node:net";
+import type { Socket, TcpSocketConnectOpts } from "node:net";
 
-/** Where a socket is told to connect, in whichever form its caller has said it. */
+/** The options of a `connect` call, whichever of its signatures the caller used. */
 export interface Destination {
   host?: unknown;
   port?: unknown;
   path?: unknown;
+  localAddress?: unknown;
 }
 
-/** What becomes of a connection. Undefined if it goes on as it is. A refusal makes its error in the next turn, when the socket fails. */
-export type Diversion = { to: { host: string; port: number } } | { refuse(): Error } | undefined;
+/** What to do with a connection: override its options, or fail it asynchronously. Undefined leaves it unchanged. */
+export type Diversion =
+  | { to?: Partial<TcpSocketConnectOpts>; afterConnectCall?(): void }
+  | { refuse(): Error }
+  | undefined;
 export type Interceptor = (socket: Socket, destination: Destination) => Diversion;
 
 /**
- * Shows each connection of this process to the interceptor. All preloaded files share one patch of `Socket.connect`. It asks the latest
- * interceptor first, so the guard, which loads first, judges the address that is really dialled.
- * The guard's file holds the text of this function, so it may use nothing else of this module.
+ * Passes each new connection of this process to the interceptor, until the returned function is called. All interceptors share one patch of
+ * `Socket.connect`. The latest runs first, so the guard, which loads first, checks the final address.
+ * This function is serialized into the guard's preload file, so it must not use anything else from this module.
  */
-export function interceptConnect(prototype: Socket, interceptor: Interceptor): void {
+export function interceptConnect(prototype: Socket, interceptor: Interceptor): () => void {
   const INTERCEPTORS = Symbol.for("holdfast.connect-interceptors");
   const interceptors: Interceptor[] = Reflect.get(prototype, INTERCEPTORS) ?? [];
   interceptors.unshift(interceptor);
-  if (interceptors.length > 1) return;
+  const remove = () =>
+    void (interceptors.includes(interceptor) && interceptors.splice(interceptors.indexOf(interceptor), 1));
+  if (INTERCEPTORS in prototype) return remove;
   Object.defineProperty(prototype, INTERCEPTORS, { value: interceptors });
 
   function readDestination([first, second]: unknown[]): Destination {
@@ -31,6 +37,7 @@ export function interceptConnect(prototype: Socket, interceptor: Interceptor): v
   const { connect } = prototype;
   prototype.connect = function (this: Socket, ...given: unknown[]) {
     let args = given;
+    const callbacks: (() => void)[] = [];
     for (const intercept of interceptors) {
       // `net.connect` passes on its arguments as one list.
       const destination = readDestination(args.flat());
@@ -40,8 +47,16 @@ export function interceptConnect(prototype: Socket, interceptor: Interceptor): v
         setImmediate(() => this.destroy(diversion.refuse()));
         return Object.assign(this, { connecting: true });
       }
-      args = [{ ...destination, ...diversion.to }, args.flat().find((arg) => typeof arg === "function")];
+      if (diversion.afterConnectCall) callbacks.push(diversion.afterConnectCall);
+      if (diversion.to)
+        args = [
+          { ...destination, path: undefined, ...diversion.to },
+          args.flat().find((arg) => typeof arg === "function"),
+        ];
     }
-    return Reflect.apply(connect, this, args);
+    Reflect.apply(connect, this, args);
+    for (const callback of callbacks) callback();
+    return this;
   };
+  return remove;
 }

@@ -57,7 +57,7 @@ export function findOwnAddresses(project: Project): OwnAddress[] {
   return [undefined, ...files].flatMap((file) =>
     findAddresses(file?.variables ?? environment).map((address): OwnAddress => {
       const { variable, isUrl, endpoints } = address;
-      // A setting from a file that is not loaded could change what the program does. A URL hardly does.
+      // From a file that may not be loaded, redirect only URLs. Setting its other variables could change how the program behaves.
       const mayBeLoaded = file === undefined || ((file.isLoaded || isUrl) && environment[variable] === undefined);
       return {
         ...address,

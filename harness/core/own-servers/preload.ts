@@ -55,7 +55,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     return init.apply(this, args);
   };
 
-  /** Undefined if more bytes must tell. Until then, they are no whole command. */
+  /** Detects the protocol from a connection's first bytes. Returns undefined if more bytes are needed. */
   function recognise(sent: string): ServerKind | "other" | undefined {
     if (sent.startsWith("\0")) {
       if (sent.length < 8) return undefined;

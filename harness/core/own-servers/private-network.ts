@@ -8,7 +8,7 @@ let isInside = false;
 /** Whether this process runs in a private network. There, every port is free, and only the run can reach it. */
 export const isInPrivateNetwork = (): boolean => isInside;
 
-/** Only the process that a launcher has started may call it. */
+/** Marks this process as running in a private network. Call it only in a process started by `findLauncher`'s command. */
 export function notePrivateNetwork(): void {
   isInside = true;
 }

@@ -4,6 +4,7 @@ import net from "node:net";
 import tls from "node:tls";
 import type { CreateLock, LockNode } from "../../contracts/lock-adapter.ts";
 import { LOCAL } from "../../core/host-names.ts";
+import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
 import { REDIS_PORTS } from "../../simulation/scene/switchboard.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
@@ -37,17 +38,13 @@ export function redirectLock(redirection: Redirection): void {
   current = redirection;
   // A job of the user would take this address for its own server.
   const withdrawAddress = redirection.sharesProcess ? undefined : offerAddress();
-  const { connect } = net.Socket.prototype;
-  net.Socket.prototype.connect = function (this: net.Socket, ...args: unknown[]) {
-    const flat = args.flat();
-    if (!isOwnAddress(flat, redirection)) return Reflect.apply(connect, this, args);
-    const { host, port, listeners } = addressIn(flat);
+  const stopIntercepting = interceptConnect(net.Socket.prototype, (socket, destination) => {
+    if (!isOwnAddress([destination], redirection)) return undefined;
+    const { host, port } = addressIn([destination]);
     redirection.onOwnAddress(host, port);
-    redirection.relay?.admit(this);
-    const options = typeof flat[0] === "object" ? flat[0] : {};
-    const to = { ...options, path: undefined, family: undefined, lookup: undefined, ...redirection.to };
-    return Reflect.apply(connect, this, [to, ...listeners]);
-  };
+    redirection.relay?.admit(socket);
+    return { to: { family: undefined, lookup: undefined, ...redirection.to } };
+  });
   const encrypted = tls.connect;
   withoutEncryption();
   const plain = tls.connect;
@@ -58,7 +55,7 @@ export function redirectLock(redirection: Redirection): void {
   restore = () => {
     withdrawAddress?.();
     redirection.relay?.close();
-    net.Socket.prototype.connect = connect;
+    stopIntercepting();
     Object.assign(tls, { connect: encrypted });
     syncBuiltinESMExports();
   };

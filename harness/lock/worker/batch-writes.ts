@@ -1,19 +1,12 @@
 import { Socket } from "node:net";
+import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 
 /**
  * From now on, each new connection of this process sends what it is given in one turn of the event loop in one write. This happens
  * below the client library, so every lock gets it. Returns the function that ends it for later connections.
  */
 export function batchWrites(): () => void {
-  const { connect } = Socket.prototype;
-  Socket.prototype.connect = function (this: Socket, ...args: unknown[]) {
-    const connected = Reflect.apply(connect, this, args);
-    batchWritesOf(this);
-    return connected;
-  };
-  return () => {
-    Socket.prototype.connect = connect;
-  };
+  return interceptConnect(Socket.prototype, (socket) => ({ afterConnectCall: () => batchWritesOf(socket) }));
 }
 
 function batchWritesOf(socket: Socket): void {

@@ -1,4 +1,4 @@
-import { Socket, type SocketConnectOpts, type TcpSocketConnectOpts } from "node:net";
+import { Socket } from "node:net";
 import { monitorEventLoopDelay, performance } from "node:perf_hooks";
 import { setImmediate } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
@@ -11,6 +11,7 @@ import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import { type Destination, type Diversion, interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { keepSecret } from "../../core/secrets.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
@@ -419,50 +420,23 @@ function readUsedTimes(): { cpuMs: number; active: number; idle: number } {
   return { ...performance.eventLoopUtilization(), cpuMs: (user + system) / 1_000 };
 }
 
-type Connect = (this: Socket, ...args: unknown[]) => Socket;
-
-/** Node's own `connect`. Set when `markConnections` replaces it. */
-let original: Connect | undefined;
-let current: ClientMark = { ownPorts: {} };
+let currentMark: ClientMark | undefined;
 
 /**
  * Marks every connection of this process to the ports of the proxy. It replaces a function of Node, since few client libraries
  * have an option for it. Must run before any library loads. A later mark replaces an earlier one.
  */
 export function markConnections(mark: ClientMark): void {
-  current = mark;
-  if (Socket.prototype.connect === (marked as unknown)) return;
-  original = Socket.prototype.connect as Connect;
-  Socket.prototype.connect = marked as typeof Socket.prototype.connect;
+  if (!currentMark)
+    interceptConnect(Socket.prototype, (_, destination) => currentMark && applyMark(currentMark, destination));
+  currentMark = mark;
 }
 
-function marked(this: Socket, ...args: unknown[]): Socket {
-  const connect = original as Connect;
-  const options = connectOptions(args);
-  const changed = options && markOf(options);
-  if (!changed) return connect.apply(this, args);
-  return connect.call(this, { ...options, ...changed }, ...args.filter((arg) => typeof arg === "function"));
-}
-
-/** The options that the mark changes. Undefined: this is no connection to the proxy. */
-function markOf({ port, localAddress }: TcpSocketConnectOpts): Partial<TcpSocketConnectOpts> | undefined {
-  if ("ownPorts" in current) {
-    const own = current.ownPorts[Number(port)];
-    return own === undefined ? undefined : { port: own };
+/** Returns undefined for a connection that does not go to the proxy. */
+function applyMark(mark: ClientMark, { port, localAddress }: Destination): Diversion {
+  if ("ownPorts" in mark) {
+    const own = mark.ownPorts[Number(port)];
+    return own === undefined ? undefined : { to: { port: own } };
   }
-  const isBound = localAddress !== undefined && localAddress !== "";
-  return current.ports.includes(Number(port)) && !isBound ? { localAddress: current.localAddress } : undefined;
-}
-
-/** The options in the forms that `connect` takes: an object, port and host, or Node's own already normalised array. */
-function connectOptions(args: readonly unknown[]): TcpSocketConnectOpts | undefined {
-  const [first, second] = args;
-  if (Array.isArray(first)) return connectOptions(first);
-  if (typeof first === "number" || (typeof first === "string" && /^\d+$/.test(first))) {
-    return { port: Number(first), host: typeof second === "string" ? second : undefined };
-  }
-  if (typeof first === "object" && first !== null && "port" in first) {
-    return first as SocketConnectOpts as TcpSocketConnectOpts;
-  }
-  return undefined;
+  return mark.ports.includes(Number(port)) && !localAddress ? { to: { localAddress: mark.localAddress } } : undefined;
 }

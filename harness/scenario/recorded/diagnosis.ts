@@ -4,6 +4,7 @@ import { stripVTControlCharacters } from "node:util";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
 import { MAIN_DATABASE } from "../../postgres/address.ts";
+import { type Framework, SETUP_LINES } from "./frameworks.ts";
 import type { Notes } from "./own-process.ts";
 
 /** What the tests have sent to PostgreSQL themselves. */
@@ -64,6 +65,9 @@ export function explainUselessTests({ notes, statements, followed, statuses, req
     ? `Their output may say why. If they also fail without Holdfast, mend that first. Otherwise, ${unknown}`
     : `They passed, but ${unknown}`;
 }
+
+export const describeMissedHook = (framework: Framework): string =>
+  `If the tests call ${framework} in their own process, Holdfast's hook into it did not take effect. This line of test setup does the same:\n  ${SETUP_LINES[framework]}\n`;
 
 function explainNoRequests({ refused, mock }: Notes): string[] {
   return [

@@ -22,12 +22,14 @@ import type { ActionSource } from "../warm/runner.ts";
 import { findBookkeeping } from "./changes.ts";
 import {
   describeAssumptions,
+  describeMissedHook,
   explainUselessTests,
   guessWhyTestsFail,
   readFailedTests,
   TestStatements,
 } from "./diagnosis.ts";
 import { describeOrigin, isRead } from "./distinct.ts";
+import { listInstalledFrameworks } from "./frameworks.ts";
 import { prepareForwarding } from "./own-process.ts";
 import { makeInit, Recorder } from "./recorder.ts";
 import { TestsDatabase } from "./tests-database.ts";
@@ -261,9 +263,10 @@ export class TestsSource implements ActionSource {
       requests: recorder.requestCount,
       hasFailed: failure !== undefined,
     };
+    const hooks = recorder.requestCount === 0 ? listInstalledFrameworks(cwd).map(describeMissedHook) : [];
     this.refuseRun = (problem) =>
       refuseTests(
-        `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}${problem}. ${explainUselessTests(facts)}\n${quotedLines(lastLines).trimStart()}`,
+        `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}${problem}. ${explainUselessTests(facts)}\n${hooks.join("")}${quotedLines(lastLines).trimStart()}`,
       );
     if (enough.aborted)
       return this.tell(`The tests ran up to ${this.lastActions?.at(-1) ?? "their teardown"}, and sent ${sent}.`);

@@ -168,7 +168,7 @@ export function listSecondPauses(task: Task, commands: readonly SeenCommand[]): 
   };
   return sampleByKind(commands.filter(({ at }) => profiler.runner.warm || at.process !== first.at.process))
     .filter(matters)
-    .map(({ at }) => ({ ...task, stage: "further", faults: [first, { ...first, at, ms: 2 * first.ms! }] }));
+    .map(({ at }) => ({ ...task, phase: "further", faults: [first, { ...first, at, ms: 2 * first.ms! }] }));
 }
 
 function isSentTo(server: "redis" | "outside" | undefined, { traits = [] }: Command): boolean {

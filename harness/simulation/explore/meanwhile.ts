@@ -1,6 +1,6 @@
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
-import type { StruckFault } from "../../search/observed.ts";
+import type { StruckFault } from "../../traffic/request-log.ts";
 import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { isOfLibrary, isWrite } from "./excerpt.ts";

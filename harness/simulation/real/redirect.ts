@@ -1,5 +1,6 @@
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
+import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { withoutEncryption } from "../scene/tls.ts";
 
 export const LOOPBACK = "127.0.0.1";
@@ -32,16 +33,16 @@ export function addressIn(args: readonly unknown[]): { host: string; port: numbe
 
 /** Leads every TCP connection of this process to the gateway of the run, so that none reaches the servers that the user's configuration names. */
 export function redirectSockets({ gatewayPort, name, isDirect, listens }: Redirection): void {
-  const { connect } = net.Socket.prototype;
-  const { listen } = net.Server.prototype;
-  net.Socket.prototype.connect = function (this: net.Socket, ...args: unknown[]) {
-    const { host, port, listeners } = addressIn(args.flat());
-    if (isDirect(host, port)) return Reflect.apply(connect, this, args);
+  interceptConnect(net.Socket.prototype, (socket, destination) => {
+    const { host, port } = addressIn([destination]);
+    if (isDirect(host, port)) return undefined;
     dialledHosts.add(host);
-    Reflect.apply(connect, this, [{ host: LOOPBACK, port: gatewayPort }, ...listeners]);
-    this.setNoDelay().write(`${JSON.stringify([name(), host, port] satisfies Greeting)}\n`);
-    return this;
-  };
+    return {
+      to: { host: LOOPBACK, port: gatewayPort, localAddress: undefined, localPort: undefined },
+      afterConnectCall: () => socket.setNoDelay().write(`${JSON.stringify([name(), host, port] satisfies Greeting)}\n`),
+    };
+  });
+  const { listen } = net.Server.prototype;
   net.Server.prototype.listen = function (this: net.Server, ...args: unknown[]) {
     const { port, listeners } = addressIn(args);
     this.prependOnceListener("listening", () => {

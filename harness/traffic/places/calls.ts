@@ -16,7 +16,7 @@ export interface SocketWatcher {
 // batch and resend. But a client makes a promise for each request when it is called, and settles it when the reply arrives.
 // This file records these facts, and `match-requests.ts` joins them. It only watches: it makes no promise and no event.
 
-/** A stack takes some microseconds, and a busy loop has millions of promises. Beyond these counts, requests have no place. */
+/** Limits on captured stack traces, because a busy loop creates millions of promises. Later requests get no source line. */
 const MAX_IN_AN_EVENT = 20_000;
 const MAX_IN_A_RUN = 500_000;
 
@@ -50,7 +50,7 @@ export class Calls implements SocketWatcher {
   private readonly onPacket: OnPacket | undefined;
   private readonly requests: SentRequest[] = [];
   private readonly waiters = new Map<Promise<unknown>, Waiter>();
-  /** Of promises, of HTTP requests, and of the sockets on which `fetch` is about to send one. */
+  /** The call sites of promises, HTTP requests, and the sockets on which `fetch` is about to send. */
   private readonly origins = new WeakMap<object, Origin>();
   private readonly stops: (() => unknown)[];
   private running: Origin | undefined;
@@ -127,7 +127,7 @@ export class Calls implements SocketWatcher {
       settled: (promise) => {
         const waiter = this.waiters.get(promise);
         if (!waiter) return;
-        // A promise job settles only what wraps the promise of a request.
+        // Ignore promises settled in a microtask. They only wrap the promise of the actual request.
         const settledBy =
           this.received?.event === this.time.eventsRun && !this.isInPromiseJob ? this.received : undefined;
         if (settledBy) settledBy.hasSettled = true;

@@ -41,7 +41,7 @@ export interface SentRequest {
   name: string;
   /** The start of its bytes. */
   text: string;
-  /** Each of them gets the place and its caller. */
+  /** The timeline entries that receive this request's source line and caller. */
   shownBy: { place?: string | undefined; caller?: string | undefined }[];
   origin?: Origin | undefined;
 }

@@ -1,47 +1,57 @@
-// Hono's `app.request` uses no socket, and has no hook. So its source is changed as it is loaded.
-import fs from "node:fs";
-import { createRequire, register } from "node:module";
-import { join } from "node:path";
+// Forwards Hono's `app.request`, which uses no socket and has no hook. Hono's constructor passes each new app to `Object.assign`, where it is wrapped.
+import { syncBuiltinESMExports } from "node:module";
+import vm from "node:vm";
+import { listInstalledFrameworks } from "../frameworks.ts";
+import { note } from "./forward.ts";
 import type { ForwardSettings } from "./settings.ts";
 
-const FILE = /[/\\]hono[/\\]dist[/\\](cjs[/\\])?hono-base\.js$/;
-/** In that file, only `request` has these words. */
-const CALL = "return this.fetch(";
+type HonoApp = Record<"request" | "fetch", (request: Request) => unknown>;
 
-/** Its text runs within Hono, so it may use nothing else of this module. */
-async function send(baseUrl: string, request: Request): Promise<Response> {
+const isHonoApp = (value: object): value is HonoApp =>
+  ["_basePath", "request", "fetch"].every((name) => Object.hasOwn(value, name));
+
+export function forwardHonoRequests(settings: ForwardSettings): void {
+  if (![settings.cwd, process.cwd()].flatMap(listInstalledFrameworks).includes("hono")) return;
+  const wrapNewApps = (realm: ObjectConstructor) => {
+    realm.assign = withResult(realm.assign, (target) => isHonoApp(target) && wrapApp(target, settings));
+  };
+  wrapNewApps(Object);
+  // Jest runs each test file in a new context, which has its own `Object`.
+  vm.createContext = withResult(vm.createContext, (context) => wrapNewApps(vm.runInContext("Object", context)));
+  syncBuiltinESMExports();
+}
+
+function withResult<Original extends (...args: never[]) => unknown>(
+  original: Original,
+  onResult: (result: object) => void,
+): Original {
+  return new Proxy(original, {
+    apply(...call) {
+      const result = Reflect.apply(...call);
+      onResult(result);
+      return result;
+    },
+  });
+}
+
+/** `request` builds a Request and synchronously passes it to `app.fetch`. Only that call is forwarded, because a mock server may use `fetch` too. */
+function wrapApp(app: HonoApp, settings: ForwardSettings): void {
+  const { request } = app;
+  app.request = (...args) => {
+    const { fetch } = app;
+    app.fetch = (built) => send(built, settings);
+    try {
+      return request(...args);
+    } finally {
+      app.fetch = fetch;
+    }
+  };
+}
+
+async function send(request: Request, settings: ForwardSettings): Promise<Response> {
+  note(settings, "forwarded", "Hono's app.request");
   const { pathname, search } = new URL(request.url);
   const { method, headers } = request;
   const body = request.body && (await request.arrayBuffer());
-  return await fetch(baseUrl + pathname + search, { method, headers, body, redirect: "manual" });
-}
-
-export function forwardHonoRequests({ baseUrl, cwd }: ForwardSettings): void {
-  if (!hasHono(cwd) && !hasHono(process.cwd())) return;
-  const replacement = `return (${send})(${JSON.stringify(baseUrl)}, `;
-  // Both `require` and Jest read a module with this function.
-  const { readFileSync } = fs;
-  fs.readFileSync = ((...args: Parameters<typeof readFileSync>) => {
-    const content = readFileSync(...args);
-    if (!FILE.test(String(args[0]))) return content;
-    const changed = String(content).split(CALL).join(replacement);
-    return typeof content === "string" ? changed : Buffer.from(changed);
-  }) as typeof readFileSync;
-  const hooks = `export async function load(url, context, next) {
-    const loaded = await next(url, context);
-    if (!${FILE}.test(url) || !loaded.source) return loaded;
-    return { ...loaded, source: String(loaded.source).split(${JSON.stringify(CALL)}).join(${JSON.stringify(replacement)}) };
-  }`;
-  if (!isThreadOfHooks()) register(`data:text/javascript,${encodeURIComponent(hooks)}`);
-}
-
-function hasHono(folder: string): boolean {
-  const folders = createRequire(join(folder, "package.json")).resolve.paths("hono") ?? [];
-  return folders.some((modules) => fs.existsSync(join(modules, "hono")));
-}
-
-/** Node loads preloaded files in the thread of its module hooks, too. That thread has no parent port. */
-function isThreadOfHooks(): boolean {
-  const { isMainThread, parentPort } = process.getBuiltinModule("node:worker_threads");
-  return !isMainThread && parentPort === null;
+  return await fetch(settings.baseUrl + pathname + search, { method, headers, body, redirect: "manual" });
 }

@@ -6,11 +6,10 @@ import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import { markConnections, tryLock } from "../../../../../harness/lock/worker/lock-worker.ts";
 import { armOf, planOf } from "../checks/hand-written.ts";
 
-const connect = Socket.prototype.connect;
 const servers: Server[] = [];
 
 afterEach(async () => {
-  Socket.prototype.connect = connect;
+  markConnections({ ownPorts: {} });
   for (const server of servers.splice(0)) server.close();
 });
 

@@ -1,0 +1,21 @@
+// The frameworks whose in-process test clients the preload hooks into. A new release of one can break its hook.
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+
+const PIPE =
+  'req.pipe(process.getBuiltinModule("http").request(process.env.BASE_URL + req.url, { method: req.method, headers: req.headers }, (r) => r.pipe(res.writeHead(r.statusCode, r.headers))))';
+
+/** For each package, the line of test setup that does the hook's work through the framework's public API. */
+export const SETUP_LINES = {
+  hono: "app.request = (path, init) => fetch(process.env.BASE_URL + path, init);",
+  fastify: `app.addHook("onRequest", ({ raw: req }, { raw: res }) => void ${PIPE});`,
+  "@hapi/hapi": `server.ext("onRequest", ({ raw: { req, res } }) => new Promise(() => ${PIPE}));`,
+};
+export type Framework = keyof typeof SETUP_LINES;
+
+export function listInstalledFrameworks(folder: string): Framework[] {
+  const { paths } = createRequire(join(folder, "package.json")).resolve;
+  const names = Object.keys(SETUP_LINES) as Framework[];
+  return names.filter((name) => paths(name)?.some((modules) => existsSync(join(modules, name))));
+}
