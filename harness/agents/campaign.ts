@@ -49,7 +49,7 @@ interface AgentsProgress {
 }
 
 /** Unanswered shards are polled this often, because events are missed while a connection is down. */
-const LOOK_EVERY_MS = 2_000;
+const POLL_INTERVAL_MS = 2_000;
 const WARN_IDLE_EVERY_MS = 15_000;
 /** If one agent lacks a module, the next agent may have it. */
 const ATTEMPTS = 3;
@@ -69,10 +69,10 @@ export async function runOnAgents<Answer>(options: AgentCampaignOptions<Answer>)
   try {
     await Promise.all([queue.waitUntilReady(), events.waitUntilReady()]);
     for (const event of ["completed", "failed", "progress", "active"] as const) {
-      events.on(event, ({ jobId }) => collector.look(jobId));
+      events.on(event, ({ jobId }) => collector.poll(jobId));
     }
     await queue.addBulk(collector.orders());
-    const timer = setInterval(() => collector.lookAtAll(), LOOK_EVERY_MS);
+    const timer = setInterval(() => collector.pollAll(), POLL_INTERVAL_MS);
     const abort = () => collector.stop();
     signal.addEventListener("abort", abort, { once: true });
     if (signal.aborted) abort();
@@ -136,21 +136,21 @@ class Collector<Answer> {
     return `${this.options.campaign}.${index}`;
   }
 
-  lookAtAll(): void {
-    for (const id of this.open) this.look(id);
+  pollAll(): void {
+    for (const id of this.open) this.poll(id);
     void this.warnWhenIdle();
   }
 
-  look(id: string): void {
+  poll(id: string): void {
     if (!this.open.has(id) || this.looking.has(id)) return;
     this.looking.add(id);
-    this.lookAt(id)
+    this.collectShard(id)
       // The connection is down. The next poll tries again.
       .catch(() => {})
       .finally(() => this.looking.delete(id));
   }
 
-  private async lookAt(id: string): Promise<void> {
+  private async collectShard(id: string): Promise<void> {
     const job = await this.queue.getJob(id);
     if (!job) {
       this.reject(

@@ -1,7 +1,14 @@
 /** `holdfast/assert`: assertions for node:test and other test runners. */
 import { AssertionError } from "node:assert";
 import type { ConvergeResult } from "../results/converge-schema.ts";
-import { type HoldResult, holdResults, type Judgement, judgeConvergence, judgeHold, resultOf } from "./assertions.ts";
+import {
+  type AssertionOutcome,
+  type HoldResult,
+  holdResults,
+  judgeConvergence,
+  judgeHold,
+  resultOf,
+} from "./assertions.ts";
 
 /**
  * Throws an `AssertionError` with the findings and their evidence unless the lock held.
@@ -24,7 +31,7 @@ export function assertConverges(result: ConvergeResult, name?: string): void {
   assertYes(judgeConvergence(judged, name), assertConverges);
 }
 
-function assertYes({ verdict, message }: Judgement, caller: (...args: never[]) => void): void {
+function assertYes({ verdict, message }: AssertionOutcome, caller: (...args: never[]) => void): void {
   if (verdict === "yes") return;
   const error = new AssertionError({
     message,

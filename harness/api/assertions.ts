@@ -20,7 +20,7 @@ import { whatThisIs } from "./code-options.ts";
 import { runFolder } from "./run-folder.ts";
 
 /** Whether a result proves a claim, such as "the lock held". */
-export interface Judgement {
+export interface AssertionOutcome {
   /** `unknown`: the run cannot say. Then the assertion of the claim fails, and also the assertion of its opposite. */
   verdict: "yes" | "no" | "unknown";
   /** The verdict, the findings with their evidence, the command that runs it again, and the folder. */
@@ -36,7 +36,7 @@ const maxCounterexamples = 3;
  * Did the lock hold? A run without faults, or whose control could not show a duplicate, is *unknown*.
  * @param name judges one lock of several: the name of an arm, or of a lock of a matrix
  */
-export function judgeHold(result: HoldResult, name?: string): Judgement {
+export function judgeHold(result: HoldResult, name?: string): AssertionOutcome {
   if (result.kind === "matrix") return judgeMatrix(result, name);
   const member = result.kind === "simulation" && result.simulations?.find(({ simulation }) => simulation === name);
   const judged = withTable(member || result);
@@ -44,7 +44,7 @@ export function judgeHold(result: HoldResult, name?: string): Judgement {
 }
 
 /** Judges the properties of one subject, or of all. The message has their table, and the evidence of each violation. */
-function judgeProperties(result: Result, name: string | undefined): Judgement {
+function judgeProperties(result: Result, name: string | undefined): AssertionOutcome {
   const { properties: all = [], limits = [] } = result;
   const subject = "lock" in result ? result.lock : "simulation" in result ? result.simulation : "The run";
   const names = [...new Set(all.map(({ arm = subject }) => arm))];
@@ -89,7 +89,7 @@ export const holdResults = {
  * Did the replicas converge, and to the right thing?
  * @param name judges one data type of several
  */
-export function judgeConvergence(result: ConvergeResult, name?: string): Judgement {
+export function judgeConvergence(result: ConvergeResult, name?: string): AssertionOutcome {
   const crdts = result.crdts.filter((crdt) => name === undefined || crdt.name === name);
   if (crdts.length === 0) return unknown(result, notTested(name, namesOf(result.crdts)));
   if (result.mode === "zoo") return unknown(result, "a zoo shows what the oracles see, not that something converges");
@@ -109,7 +109,7 @@ export function judgeConvergence(result: ConvergeResult, name?: string): Judgeme
   ]);
 }
 
-function judgeMatrix(result: MatrixResult, name: string | undefined): Judgement {
+function judgeMatrix(result: MatrixResult, name: string | undefined): AssertionOutcome {
   const names = namesOf(result.locks);
   if (name !== undefined && !names.includes(name)) return unknown(result, notTested(name, names));
   const cells = result.cells.filter(
@@ -140,21 +140,21 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): Judgement 
     : yes(result, "held in every matrix case");
 }
 
-function passedUnlessCutShort(result: Result, words: string): Judgement {
+function passedUnlessCutShort(result: Result, words: string): AssertionOutcome {
   return result.status === "passed" ? yes(result, words) : unknown(result, result.statusReason);
 }
 
-const yes = (result: Result, words: string): Judgement => ({
+const yes = (result: Result, words: string): AssertionOutcome => ({
   verdict: "yes",
   message: `${words}. ${result.statusReason}\n\n${ending(result)}`,
 });
 
-const no = (result: Result, words: string, proof: readonly string[]): Judgement => ({
+const no = (result: Result, words: string, proof: readonly string[]): AssertionOutcome => ({
   verdict: "no",
   message: [words, ...proof, ending(result)].join("\n\n"),
 });
 
-const unknown = (result: Result, reason: string, proof: readonly string[] = []): Judgement => ({
+const unknown = (result: Result, reason: string, proof: readonly string[] = []): AssertionOutcome => ({
   verdict: "unknown",
   message: [`Nothing was shown: ${reason.replace(/\.$/, "")}.`, ...proof, ending(result)].join("\n\n"),
 });

@@ -5,7 +5,7 @@
 import { test as base, expect, type TestAPI } from "vitest";
 import { testRedis } from "../test-redis/test-redis.ts";
 import type { TestRedis, TestRedisOptions } from "../test-redis/types.ts";
-import { holdResults, type Judgement, judgeConvergence, judgeHold, resultOf } from "./assertions.ts";
+import { type AssertionOutcome, holdResults, judgeConvergence, judgeHold, resultOf } from "./assertions.ts";
 
 interface HoldfastMatchers<Return> {
   /**
@@ -36,7 +36,7 @@ expect.extend({
   },
 });
 
-function outcome({ verdict, message }: Judgement, isNot: boolean): { pass: boolean; message: () => string } {
+function outcome({ verdict, message }: AssertionOutcome, isNot: boolean): { pass: boolean; message: () => string } {
   return { pass: verdict === "unknown" ? isNot : verdict === "yes", message: () => message };
 }
 

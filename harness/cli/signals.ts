@@ -47,7 +47,7 @@ export function watchSignals(
 }
 
 /** How often this process checks that its parent still runs, in ms. */
-const LOOK_EVERY_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 
 /**
  * npx and npm scripts run a command in a shell. A signal to npm ends this shell, but does not reach this process. So this process ends when the shell is
@@ -68,7 +68,7 @@ export function endWithNpm({
     if (!wasGone && parent() === first) return;
     clearInterval(timer);
     end();
-  }, LOOK_EVERY_MS);
+  }, POLL_INTERVAL_MS);
   timer.unref();
 }
 

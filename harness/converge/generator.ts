@@ -1,14 +1,11 @@
 import { UsageError } from "../core/errors.ts";
 
-/**
- * The version of the generator, which makes a schedule of a seed and an index. It grows when the same two numbers give
- * an existing adapter another schedule.
- */
+/** The version of the generator, which turns a seed and an index into a schedule. Increase it whenever that mapping changes. */
 export const GENERATOR = 5;
-/** From this one on, calm runs judge an application, and some of its schedules are made for them. */
-const FIRST_CALM_GENERATOR = 5;
-export const hasCalmRuns = (generator = GENERATOR): boolean => generator >= FIRST_CALM_GENERATOR;
-/** The oldest one that this version still has. */
+/** The first generator that checks applications against a sequential baseline. */
+const FIRST_BASELINE_GENERATOR = 5;
+export const hasSequentialBaseline = (generator = GENERATOR): boolean => generator >= FIRST_BASELINE_GENERATOR;
+/** The oldest generator that this version supports. */
 export const OLDEST_GENERATOR = 2;
 
 /** @throws UsageError if this version of Holdfast cannot make the schedules of the seed */

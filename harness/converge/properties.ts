@@ -5,7 +5,7 @@ import { sum } from "../statistics/sums.ts";
 import { type Support, weighEvidence } from "../verdict/evidence.ts";
 import { type Claim, NEEDS } from "../verdict/needs.ts";
 import type { Property } from "../verdict/property.ts";
-import { hasCalmRuns } from "./generator.ts";
+import { hasSequentialBaseline } from "./generator.ts";
 import type { Oracle } from "./oracles/oracle.ts";
 import { ORACLES } from "./oracles/registry.ts";
 import type { World } from "./world/world.ts";
@@ -105,7 +105,7 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     name: "calm run",
     claim: "replicas: calm run",
     oracles: ["CALM-RUN"],
-    isOffered: (world) => !isAdapter(world) && hasCalmRuns(world.options.generator),
+    isOffered: (world) => !isAdapter(world) && hasSequentialBaseline(world.options.generator),
   },
   {
     name: NO_LOST_UPDATE,
@@ -156,7 +156,7 @@ const COMMON = PROPERTIES.filter(({ isOffered }) => isOffered === undefined || i
 export const classOfOracle = (oracle: string): string =>
   ORACLES.find(({ name }) => name === oracle)?.title ?? "an oracle of its own objects";
 
-/** No action has shown at its writer before a sync. Only calm runs can then judge its writes. */
+/** True if no action was visible on its own replica before a sync. Only the sequential baseline can then check the writes. */
 export const showsWritesLate = ({ evidence = {}, offers = [] }: ConvergeCrdt): boolean =>
   offers.includes(OWN_WRITES) && "calm runs" in evidence && !("synced changes of an only writer" in evidence);
 

@@ -9,7 +9,7 @@ export type Task<Value> = Generator<PromiseLike<unknown>, Value, unknown>;
 export const isPromise = <Value>(answer: Awaitable<Value>): answer is PromiseLike<Value> =>
   typeof answer === "object" && answer !== null && typeof (answer as PromiseLike<Value>).then === "function";
 
-/** A task that has ended. `yield*` reads its value at once, so one object serves all answers, and no generator is made. */
+/** A task that has ended. `yield*` reads its value synchronously, so one object serves all answers, and no generator is made. */
 const ended = { done: true, value: undefined as unknown, next: () => ended, [Symbol.iterator]: () => ended };
 
 /** The `await` of a task: `yield* wait(answer)`. */

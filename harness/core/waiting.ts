@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 export const LATE = Symbol("late");
-const LOOK_EVERY_MS = 100;
+const POLL_INTERVAL_MS = 100;
 
 /**
  * The result, or LATE if this process has been idle for `limitMs` in total while it waited.
@@ -12,12 +12,12 @@ const LOOK_EVERY_MS = 100;
 export async function withinWait<Value>(
   limitMs: number,
   result: Promise<Value>,
-  look: () => Promise<number> = waitedMs,
+  poll: () => Promise<number> = waitedMs,
 ): Promise<Value | typeof LATE> {
   let isOver = false;
   const late = async (): Promise<typeof LATE> => {
     // One interval counts for at most LOOK_EVERY_MS, even if its timer was late.
-    for (let totalMs = 0; totalMs < limitMs && !isOver; ) totalMs += Math.min(LOOK_EVERY_MS, await look());
+    for (let totalMs = 0; totalMs < limitMs && !isOver; ) totalMs += Math.min(POLL_INTERVAL_MS, await poll());
     return LATE;
   };
   return await Promise.race([result, late()]).finally(() => {
@@ -41,7 +41,7 @@ export async function withinTime<Value>(limitMs: number, result: Promise<Value>,
 /** Waits a moment, and returns how long this process had nothing to do, in ms. */
 async function waitedMs(): Promise<number> {
   const before = performance.eventLoopUtilization();
-  await sleep(LOOK_EVERY_MS, undefined, { ref: false });
+  await sleep(POLL_INTERVAL_MS, undefined, { ref: false });
   return performance.eventLoopUtilization(before).idle;
 }
 

@@ -5,7 +5,13 @@ import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { tagOf } from "./causes.ts";
 import type { Result } from "./result-schema.ts";
-import { type KeyedCommand, type KeyedFinding, keyAppFinding, readTested, type SubjectKey } from "./tested.ts";
+import {
+  type KeyedCommand,
+  type KeyedFinding,
+  keyAppFinding,
+  readFindingsAndCoverage,
+  type SubjectKey,
+} from "./tested.ts";
 
 /** An entry of the file of known findings. */
 export interface AcceptedFinding extends SubjectKey {
@@ -23,7 +29,7 @@ export const selectAccepted = (
 
 /** The entries that a stored run had. Its merge, or a second check of it, needs no file. */
 export function recallAccepted(result: Result): AcceptedFinding[] {
-  const command = readTested(result)?.command;
+  const command = readFindingsAndCoverage(result)?.command;
   return command ? (result.known ?? []).map((entry) => ({ ...entry, command })) : [];
 }
 
@@ -32,13 +38,13 @@ export const isCoveredBy = (entries: readonly SubjectKey[], found: SubjectKey): 
 
 /** The findings of a run that no entry covers. */
 export const listNewFindings = (result: Result): KeyedFinding[] =>
-  readTested(result)?.found.filter((found) => !isCoveredBy(result.known ?? [], found)) ?? [];
+  readFindingsAndCoverage(result)?.found.filter((found) => !isCoveredBy(result.known ?? [], found)) ?? [];
 
 /** Says what became of each accepted finding. A property stays violated, but fails the run only for a new finding. */
 export function applyAccepted<Judged extends Result>(given: Judged, accepted: readonly AcceptedFinding[]): Judged {
   if (accepted.length === 0) return given;
   const result = blankSecretsIn(given);
-  const tested = readTested(result);
+  const tested = readFindingsAndCoverage(result);
   const entries = tested ? selectAccepted(accepted, tested.command, tested.subjects) : [];
   if (!tested || entries.length === 0) return given;
   const known = entries.map((entry): KnownFinding => {
@@ -65,9 +71,9 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
 /** The reason of a verdict if each violation is known. */
 export function explainKnownOnly({ properties = [] }: Pick<Result, "properties">): string {
   const names = [...new Set(properties.flatMap(({ name, state }) => (state === "violated" ? `"${name}"` : [])))];
-  const doubts = new Set(properties.flatMap((row) => (row.state === "not tested" ? row.message : [])));
+  const untestedReasons = new Set(properties.flatMap((row) => (row.state === "not tested" ? row.message : [])));
   const which = names.length <= 3 ? names.join(", ") : count(names.length, "property", "properties");
-  return [`No new finding. Still violated, as is known: ${which}.`, ...doubts].join(" ");
+  return [`No new finding. Still violated, as is known: ${which}.`, ...untestedReasons].join(" ");
 }
 
 /** Reports show the evidence of the first finding. */

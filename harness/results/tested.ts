@@ -26,7 +26,7 @@ export interface KeyedFinding extends SubjectKey {
 }
 
 /** What a run has found, and what it has tested. Known findings and comparisons both stand on this. */
-export interface Tested {
+export interface FindingsAndCoverage {
   command: KeyedCommand;
   subjects: readonly string[];
   found: readonly KeyedFinding[];
@@ -38,7 +38,7 @@ export interface Tested {
 }
 
 /** Undefined: this kind of result has no such findings. */
-export function readTested(result: Result): Tested | undefined {
+export function readFindingsAndCoverage(result: Result): FindingsAndCoverage | undefined {
   switch (result.kind) {
     case "simulation":
       return result.simulations ? readSuite(result.simulations) : readSimulation(result);
@@ -58,7 +58,7 @@ const isJudged = ({ properties = [], status }: Result, { property, subject }: Su
   status !== "interrupted" &&
   properties.some(({ name, arm = subject, state }) => name === property && arm === subject && state !== "not tested");
 
-function readSimulation(result: SimulationResult): Tested {
+function readSimulation(result: SimulationResult): FindingsAndCoverage {
   const { simulation: subject, counterexample, passedOver = [], covered, struck, schedules, status } = result;
   const found: KeyedFinding[] = passedOver.map((one) => ({ ...one, subject }));
   for (const one of counterexample ? [counterexample, ...(result.further ?? [])].reverse() : []) {
@@ -99,7 +99,7 @@ function readSimulation(result: SimulationResult): Tested {
   };
 }
 
-function readSuite(members: readonly SimulationResult[]): Tested {
+function readSuite(members: readonly SimulationResult[]): FindingsAndCoverage {
   const all = members.map(readSimulation);
   return {
     command: "explore",
@@ -126,7 +126,7 @@ export const keyAppFinding = ({ check, property = check, fault }: AppResult["fin
   faults: fault === undefined ? undefined : fault === null ? [] : [fault],
 });
 
-function readApp(result: AppResult): Tested {
+function readApp(result: AppResult): FindingsAndCoverage {
   const { program, config, findings, trials = [], limits = [], redelivery } = result;
   const subject = nameProgram(program, config.role);
   const ofRedelivery = redelivery && readSimulation({ ...redelivery, simulation: subject });
@@ -168,7 +168,7 @@ function keyByClass({ properties = [], findings }: Result): KeyedFinding[] {
 
 const listArms = ({ properties = [] }: Result): string[] => [...new Set(properties.flatMap(({ arm }) => arm ?? []))];
 
-function readLock(result: LockResult | ExploreResult): Tested {
+function readLock(result: LockResult | ExploreResult): FindingsAndCoverage {
   const hadFaults = result.kind === "explore" || result.faults.some(({ injectedAtMs }) => injectedAtMs !== null);
   const hadAll = [result.config.skipFaults ?? []].flat().length === 0;
   return {
@@ -179,7 +179,7 @@ function readLock(result: LockResult | ExploreResult): Tested {
   };
 }
 
-function readConverge(result: ConvergeResult): Tested {
+function readConverge(result: ConvergeResult): FindingsAndCoverage {
   return {
     command: "converge",
     subjects: listArms(result),

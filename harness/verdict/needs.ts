@@ -70,7 +70,9 @@ export const NEEDS = {
     "synced changes of an only writer":
       "No replica changed its view as the only writer. If an action shows only after a sync or a timer, set syncChangesView.",
   },
-  "replicas: calm run": { "calm runs": "No schedule could be compared with a calm run. Run more schedules." },
+  "replicas: calm run": {
+    "calm runs": "No schedule could be compared with a sequential baseline. Run more schedules.",
+  },
   "replicas: no lost update": {
     "concurrent pairs":
       "No two concurrent actions were judged. That needs two replicas beside a server, and enough schedules.",

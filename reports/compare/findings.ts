@@ -3,7 +3,7 @@ import type { AppResult } from "../../harness/results/app-schema.ts";
 import type { Correctness } from "../../harness/results/compare-schema.ts";
 import { isCoveredBy } from "../../harness/results/known.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
-import { type KeyedFinding, readTested } from "../../harness/results/tested.ts";
+import { type KeyedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
 import { covers, describeKey } from "../../harness/verdict/finding-key.ts";
 
 export const NOT_TESTED = "not tested there";
@@ -17,7 +17,7 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
   base: Result,
   head: Result,
 ): Correctness[] {
-  const [before, after] = [readTested(base)!, readTested(head)!];
+  const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
   // Two checkouts have other paths.
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
   const isSame = (one: KeyedFinding, other: KeyedFinding) =>

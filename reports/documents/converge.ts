@@ -387,8 +387,8 @@ function drawMark(step: ConvergeStep, { x, y }: Layout, row: number, faulty: boo
   return html`<g data-n="${row + 1}">${link}${shape}</g>`;
 }
 
-const faultMark = (x: number, y: number, calm = false): Markup =>
-  calm
+const faultMark = (x: number, y: number, isCorrect = false): Markup =>
+  isCorrect
     ? html`<circle class="ring" cx="${x}" cy="${y}" r="5"/>`
     : html`<circle class="faulty-ring" cx="${x}" cy="${y}" r="10"/><path class="faulty-cross" d="M${x - 4} ${y - 4}l8 8M${x + 4} ${y - 4}l-8 8"/>`;
 

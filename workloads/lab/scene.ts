@@ -19,7 +19,7 @@ interface Answer {
 }
 
 /** Both regions and the link between them. */
-interface Stage<State> {
+interface LabStage<State> {
   readonly fra: RegionStage<State>;
   readonly cai: RegionStage<State>;
   readonly link: "up" | "down";
@@ -31,7 +31,7 @@ interface SceneStep<State> {
   /** Why it matters, for a reader who sees it for the first time. */
   readonly why?: string | undefined;
   /** Absent: the step only shows its text. */
-  readonly act?: (stage: Stage<State>) => Stage<State>;
+  readonly act?: (stage: LabStage<State>) => LabStage<State>;
 }
 
 /** One line of a region's column. */
@@ -49,7 +49,7 @@ export interface Scene<State = unknown> {
   readonly title: string;
   /** What one has to know beforehand, paragraph by paragraph. */
   readonly setting: readonly string[];
-  readonly start: Stage<State>;
+  readonly start: LabStage<State>;
   readonly steps: readonly SceneStep<State>[];
   show(state: State, region: LabRegion): readonly Line[];
   /** The conclusion of the scene. */
@@ -100,13 +100,13 @@ export function playScene<State>(scene: Scene<State>): PlayedScene {
 }
 
 /** The stage after the last step: where another scene may go on. */
-export function playedToEnd<State>({ start, steps }: Scene<State>): Stage<State> {
+export function playedToEnd<State>({ start, steps }: Scene<State>): LabStage<State> {
   return steps.reduce((stage, { act }) => (act === undefined ? stage : act(withoutAnswers(stage))), start);
 }
 
 function played<State>(
   scene: Scene<State>,
-  stage: Stage<State>,
+  stage: LabStage<State>,
   before: PlayedStep | undefined,
   { say, why }: { say: string; why?: string | undefined },
 ): PlayedStep {
@@ -122,7 +122,7 @@ function played<State>(
 
 function snapshot<State>(
   scene: Scene<State>,
-  stage: Stage<State>,
+  stage: LabStage<State>,
   region: LabRegion,
   before: RegionSnapshot | undefined,
 ): RegionSnapshot {
@@ -141,7 +141,7 @@ function snapshot<State>(
   };
 }
 
-function withoutAnswers<State>({ fra, cai, link }: Stage<State>): Stage<State> {
+function withoutAnswers<State>({ fra, cai, link }: LabStage<State>): LabStage<State> {
   return { fra: { wallMs: fra.wallMs, state: fra.state }, cai: { wallMs: cai.wallMs, state: cai.state }, link };
 }
 
@@ -210,7 +210,7 @@ export function alert(text: string): Answer {
 function step<State>(
   say: string,
   why: string | undefined,
-  act: (stage: Stage<State>) => Stage<State>,
+  act: (stage: LabStage<State>) => LabStage<State>,
 ): SceneStep<State> {
   return { say, why, act };
 }

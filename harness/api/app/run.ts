@@ -13,7 +13,7 @@ import { REDELIVERED_ID, roleOf } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { isCoveredBy, selectAccepted } from "../../results/known.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
-import { nameProgram, readTested } from "../../results/tested.ts";
+import { nameProgram, readFindingsAndCoverage } from "../../results/tested.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
@@ -72,7 +72,10 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         first = await (await import("./redeliver-first.ts")).redeliverFirst(request.redelivery, folder, io);
       io.signal.throwIfAborted();
       const known = selectAccepted(request.accepted ?? [], "app", [nameProgram(plan.command, config.role)]);
-      if (request.bail && readTested(resultOf([], undefined))!.found.some((found) => !isCoveredBy(known, found))) {
+      if (
+        request.bail &&
+        readFindingsAndCoverage(resultOf([], undefined))!.found.some((found) => !isCoveredBy(known, found))
+      ) {
         decided.leftOut = ["all trials (--bail)"];
         return resultOf([], undefined);
       }

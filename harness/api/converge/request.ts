@@ -63,14 +63,14 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue } = values;
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
   checkTestFile(emitTest);
-  const isFirstLook =
+  const isDefaultRun =
     origins.crdt?.kind === "default" && !values.zoo && !values.exhaustive && !shard && index === undefined;
   return {
     ...request,
     plan,
     config: { ...request.config, threads: String(plan.threads) },
     agents: address && { address, shards, queue },
-    baseline: isFirstLook ? named(findWorkload("crdt", "row-lww", crdtFolder).ref) : undefined,
+    baseline: isDefaultRun ? named(findWorkload("crdt", "row-lww", crdtFolder).ref) : undefined,
     emitTest,
   };
 }

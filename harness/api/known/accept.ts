@@ -7,7 +7,7 @@ import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { type AcceptedFinding, isCoveredBy, selectAccepted } from "../../results/known.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { readResult } from "../../results/store.ts";
-import { type KeyedFinding, readTested } from "../../results/tested.ts";
+import { type KeyedFinding, readFindingsAndCoverage } from "../../results/tested.ts";
 import { describeKey, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
 import { KNOWN_FILE } from "../config/common-options.ts";
 import type { CommandIo } from "../io.ts";
@@ -29,7 +29,7 @@ export interface AcceptRequest {
 /** Writes the findings of a run into the file of known findings. Resolves with what to tell the user. @throws UsageError */
 export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<string> {
   const result = readResult(request.folder);
-  const tested = readTested(result);
+  const tested = readFindingsAndCoverage(result);
   if (!tested)
     throw impossible(
       `${result.id} has no findings that can be accepted. Name a run of app, explore, lock or converge.`,

@@ -12,7 +12,7 @@ import { redirectLock } from "../../lock/as-written/redirect-real.ts";
 import type { ProbeMessage } from "../module-probe.ts";
 import { describeLock } from "./describe-lock.ts";
 import { tryMakingLock } from "./make-lock.ts";
-import { startStandIn } from "./stand-in.ts";
+import { startStubRedis } from "./stub-redis.ts";
 
 const [path = "", mark = "", waitMs, files, lockOptions] = process.argv.slice(2);
 const options: ConfiguredModule["options"] = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
@@ -27,7 +27,7 @@ if (options && isBridged({ path, options })) {
 const given: { host: string; port: number }[] = [];
 if (options) {
   redirectLock({
-    to: { host: "127.0.0.1", port: await startStandIn() },
+    to: { host: "127.0.0.1", port: await startStubRedis() },
     given,
     isAdapter: call === undefined,
     sharesProcess: false,

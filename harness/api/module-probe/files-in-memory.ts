@@ -7,7 +7,7 @@ import { callInOverlay, simulateFiles } from "../../simulation/virtual/files.ts"
 export function keepFilesInMemory(): void {
   const cache = translations();
   // A refused call throws, and the simulation will report it.
-  confine({ isHarness: () => false, giveUp() {}, isLocalName: () => false, isStandIn: () => false });
+  confine({ isHarness: () => false, giveUp() {}, isLocalName: () => false, isStub: () => false });
   useSynchronousTwins();
   useSynchronousFilePromises();
   simulateFiles((name, args, real) =>

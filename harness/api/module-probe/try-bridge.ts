@@ -7,7 +7,7 @@ import { createBridgedLock } from "../../lock/bridge/bridged-lock.ts";
 import { findLanguage, GUIDE } from "../../lock/bridge/languages.ts";
 import { capabilitiesOfLock, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
 import type { MadeLock } from "./make-lock.ts";
-import { startStandIn } from "./stand-in.ts";
+import { startStubRedis } from "./stub-redis.ts";
 
 const OPTIONS = ["interpreter", "renews", "bridge"];
 const USE_THE_ADDRESS = "Its client must take the address from REDIS_URL, or from REDIS_HOST and REDIS_PORT";
@@ -29,7 +29,7 @@ export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: 
   const connected = new Promise<true>((resolve) => {
     onConnection = () => resolve(true);
   });
-  const nodes = [{ host: "127.0.0.1", port: await startStandIn(onConnection), db: 0 }];
+  const nodes = [{ host: "127.0.0.1", port: await startStubRedis(onConnection), db: 0 }];
   const context = { nodes, keyPrefix: "holdfast-probe:", clock: Date, options };
   const { broken, breakWith } = createFailureChannel();
   try {

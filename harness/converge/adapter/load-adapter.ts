@@ -32,9 +32,9 @@ export async function loadAdapter(ref: CrdtRef, ownsThread = false): Promise<Loa
 
 async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAdapter> {
   // Whether a file is an application shows only when it has loaded, and by then its libraries have taken their clocks.
-  if (ownsThread && !ref.path.startsWith(builtFile("workloads"))) await shareGlobals();
+  if (ownsThread && !ref.path.startsWith(builtFile("workloads"))) await installVirtualGlobals();
   const { create, takes, isApplication } = await loadCreate(ref);
-  if (isApplication) await shareGlobals();
+  if (isApplication) await installVirtualGlobals();
   refuseUnknownOptions(ref, takes);
   const createFrom = async (source?: PackageSource) => {
     try {
@@ -61,7 +61,7 @@ async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAda
   return mixVersions(versions);
 }
 
-const shareGlobals = async (): Promise<void> => (await import("../app/globals.ts")).shareGlobals();
+const installVirtualGlobals = async (): Promise<void> => (await import("../app/globals.ts")).installVirtualGlobals();
 
 interface Loaded {
   /** True: `create` gives the argument of `defineReplicas`. */

@@ -18,7 +18,7 @@ import {
  */
 export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAdapter> {
   if (isPromise(attempt(() => adapter.canon?.(0)))) {
-    throw new UsageError("canon() returned a promise. It only declares values, and must answer at once", {
+    throw new UsageError("canon() returned a promise. It only declares values, and must be synchronous", {
       code: "BAD_ADAPTER",
     });
   }

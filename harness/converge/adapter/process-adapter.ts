@@ -117,7 +117,7 @@ class ProcessReplica implements Replica {
   private readonly line: Line;
   private readonly number: number;
   private readonly context: ReplicaContext;
-  private readonly looks: readonly Prefetched[];
+  private readonly prefetchedReads: readonly Prefetched[];
   private readonly seen = new Map<Prefetched, unknown>();
   readonly state?: () => unknown;
   readonly version?: () => unknown;
@@ -130,7 +130,7 @@ class ProcessReplica implements Replica {
     this.line = line;
     this.number = number;
     this.context = context;
-    this.looks = PREFETCHED.filter((look) => look === "value" || can.has(look));
+    this.prefetchedReads = PREFETCHED.filter((read) => read === "value" || can.has(read));
     if (can.has("state")) this.state = () => this.seen.get("state");
     if (can.has("version")) this.version = () => this.seen.get("version");
     if (can.has("stamp")) this.stamp = () => (this.seen.get("stamp") as Stamp | null) ?? undefined;
@@ -176,8 +176,8 @@ class ProcessReplica implements Replica {
   }
 
   private changeAll(steps: readonly Step[]): readonly unknown[] {
-    const results = this.line.ask([...steps, ...this.looks.map((look): Step => [look, this.number])]);
-    this.looks.forEach((look, at) => void this.seen.set(look, results[steps.length + at]));
+    const results = this.line.ask([...steps, ...this.prefetchedReads.map((read): Step => [read, this.number])]);
+    this.prefetchedReads.forEach((read, at) => void this.seen.set(read, results[steps.length + at]));
     return results.slice(0, steps.length);
   }
 }

@@ -1,23 +1,23 @@
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
 
-/** How one replica gets what another has, if the application sends no messages itself. */
+/** How Holdfast copies state between replicas, for applications that send no messages themselves. */
 export interface StateTransfer {
-  /** The member of the definition. */
+  /** The `defineReplicas` option that selected this transfer, such as `yjs`. */
   member: string;
-  /** Its word in a step: `state`, `Yjs update`. */
-  noun: string;
+  /** What counterexamples call the transferred data: `state`, `Yjs update`. */
+  displayName: string;
   /** Throws if the document of a new replica is not where the definition says. */
   prepare?(app: unknown): unknown;
-  /** What the receiver has, so that the sender can leave it out. */
+  /** Returns the receiver's version, so that the sender can send only the missing changes. */
   version?(app: unknown): unknown;
-  /** Gives data that shares no object with the replica. */
+  /** Returns the state to send, as a copy that shares no object with the replica. */
   read(app: unknown, since: unknown): unknown;
   merge(app: unknown, state: unknown): unknown;
-  /** True: the data is bytes of a library. So a step shows the view of the sender in its place. */
+  /** True if the state is in a library's binary format. Counterexamples then show the sender's view instead. */
   isOpaque: boolean;
 }
 
-/** A checked definition of `defineReplicas`. */
+/** The user's `defineReplicas` definition, after validation. */
 export interface Application {
   path: string;
   definition: ReplicasDefinition;
@@ -25,22 +25,22 @@ export interface Application {
   transfer: StateTransfer | undefined;
   /** Whether a message of `send` may be lost. */
   losesMessages: boolean;
-  /** What the try-out has shown. Absent: it still runs. */
-  habits?: Habits;
+  /** What the profiling run learned about the application. Undefined while that run is in progress. */
+  profile?: AppProfile;
 }
 
 const SYNC_MEMBERS = ["merge", "receive", "sync", "yjs", "automerge", "loro"] as const;
 
-/** The members by which a replica gets the changes of others. */
+/** The `defineReplicas` options through which this application's replicas receive each other's changes. */
 export const listSyncMembers = ({ definition }: Application): string[] =>
   SYNC_MEMBERS.filter((member) => definition[member] !== undefined);
 
-export interface Habits {
+export interface AppProfile {
   /** A call has returned a promise or started a timer, so calls can overlap. */
   isAsync: boolean;
   hasTimers: boolean;
-  /** The view at rest before any action, if a sync changes the view of a new replica. */
-  seeded: { view: unknown } | undefined;
-  /** Time alone has changed a view, as when rows expire. */
-  expires: boolean;
+  /** Set if a new replica receives data before any action has run, such as a server's seed rows. Holds the resulting view. */
+  initialData: { view: unknown } | undefined;
+  /** True if a view can change merely because time passes, as when rows expire. */
+  hasExpiringData: boolean;
 }

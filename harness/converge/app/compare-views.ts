@@ -1,4 +1,4 @@
-// Compares a view with those of several calm runs. A part in which the calm runs differ, such as a time or a random id, is not compared.
+// Compares a view with the views of several baseline runs, ignoring parts that vary between those runs, such as timestamps and random ids.
 import { same, show } from "../values.ts";
 
 /** Whether the view differs in a part on which all samples agree. */
@@ -20,12 +20,12 @@ function recordDiffers(record: Fields, samples: readonly Fields[]): boolean {
       record.get(key),
       samples.map((sample) => sample.get(key)),
     );
-  // The other keys may be random ids, so only what stands under them is compared.
+  // Keys that are not in every sample may be random ids, so only their values are compared.
   const listOthers = (fields: Fields) => [...fields].flatMap(([key, value]) => (common.has(key) ? [] : [value]));
   return [...common].some(fieldDiffers) || itemsDiffer(listOthers(record), samples.map(listOthers));
 }
 
-/** Items with times or random ids are often sorted by them. So their order is not compared, but only how often each value occurs. */
+/** Compares lists by how often each value occurs. Order is ignored, because lists are often sorted by timestamps or random ids. */
 function itemsDiffer(items: readonly unknown[], samples: readonly (readonly unknown[])[]): boolean {
   const { length } = samples[0]!;
   if (samples.some((sample) => sample.length !== length)) return false;
@@ -36,7 +36,7 @@ function itemsDiffer(items: readonly unknown[], samples: readonly (readonly unkn
   );
 }
 
-/** Counts each simple value together with the key under which it stands. */
+/** Counts the occurrences of each pair of property name and primitive value. */
 function countValues(value: unknown, key: string, counts: Map<string, number>): Map<string, number> {
   if (isList(value)) for (const item of value) countValues(item, key, counts);
   else if (isRecord(value)) for (const [name, item] of toMap(value)) countValues(item, name, counts);
@@ -61,7 +61,7 @@ const isRecord = (value: unknown): value is object =>
 const toMap = (record: object): Fields =>
   new Map(record instanceof Map ? Array.from(record, ([key, value]) => [show(key), value]) : Object.entries(record));
 
-/** The parts of a value by key, or those of a list of rows by index. A list of simple values has no parts, since an index there names no item. */
+/** Splits an object by key, or a list of rows by index. A list of primitives is not split, because an index does not identify its items. */
 export function splitParts(value: unknown): Fields {
   if (isRecord(value)) return toMap(value);
   if (!Array.isArray(value) || !value.every((item) => isRecord(item) || isList(item))) return new Map();

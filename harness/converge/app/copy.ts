@@ -1,18 +1,18 @@
-// `structuredClone` would drop the methods of an application's classes, refuse the proxies of libraries, and take longer than most steps.
+// Deep copies of views and messages. `structuredClone` is unsuitable: it drops class methods, rejects proxies, and is slow.
 
-/** From this depth on, objects are remembered to find cycles. Doing that for all would double the time. */
-const SHALLOW = 32;
+/** Cycle detection starts at this nesting depth, because tracking every object would double the time of a copy. */
+const CYCLE_CHECK_DEPTH = 32;
 
-/** A deep copy. Objects of classes keep their methods. */
+/** A deep copy in which class instances keep their methods. */
 export const copyMessage = (value: unknown): unknown => copy(value, false, 0, undefined);
 
-/** A deep copy, in which an object of a class stands as its `toJSON()`, as the rows and maps of libraries do. */
+/** A deep copy in which class instances, such as a library's rows and maps, are replaced by their `toJSON()`. */
 export const copyView = (value: unknown): unknown => copy(value, true, 0, undefined);
 
-function copy(value: unknown, usesJson: boolean, depth: number, above: Set<unknown> | undefined): unknown {
+function copy(value: unknown, usesJson: boolean, depth: number, ancestors: Set<unknown> | undefined): unknown {
   if (typeof value !== "object" || value === null) return usesJson && typeof value === "function" ? undefined : value;
-  if (depth < SHALLOW) return copyObject(value, usesJson, depth + 1, undefined);
-  const path = above ?? new Set();
+  if (depth < CYCLE_CHECK_DEPTH) return copyObject(value, usesJson, depth + 1, undefined);
+  const path = ancestors ?? new Set();
   if (path.has(value))
     throw new TypeError("the value refers to itself. A view, a message and a save must be plain data");
   const copied = copyObject(value, usesJson, depth + 1, path.add(value));
@@ -20,8 +20,8 @@ function copy(value: unknown, usesJson: boolean, depth: number, above: Set<unkno
   return copied;
 }
 
-function copyObject(value: object, usesJson: boolean, depth: number, above: Set<unknown> | undefined): unknown {
-  const inner = (item: unknown) => copy(item, usesJson, depth, above);
+function copyObject(value: object, usesJson: boolean, depth: number, ancestors: Set<unknown> | undefined): unknown {
+  const inner = (item: unknown) => copy(item, usesJson, depth, ancestors);
   if (Array.isArray(value)) return value.map(inner);
   const prototype = Object.getPrototypeOf(value);
   if (prototype !== Object.prototype) {
@@ -30,12 +30,12 @@ function copyObject(value: object, usesJson: boolean, depth: number, above: Set<
     if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value);
     if (ArrayBuffer.isView(value) || BUILT_IN.some((type) => value instanceof type)) return structuredClone(value);
     if (usesJson && "toJSON" in value && typeof value.toJSON === "function") return inner(value.toJSON());
-    // These have no properties of their own, so any two of them would seem equal.
+    // Iterables without own properties become arrays. Otherwise any two of them would compare as equal.
     if (usesJson && Symbol.iterator in value && Object.keys(value).length === 0)
       return Array.from(value as Iterable<unknown>, inner);
     if (usesJson && value instanceof Promise) throw new TypeError("the view contains a promise. Await it in view()");
   }
-  // The spread also keeps a key `__proto__`.
+  // Unlike assignment, spreading preserves an own property named `__proto__`.
   const copied: Record<string, unknown> = { ...value };
   for (const key in copied) copied[key] = inner(copied[key]);
   return prototype === Object.prototype ? copied : Object.setPrototypeOf(copied, prototype);
@@ -43,7 +43,7 @@ function copyObject(value: object, usesJson: boolean, depth: number, above: Set<
 
 const BUILT_IN = [Date, RegExp, Error, ArrayBuffer, Blob];
 
-/** The texts, numbers and other simple values within a view, and its keys. */
+/** Lists all keys and primitive values in a view. */
 export function listLeaves(value: unknown, leaves: unknown[] = []): unknown[] {
   if (typeof value !== "object" || value === null) leaves.push(value);
   else
@@ -52,7 +52,7 @@ export function listLeaves(value: unknown, leaves: unknown[] = []): unknown[] {
   return leaves;
 }
 
-/** The values of `pick.fresh()` within a view, also as parts of a text, and in capitals. */
+/** Finds the unique values from `pick.fresh()` in a view, even inside longer strings or in upper case. */
 export const listFresh = (view: unknown): string[] =>
   listLeaves(view).flatMap((leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || []);
 

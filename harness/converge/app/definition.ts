@@ -47,8 +47,8 @@ const definitionSchema = z.object({
   syncChangesView: z.boolean().optional(),
 });
 
-/** The error for a mistake in the user's file, with the line on which the member stands. */
-export function describeMistake(
+/** Creates a usage error that points to the line where the user's file defines `member`. */
+export function definitionError(
   path: string,
   member: string,
   problem: string,
@@ -92,7 +92,7 @@ function findShapeProblem(given: unknown): Problem | undefined {
   ];
 }
 
-const PARTNERS = [
+const REQUIRED_TOGETHER = [
   ["state", "merge"],
   ["merge", "state"],
   ["save", "load"],
@@ -103,13 +103,13 @@ const PARTNERS = [
   ["restoreServer", "saveServer"],
 ] as const;
 
-function findWayProblem(definition: ReplicasDefinition): Problem | undefined {
-  for (const [member, partner] of PARTNERS) {
+function findSyncProblem(definition: ReplicasDefinition): Problem | undefined {
+  for (const [member, partner] of REQUIRED_TOGETHER) {
     if (definition[member] && !definition[partner]) return [member, `\`${member}\` needs \`${partner}\` beside it.`];
   }
   if (definition.network?.repeatsRequests && !definition.server)
     return ["repeatsRequests", "`repeatsRequests` needs a `server`. Messages of `send` arrive twice without it."];
-  // A server may also send messages.
+  // `server` and `receive` can be combined, because a server may push messages to its clients.
   const own = definition.server ? "server" : "receive";
   const [way, other] = (["yjs", "automerge", "loro", "state", own] as const).filter((member) => definition[member]);
   if (way === undefined)
@@ -131,16 +131,16 @@ function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): Prob
 }
 
 /**
- * Makes the adapter of an application. It tells the world about the network and the server. The replicas themselves are made by `Devices`.
- * @throws UsageError with the line of the mistake
+ * Wraps a `defineReplicas` definition as an adapter, which only describes the network and the server. `Devices` creates the replicas.
+ * @throws UsageError if the definition is invalid
  */
 export async function adaptApplication(
   given: unknown,
   { name, path }: { name: string; path: string },
 ): Promise<LoadedAdapter> {
   const definition = given as ReplicasDefinition;
-  const problem = findShapeProblem(given) ?? findWayProblem(definition) ?? findUnknownAction(definition);
-  if (problem) throw describeMistake(path, ...problem);
+  const problem = findShapeProblem(given) ?? findSyncProblem(definition) ?? findUnknownAction(definition);
+  if (problem) throw definitionError(path, ...problem);
   const { network = {}, sync, server } = definition;
   const refuse = (): never => {
     throw new UsageError(

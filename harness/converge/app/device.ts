@@ -6,23 +6,23 @@ import type { Request } from "./network.ts";
 import { MICROTASK_TURNS } from "./steps.ts";
 import type { ReplicaProcess } from "./time.ts";
 
-/** A call into the application. It may stay open while other steps run. */
+/** A call into the application's code. It may remain pending while later steps run. */
 export interface Call {
-  /** The member of the definition, the action, or the method of the server. */
+  /** The name of the called function: a `defineReplicas` option, an action, or a server method. */
   name: string;
-  /** `member`: Holdfast waits for its result. */
+  /** The role `member` covers calls such as `view` and `save`, whose result Holdfast awaits before it continues. */
   role: "action" | "receive" | "sync" | "member";
   run(): unknown;
   onResult?(value: unknown): void;
   onError?(error: unknown): void;
-  /** Returns true if the error is no failure. */
-  excuses?(error: unknown): boolean;
+  /** Returns true for an error that should not fail the schedule. */
+  isExpectedError?(error: unknown): boolean;
 }
 
 export interface DeviceHost {
-  /** @param call undefined: a timer or a listener threw, or nobody handled a rejection */
+  /** Reports an exception. `call` is undefined if it came from a timer, a listener or an unhandled rejection. */
   noteError(device: Device, error: unknown, call: Call | undefined, hasLostRequest: boolean): void;
-  /** An action, a sync or the receipt of a message has returned a promise. */
+  /** True once an action, a sync or a message handler has returned a promise. */
   isAsync: boolean;
 }
 
@@ -30,40 +30,40 @@ export class Device {
   readonly index: number;
   readonly id: string;
   readonly process: ReplicaProcess;
-  /** 1 until its first restart. */
-  readonly life: number;
+  /** Starts at 1, and increases with each restart of the replica. */
+  readonly incarnation: number;
   app: unknown;
   /** False until `create` has ended, and from `close` on. */
   isUp = false;
-  /** A copy of its last view. */
+  /** A copy of the replica's most recently read view. */
   view: unknown;
   hasView = false;
   readonly calls: Call[] = [];
   readonly requests: Request[] = [];
-  /** How many of its requests got no answer. */
+  /** The number of this replica's requests that failed because the request or the response was lost. */
   lostRequests = 0;
   answeredRequests = 0;
-  private readonly surroundings: DeviceHost;
+  private readonly host: DeviceHost;
 
-  constructor(index: number, life: number, process: ReplicaProcess, surroundings: DeviceHost) {
+  constructor(index: number, incarnation: number, process: ReplicaProcess, host: DeviceHost) {
     this.index = index;
-    this.life = life;
+    this.incarnation = incarnation;
     this.id = process.name;
     this.process = process;
-    this.surroundings = surroundings;
-    process.onCrash = (error) => surroundings.noteError(this, error, undefined, false);
+    this.host = host;
+    process.onCrash = (error) => host.noteError(this, error, undefined, false);
   }
 
-  isIn(role: Call["role"]): boolean {
+  hasPendingCall(role: Call["role"]): boolean {
     return this.calls.some((call) => call.role === role);
   }
 
-  /** An action or a message is only half applied. */
+  /** True while an action or a message handler is still running on this device. */
   get isBusy(): boolean {
-    return this.calls.length > 0 && (this.isIn("action") || this.isIn("receive"));
+    return this.calls.length > 0 && (this.hasPendingCall("action") || this.hasPendingCall("receive"));
   }
 
-  /** Schedules a call, and another one that begins `turns` after it. They run when the time advances. */
+  /** Schedules a call to run when virtual time next advances. An optional second call starts `turns` later (see MICROTASK_TURNS). */
   start(call: Call, second?: Call, turns = 0): void {
     const { process } = this;
     this.calls.push(call);
@@ -75,13 +75,13 @@ export class Device {
     process.time.at(process.time.nowNs, begin, process);
   }
 
-  /** Its timer that is due first. */
+  /** Returns this device's earliest pending timer. */
   findNextTimer(): VirtualEvent | undefined {
     const own = this.process.time.listTimers().filter(({ process }) => process === this.process);
     return own.sort((one, other) => one.atNs - other.atNs)[0];
   }
 
-  /** Begins a call `turns` after one of its timers has fired. The call is prepared only then, because the timer may be cleared. */
+  /** Starts a call `turns` after the given timer fires. The call is prepared lazily, because the application may clear the timer. */
   startAfter(timer: VirtualEvent, prepare: () => Call | undefined, turns: number): void {
     const { run } = timer;
     timer.run = () => {
@@ -93,7 +93,7 @@ export class Device {
     };
   }
 
-  /** Lets real time pass in its process, for work such as loading a module. */
+  /** Waits in real time while virtual time is frozen, so that work such as loading a module can finish. */
   async waitInRealTime(ms: number): Promise<void> {
     const { time } = this.process;
     const passed = sleep(ms);
@@ -118,12 +118,12 @@ export class Device {
     const fail = (error: unknown) => {
       this.calls.splice(this.calls.indexOf(call), 1);
       call.onError?.(error);
-      if (!call.excuses?.(error)) this.surroundings.noteError(this, error, call, this.lostRequests > lostBefore);
+      if (!call.isExpectedError?.(error)) this.host.noteError(this, error, call, this.lostRequests > lostBefore);
     };
     try {
       const result = call.run();
       if (isPromise(result)) {
-        this.surroundings.isAsync ||= call.role !== "member";
+        this.host.isAsync ||= call.role !== "member";
         Promise.resolve(result).then(end).catch(fail);
       } else end(result);
     } catch (error) {

@@ -1,4 +1,4 @@
-// The replicas of an application during one schedule: their lives, and the messages between them.
+// Starts and stops an application's replicas during one schedule, and routes the messages between them.
 import { randomBytes } from "node:crypto";
 import type { AppContext } from "../../contracts/replicas.ts";
 import { show } from "../values.ts";
@@ -10,20 +10,20 @@ import { listRegionIds } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import type { Application } from "./application.ts";
 import { copyMessage } from "./copy.ts";
-import { describeMistake } from "./definition.ts";
+import { definitionError } from "./definition.ts";
 import { type Call, Device, type DeviceHost } from "./device.ts";
-import { type Letter, Network, NetworkError, type Request } from "./network.ts";
-import type { Story } from "./story.ts";
+import { Network, NetworkError, type Payload, type Request } from "./network.ts";
+import type { StepLog } from "./step-log.ts";
 import { ReplicaProcess, ScheduleTime } from "./time.ts";
 
-/** Ends a schedule whose failure is in `World.failure`. */
-export const FAILED = new Error("The schedule has failed");
+/** Thrown to abort a schedule after its failure has been recorded in `World.failure`. */
+export const SCHEDULE_FAILED = new Error("The schedule has failed");
 
-/** A step includes the timers that are due within this time, such as those of a storage. Later ones fire in later steps. */
-const STEP_NS = 20e6;
-/** A call whose result Holdfast needs may wait for so many timers and answers. */
-const MOST_WAITS = 10_000;
-/** In the try-out, it may also wait so long in real time, as for a module that loads on first use. */
+/** Timers that are due within this time, such as simulated storage delays, fire in the step that started them. Longer timers fire in later steps. */
+const SHORT_TIMER_NS = 20e6;
+/** A call counts as hung if it is still pending after this many timers and message deliveries. */
+const MAX_WAITS = 10_000;
+/** During profiling, a pending call also gets this much real time, for example to load a module on first use. */
 const REAL_WAIT_MS = 3_000;
 const REAL_SLICE_MS = 10;
 
@@ -35,74 +35,74 @@ const CHECK_ORACLES: ReadonlyMap<string, string> = new Map([
 const THREAD_NAME = randomBytes(4).toString("hex");
 let schedules = 0;
 
-/** The ids of the replicas. The one after the last region joins late. */
+/** Returns the id of the replica at an index. The index after the last region belongs to the replica that joins at the end. */
 export const nameReplica = (index: number, { adapter, hasServer }: Pick<World, "adapter" | "hasServer">): string =>
   hasServer && index === 0 ? "server" : (listRegionIds(adapter)[index] ?? "new");
 
-/** These errors are never thrown on purpose, so no fault excuses them. */
+/** TypeError and similar errors indicate a bug, so they fail a schedule even if an injected fault triggered them. */
 export const isProgrammingError = (error: unknown): boolean =>
   /^(Type|Reference|Syntax|Assertion)Error$/.test(Object(error).name);
 
-/** The members that start a process from a save. */
+/** The `defineReplicas` options that start a replica or server from saved state. */
 export type Loader = "load" | "loadServer" | "restoreServer";
 
 export class Devices implements DeviceHost {
   readonly world: World;
   readonly application: Application;
-  readonly story: Story | undefined;
+  readonly stepLog: StepLog | undefined;
   readonly time = new ScheduleTime();
   readonly network: Network;
   readonly all: Device[] = [];
-  /** The messages for all, with their senders. A replica that joins late gets them, unless it can sync. */
-  readonly broadcasts: [from: number, letter: Letter][] = [];
+  /** All broadcast messages and their senders. They are replayed to a late-joining replica that has no `sync` to catch up with. */
+  readonly broadcasts: [from: number, letter: Payload][] = [];
   hasAddressedMessages = false;
   isAsync = false;
-  /** How often a drift guard has refused a call. */
+  /** How many calls the application has rejected because of clock drift. */
   driftRefusals = 0;
-  /** The first exception. */
+  /** The first unexpected exception from the application, and the call that threw it. */
   thrown: { error: unknown; call: Call | undefined } | undefined;
-  /** A call that ended only when real time had passed. */
+  /** The name of a call that needed real time to finish, which means that it depends on real I/O. */
   waitedInRealTime: string | undefined;
-  private readonly lives: number[] = [];
+  private readonly incarnations: number[] = [];
   private readonly number = ++schedules;
   private isClosing = false;
 
-  constructor(world: World, story: Story | undefined) {
+  constructor(world: World, stepLog: StepLog | undefined) {
     this.world = world;
     this.application = world.adapter.application!;
-    this.story = story;
+    this.stepLog = stepLog;
     this.network = new Network(world);
   }
 
-  /** All but the server. */
+  /** All devices except the server. */
   get replicas(): readonly Device[] {
     return this.world.hasServer ? this.all.slice(1) : this.all;
   }
 
-  /** Starts a replica or the server: empty, or from a save with the member that takes it. */
+  /** Starts a replica or the server, either empty or from saved state. */
   async boot(index: number, from?: { saved: unknown; member: Loader }): Promise<Device> {
-    const { world, lives } = this;
+    const { world, incarnations } = this;
     const { definition, transfer, path } = this.application;
-    lives[index] = (lives[index] ?? 0) + 1;
-    const seed = world.randomSeed + 2 ** 16 * index + 2 ** 20 * lives[index];
+    incarnations[index] = (incarnations[index] ?? 0) + 1;
+    const seed = world.randomSeed + 2 ** 16 * index + 2 ** 20 * incarnations[index];
     const process = new ReplicaProcess(nameReplica(index, world), this.time, this.findClock(index), seed);
-    const device = new Device(index, lives[index], process, this);
+    const device = new Device(index, incarnations[index], process, this);
     this.all[index] = device;
     const context = this.makeContext(device);
     const maker = world.hasServer && index === 0 ? "server" : "create";
     const member = from?.member ?? maker;
-    device.app = await this.ask(device, member, () =>
+    device.app = await this.callAndWait(device, member, () =>
       from ? definition[from.member]!(from.saved, context) : definition[maker]!(context),
     );
     if (Object(device.app) !== device.app)
-      throw describeMistake(path, member, `${member}() must return an object, and it returned ${show(device.app)}.`);
+      throw definitionError(path, member, `${member}() must return an object, and it returned ${show(device.app)}.`);
     device.isUp = true;
-    if (transfer?.prepare && !this.application.habits)
-      await this.ask(device, transfer.member, () => transfer.prepare!(device.app));
+    if (transfer?.prepare && !this.application.profile)
+      await this.callAndWait(device, transfer.member, () => transfer.prepare!(device.app));
     return device;
   }
 
-  /** Ends the life of a replica. What it sends or throws from now on reaches nobody. */
+  /** Stops a replica. Any later messages and exceptions from it are ignored. */
   async shutDown(device: Device): Promise<void> {
     const { definition } = this.application;
     const { app, isUp, process } = device;
@@ -118,7 +118,7 @@ export class Devices implements DeviceHost {
       device.start(call);
       await this.complete(device, call);
     }
-    // A library may keep a queue in its module, which would wait forever for a timer of this process.
+    // Fire the remaining short timers first. A library's module-level queue could otherwise wait forever for a timer of the stopped replica.
     if (this.time.hadTimers) await this.settle();
     for (const request of device.requests) request.settle = undefined;
     process.end();
@@ -126,7 +126,7 @@ export class Devices implements DeviceHost {
   }
 
   /** Calls the application, and waits for the result. */
-  async ask(device: Device, name: string, run: () => unknown): Promise<unknown> {
+  async callAndWait(device: Device, name: string, run: () => unknown): Promise<unknown> {
     let result: unknown;
     const onResult = (value: unknown) => {
       result = value;
@@ -135,17 +135,17 @@ export class Devices implements DeviceHost {
     device.start(call);
     await this.time.advanceTo(this.time.nowNs);
     if (device.calls.includes(call) && !(await this.complete(device, call))) this.failByHang(device, call);
-    if (this.world.failure) throw FAILED;
+    if (this.world.failure) throw SCHEDULE_FAILED;
     return result;
   }
 
-  /** Answers the requests of a replica, and lets time pass, until its call has ended. False: it never does. */
+  /** Delivers the device's requests and responses, and fires timers, until the call finishes. Returns false if the call hangs. */
   async complete(device: Device, call: Call): Promise<boolean> {
     const { time, network, world } = this;
     const isOpen = () => device.calls.includes(call);
     const isOwn = (message: number) => device.requests.includes(network.open(message).request!);
     await time.advanceTo(time.nowNs);
-    for (let waits = 0; waits < MOST_WAITS && isOpen(); waits++) {
+    for (let waits = 0; waits < MAX_WAITS && isOpen(); waits++) {
       world.heartbeat[HEARTBEAT.progress]!++;
       const message = network.listInFlight().find(isOwn);
       if (call.name === "close" && device.requests.length > 0) this.failRequest(device, device.requests[0]!);
@@ -154,7 +154,7 @@ export class Devices implements DeviceHost {
       else break;
       await time.advanceTo(time.nowNs);
     }
-    for (let ms = 0; ms < REAL_WAIT_MS && isOpen() && !this.application.habits; ms += REAL_SLICE_MS) {
+    for (let ms = 0; ms < REAL_WAIT_MS && isOpen() && !this.application.profile; ms += REAL_SLICE_MS) {
       await device.waitInRealTime(REAL_SLICE_MS);
       await this.settle();
       if (!isOpen()) this.waitedInRealTime = call.name;
@@ -164,22 +164,22 @@ export class Devices implements DeviceHost {
 
   failByHang({ index }: Device, { name }: Call): never {
     this.world.fail("CRASH", index, "it ends", `${name}() never ends`, `${name}() never ends`);
-    throw FAILED;
+    throw SCHEDULE_FAILED;
   }
 
-  /** Runs the calls that were started, with their short timers. */
+  /** Runs all started calls, and fires the timers that are due within SHORT_TIMER_NS. */
   async settle(): Promise<void> {
     const { time } = this;
-    const endNs = time.nowNs + STEP_NS;
+    const endNs = time.nowNs + SHORT_TIMER_NS;
     this.world.heartbeat[HEARTBEAT.progress]!++;
     for (let atNs = time.nowNs; atNs <= endNs; atNs = time.nextTimerNs()) await time.advanceTo(atNs);
   }
 
   noteError(device: Device, error: unknown, call: Call | undefined, hasLostRequest: boolean): void {
     if (this.isClosing && !device.isUp && call?.name !== "close") return;
-    // A call may pass a lost request on to its caller. Without a caller, the rejection ends a Node process.
+    // A call may propagate a NetworkError to its caller. Outside a call, it would be an unhandled rejection that crashes Node.
     if (call && error instanceof NetworkError) return;
-    // An application may wrap the error of the network in one of its own.
+    // After a lost request, the application may throw its own error type instead of the NetworkError.
     if (call && hasLostRequest && call.role !== "member" && !isProgrammingError(error)) return;
     if (call?.role !== "member" && this.isDriftGuard(error)) return;
     this.thrown ??= { error, call };
@@ -192,25 +192,25 @@ export class Devices implements DeviceHost {
     );
   }
 
-  post(from: number, to: number, letter: Letter): void {
-    const message = this.network.post(from, to, letter, this.time.stepId);
-    this.story?.noteSent(message, from, to);
+  post(from: number, to: number, payload: Payload): void {
+    const message = this.network.post(from, to, payload, this.time.stepId);
+    this.stepLog?.noteSent(message, from, to);
   }
 
   receiverOf(message: number): Device {
     return this.all[this.world.mail.to[message]!]!;
   }
 
-  /** Takes a message out of the network, and makes the call that hands it over. */
+  /** Removes a message from the network, and returns the call that delivers it to its receiver. */
   prepareArrival(message: number): Call {
     const { world, network } = this;
     const { definition, transfer } = this.application;
     const [sender, device] = [this.all[world.mail.from[message]!]!, this.receiverOf(message)];
-    const letter = network.open(message);
-    const { kind, body, request } = letter;
+    const payload = network.open(message);
+    const { kind, body, request } = payload;
     const place = placeInFlight(world, message);
     const how = place >= 0 ? "" : world.mail.arrivals[message]! > 0 ? " again" : " late";
-    const told = this.story?.tell(
+    const logged = this.stepLog?.addStep(
       place < 0 ? "again" : "deliver",
       device.index,
       `${device.id} receives m${message} from ${sender.id}${how}`,
@@ -223,23 +223,23 @@ export class Devices implements DeviceHost {
     network.noteArrival(message);
     if (kind === "request") return this.prepareRequest(sender, request!, body as unknown[]);
     if (request) return { name: "api", role: "receive", run: () => request.settle?.(kind === "error", body) };
-    const excuses = (error: unknown) => {
+    const isExpectedError = (error: unknown) => {
       if (!this.isDriftGuard(error)) return false;
-      if (told) told.refused = String(error);
+      if (logged) logged.refused = String(error);
       if (place >= 0) world.mail.putBack(message);
       return true;
     };
     if (kind === "state")
-      return { name: "merge", role: "receive", run: () => transfer!.merge(device.app, body), excuses };
+      return { name: "merge", role: "receive", run: () => transfer!.merge(device.app, body), isExpectedError };
     return {
       name: "receive",
       role: "receive",
       run: () => definition.receive!(device.app, copyMessage(body), sender.id),
-      excuses,
+      isExpectedError,
     };
   }
 
-  /** Tells the caller that no answer will come. */
+  /** Rejects a pending request with a NetworkError. */
   failRequest(device: Device, request: Request): void {
     device.lostRequests++;
     device.start({
@@ -249,7 +249,7 @@ export class Devices implements DeviceHost {
     });
   }
 
-  /** An error about time, while the clocks differ, refuses the call. It comes again in the final exchange, where they agree. */
+  /** Guesses whether an error is a deliberate rejection of clock drift. The rejected message is redelivered in the final sync, when clocks agree. */
   private isDriftGuard(error: unknown): boolean {
     const { regions, latestMs, coverage } = this.world;
     if (regions.every(({ clock }) => clock.ms >= latestMs) || isProgrammingError(error)) return false;
@@ -266,18 +266,18 @@ export class Devices implements DeviceHost {
     const owner = request.path.slice(0, -1).reduce<unknown>((part, key) => Object(part)[key], this.all[0]!.app);
     const method: unknown = name === "" ? owner : Object(owner)[request.path.at(-1)!];
     if (typeof method !== "function")
-      throw describeMistake(
+      throw definitionError(
         this.application.path,
         "server",
         `A client calls api.${name}(), and the server has no such method.`,
       );
     if (args.some((argument) => typeof argument === "function"))
-      throw describeMistake(
+      throw definitionError(
         this.application.path,
         "server",
         `A client gives api.${name}() a function, which no network carries. Let the server call \`send\`, and add \`receive\`.`,
       );
-    // The caller has a single connection, on which it gets the answer to the first copy of its request.
+    // If the network duplicates a request, the client receives only the response to the first copy.
     const isCopy = request.hasArrived === true;
     request.hasArrived = true;
     const answer = (kind: "answer" | "error", body: unknown) => {
@@ -288,7 +288,7 @@ export class Devices implements DeviceHost {
       role: "receive",
       run: () => method.apply(owner, copyMessage(args)),
       onResult: (result) => answer("answer", copyMessage(result)),
-      excuses(error) {
+      isExpectedError(error) {
         // A server refuses a request by throwing.
         answer("error", error);
         return !isProgrammingError(error);
@@ -319,19 +319,19 @@ export class Devices implements DeviceHost {
     if (!this.application.definition.receive)
       throw new TypeError("send() needs a member `receive`, which takes the message");
     if (this.isCutOff(device)) return;
-    const letter: Letter = { kind: "message", body: copyMessage(message) };
-    // As a listener, `send` may get further arguments, which are no address.
+    const payload: Payload = { kind: "message", body: copyMessage(message) };
+    // When `send` is used as an event listener, its second argument can be anything. Only a string is treated as a receiver.
     const isForAll = typeof to !== "string" || (world.hasServer && device.index > 0);
     const ids = Array.from({ length: Math.max(world.regions.length, this.all.length) }, (_, index) =>
       nameReplica(index, world),
     );
     if (!isForAll && !ids.includes(to))
       throw new TypeError(`send() got the receiver ${show(to)}, and the ids are ${ids.join(", ")}`);
-    if (isForAll) this.broadcasts.push([device.index, letter]);
+    if (isForAll) this.broadcasts.push([device.index, payload]);
     else this.hasAddressedMessages = true;
     for (const [index, id] of ids.entries()) {
       if (isForAll ? index !== device.index && world.isLinked(device.index, index) : id === to)
-        this.post(device.index, index, letter);
+        this.post(device.index, index, payload);
     }
   }
 
@@ -351,7 +351,7 @@ export class Devices implements DeviceHost {
         device.requests.push(request);
         if (!this.isCutOff(device)) this.post(device.index, 0, { kind: "request", body, request });
       });
-    // Promises and JSON ask every object for these members, and a method keeps `bind` and `call`.
+    // These properties are not remote methods: `await` reads `then`, JSON.stringify reads `toJSON`, and functions need `bind` and `call`.
     const isLocal = (key: string) => key === "then" || key === "toJSON" || (path.length > 0 && key in call);
     return new Proxy(call, {
       get: (_, key) =>

@@ -1,9 +1,9 @@
-// What the report says about an application besides its failures.
+// Describes an application for the report: its actions, its replicas, and the faults that were not tested.
 import type { SometimesKey } from "../world/coverage.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { nameReplica } from "./devices.ts";
-import type { Scene } from "./scene.ts";
+import type { Execution } from "./execution.ts";
 
 export function describeApplication({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
   const { definition, actions, losesMessages } = adapter.application!;
@@ -34,8 +34,8 @@ export function describeApplication({ adapter, hasServer, fifo, causal, survives
 
 const FAULTS = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
 
-/** The actions and faults that a schedule has not had. Its failure cannot be caused by them. */
-export function listUnused({ used, devices }: Scene): string[] {
+/** Lists the actions and faults that did not occur in a schedule, and so cannot have caused its failure. */
+export function listUnused({ used, devices }: Execution): string[] {
   const { actions, definition } = devices.application;
   const declared = [
     definition.saveServer && "server restart",

@@ -8,12 +8,12 @@ import { digest } from "../../simulation/node/web-crypto.ts";
 import { replaceTimers } from "../../simulation/time/replace-timers.ts";
 import { runningReplica } from "./time.ts";
 
-let isShared = false;
+let isInstalled = false;
 
-/** Call it before the application loads, since libraries keep the functions that they find. */
-export function shareGlobals(): void {
-  if (isShared) return;
-  isShared = true;
+/** Must run before the application is loaded, because libraries capture globals such as `setTimeout` at import time. */
+export function installVirtualGlobals(): void {
+  if (isInstalled) return;
+  isInstalled = true;
   const realNow = Date.now;
   replaceDate(() => runningReplica()?.wallMs() ?? realNow());
   Object.defineProperty(Date, "name", { value: "Date" });
@@ -38,7 +38,7 @@ export function shareGlobals(): void {
   replaceWebCrypto();
   Object.defineProperty(performance, "now", { configurable: true, value: () => runningReplica()!.time.nowMs });
   process.hrtime = makeHrtime(() => runningReplica()!.time.nowNs);
-  for (const [at, owner] of owners.entries()) switchReplaced(owner, originals[at]);
+  for (const [at, owner] of owners.entries()) installDispatchers(owner, originals[at]);
   syncBuiltinESMExports();
 }
 
@@ -51,23 +51,23 @@ function replaceWebCrypto(): void {
   }
 }
 
-/** Makes a switch of each member that is no longer the original one. */
-function switchReplaced(owner: object, original: Record<string, unknown>): void {
+/** Wraps each replaced property of `owner`, so that replica code gets the virtual version and all other code gets the original. */
+function installDispatchers(owner: object, original: Record<string, unknown>): void {
   for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(owner))) {
     if (Object(value) !== value || value === original[name]) continue;
     Object.defineProperty(owner, name, {
       configurable: true,
       writable: true,
-      value: makeSwitch(original[name], value, owner),
+      value: makeDispatcher(original[name], value, owner),
     });
   }
 }
 
-function makeSwitch(real: unknown, virtual: object, owner: unknown): object {
+function makeDispatcher(real: unknown, virtual: object, owner: unknown): object {
   const call = (...args: unknown[]) => Reflect.apply((runningReplica() ? virtual : real) as () => unknown, owner, args);
   const both = typeof virtual === "function" ? call : {};
-  // These are members such as `hrtime.bigint` and `scheduler.wait`.
+  // Also wrap nested functions, such as `hrtime.bigint` and `scheduler.wait`.
   for (const key of [...Object.keys(virtual), ...Object.getOwnPropertySymbols(virtual)])
-    Reflect.set(both, key, makeSwitch(Object(real)[key], Reflect.get(virtual, key), real));
+    Reflect.set(both, key, makeDispatcher(Object(real)[key], Reflect.get(virtual, key), real));
   return both;
 }

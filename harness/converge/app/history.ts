@@ -1,110 +1,117 @@
-// The actions of one schedule, and what each writer can have known when it acted.
+// Records the actions of one schedule, and which earlier actions each replica had seen when it acted.
 import type { PastAction } from "../../contracts/replicas.ts";
 import { same } from "../values.ts";
 import type { Device } from "./device.ts";
 import type { Choices } from "./pick.ts";
 import type { ActionStep } from "./steps.ts";
 
-/** A calm run repeats at most so many actions. Each needs a sync of all replicas, so longer ones would take the time of the search. */
-const MOST_CALM_ACTIONS = 16;
+/** Schedules with more actions get no sequential baseline, which costs one full sync for each action. */
+const MAX_BASELINE_ACTIONS = 16;
 
-export interface Act {
+export interface ActionRecord {
   readonly step: ActionStep;
   readonly device: Device;
   readonly choices: Choices;
-  /** The wall clock of its replica when it began. */
+  /** The replica's wall clock when the action began. */
   readonly wallMs: number;
-  /** The earlier actions that its writer may not have seen. */
-  readonly rivals: readonly Act[];
-  /** All replicas had synced since the last action, and its writer still showed the view on which they had agreed. */
-  readonly beganAtRest: boolean;
+  /** Earlier actions that the acting replica may not have seen. */
+  readonly concurrentActions: readonly ActionRecord[];
+  /** True if a full sync preceded this action, and the acting replica still showed the view from that sync. */
+  readonly beganFullySynced: boolean;
   readonly viewBefore: unknown;
-  /** The first view of its replica after the call had ended. */
+  /** The replica's first view after the action finished. */
   after?: { view: unknown };
   outcome: "open" | "returned" | "rejected";
   /** What the call returned, or why it was rejected. */
   result?: unknown;
-  /** The server answered a request while the call was open. */
+  /** True if the replica received a server response while the action was running. */
   isAnswered: boolean;
-  /** A fault met it before it was confirmed. So a correct application may apply it at any later time, or never. */
-  isInDoubt: boolean;
+  /** True if a fault hit the action before it was confirmed. A correct application may then apply it later, or never. */
+  isIndeterminate: boolean;
 }
 
 /** Whether the writer saw the effect of its action as soon as the call had ended. */
-export const isShown = ({ after, viewBefore }: Act): boolean => after !== undefined && !same(after.view, viewBefore);
+export const isVisibleToWriter = ({ after, viewBefore }: ActionRecord): boolean =>
+  after !== undefined && !same(after.view, viewBefore);
 
 export class History {
-  /** In the order in which they began, without those that had nothing to pick from. */
-  readonly acts: Act[] = [];
-  /** The actions since all replicas last came to rest. */
-  private unsynced: Act[] = [];
-  private unread: Act[] = [];
-  private rest: { view: unknown } | undefined;
+  /** The actions in starting order, except those that were skipped because `pick` got an empty list. */
+  readonly records: ActionRecord[] = [];
+  /** The actions that are not yet known to have reached all replicas. */
+  private unsynced: ActionRecord[] = [];
+  private awaitingView: ActionRecord[] = [];
+  private lastFullSync: { view: unknown } | undefined;
 
-  /** Whether a calm run could still judge one more action. Otherwise the bookkeeping for it is left out. */
-  get isInTurn(): boolean {
-    return this.acts.length < MOST_CALM_ACTIONS && this.acts.every(({ rivals }) => rivals.length === 0);
+  /** True while no actions were concurrent, and the history is short enough for a sequential baseline with one more action. */
+  get isSequential(): boolean {
+    return (
+      this.records.length < MAX_BASELINE_ACTIONS &&
+      this.records.every(({ concurrentActions }) => concurrentActions.length === 0)
+    );
   }
 
-  get fitsCalmRun(): boolean {
-    return this.acts.length > 0 && this.acts.length <= MOST_CALM_ACTIONS;
+  get fitsBaseline(): boolean {
+    return this.records.length > 0 && this.records.length <= MAX_BASELINE_ACTIONS;
   }
 
-  /** The actions that a writer at this replica may not have seen. Without a sync to rest, it has seen only its own that its view showed. */
-  listRivals(index: number): Act[] {
-    const isSeen = (act: Act) => act.device.index === index && isShown(act) && !isUncertain(act);
+  /** Lists the actions that a replica may not have seen. Between full syncs, it is only known to have seen its own visible actions. */
+  listUnseenActions(index: number): ActionRecord[] {
+    const isSeen = (act: ActionRecord) => act.device.index === index && isVisibleToWriter(act) && !isUncertain(act);
     return this.unsynced.filter((act) => !isSeen(act));
   }
 
-  begin(step: ActionStep, device: Device, choices: Choices): Act {
-    const { rest, unsynced, acts } = this;
-    const { isInTurn } = this;
-    const act: Act = {
+  begin(step: ActionStep, device: Device, choices: Choices): ActionRecord {
+    const { lastFullSync, unsynced, records } = this;
+    const { isSequential } = this;
+    const act: ActionRecord = {
       step,
       device,
       choices,
       wallMs: device.process.wallMs(),
-      rivals: isInTurn ? this.listRivals(device.index) : acts.slice(0, 2),
-      beganAtRest: isInTurn && rest !== undefined && unsynced.length === 0 && same(device.view, rest.view),
+      concurrentActions: isSequential ? this.listUnseenActions(device.index) : records.slice(0, 2),
+      beganFullySynced:
+        isSequential && lastFullSync !== undefined && unsynced.length === 0 && same(device.view, lastFullSync.view),
       viewBefore: device.view,
       outcome: "open",
       isAnswered: false,
-      isInDoubt: false,
+      isIndeterminate: false,
     };
-    acts.push(act);
+    records.push(act);
     unsynced.push(act);
-    this.unread.push(act);
+    this.awaitingView.push(act);
     return act;
   }
 
-  forget(act: Act): void {
-    for (const list of [this.acts, this.unsynced, this.unread])
+  forget(act: ActionRecord): void {
+    for (const list of [this.records, this.unsynced, this.awaitingView])
       if (list.includes(act)) list.splice(list.indexOf(act), 1);
   }
 
   noteView(device: Device): void {
-    if (this.unread.length === 0) return;
-    for (const act of this.unread)
+    if (this.awaitingView.length === 0) return;
+    for (const act of this.awaitingView)
       if (act.device === device && act.outcome !== "open") act.after = { view: device.view };
-    this.unread = this.unread.filter(({ after }) => after === undefined);
+    this.awaitingView = this.awaitingView.filter(({ after }) => after === undefined);
   }
 
-  /** A message was lost, or a process restarted. That may have taken an action which neither its writer's view nor the server had confirmed. */
+  /** After a message loss or a restart, marks as indeterminate every action that neither its replica's view nor the server had confirmed. */
   noteLoss(): void {
-    for (const act of this.unsynced) act.isInDoubt ||= !isShown(act) && !(act.outcome === "returned" && act.isAnswered);
+    for (const act of this.unsynced)
+      act.isIndeterminate ||= !isVisibleToWriter(act) && !(act.outcome === "returned" && act.isAnswered);
   }
 
-  /** @param hasTimers a timer is pending. If the view is as before, the actions may still wait for it */
-  noteRest(view: unknown, hasTimers: boolean): void {
+  /** Records a full sync. If the view is unchanged and a timer is pending, the last action may still be waiting for that timer. */
+  recordFullSync(view: unknown, hasTimers: boolean): void {
     const [first, last] = [this.unsynced[0], this.unsynced.at(-1)];
-    if (last && hasTimers && same(view, this.rest ? this.rest.view : first!.viewBefore)) last.isInDoubt = true;
+    if (last && hasTimers && same(view, this.lastFullSync ? this.lastFullSync.view : first!.viewBefore))
+      last.isIndeterminate = true;
     this.unsynced = this.unsynced.filter(isUncertain);
-    this.rest = { view };
+    this.lastFullSync = { view };
   }
 
-  /** The argument of `checkAtRest`. */
+  /** The history in the form that the user's `checkAtRest` receives. */
   listForUser(): PastAction[] {
-    return this.acts.map(({ step, device, choices, outcome, result }) => ({
+    return this.records.map(({ step, device, choices, outcome, result }) => ({
       replica: device.id,
       action: step.name,
       picks: [...choices.values],
@@ -114,4 +121,5 @@ export class History {
   }
 }
 
-export const isUncertain = ({ outcome, isInDoubt }: Act): boolean => isInDoubt || outcome !== "returned";
+export const isUncertain = ({ outcome, isIndeterminate }: ActionRecord): boolean =>
+  isIndeterminate || outcome !== "returned";

@@ -1,46 +1,50 @@
-// Judges a schedule that has come to rest by calm runs of its own actions.
+// Checks a schedule's final view against a sequential baseline of the same actions.
 import { show, showBeside } from "../values.ts";
-import { CalmRuns } from "./calm-run.ts";
 import { differs } from "./compare-views.ts";
-import { type Act, isUncertain } from "./history.ts";
-import { describeActs, judgeConcurrentPair } from "./lost-update.ts";
-import type { Scene } from "./scene.ts";
+import type { Execution } from "./execution.ts";
+import { type ActionRecord, isUncertain } from "./history.ts";
+import { describeActions, judgeConcurrentPair } from "./lost-update.ts";
+import { SequentialBaseline } from "./sequential-baseline.ts";
 
-/** Two concurrent actions are judged only without these faults, so that the concurrency alone explains a loss. */
+/** The lost-update check skips schedules with any of these faults, so that only concurrency can explain a loss. */
 const FAULTS = ["clock", "loss", "duplicate", "repeated request", "restart", "server restart", "restore"];
 
-export async function judgeHistory(scene: Scene): Promise<void> {
-  const { history, used, world } = scene;
-  const { acts } = history;
-  if (!history.fitsCalmRun || !world.hasChanged) return;
-  const [previous, last] = [acts.at(-2), acts.at(-1)!];
-  // A rejected action may be half done, which no calm run shows.
-  if (last.outcome !== "returned" || acts.slice(0, -1).some(({ rivals }) => rivals.length > 0)) return;
-  if (last.rivals.length === 0) return await judgeInTurn(scene);
+export async function judgeHistory(execution: Execution): Promise<void> {
+  const { history, used, world } = execution;
+  const { records } = history;
+  if (!history.fitsBaseline || !world.hasChanged) return;
+  const [previous, last] = [records.at(-2), records.at(-1)!];
+  // A rejected action may have been partly applied, which a baseline cannot reproduce.
+  if (last.outcome !== "returned" || records.slice(0, -1).some(({ concurrentActions }) => concurrentActions.length > 0))
+    return;
+  if (last.concurrentActions.length === 0) return await checkSequentialHistory(execution);
   const isPair =
-    last.rivals.length === 1 && last.rivals[0] === previous && previous!.device.index !== last.device.index;
-  if (isPair && !acts.some(isUncertain) && !FAULTS.some((fault) => used.has(fault))) await judgeConcurrentPair(scene);
+    last.concurrentActions.length === 1 &&
+    last.concurrentActions[0] === previous &&
+    previous!.device.index !== last.device.index;
+  if (isPair && !records.some(isUncertain) && !FAULTS.some((fault) => used.has(fault)))
+    await judgeConcurrentPair(execution);
 }
 
-/** CALM-RUN: each writer had seen all earlier actions, so the faults must not change the outcome. */
-async function judgeInTurn(scene: Scene): Promise<void> {
-  const { world, devices, history, used } = scene;
-  const { acts } = history;
+/** If every replica had seen all earlier actions when it acted, faults must not change the final view. Violations are reported as CALM-RUN. */
+async function checkSequentialHistory(execution: Execution): Promise<void> {
+  const { world, devices, history, used } = execution;
+  const { records } = history;
   const { view, index } = devices.replicas[0]!;
-  const calm = new CalmRuns(scene, acts);
+  const baseline = new SequentialBaseline(execution, records);
   do {
-    if (!(await calm.addRun())) return;
-    const withoutLast = calm.runs.map(({ turns }) => turns.at(-1)!.viewBefore);
-    if (!differs(view, calm.views) || (acts.at(-1)!.isInDoubt && !differs(view, withoutLast))) {
+    if (!(await baseline.addRun())) return;
+    const withoutLast = baseline.runs.map(({ turns }) => turns.at(-1)!.viewBefore);
+    if (!differs(view, baseline.views) || (records.at(-1)!.isIndeterminate && !differs(view, withoutLast))) {
       world.coverage.count("calm runs");
       return;
     }
-  } while (!calm.isComplete);
-  if (!acts.every((act, turn) => actedAsInCalmRun(act, turn, calm))) return;
-  const [expected] = calm.views;
+  } while (!baseline.isComplete);
+  if (!records.every((act, turn) => actedAsInBaseline(act, turn, baseline))) return;
+  const [expected] = baseline.views;
   if (used.has("restore")) {
-    const example = `${describeActs(acts, ", ")} end as ${show(view)}, and without the restore as ${show(expected)}`;
-    world.coverage.noteLimit({ kind: "restore", actions: acts.length, example });
+    const example = `${describeActions(records, ", ")} end as ${show(view)}, and without the restore as ${show(expected)}`;
+    world.coverage.noteLimit({ kind: "restore", actions: records.length, example });
     return;
   }
   const sentence = `as in a calm run of the same actions, ${showBeside(expected, view)}`;
@@ -48,12 +52,12 @@ async function judgeInTurn(scene: Scene): Promise<void> {
 }
 
 /**
- * Before a sync, a correct replica may lack what the server adds, or the right to act, and a restart may drop an undo history. The action then
- * did something else than in the calm run, so the two cannot be compared. This costs the findings whose first sign is in such an action.
+ * Whether an action had the same local effect as in the baseline. A correct replica can act differently, for example after a restart has cleared its undo
+ * history. The final views are then not comparable, so bugs that first show in such an action are missed.
  */
-function actedAsInCalmRun(act: Act, turn: number, { runs }: CalmRuns): boolean {
-  const { beganAtRest, device, choices, viewBefore, after } = act;
-  if (beganAtRest && (device.life === 1 || choices.fresh.length > 0)) return true;
+function actedAsInBaseline(act: ActionRecord, turn: number, { runs }: SequentialBaseline): boolean {
+  const { beganFullySynced, device, choices, viewBefore, after } = act;
+  if (beganFullySynced && (device.incarnation === 1 || choices.fresh.length > 0)) return true;
   const turns = runs.map((run) => run.turns[turn]!);
   const befores = turns.map((each) => each.viewBefore);
   const afters = turns.map((each) => (each.act?.after ? each.act.after.view : each.viewBefore));

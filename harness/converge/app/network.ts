@@ -1,30 +1,30 @@
-// What an application sends, in the mailbox of the world.
+// The simulated network for an application's messages, requests and responses. It stores them in `World.mail`.
 import { show } from "../values.ts";
 import { canArrive } from "../world/messages.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import type { MessageName } from "./steps.ts";
 
-/** A call of `api`. */
+/** A client's call to a server method through the `api` proxy. */
 export interface Request {
-  /** The way to the method: `["notes", "push"]`. */
+  /** The property path of the server method: `["notes", "push"]` for `api.notes.push()`. */
   path: readonly string[];
-  /** Gives the caller its result. Undefined: it has got one, or has restarted. */
+  /** Resolves or rejects the client's promise. Undefined once it is settled, or the client has restarted. */
   settle: ((isError: boolean, result: unknown) => void) | undefined;
   hasArrived?: boolean;
 }
 
-export interface Letter {
+export interface Payload {
   kind: "state" | "message" | "request" | "answer" | "error";
   body: unknown;
   request?: Request | undefined;
-  /** What a step shows in place of `body`. */
+  /** What a counterexample displays if `body` is binary. */
   shown?: unknown;
 }
 
-interface Envelope extends Letter {
+interface Envelope extends Payload {
   sentIn: number;
-  /** In a causal network, by sender: the last message that this one may depend on. */
+  /** A vector clock for causal delivery: for each sender, the last message that this message may depend on. */
   causes: readonly number[];
 }
 
@@ -49,18 +49,18 @@ const NO_CAUSES: readonly number[] = [];
 export class Network {
   private readonly world: World;
   private readonly causes: number[][] = [];
-  private lastLetter: Letter | undefined;
+  private lastPayload: Payload | undefined;
 
   constructor(world: World) {
     this.world = world;
   }
 
-  post(from: number, to: number, letter: Letter, sentIn: number): number {
-    const { kind, body, request, shown } = letter;
+  post(from: number, to: number, payload: Payload, sentIn: number): number {
+    const { kind, body, request, shown } = payload;
     const { mail, causal } = this.world;
-    // The copies of a message for all count as one cause.
-    if (causal && letter !== this.lastLetter) this.causesAt(from)[from] = mail.count;
-    this.lastLetter = letter;
+    // All copies of a broadcast share one vector clock entry.
+    if (causal && payload !== this.lastPayload) this.causesAt(from)[from] = mail.count;
+    this.lastPayload = payload;
     const causes = causal ? this.causesAt(from).slice() : NO_CAUSES;
     return mail.post(from, 0, to, 0, 0, { kind, body, request, shown, sentIn, causes } satisfies Envelope);
   }
@@ -69,7 +69,7 @@ export class Network {
     return this.world.mail.payload[message] as Envelope;
   }
 
-  /** The oldest first. */
+  /** Lists the undelivered messages, oldest first. */
   listInFlight(): number[] {
     const { inFlight, inFlightCount } = this.world.mail;
     const messages: number[] = [];
@@ -89,7 +89,7 @@ export class Network {
   }
 
   /** Whether the network may deliver messages of this kind twice. */
-  mayRepeat(kind: Letter["kind"]): boolean {
+  mayRepeat(kind: Payload["kind"]): boolean {
     if (kind === "request") return this.world.adapter.application!.definition.network?.repeatsRequests === true;
     return (kind === "message" || kind === "state") && this.world.survivesDuplicates;
   }
@@ -113,7 +113,7 @@ export class Network {
     return { region: REGION_IDS[from[message]!]!, to: REGION_IDS[to[message]!]!, sentIn, nth };
   }
 
-  /** The message of this name. In a shorter schedule, or after a fix, another step may send it: then the oldest one on its link stands in. */
+  /** Finds a recorded message. After shrinking or a code change it may not exist, so the oldest undelivered message on its link is used instead. */
   find({ region, to, sentIn, nth }: MessageName): number | undefined {
     const { mail } = this.world;
     const isOnLink = (message: number) =>
@@ -124,13 +124,13 @@ export class Network {
     return this.listInFlight().find(isOnLink);
   }
 
-  /** What the message holds: `the request pull(17)`. */
+  /** Describes a message's content for a counterexample, such as `pull(17)`. */
   describe(message: number): string {
     const { kind, body, request, shown } = this.open(message);
     const method = request?.path.join(".");
     const { transfer } = this.world.adapter.application!;
     if (kind === "state")
-      return transfer!.isOpaque ? `the ${transfer!.noun} for ${show(shown)}` : `the state ${showData(body)}`;
+      return transfer!.isOpaque ? `the ${transfer!.displayName} for ${show(shown)}` : `the state ${showData(body)}`;
     if (kind === "request") return `${method}(${(body as unknown[]).map(showData).join(", ")})`;
     if (kind === "error") return `${method}() threw ${body instanceof Error ? body : show(body)}`;
     return kind === "answer" ? `${method}() returned${body === undefined ? "" : ` ${showData(body)}`}` : showData(body);

@@ -3,35 +3,35 @@ import { Random } from "../../core/random-stream.ts";
 import { show } from "../values.ts";
 import type { ActionStep, Choice } from "./steps.ts";
 
-/** Ends an action that has nothing to pick from. */
+/** Thrown by `pick` on an empty list, to skip the action. */
 export const NOTHING_TO_PICK = new Error("There is nothing to pick from, so the action is skipped");
 
-/** Most bugs need two actions on the same item. So an odd seed keeps to this many items at the start of a list. */
-const FEW = 3;
+/** Most bugs need two actions on the same item, so actions with an odd seed pick only among this many items at the start of a list. */
+const HOT_ITEM_COUNT = 3;
 
-/** The choices of one action. */
+/** Implements `pick` for one action, and records its random choices for replay. */
 export class Choices {
   readonly made: Choice[] = [];
   /** What each call of `pick` returned. */
   readonly values: unknown[] = [];
   readonly pick: Picker;
-  /** By choice: the names of all items of its list. */
+  /** For each call of `pick`, the names of all items that it could choose from. */
   private readonly lists: (readonly (string | undefined)[])[] = [];
   private readonly source: string;
   private readonly original: Choices | undefined;
   private readonly step: ActionStep;
   private readonly random: Random;
-  private readonly takesNames: boolean;
+  private readonly recordsItemNames: boolean;
 
   /**
-   * @param takesNames the step is recorded, or a calm run may repeat it. Naming the items would slow down the search
-   * @param original in a calm run, the choices that it repeats
+   * @param recordsItemNames whether to record picked items by name. That is slow, so it is done only for steps that may be replayed
+   * @param original in a baseline run, the choices to repeat
    */
-  constructor(step: ActionStep, action: (...args: never[]) => unknown, takesNames: boolean, original?: Choices) {
-    this.source = takesNames ? String(action) : "";
+  constructor(step: ActionStep, action: (...args: never[]) => unknown, recordsItemNames: boolean, original?: Choices) {
+    this.source = recordsItemNames ? String(action) : "";
     this.original = original;
     this.step = step;
-    this.takesNames = takesNames;
+    this.recordsItemNames = recordsItemNames;
     this.random = new Random().seed(step.seed, 0);
     const pick = <Item>(items: Iterable<Item>) => this.keep(this.pickItem(items));
     pick.fresh = () => this.keep(this.pickFresh());
@@ -39,7 +39,7 @@ export class Choices {
     this.pick = pick;
   }
 
-  /** The action as the user wrote it: `move("v1", "done")`. */
+  /** Formats the action as a call with its picked values: `move("v1", "done")`. */
   describe(): string {
     const discarded = listDiscardedPicks(this.source);
     const isGuard = (at: number) =>
@@ -58,7 +58,7 @@ export class Choices {
     return value;
   }
 
-  /** Whether an item that a calm run does not find is gone. If no item of its list is found, they have other random ids in this run. */
+  /** Whether an item that a baseline run cannot find was deleted. If none of the original items is found, their random ids differ instead. */
   private isGone(names: readonly (string | undefined)[]): boolean {
     const before = this.original?.lists[this.made.length];
     return before !== undefined && (names.length < before.length || before.some((name) => names.includes(name)));
@@ -75,14 +75,14 @@ export class Choices {
       );
     const items: readonly Item[] = Array.isArray(given) ? given : [...given];
     const name = this.recorded?.name;
-    let index = this.drawIndex(items.length, this.step.seed % 2 === 1 ? FEW : items.length);
+    let index = this.drawIndex(items.length, this.step.seed % 2 === 1 ? HOT_ITEM_COUNT : items.length);
     if (name !== undefined && nameItem(items[index]) !== name) {
       const names = items.map(nameItem);
       if (names.includes(name)) index = names.indexOf(name);
       else if (this.isGone(names)) throw NOTHING_TO_PICK;
     }
-    if (this.takesNames && !this.original) this.lists[this.made.length] = items.map(nameItem);
-    this.made.push({ index, name: this.takesNames ? nameItem(items[index]) : undefined });
+    if (this.recordsItemNames && !this.original) this.lists[this.made.length] = items.map(nameItem);
+    this.made.push({ index, name: this.recordsItemNames ? nameItem(items[index]) : undefined });
     return items[index]!;
   }
 
@@ -96,7 +96,7 @@ export class Choices {
   }
 
   private pickFresh(): string {
-    // A recorded schedule has renumbered its values, so there the plain name may be taken.
+    // Replayed schedules have renumbered values, so a new value gets a suffix to stay unique.
     const isFirst = this.made.every((choice) => choice.fresh === undefined);
     const fresh =
       this.recorded?.fresh ??
@@ -113,8 +113,8 @@ export class Choices {
 }
 
 /**
- * For each call of `pick` in the source of an action: whether it is a statement of its own, and so only guards the action. A wrong guess changes
- * only the words of a step. `pick([])` never returns, so it is not counted.
+ * For each `pick` call in an action's source, guesses whether its result is discarded, which makes it a precondition and not an argument. A wrong guess
+ * affects only how the step is displayed. `pick([])` always throws, so it is not counted.
  */
 const listDiscardedPicks = (source: string): boolean[] =>
   Array.from(
@@ -122,14 +122,14 @@ const listDiscardedPicks = (source: string): boolean[] =>
     ([, before = "", method]) => !method && /^[;{}]$/.test(before),
   );
 
-const LONGEST_NAME = 80;
+const MAX_NAME_LENGTH = 80;
 
-/** A simple value is its own name, and a row is known by its id. Undefined for an object of a library, which may hold a whole database. */
+/** Identifies an item for replay: by its id if it has one, otherwise by its value. Returns undefined for class instances and deep objects. */
 export function nameItem(item: unknown): string | undefined {
   if (typeof item === "function") return item.name || undefined;
   if (typeof item === "object" && item !== null && "id" in item && Object(item.id) !== item.id)
     return `{id: ${show(item.id)}}`;
-  return isSmall(item, 3) ? show(item).slice(0, LONGEST_NAME) : undefined;
+  return isSmall(item, 3) ? show(item).slice(0, MAX_NAME_LENGTH) : undefined;
 }
 
 const isSmall = (value: unknown, depth: number): boolean =>

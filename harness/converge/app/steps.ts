@@ -1,35 +1,39 @@
-// The recorded steps that only applications have. They share clock steps, links and restarts with adapters.
+// The replayable steps that are specific to `defineReplicas` applications. Clock, link and restart steps are in world/recorded-steps.ts.
 import { z } from "zod";
 import { REGION_IDS } from "../world/region.ts";
 
 const region = z.enum(REGION_IDS as [string, ...string[]]);
 const whole = z.int().nonnegative();
 
-/** A step keeps its id when others are left out. */
+/** A step's id stays the same when shrinking removes other steps. */
 const id = z.int().positive();
 
-/** What `pick` gave. A replay looks for the item with this name, and takes the one at `index` if there is none. */
+/** One recorded result of `pick`. A replay looks the item up by `name`, and falls back to `index`. */
 const choiceSchema = z.strictObject({
   index: whole.optional(),
   name: z.string().optional(),
   fresh: z.string().optional(),
 });
 
-/** A second call at the same replica. One of the two begins `turns` after the other. */
-const besideSchema = z.strictObject({ call: z.enum(["receive", "sync"]), isFirst: z.boolean(), turns: whole.max(100) });
-const beside = besideSchema.optional();
+/** A second call that overlaps a step's own call on the same replica. The later of the two starts after `turns` (see MICROTASK_TURNS). */
+const overlapSchema = z.strictObject({
+  call: z.enum(["receive", "sync"]),
+  isFirst: z.boolean(),
+  turns: whole.max(100),
+});
+const beside = overlapSchema.optional();
 
-/** Beside a message, a copy of it can arrive, too. With `timers`, the turns count from when so many timers of the receiver have fired. */
-const besideMessageSchema = besideSchema.extend({
+/** A delivery can also overlap with its own duplicate. With `timers`, the delay starts after that many of the receiver's timers have fired. */
+const messageOverlapSchema = overlapSchema.extend({
   call: z.enum(["receive", "sync", "repeat"]),
   timers: whole.max(100).optional(),
 });
 
-/** The application sends when it likes. So a message is known by its link, the step that sent it, and its place among those. */
+/** Identifies a message for replay: by sender, receiver, the step that sent it, and its position among that step's messages on the link. */
 const message = { region, to: region, sentIn: whole, nth: whole };
 
 export const appStepSchemas = [
-  // `seed` decides the choices that `picks` lacks.
+  // `seed` determines any random choices that are not recorded in `picks`.
   z.strictObject({
     event: z.literal("action"),
     id,
@@ -39,14 +43,14 @@ export const appStepSchemas = [
     picks: z.array(choiceSchema),
     beside,
   }),
-  // With `deliveries`, up to so many messages of the sync arrive at once.
+  // `deliveries` is the maximum number of the sync's messages that are delivered within this step.
   z.strictObject({ event: z.literal("sync"), id, region, to: region, deliveries: whole }),
-  z.strictObject({ event: z.literal("arrive"), id, ...message, beside: besideMessageSchema.optional() }),
+  z.strictObject({ event: z.literal("arrive"), id, ...message, beside: messageOverlapSchema.optional() }),
   z.strictObject({ event: z.literal("repeat"), id, ...message }),
   z.strictObject({ event: z.literal("drop"), id, ...message }),
-  // The links heal, and all replicas sync until nothing changes. The clocks stay as they are.
+  // A full sync: partitions heal, and all replicas sync until nothing changes. Clock skew remains.
   z.strictObject({ event: z.literal("rest"), id, region }),
-  // Time passes for all replicas. A wait names the first one, because programs that read steps expect a region or a message in each.
+  // Time passes for all replicas. `region` is unused, but readers of stored steps expect every step to have a region or a message.
   z.strictObject({ event: z.literal("wait"), id, region, ms: whole }),
 ] as const;
 
@@ -54,25 +58,25 @@ export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
 export type ActionStep = Extract<AppStep, { event: "action" }>;
 export type MessageName = Pick<Extract<AppStep, { event: "drop" }>, keyof typeof message>;
 export type Choice = z.infer<typeof choiceSchema>;
-export type Beside = z.infer<typeof besideSchema>;
-export type BesideMessage = z.infer<typeof besideMessageSchema>;
+export type Overlap = z.infer<typeof overlapSchema>;
+export type MessageOverlap = z.infer<typeof messageOverlapSchema>;
 
-/** As `deliveries`: enough for a whole sync. */
+/** A number of deliveries that is large enough to complete a sync. */
 export const WHOLE_SYNC = 64;
-/** The first turns are promise jobs. The next is an immediate, and each further one a millisecond. */
+/** Delays between overlapping calls are counted in turns: this many microtasks, then one immediate, then one millisecond for each further turn. */
 export const MICROTASK_TURNS = 32;
 export const WAITS_MS: readonly number[] = [1, 10, 50, 100, 300, 1_000, 3_000, 10_000, 60_000];
 
-export const makeWait = (stepId: number, ms: number): AppStep => ({
+export const makeWaitStep = (stepId: number, ms: number): AppStep => ({
   event: "wait",
   id: stepId,
   region: REGION_IDS[0]!,
   ms,
 });
 
-export const makeRest = (stepId: number): AppStep => ({ event: "rest", id: stepId, region: REGION_IDS[0]! });
+export const makeFullSyncStep = (stepId: number): AppStep => ({ event: "rest", id: stepId, region: REGION_IDS[0]! });
 
-/** Simpler forms of a step, the simplest first. */
+/** Lists simpler variants of a step for the shrinker to try, simplest first. */
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
   if (step.event === "rest") return [];
   if (step.event === "wait") return WAITS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
@@ -81,7 +85,7 @@ export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppS
   const { beside: second, ...alone } = step;
   const forms: AppStep[] = second ? [alone] : [];
   if (step.event === "arrive") return forms;
-  // If an earlier action fails too, this one is no part of the cause.
+  // Try the actions that are defined earlier. If the schedule still fails, the failure does not depend on this particular action.
   for (const name of actions.slice(0, actions.indexOf(step.name))) forms.push({ ...step, name });
   for (const [at, { index = 0 }] of step.picks.entries()) {
     for (const less of index > 0 ? [0, Math.floor(index / 2)] : [])
@@ -91,8 +95,8 @@ export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppS
 }
 
 /**
- * The ways to run the two calls of a step one after the other. They keep its id, and so their random numbers and the names of their messages.
- * @param regions the ids of all regions of the schedule
+ * Lists ways to run a step's two overlapping calls sequentially. The new steps keep the id, which preserves random numbers and message names.
+ * @param regions the ids of all regions in the schedule
  */
 export function separateCalls(step: AppStep, regions: readonly string[]): AppStep[][] {
   if (!("beside" in step) || step.beside === undefined) return [];
@@ -101,7 +105,7 @@ export function separateCalls(step: AppStep, regions: readonly string[]): AppSte
   if (alone.event === "arrive" && second.call === "repeat") return [[alone, { ...alone, event: "repeat" }]];
   const own = step.event === "arrive" ? step.to : step.region;
   const peers = regions.filter((peer) => peer !== own);
-  // No peer has sent anything in this step, so the oldest message on its link stands in.
+  // These steps name a message that does not exist, so `Network.find` falls back to the oldest message on the link.
   const others = peers.map(
     (peer): AppStep =>
       second.call === "sync"
@@ -109,7 +113,7 @@ export function separateCalls(step: AppStep, regions: readonly string[]): AppSte
         : { event: "arrive", id, region: peer, to: own, sentIn: id, nth: 0 },
   );
   const ms = second.turns - MICROTASK_TURNS - 1;
-  const pause: AppStep[] = ms > 0 ? [makeWait(id, ms)] : [];
+  const pause: AppStep[] = ms > 0 ? [makeWaitStep(id, ms)] : [];
   return (second.call === "sync" ? others.slice(0, 1) : others).flatMap((other) => [
     [alone, ...pause, other],
     [other, ...pause, alone],

@@ -6,7 +6,7 @@ import { ORCHESTRATOR, type VirtualEvent, VirtualProcess, VirtualTime } from "..
 
 let running: ReplicaProcess | undefined;
 
-/** The process of the replica whose code runs now. Undefined: other code runs, and gets the real clock. */
+/** Returns the replica whose code is running, or undefined while Holdfast's own code runs. */
 export const runningReplica = (): ReplicaProcess | undefined => running;
 
 class Orchestrator extends VirtualProcess {
@@ -16,11 +16,11 @@ class Orchestrator extends VirtualProcess {
 }
 
 export class ScheduleTime extends VirtualTime {
-  /** The id of the running step. Random numbers depend on it, so a step draws the same ones when earlier steps are left out. */
+  /** The current step's id. It seeds the replicas' random numbers, so that they stay the same when shrinking removes earlier steps. */
   stepId = 0;
-  /** A replica has started a timer. */
+  /** True once any replica has started a timer. */
   hadTimers = false;
-  /** A replica has read its wall clock, or drawn a random number. */
+  /** Whether any replica has read its wall clock, and whether any has drawn a random number. */
   hadClockReads = false;
   hadRandom = false;
   /** True: the wall clocks stand still while timers fire. */
@@ -44,17 +44,17 @@ export class ScheduleTime extends VirtualTime {
     return this.timers;
   }
 
-  /** When the first of them is due. Infinity: there is none. */
+  /** The time of the earliest pending timer, or Infinity if there is none. */
   nextTimerNs(): number {
     return this.listTimers().reduce((first, { atNs }) => Math.min(first, atNs), Number.POSITIVE_INFINITY);
   }
 
-  /** Resolves when all events have run that are now scheduled up to this moment. */
+  /** Advances virtual time to `atNs`, running the events that are already scheduled up to then. */
   advanceTo(atNs: number): Promise<void> {
     return new Promise((resolve) => this.at(atNs, resolve, this.orchestrator));
   }
 
-  /** Runs `work` in this time. It may wait only for `advanceTo`. */
+  /** Runs `work` in virtual time. `work` must not await anything except `advanceTo`. */
   async drive<Value>(work: () => Promise<Value>): Promise<Value> {
     let result: Promise<Value> | undefined;
     let isOver = false;
@@ -72,17 +72,17 @@ export class ScheduleTime extends VirtualTime {
   }
 }
 
-/** One life of a replica, from its start to its restart. */
+/** The virtual process of a replica. A restart creates a new process. */
 export class ReplicaProcess extends VirtualProcess implements Simulation {
   declare readonly time: ScheduleTime;
-  /** Its code has run since its view was read. */
+  /** True if the replica's code has run since its view was last read. */
   hasRun = false;
   private readonly clock: { ms: number };
   private readonly seed: number;
   private readonly numbers = new Random();
   private seededAt = -1;
 
-  /** @param clock its wall clock at the time 0, which clock faults move */
+  /** @param clock the replica's wall clock at virtual time 0. Clock faults change it */
   constructor(name: string, time: ScheduleTime, clock: { ms: number }, seed: number) {
     super(name, time);
     this.clock = clock;

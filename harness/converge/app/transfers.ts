@@ -1,4 +1,4 @@
-// The ways to sync in which Holdfast carries the data itself: whole states, and the documents of three libraries.
+// Sync methods in which Holdfast transfers the data itself: whole states, and Yjs, Automerge or Loro documents.
 import { createRequire } from "node:module";
 import { pathToFileURL } from "node:url";
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
@@ -7,7 +7,7 @@ import { isPromise } from "../task.ts";
 import type { StateTransfer } from "./application.ts";
 import { copyMessage } from "./copy.ts";
 
-/** Goes on at once if the value is no promise. */
+/** Like `promise.then(next)`, but calls `next` synchronously if the value is not a promise. */
 export const andThen = <Value>(value: unknown, next: (value: Value) => unknown): unknown =>
   isPromise(value) ? value.then(next as (value: unknown) => unknown) : next(value as Value);
 
@@ -19,7 +19,7 @@ export async function loadTransfer(definition: ReplicasDefinition, path: string)
   return (
     state && {
       member: "state",
-      noun: "state",
+      displayName: "state",
       isOpaque: false,
       read: (app) => andThen(definition.state!(app), copyMessage),
       merge: (app, theirs) => definition.merge!(app, copyMessage(theirs)),
@@ -40,7 +40,7 @@ function transferYjs(find: FindDocument, Y: typeof import("yjs")): StateTransfer
   type Doc = InstanceType<typeof Y.Doc>;
   return {
     member: "yjs",
-    noun: "Yjs update",
+    displayName: "Yjs update",
     isOpaque: true,
     prepare: (app) =>
       andThen(find(app), (doc) => {
@@ -53,7 +53,7 @@ function transferYjs(find: FindDocument, Y: typeof import("yjs")): StateTransfer
       }),
     version: (app) => andThen<Doc>(find(app), Y.encodeStateVector),
     read: (app, since) => andThen<Doc>(find(app), (doc) => Y.encodeStateAsUpdate(doc, since as Uint8Array)),
-    // An origin keeps the update out of the undo history, as that of a provider does.
+    // Passing an origin keeps the update out of the local undo history, as Yjs providers do.
     merge: (app, update) => andThen<Doc>(find(app), (doc) => Y.applyUpdate(doc, update as Uint8Array, "remote")),
   };
 }
@@ -62,7 +62,7 @@ function transferLoro(find: FindDocument): StateTransfer {
   type Doc = import("loro-crdt").LoroDoc;
   return {
     member: "loro",
-    noun: "Loro update",
+    displayName: "Loro update",
     isOpaque: true,
     prepare: (app) =>
       andThen<Doc | undefined>(find(app), (doc) => {
@@ -79,7 +79,7 @@ interface Handle {
   update(change: (doc: object) => object): void;
 }
 
-/** A document of Automerge never changes, so a merge must put the new one where the old one was. */
+/** Automerge documents are immutable, so a merge needs a handle through which it can replace the application's document. */
 function findHandle(app: unknown, found: unknown): Handle {
   if (typeof (found as Handle | undefined)?.update === "function") return found as Handle;
   const owner = app as Record<string, object>;
@@ -96,7 +96,7 @@ function transferAutomerge(find: FindDocument, automerge: typeof import("@autome
     andThen(find(app), (found) => work(findHandle(app, found)));
   return {
     member: "automerge",
-    noun: "Automerge document",
+    displayName: "Automerge document",
     isOpaque: true,
     prepare: (app) => use(app, () => {}),
     read: (app) => use(app, (handle) => andThen<object>(handle.doc(), automerge.getAllChanges)),

@@ -1,7 +1,7 @@
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { NOT_REPEATABLE } from "./registry.ts";
 
-export interface Diagnosis {
+export interface LikelyCause {
   /** What the steps prove, in one sentence. */
   cause: string;
   fix: string;
@@ -11,7 +11,7 @@ export interface Diagnosis {
  * The cause of a failure, if its steps prove one. A shrunk counterexample needs each of its steps, so a restart or a clock step in it is
  * part of the cause. Most merge mistakes have no diagnosis: several causes give the same steps.
  */
-export function diagnose(failure: ConvergeFailure, regionIds: readonly string[] = []): Diagnosis | undefined {
+export function diagnose(failure: ConvergeFailure, regionIds: readonly string[] = []): LikelyCause | undefined {
   if (failure.needs) return diagnoseApplication(failure, regionIds[0] === "server");
   const needed = failure.shrinkingCutShort ? [] : failure.steps;
   for (const rule of failure.oracle === "CRASH" ? CRASH_RULES : RULES) {
@@ -22,10 +22,10 @@ export function diagnose(failure: ConvergeFailure, regionIds: readonly string[] 
 }
 
 /** @param needed the steps that are known to be necessary */
-type Rule = (failure: ConvergeFailure, needed: readonly ConvergeStep[]) => Diagnosis | false | undefined;
+type Rule = (failure: ConvergeFailure, needed: readonly ConvergeStep[]) => LikelyCause | false | undefined;
 
 /** These oracles see the cause itself. */
-const SEEN: Readonly<Record<string, Diagnosis>> = {
+const SEEN: Readonly<Record<string, LikelyCause>> = {
   [NOT_REPEATABLE]: {
     cause: "The type depends on something besides its steps.",
     fix: "Take ids, times and random numbers from `context`, keep no state in the module, and settle each promise only when its work is done.",
@@ -187,7 +187,7 @@ const undeclaredGuard: Rule = ({ actual }, needed) =>
 const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
 
 /** By the faults in the counterexample of an application. An overlap or an overtaking can be a side effect of needed steps, so neither is called needed. */
-const BY_FAULT: Readonly<Record<string, Diagnosis>> = {
+const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   overlap: {
     cause: "In it, two calls overlap.",
     fix: "Do not wait between reading the state and writing it, or let the calls of a replica run one after the other.",
@@ -238,7 +238,7 @@ function adviseOnMember(member: string): string {
   return `Keep all shared data in the document that ${member}() returns.`;
 }
 
-function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Diagnosis | undefined {
+function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
   const { needs = [], syncsBy = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
   if (oracle === "CONCURRENT-LOSS")
     return { cause: "Neither writer had seen the other action, and one of them is lost.", fix: LOST_UPDATE_FIX };

@@ -110,7 +110,8 @@ const APP_ORACLES: readonly Oracle[] = [
     name: "CALM-RUN",
     title: "actions in turn end otherwise than without faults",
     tier: "end",
-    summary: "With defineReplicas: no two actions were concurrent, and a calm run of them ends with another view",
+    summary:
+      "With defineReplicas: no two actions were concurrent, but their sequential baseline ends with a different view",
   },
   {
     name: "CONCURRENT-LOSS",

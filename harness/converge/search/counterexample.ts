@@ -1,7 +1,7 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { listSyncMembers } from "../app/application.ts";
-import { Story } from "../app/story.ts";
+import { StepLog } from "../app/step-log.ts";
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { cellNames } from "../schedule/pool.ts";
 import {
@@ -18,7 +18,7 @@ import { show, UnstorableValue } from "../values.ts";
 import { EVENTS } from "../world/events.ts";
 import { type RecordedStep, type Recording, recordStep, StaleStep } from "../world/recorded-steps.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
-import { Runner, type Watcher } from "../world/runner.ts";
+import { type RunHooks, Runner } from "../world/runner.ts";
 import type { Failure, World, WorldOptions } from "../world/world.ts";
 import { FinalSteps } from "./final-steps.ts";
 import { type IsOver, shrink } from "./shrink.ts";
@@ -53,7 +53,7 @@ export function* shrinkAndDescribe(
   // If the failure shows at an event, it must still do so. A shorter schedule could fail in the final exchange, but would explain less.
   const atEvent = application ? runner.world.event < events : found.eventsBefore < events || found.failedAt < events;
   const isLaw = LAW_ORACLES.some(({ name }) => name === oracle);
-  const watcher = { skipsFinish: atEvent, skipsExchange: isLaw };
+  const hooks = { skipsFinish: atEvent, skipsExchange: isLaw };
   const runners = new Map([[recording.regions, runner]]);
   const sizedRunner = ({ regions }: Recording): Runner => {
     const known = runners.get(regions) ?? runner.withSize(regions);
@@ -61,7 +61,7 @@ export function* shrinkAndDescribe(
     return known;
   };
   function* stillFails(candidate: Recording): Task<boolean> {
-    const failure = yield* wait(sizedRunner(candidate).replay(candidate, watcher));
+    const failure = yield* wait(sizedRunner(candidate).replay(candidate, hooks));
     // With another field or another exception, it may be another mistake.
     return failure?.oracle === oracle && failure.about === about;
   }
@@ -90,7 +90,7 @@ export function* shrinkAndDescribe(
 
 /** Runs a schedule, and describes its steps and its failure. */
 export function* describeSchedule(runner: Runner, schedule: Int32Array, deep: boolean): Task<Counterexample> {
-  return yield* describe(runner, (each, watcher) => each.run(schedule, deep, watcher), {
+  return yield* describe(runner, (each, hooks) => each.run(schedule, deep, hooks), {
     events: eventCount(schedule),
     kindOf: (event) => EVENT_KINDS[schedule[HEADER + event * STRIDE]!]!,
     ending: { finish: schedule[HEAD.finish]!, random: schedule[HEAD.random]!, deep },
@@ -100,7 +100,7 @@ export function* describeSchedule(runner: Runner, schedule: Int32Array, deep: bo
 /** Runs and describes a recorded schedule. If nothing fails, `oracle` of the result is "". */
 export function* describeRecording(runner: Runner, recording: Recording): Task<Counterexample> {
   const { steps, finish, random, deep } = recording;
-  return yield* describe(runner, (each, watcher) => each.replay(recording, watcher), {
+  return yield* describe(runner, (each, hooks) => each.replay(recording, hooks), {
     events: steps.length,
     kindOf: (event) => steps[event]!.event as EventKind,
     ending: { finish, random, deep },
@@ -113,7 +113,7 @@ interface Described {
   ending: Pick<Recording, "finish" | "random" | "deep">;
 }
 
-type Run = (runner: Runner, watcher: Watcher) => Awaitable<Failure | undefined>;
+type Run = (runner: Runner, hooks: RunHooks) => Awaitable<Failure | undefined>;
 
 function* describe(runner: Runner, run: Run, described: Described): Task<Counterexample> {
   const { steps, recorded, failure, failedAt, values, valueAtStart } = yield* trace(runner, run, described);
@@ -160,7 +160,7 @@ function recordingOf({ world, allOracles }: Runner, { ending }: Described): Omit
 
 /** The name of the adapter's function that threw, such as `apply() `. The message continues with `threw ...`. */
 function* throwerOf(runner: Runner, run: Run): Task<string> {
-  const { adapter, thrower } = watchThrower(runner.world.adapter);
+  const { adapter, thrower } = trackThrowingMethod(runner.world.adapter);
   yield* wait(run(runner.withAdapter(adapter), {}));
   const name = thrower();
   return name === undefined ? "" : `${name}() `;
@@ -193,8 +193,8 @@ export function* unfinished(
       recorded = [],
       failure,
       values,
-    } = yield* traceApplication(runner, (each, watcher) =>
-      each.run(schedule, deep, { ...watcher, stopsAt: event, skipsFinish: true }),
+    } = yield* traceApplication(runner, (each, hooks) =>
+      each.run(schedule, deep, { ...hooks, stopsAt: event, skipsFinish: true }),
     );
     const last = event < events ? recorded.at(-1) : undefined;
     const text = last
@@ -213,7 +213,7 @@ export function* unfinished(
       recording: { ...recordingOf(runner, described), steps: recorded },
     };
   }
-  const run: Run = (each, watcher) => each.run(before, deep, { ...watcher, skipsFinish: true });
+  const run: Run = (each, hooks) => each.run(before, deep, { ...hooks, skipsFinish: true });
   const { steps, failure, values, ...traced } = yield* trace(runner, run, described);
   let { recorded } = traced;
   const at = HEADER + event * STRIDE;
@@ -377,12 +377,12 @@ function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<T
 }
 
 function* traceApplication(runner: Runner, run: Run): Task<Trace> {
-  const story = new Story();
+  const stepLog = new StepLog();
   const recorded: RecordedStep[] = [];
-  const failure = yield* wait(run(runner, { story, recorded }));
-  const { isAtRest, devices } = runner.scene!;
+  const failure = yield* wait(run(runner, { stepLog, recorded }));
+  const { isIdle, devices } = runner.scene!;
   const values = devices.all.map(({ view, hasView }) => (hasView ? show(view) : ""));
-  return { ...story.conclude(failure, isAtRest), recorded, failure, values, valueAtStart: story.valueAtStart };
+  return { ...stepLog.conclude(failure, isIdle), recorded, failure, values, valueAtStart: stepLog.valueAtStart };
 }
 
 /** Appends the step in `world.action`. Undefined: this step or an earlier step cannot be stored. */
@@ -402,7 +402,7 @@ const GIVES_REPLICA: ReadonlySet<string> = new Set(["create", "load", "fork"]);
 const PARTS: ReadonlySet<string> = new Set(["codec", "hlc"]);
 
 /** Wraps an adapter. `thrower` then gives the name of the function that threw first, such as `apply` or `codec.decode`. */
-function watchThrower(watched: PreparedAdapter): { adapter: PreparedAdapter; thrower(): string | undefined } {
+function trackThrowingMethod(watched: PreparedAdapter): { adapter: PreparedAdapter; thrower(): string | undefined } {
   let thrower: string | undefined;
   const watch = <Watched extends object>(object: Watched, prefix = ""): Watched =>
     // The target is empty, because a proxy must return frozen properties of its target unchanged.

@@ -80,7 +80,7 @@ export class Search {
   private prunedNames = 0;
   private readonly failed: Record<string, number> = {};
   private readonly failures: FoundFailure[] = [];
-  private readonly watcher: { before(event: number): void };
+  private readonly hooks: { before(event: number): void };
 
   constructor(
     adapter: PreparedAdapter,
@@ -102,7 +102,7 @@ export class Search {
     this.buffer[HEAD.pool] = pool;
     this.alphabet = { size: alphabet, regions, can: possibleKinds(world), coordinates: false };
     this.views = Array.from({ length: depth + 1 }, (_, events) => this.buffer.subarray(0, HEADER + events * STRIDE));
-    this.watcher = {
+    this.hooks = {
       before: (event) => {
         // A schedule of full depth has no branches, so it needs no snapshot.
         if (event === this.events && event < depth) this.snapshot = snapshotOf(world);
@@ -198,7 +198,7 @@ export class Search {
     if (past.length > 0) buffer.set(past.at(-1)!.candidate.event, HEADER + (past.length - 1) * STRIDE);
     this.beat(past.length);
     const skipped = coverage.skipped;
-    const failure = yield* wait(runner.run(this.views[past.length]!, this.part.allOracles, this.watcher));
+    const failure = yield* wait(runner.run(this.views[past.length]!, this.part.allOracles, this.hooks));
     const { snapshot } = this;
     if (coverage.skipped > skipped) return { snapshot, isWhole: false };
     // All parts run the shortest schedules, but only the first part counts them.

@@ -3,7 +3,7 @@ import { REFUSED } from "../oracles/registry.ts";
 import { type Task, wait } from "../task.ts";
 import { receiveMessage } from "../world/messages.ts";
 import type { Region } from "../world/region.ts";
-import type { Failure, FinishWatcher, World } from "../world/world.ts";
+import type { Failure, FinalExchangeHooks, World } from "../world/world.ts";
 import { showMessage, shownBy, stateOf } from "./step-texts.ts";
 
 interface Noted {
@@ -14,7 +14,7 @@ interface Noted {
 }
 
 /** Writes down the final exchange of a counterexample, merge by merge. */
-export class FinalSteps implements FinishWatcher {
+export class FinalSteps implements FinalExchangeHooks {
   private readonly world: World;
   private readonly noted: Noted[] = [];
   /** The messages before this number are written down, or were sent by the schedule. */

@@ -79,9 +79,13 @@ export async function startWorkerThread(
       running = number;
       const isSetUp = name === "open" || name === "narrow";
       const isLoading = isSetUp && stepDeadlineMs !== undefined;
-      const unwatch = watch(heartbeat, isLoading ? Math.max(stepDeadlineMs, LOAD_DEADLINE_MS) : stepDeadlineMs, kill);
+      const stopWatchdog = startWatchdog(
+        heartbeat,
+        isLoading ? Math.max(stepDeadlineMs, LOAD_DEADLINE_MS) : stepDeadlineMs,
+        kill,
+      );
       const answer = channel.call(name, ...args).finally(() => {
-        unwatch();
+        stopWatchdog();
         if (running === number) running = 0;
       });
       return isSetUp ? answer.catch(refuseAdapter) : answer;
@@ -138,20 +142,24 @@ function sharedWords(length: number): Int32Array {
 }
 
 /** Calls `onHang` if the thread makes no progress within the deadline. Returns a function that ends the watching. */
-function watch(heartbeat: Int32Array, deadlineMs: number | undefined, onHang: (reason: string) => void): () => void {
+function startWatchdog(
+  heartbeat: Int32Array,
+  deadlineMs: number | undefined,
+  onHang: (reason: string) => void,
+): () => void {
   if (deadlineMs === undefined) return () => {};
   const periodMs = Math.max(10, deadlineMs / 8);
   const stall = new Stall(periodMs);
-  const look = () => {
+  const poll = () => {
     const progress = `${heartbeat[HEARTBEAT.progress]}/${heartbeat[HEARTBEAT.event]}`;
     // A thread that waits for a promise, or for a replica in another language, uses no processor time.
     const isWaiting = heartbeat[HEARTBEAT.childPid]! > 0 || heartbeat[HEARTBEAT.waits] === 1;
     const processorMs = isWaiting ? performance.now() : threadTimeMs(heartbeat);
-    if (stall.look(progress, performance.now(), processorMs) >= deadlineMs)
+    if (stall.poll(progress, performance.now(), processorMs) >= deadlineMs)
       onHang(`did not return within ${deadlineMs} ms`);
   };
-  look();
-  const timer = setInterval(look, periodMs);
+  poll();
+  const timer = setInterval(poll, periodMs);
   return () => clearInterval(timer);
 }
 
@@ -176,7 +184,7 @@ function threadTimeMs(heartbeat: Int32Array): number {
 export class Stall {
   private readonly periodMs: number;
   private progress: string | undefined;
-  private lookedAtMs = 0;
+  private polledAtMs = 0;
   private processorMs = 0;
   private stalledMs = 0;
 
@@ -188,14 +196,14 @@ export class Stall {
    * @param progress a text that changes with each step
    * @param processorMs the processor time of the thread so far
    */
-  look(progress: string, nowMs: number, processorMs: number): number {
-    const elapsedMs = nowMs - this.lookedAtMs;
+  poll(progress: string, nowMs: number, processorMs: number): number {
+    const elapsedMs = nowMs - this.polledAtMs;
     const usedMs = Math.max(processorMs - this.processorMs, elapsedMs / 10);
     if (progress === this.progress) this.stalledMs += Math.min(elapsedMs, usedMs, 2 * this.periodMs);
     else this.stalledMs = 0;
     this.progress = progress;
     this.processorMs = processorMs;
-    this.lookedAtMs = nowMs;
+    this.polledAtMs = nowMs;
     return this.stalledMs;
   }
 }

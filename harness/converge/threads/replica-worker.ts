@@ -6,9 +6,9 @@ import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
-import { listAppKinds } from "../app/choose.ts";
 import { describeApplication } from "../app/facts.ts";
-import { tryOut } from "../app/try-out.ts";
+import { profileApplication } from "../app/profile.ts";
+import { listAppKinds } from "../app/step-generator.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
@@ -38,7 +38,7 @@ import { possibleKinds } from "../world/events.ts";
 import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
-import { Runner, type Watcher } from "../world/runner.ts";
+import { type RunHooks, Runner } from "../world/runner.ts";
 import type { Traits, World } from "../world/world.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
@@ -100,7 +100,7 @@ export class ReplicaWorker {
           `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Leave it out.`,
         );
       this.adapter = loaded as PreparedAdapter;
-      loaded.application.habits = await tryOut(this.adapter, this.heartbeat);
+      loaded.application.profile = await profileApplication(this.adapter, this.heartbeat);
     } else this.adapter = await prepareAdapter(loaded).catch((error: unknown) => refuseAdapter(ref, error));
     this.plan = plan;
     if (plan.journal !== undefined) this.journal = new Journal(plan.journal);
@@ -337,14 +337,14 @@ export class ChunkRunner {
     this.deepEvery = mode === "zoo" ? 1 : DEEP_EVERY[adapter.style];
   }
 
-  run(chunk: Chunk, onSchedule?: OnSchedule, watcher?: Watcher): Awaitable<ChunkReport> {
-    return runTask(this.runAll(chunk, onSchedule, watcher));
+  run(chunk: Chunk, onSchedule?: OnSchedule, hooks?: RunHooks): Awaitable<ChunkReport> {
+    return runTask(this.runAll(chunk, onSchedule, hooks));
   }
 
   private *runAll(
     { first, stride, count, untilMs, stopAt }: Chunk,
     onSchedule?: OnSchedule,
-    watcher?: Watcher,
+    hooks?: RunHooks,
   ): Task<ChunkReport> {
     const { generator } = this;
     const { coverage } = this.runner.world;
@@ -361,7 +361,7 @@ export class ChunkRunner {
       const isLong = untilMs !== undefined && eventCount(schedule) > this.maxEvents;
       const beforeMs = isLong ? performance.now() : 0;
       const endMs = isLong ? beforeMs + this.longTimeLeftMs(beforeMs - startedMs) : undefined;
-      let failure = runner.run(schedule, this.isDeep(schedule), watcher, endMs);
+      let failure = runner.run(schedule, this.isDeep(schedule), hooks, endMs);
       if (isPromise(failure)) failure = yield* wait(failure);
       if (isLong) this.longMs += performance.now() - beforeMs;
       if (failure !== undefined) {
@@ -479,7 +479,7 @@ const ELSEWHERE = "another file with --journal";
  * lines show what crashed.
  * @throws StorageError where it cannot be written
  */
-export class Journal implements Watcher {
+export class Journal implements RunHooks {
   private readonly path: string;
   private readonly file: number;
   private schedule: Int32Array = new Int32Array(HEADER);

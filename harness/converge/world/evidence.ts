@@ -4,7 +4,7 @@ import type { Region } from "./region.ts";
 import type { World } from "./world.ts";
 
 /** Without fields, only the value itself shows whether an operation has done something. */
-export function watchOwnValue(world: World, { replica }: Region): void {
+export function detectValueChange(world: World, { replica }: Region): void {
   if (world.hasChanged || world.adapter.fields.length > 0) return;
   const value = fingerprint(replica.value());
   world.blankValue ??= value;

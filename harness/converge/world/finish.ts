@@ -8,7 +8,7 @@ import { unexpectedKey } from "../oracles/views.ts";
 import { isPromise, runTask, type Task, wait } from "../task.ts";
 import { fingerprint, same, show } from "../values.ts";
 import { collect, forgetPeerVersion } from "./events.ts";
-import { watchOwnValue } from "./evidence.ts";
+import { detectValueChange } from "./evidence.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { broadcast, canArrive, isUnchanged, receiveMessage, sendMessage } from "./messages.ts";
 import type { Region } from "./region.ts";
@@ -37,8 +37,8 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
   if ((world.deep && !(yield* judgeLaws(world))) || skipsExchange) return;
   yield* exchange(world, 1);
   if (world.hasServer || world.buffered) yield* exchangeUntilAllKnow(world);
-  if (world.failure !== undefined || !(judgeResult(world) || (yield* judgeAtRest(world)))) return;
-  if (world.blankValue !== undefined) watchOwnValue(world, world.regions[world.action.author]!);
+  if (world.failure !== undefined || !(judgeResult(world) || (yield* checkFinalState(world)))) return;
+  if (world.blankValue !== undefined) detectValueChange(world, world.regions[world.action.author]!);
   if (
     stepTierOnly ||
     !judgeUnexpectedKeys(world) ||
@@ -49,7 +49,7 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
   if (!world.deep && world.finishBits >= SECOND_ROUND_BELOW) return;
   remember(world);
   yield* exchange(world, 2);
-  if (world.failure !== undefined || !(judgeChanges(world) || (yield* judgeChangesAtRest(world))) || !judgeAll(world))
+  if (world.failure !== undefined || !(judgeChanges(world) || (yield* judgeChangesWhenIdle(world))) || !judgeAll(world))
     return;
   if (world.deep && world.collects && world.countsTombstones && !world.writesLate) yield* collectAll(world);
 }
@@ -57,18 +57,18 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
 const judgeResult = (world: World): boolean => judgeAll(world) && judgeEnd(world, "after the exchange");
 
 /** A merge can itself write, and a server can answer in pages. So what is wrong after the usual rounds counts only if it stays wrong. */
-function* judgeAtRest(world: World): Task<boolean> {
+function* checkFinalState(world: World): Task<boolean> {
   if (!world.sendsState) return false;
   world.wasProlonged = true;
   world.failure = undefined;
-  yield* exchangeUntilRest(world);
+  yield* exchangeUntilIdle(world);
   for (const region of world.regions) region.judgeAnew();
   return world.failure === undefined && judgeResult(world);
 }
 
 /** The second round has changed something. This is a failure only if the changes never end, or end in a wrong value. */
-function* judgeChangesAtRest(world: World): Task<boolean> {
-  if (!(yield* judgeAtRest(world))) return false;
+function* judgeChangesWhenIdle(world: World): Task<boolean> {
+  if (!(yield* checkFinalState(world))) return false;
   remember(world);
   yield* exchange(world, 2);
   return world.failure === undefined && judgeChanges(world);
@@ -99,11 +99,11 @@ function needsLateRound({ writesLate, regions }: World, round: number): boolean 
 }
 
 function merge(world: World, region: Region, message: number): Awaitable<void> {
-  const { finishWatcher, action } = world;
+  const { finalExchangeHooks, action } = world;
   action.region = region.index;
-  return finishWatcher === undefined
+  return finalExchangeHooks === undefined
     ? receiveMessage(world, region, message)
-    : runTask(finishWatcher.merge(region, message));
+    : runTask(finalExchangeHooks.merge(region, message));
 }
 
 /**
@@ -119,7 +119,7 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
     for (const { clock } of world.regions) clock.ms += LATE_ROUND_MS;
     yield* exchange(world, 1);
   }
-  if (world.sendsInParts) yield* exchangeUntilRest(world);
+  if (world.sendsInParts) yield* exchangeUntilIdle(world);
   if (!world.buffered || !world.sendsState) return;
   for (let more = world.regions.length - 1; more > 0 && world.failure === undefined; more--) {
     if (world.truth.isKnownAlike()) return;
@@ -131,7 +131,7 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
  * Exchanges until a round repeats an earlier one. A part from a server may change no value, such as writes that lose, so there progress
  * also shows in the messages. Peers send all that they have, and their messages may differ forever by a timestamp.
  */
-function* exchangeUntilRest(world: World): Task<void> {
+function* exchangeUntilIdle(world: World): Task<void> {
   const { mail, truth, regions, hasServer } = world;
   const seen = new Set<number>();
   for (let round = 0; round < mostRoundsInParts(truth.count) && world.failure === undefined; round++) {
@@ -281,7 +281,7 @@ function* judgeOwn(world: World): Task<boolean> {
 function* collectAll(world: World): Task<void> {
   for (const region of world.regions) {
     yield* wait(collect(world, region));
-    world.finishWatcher?.collected(region);
+    world.finalExchangeHooks?.collected(region);
     if (!judge(world, region)) return;
   }
   world.coverage.count("collections");
@@ -313,7 +313,7 @@ function* exchange(world: World, round: 1 | 2): Task<void> {
     }
     return;
   }
-  for (const region of regions) yield* broadcastRest(world, region, round);
+  for (const region of regions) yield* broadcastRemaining(world, region, round);
   yield* deliverAllInFlight(world);
 }
 
@@ -440,7 +440,7 @@ function requireAll(world: World): void {
   }
 }
 
-function* broadcastRest(world: World, region: Region, round: 1 | 2): Task<void> {
+function* broadcastRemaining(world: World, region: Region, round: 1 | 2): Task<void> {
   const encoding = world.encodings.findIndex(({ kind }) => kind === "operations");
   const again = world.survivesDuplicates && (round === 2 || world.survivesLoss);
   const first = again ? 0 : region.broadcast;

@@ -10,7 +10,7 @@ import { SAME_OPERATION } from "../schedule/schedule.ts";
 import { isPromise, recover, resume, runTask, type Task, wait } from "../task.ts";
 import { fingerprint, same, show, valueNumber } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
-import { watchOwnValue } from "./evidence.ts";
+import { detectValueChange } from "./evidence.ts";
 import type { Region } from "./region.ts";
 import { applyUndo, judgeReturn, noteUndoable } from "./undo.ts";
 import type { World } from "./world.ts";
@@ -66,7 +66,7 @@ export function performOperation(world: World): Awaitable<boolean> {
   const operation = action.operation!;
   if (operation.kind === "undo") return runTask(performUndo(world, region, operation));
   const { cell } = action.template!;
-  if (cell === undefined) watchOwnValue(world, region);
+  if (cell === undefined) detectValueChange(world, region);
   const erased = operation.kind === "erase" && operation.value === undefined && cell !== undefined;
   const item = erased ? shownItems(region, cell)[operation.index] : operation.value;
   const replaced = replacedBy(world, region, cell, operation.kind, item);
@@ -111,7 +111,7 @@ function applied(
   }
   if (world.learnedPairs.length > 0 && !learnAfter(world, region)) return true;
   if (!judge(world, region)) return true;
-  if (cell === undefined) watchOwnValue(world, region);
+  if (cell === undefined) detectValueChange(world, region);
   if (cell?.group.field.type === "list" && operation.kind !== "erase") {
     if (!judgePlace(world, region, cell, operation)) return true;
     if (operation.kind === "insert") noteTyped(world, region, cell, number, operation.index);

@@ -16,7 +16,7 @@ export const READERS = ["value", "state", "version", "stamp", "tombstones"] as c
 
 type Reader = (typeof READERS)[number] | "rights";
 
-/** A replica as the world runs it: its readers answer at once, and all other functions may return promises. */
+/** A replica as the world runs it: its readers answer synchronously, and all other functions may return promises. */
 export interface PreparedReplica extends Omit<AsyncReplica, Reader | "fork">, Pick<Replica, Reader> {
   fork?(context: ReplicaContext): Awaitable<PreparedReplica>;
   /** Only for replicas with asynchronous readers: asks them again. */
@@ -75,7 +75,7 @@ export function checkReplica(replica: unknown): AsyncReplica {
   );
 }
 
-/** A reader answered at once for a new replica, and with a promise later. */
+/** A reader answered synchronously for a new replica, and with a promise later. */
 export class AsyncAdapterError extends UsageError {
   constructor(what: string, adapter: string) {
     super(

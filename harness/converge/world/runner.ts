@@ -2,10 +2,10 @@ import { setImmediate } from "node:timers/promises";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
 import { StorageError } from "../../core/storage-error.ts";
+import type { Execution } from "../app/execution.ts";
 import { listUnused } from "../app/facts.ts";
 import { judgeHistory } from "../app/judge-history.ts";
-import { type AppWatcher, runAppSchedule } from "../app/run-schedule.ts";
-import type { Scene } from "../app/scene.ts";
+import { type AppRunHooks, runAppSchedule } from "../app/run-schedule.ts";
 import { reloadRegion } from "../oracles/end-oracles.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
 import { makeWidePool, type Pool, poolOfCells } from "../schedule/pool.ts";
@@ -18,12 +18,12 @@ import { finish } from "./finish.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { RecordedSteps, type Recording, StaleStep } from "./recorded-steps.ts";
 import { AsyncAdapterError, type PreparedAdapter } from "./replica.ts";
-import { type Failure, type FinishWatcher, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
+import { type Failure, type FinalExchangeHooks, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
 
-export interface Watcher extends AppWatcher {
+export interface RunHooks extends AppRunHooks {
   /** After an event ran. */
   after?(event: number, didSomething: boolean): void;
-  readonly finish?: FinishWatcher;
+  readonly finish?: FinalExchangeHooks;
 
   /** Ends the schedule after the laws, before the final exchange. */
   readonly skipsExchange?: boolean;
@@ -41,7 +41,7 @@ export class Runner {
   readonly world: World;
   readonly allOracles: boolean;
   /** For an application: how its last schedule ended. */
-  scene: Scene | undefined;
+  scene: Execution | undefined;
   private readonly options: RunnerOptions;
   private readonly stepTierOnly: boolean;
   /** The setup of the running schedule. All schedules reuse this object. */
@@ -72,7 +72,7 @@ export class Runner {
    * @param deep whether the deep oracles are asked too
    * @param endMs a schedule that still runs at this time, in ms of `performance.now`, ends there and is not judged
    */
-  run(schedule: Int32Array, deep: boolean, watcher?: Watcher, endMs?: number): Awaitable<Failure | undefined> {
+  run(schedule: Int32Array, deep: boolean, hooks?: RunHooks, endMs?: number): Awaitable<Failure | undefined> {
     const { world, setup } = this;
     const pool = schedule[HEAD.pool]!;
     setup.wide = pool < 0 ? new Random().seed(schedule[HEAD.random]!, schedule[HEAD.finish]!) : undefined;
@@ -80,10 +80,10 @@ export class Runner {
     setup.finishBits = schedule[HEAD.finish]!;
     setup.randomSeed = schedule[HEAD.random]!;
     setup.startMs = START_MS;
-    if (world.adapter.application) return this.runApplication(schedule, watcher, endMs);
+    if (world.adapter.application) return this.runApplication(schedule, hooks, endMs);
     let operations = 0;
     for (let at = HEADER; at < schedule.length; at += STRIDE) if (schedule[at] === KIND.operation) operations++;
-    return this.start(this.runEvents(schedule, operations, eventCount(schedule), deep, watcher, endMs));
+    return this.start(this.runEvents(schedule, operations, eventCount(schedule), deep, hooks, endMs));
   }
 
   /**
@@ -99,28 +99,28 @@ export class Runner {
       steps,
       startMs = START_IN_1970_MS,
     }: Omit<Recording, "regions" | "all" | "encodings">,
-    watcher?: Watcher,
+    hooks?: RunHooks,
   ): Awaitable<Failure | undefined> {
     const { world } = this;
     if (this.replayed?.cells !== cells) this.replayed = { cells, pool: poolOfCells(world.adapter, cells) };
     this.setup = { pool: this.replayed.pool, finishBits: finish, randomSeed: random, startMs };
-    if (world.adapter.application) return this.runApplication(steps, watcher);
+    if (world.adapter.application) return this.runApplication(steps, hooks);
     const operations = steps.filter(({ event }) => event === "operation").length;
-    return this.start(this.runEvents(new RecordedSteps(world, steps), operations, steps.length, deep, watcher));
+    return this.start(this.runEvents(new RecordedSteps(world, steps), operations, steps.length, deep, hooks));
   }
 
   private async runApplication(
     source: Int32Array | Recording["steps"],
-    watcher: Watcher | undefined,
+    hooks: RunHooks | undefined,
     endMs?: number,
   ): Promise<Failure | undefined> {
     const { world } = this;
     const { coverage, heartbeat } = world;
     heartbeat[HEARTBEAT.event] = 0;
     world.begin(this.setup, 0, false);
-    const scene = await runAppSchedule(world, source, watcher, endMs);
+    const scene = await runAppSchedule(world, source, hooks, endMs);
     this.scene = scene;
-    if (scene.hasCalmRuns && scene.isAtRest && !world.failure) await judgeHistory(scene);
+    if (scene.hasSequentialBaseline && scene.isIdle && !world.failure) await judgeHistory(scene);
     if (world.failure) world.failure.lacks = listUnused(scene);
     else if (scene.wasCutShort) return undefined;
     coverage.schedules++;
@@ -159,7 +159,7 @@ export class Runner {
     operations: number,
     events: number,
     deep: boolean,
-    watcher: Watcher | undefined,
+    hooks: RunHooks | undefined,
     endMs?: number,
   ): Task<Failure | undefined> {
     const { world } = this;
@@ -176,21 +176,21 @@ export class Runner {
       for (let event = 0; event < events && world.failure === undefined; event++) {
         world.event = event;
         heartbeat[HEARTBEAT.event] = event;
-        watcher?.before?.(event);
+        hooks?.before?.(event);
         if (endMs !== undefined && performance.now() >= endMs) return undefined;
         let did = isRecorded ? yield* source.performNext() : this.perform(source, event);
         if (isPromise(did)) did = yield* wait(did);
         if (did && !isRecorded) world.coverage.events[source[HEADER + event * STRIDE]!]!++;
         if (!did) world.coverage.skipped++;
         else if (world.failure === undefined && (this.allOracles || world.ownOracles)) yield* this.judgeMore();
-        watcher?.after?.(event, did);
+        hooks?.after?.(event, did);
       }
-      if (world.failure === undefined && watcher?.skipsFinish !== true) {
+      if (world.failure === undefined && hooks?.skipsFinish !== true) {
         world.event = events;
         heartbeat[HEARTBEAT.event] = world.event;
-        watcher?.before?.(world.event);
-        world.finishWatcher = watcher?.finish;
-        yield* finish(world, this.stepTierOnly, watcher?.skipsExchange ?? false);
+        hooks?.before?.(world.event);
+        world.finalExchangeHooks = hooks?.finish;
+        yield* finish(world, this.stepTierOnly, hooks?.skipsExchange ?? false);
       }
     } catch (thrown) {
       // The journal could not be written, or nothing can be judged. This is no failure of the schedule.

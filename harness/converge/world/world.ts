@@ -153,7 +153,7 @@ export class World implements ScheduleEnvironment {
   startMs = START_MS;
   /** The latest time that any wall clock has shown. */
   latestMs = START_MS;
-  finishWatcher: FinishWatcher | undefined;
+  finalExchangeHooks: FinalExchangeHooks | undefined;
   /** The request for `export`. It is used again each time, because an adapter must not keep it. */
   readonly request: { peer: string; since: unknown; from: number; to: number } = {
     peer: "",
@@ -432,7 +432,7 @@ function encodingsOf({ name, encodings }: PreparedAdapter, names: WorldOptions["
 }
 
 /** Sees the single steps of the final exchange. */
-export interface FinishWatcher {
+export interface FinalExchangeHooks {
   /** Runs in place of `receiveMessage`. */
   merge(region: Region, message: number): Task<void>;
   collected(region: Region): void;

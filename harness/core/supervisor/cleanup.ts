@@ -20,19 +20,19 @@ export interface CleanupSystem {
   sleep(ms: number): Promise<void>;
 }
 
-const LOOK_EVERY_MS = 50;
-const GIVE_UP_AFTER_LOOKS = 200;
+const POLL_INTERVAL_MS = 50;
+const MAX_POLLS = 200;
 
 /**
  * Ends every registered process, runs the registered commands, and removes the registered folders. Never throws.
  *
- * @param quietLooks how many searches in a row must find no process. If the process that runs the experiment was killed, one search is not enough: a
+ * @param quietPolls how many searches in a row must find no process. If the process that runs the experiment was killed, one search is not enough: a
  * child that it has just started can be recognised only a moment later.
  */
-export async function cleanUp(register: Register, system: CleanupSystem, quietLooks: number): Promise<CleanupReport> {
+export async function cleanUp(register: Register, system: CleanupSystem, quietPolls: number): Promise<CleanupReport> {
   const killed = new Set<number>();
   const failed: string[] = [];
-  for (const process of await endProcesses(register, system, quietLooks, killed)) {
+  for (const process of await endProcesses(register, system, quietPolls, killed)) {
     failed.push(`Process ${process.pid} could not be ended.`);
     killed.delete(process.pid);
   }
@@ -53,12 +53,12 @@ export async function cleanUp(register: Register, system: CleanupSystem, quietLo
 async function endProcesses(
   register: Register,
   system: CleanupSystem,
-  quietLooks: number,
+  quietPolls: number,
   killed: Set<number>,
 ): Promise<ProcessIdentity[]> {
   let living: ProcessIdentity[] = [];
-  for (let look = 0, quiet = 0; quiet < quietLooks && look < GIVE_UP_AFTER_LOOKS; look++) {
-    if (look > 0) await system.sleep(LOOK_EVERY_MS);
+  for (let poll = 0, quiet = 0; quiet < quietPolls && poll < MAX_POLLS; poll++) {
+    if (poll > 0) await system.sleep(POLL_INTERVAL_MS);
     living = livingProcesses(register, system);
     quiet = living.length === 0 ? quiet + 1 : 0;
     for (const identity of living) {

@@ -151,7 +151,7 @@ async function promote(replica: Member, members: readonly Member[]): Promise<voi
 }
 
 /** Whether a node has slots, as another one sees it. */
-const isOwner = async ({ id }: Member, witness: Member): Promise<boolean> => (await viewOf(witness)).get(id) === true;
+const isOwner = async ({ id }: Member, observer: Member): Promise<boolean> => (await viewOf(observer)).get(id) === true;
 
 /** The nodes that this one knows, by id, and whether they have slots. Their slots follow the eighth field of CLUSTER NODES. */
 async function viewOf({ admin }: Member): Promise<Map<string, boolean>> {

@@ -36,7 +36,7 @@ export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace)
 
 function connectStubs(stubs: Stubs, sim: Sim, { scene, host: loaderHost }: AppPlace): void {
   const { switchboard } = scene;
-  switchboard.adviseStandIn = suggestStub;
+  switchboard.adviseStub = suggestStub;
   for (const host of Object.keys(stubs.services)) {
     if (!stubs.isMailHost(host)) {
       sim.service(host, (request) => stubs.answer(host, request));
@@ -47,6 +47,6 @@ function connectStubs(stubs: Stubs, sim: Sim, { scene, host: loaderHost }: AppPl
       "harness/scenario/mail/entry.js",
     );
     const server = createServer(serveMail(stubs.openMailbox(host))).listen(0);
-    switchboard.addStandIn(host, (client) => switchboard.ownPorts.get((server.address() as AddressInfo).port)!(client));
+    switchboard.addStub(host, (client) => switchboard.ownPorts.get((server.address() as AddressInfo).port)!(client));
   }
 }

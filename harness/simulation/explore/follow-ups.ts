@@ -84,8 +84,8 @@ export class FollowUps {
       if (!this.plain.residue?.[subject]) this.noteResidue(subject, { ...schedule, faults: run.struck });
   }
 
-  private aimAtLoad(calm: FaultSchedule, commands: readonly SeenCommand[]): void {
-    const aimsAt = this.plain.loads!.find(({ name }) => name === calm.trial![0])?.aimsAt;
+  private aimAtLoad(faultFree: FaultSchedule, commands: readonly SeenCommand[]): void {
+    const aimsAt = this.plain.loads!.find(({ name }) => name === faultFree.trial![0])?.aimsAt;
     if (!aimsAt) return;
     const usual = new Set(this.plain.commands.map(({ kind }) => kind));
     const unusual = commands.filter(({ kind }) => !usual.has(kind));
@@ -93,7 +93,7 @@ export class FollowUps {
       aimsAt === "new kinds"
         ? this.aim(unusual, ({ name }) => BREAKING.includes(name), 0)
         : this.aim(commands, ({ name }) => name === "postgres-cancel", 0.5);
-    const schedules = faults.map((fault) => ({ ...calm, faults: [fault] }));
+    const schedules = faults.map((fault) => ({ ...faultFree, faults: [fault] }));
     this.add(this.later, dealTo(this.shard, schedules));
   }
 

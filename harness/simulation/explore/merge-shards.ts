@@ -70,20 +70,20 @@ const dropRepeats = <Item>(items: readonly Item[], name: (item: Item) => string)
 function mergeTables(parts: readonly SimulationResult[]): Property[] {
   const all = parts.flatMap(({ properties = [] }) => properties);
   const violated = all.filter(isNewViolation);
-  const doubts = parts.flatMap(({ properties = [], shard }) =>
+  const untested = parts.flatMap(({ properties = [], shard }) =>
     properties.flatMap((one): Property[] =>
       one.state === "not tested" ? [{ ...one, message: `Shard ${shardText(shard!)}: ${one.message}` }] : [],
     ),
   );
-  if (!agree(parts)) doubts.unshift({ name: FIRST_PASS, state: "not tested", message: OTHER_CODE });
-  const undoubted = all.filter(({ name }) => !doubts.some((doubt) => doubt.name === name));
-  const known = undoubted.filter(isKnownViolation);
-  if (violated.length > 0) return mergeProperties([...violated, ...known, ...doubts]);
-  const held = undoubted.filter(({ state }) => state === "held");
+  if (!agree(parts)) untested.unshift({ name: FIRST_PASS, state: "not tested", message: OTHER_CODE });
+  const testedEverywhere = all.filter(({ name }) => !untested.some((property) => property.name === name));
+  const known = testedEverywhere.filter(isKnownViolation);
+  if (violated.length > 0) return mergeProperties([...violated, ...known, ...untested]);
+  const held = testedEverywhere.filter(({ state }) => state === "held");
   const unreached = parts
     .flatMap(({ share }) => share?.unreached ?? [])
     .map((name): Property => ({ name, state: "not tested", message: NOT_REACHED }));
-  return mergeProperties([...doubts, ...known, ...held, ...unreached]);
+  return mergeProperties([...untested, ...known, ...held, ...unreached]);
 }
 
 const OTHER_CODE =

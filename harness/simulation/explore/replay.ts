@@ -70,8 +70,13 @@ export async function runDebugged(
   }
 }
 
-/** What one run says about the properties. @param doubt why it says nothing about the property of the counterexample, unless it fails */
-export function judgeReplay(schedule: FaultSchedule, run: Observed, property: string, doubt?: string): Explored {
+/** What one run says about the properties. @param untestedReason why it says nothing about the property of the counterexample, unless it fails */
+export function judgeReplay(
+  schedule: FaultSchedule,
+  run: Observed,
+  property: string,
+  untestedReason?: string,
+): Explored {
   const { violation, timeline, struck } = run;
   const tally = new Tally();
   // One schedule need not reach each situation, nor bring all the evidence of a search.
@@ -79,7 +84,7 @@ export function judgeReplay(schedule: FaultSchedule, run: Observed, property: st
   const missed = schedule.faults.find(({ at }) => !struck.some((one) => JSON.stringify(one.at) === JSON.stringify(at)));
   const reason = missed
     ? `The command of this fault did not come: ${describeFault(missed)} If the code has changed, search again.`
-    : doubt;
+    : untestedReason;
   if (reason && !violation) tally.markUntested(property, reason);
   return {
     properties: tally.properties(violation),

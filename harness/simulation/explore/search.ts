@@ -123,23 +123,23 @@ class Search {
 
   async run(): Promise<Explored> {
     const { tally } = this;
-    const calm = { seed: this.options.seed, faults: [] };
-    let plain = await this.runIn(this.first, calm, { keeps: "commands" });
+    const faultFree = { seed: this.options.seed, faults: [] };
+    let plain = await this.runIn(this.first, faultFree, { keeps: "commands" });
     while (this.options.collects && plain.violation) {
-      await this.known.add(calm, plain.violation, 1);
-      plain = await this.runIn(this.first, calm, { keeps: "commands" });
+      await this.known.add(faultFree, plain.violation, 1);
+      plain = await this.runIn(this.first, faultFree, { keeps: "commands" });
     }
     this.budget = makeBudget(plain);
-    if (plain.scenarios && !plain.violation && plain.gap === undefined) return await this.handOver(calm, plain);
+    if (plain.scenarios && !plain.violation && plain.gap === undefined) return await this.handOver(faultFree, plain);
     tally.add(plain);
-    await this.known.lookBehind({ schedule: calm, run: plain }, 1);
-    if (plain.violation) await this.reportAll(calm, plain, false);
+    await this.known.lookBehind({ schedule: faultFree, run: plain }, 1);
+    if (plain.violation) await this.reportAll(faultFree, plain, false);
     // What fails without a fault is not searched.
     const isSearched = !plain.violation;
     if (isSearched) await this.search(plain);
     const [confirmed, ...further] = this.findings.sort(compareGravity);
     const hasGoneOn = this.options.goesOn === true && isSearched;
-    if (!this.hasFound && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
+    if (!this.hasFound && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(faultFree, plain);
     tally.noteKnown(this.known.passedOver);
     const hasCrashed = hasGoneOn && this.findings.some(({ violation }) => violation.property === "no crash");
     const explored: Explored = {
@@ -159,7 +159,7 @@ class Search {
       // What a service did in place of its work is the only hint why.
       ...(plain.loads &&
         plain.gap !== undefined &&
-        !plain.isOutOfTime && { timeline: (await this.recorded(calm, this.first)).timeline }),
+        !plain.isOutOfTime && { timeline: (await this.recorded(faultFree, this.first)).timeline }),
       ...(further.length > 0 && { further }),
     };
     const { shard } = this.options;
@@ -245,7 +245,7 @@ class Search {
   }
 
   /** Hands a simulation that plays scenarios over to their search. Whether its runs repeat is still asked here. */
-  private async handOver(calm: FaultSchedule, plain: VirtualRun): Promise<Explored> {
+  private async handOver(faultFree: FaultSchedule, plain: VirtualRun): Promise<Explored> {
     const { first, start, budget, isFresh, mostCpuMs, tally, options } = this;
     const { faults = plain.options?.faults, schedules = plain.options?.schedules } = options;
     const { hasUnconfirmed, conclude } = await options.searchScenarios!(
@@ -253,7 +253,7 @@ class Search {
       { ...options, schedules, faults: faults === "none" ? [] : faults },
     );
     if (hasUnconfirmed && !isFresh) this.needsFreshPackages = true;
-    else if (tally.schedules > 0 && !conclude().confirmed) await this.checkDeterminism(calm, plain);
+    else if (tally.schedules > 0 && !conclude().confirmed) await this.checkDeterminism(faultFree, plain);
     return conclude();
   }
 
@@ -316,7 +316,7 @@ class Search {
   }
 
   /** One runner for each core. All but the first start when `addCores` is called, and take part when they have loaded the code. */
-  private runners(calm: FaultSchedule) {
+  private runners(faultFree: FaultSchedule) {
     const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) =>
       this.runIn(process, schedule, findOrder(schedule));
     let addCores = () => {};
@@ -327,7 +327,7 @@ class Search {
     const others = Array.from({ length: cores - 1 }, async () => {
       await wanted;
       const runner = runnerOf(this.start());
-      await runner(calm);
+      await runner(faultFree);
       return runner;
     });
     return { runners: [runnerOf(this.first), ...others], addCores };

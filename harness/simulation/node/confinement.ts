@@ -10,7 +10,7 @@ export interface Confinement {
   /** True: `dns.lookup` finds this name on this machine. */
   isLocalName(host: string): boolean;
   /** True: the run answers for this outside host. */
-  isStandIn(host: string): boolean;
+  isStub(host: string): boolean;
   /** Gives the result of work on another thread, at a moment that does not depend on how long the work takes. */
   awaitRealWork<Value>(work: Promise<Value>): Promise<Value>;
 }
@@ -20,7 +20,7 @@ export const confinement: Confinement = {
   isHarness: () => currentSimulation().time.current.name === ORCHESTRATOR,
   giveUp: (error) => currentSimulation().time.fail(error),
   isLocalName: (host) => currentSimulation().localNames?.has(host) ?? false,
-  isStandIn: (host) => currentSimulation().standInHosts?.has(host) ?? false,
+  isStub: (host) => currentSimulation().stubHosts?.has(host) ?? false,
   awaitRealWork: (work) => currentSimulation().time.awaitRealWork(work),
 };
 

@@ -82,13 +82,13 @@ function findPrime(bits: number, exponent: bigint): bigint {
 
 /** The inverse in modular arithmetic, by Euclid's algorithm: `invert(3n, 7n)` is 5n. Undefined: there is none. */
 function invert(value: bigint, modulus: bigint): bigint | undefined {
-  let [rest, nextRest, factor, nextFactor] = [modulus, value % modulus, 0n, 1n];
-  while (nextRest !== 0n) {
-    const quotient = rest / nextRest;
-    [rest, nextRest] = [nextRest, rest - quotient * nextRest];
+  let [remainder, nextRemainder, factor, nextFactor] = [modulus, value % modulus, 0n, 1n];
+  while (nextRemainder !== 0n) {
+    const quotient = remainder / nextRemainder;
+    [remainder, nextRemainder] = [nextRemainder, remainder - quotient * nextRemainder];
     [factor, nextFactor] = [nextFactor, factor - quotient * nextFactor];
   }
-  return rest === 1n ? (factor + modulus) % modulus : undefined;
+  return remainder === 1n ? (factor + modulus) % modulus : undefined;
 }
 
 function toBase64(value: bigint): string {

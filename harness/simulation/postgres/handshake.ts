@@ -48,8 +48,8 @@ export async function logIn(
   }
   const { backend } = session;
   const fraction = createHash("sha1").update(`${seed} ${session.pid}`).digest().readUIntBE(0, 6) / 2 ** 48;
-  const isStandIn = login.user !== (startup.get("user") ?? SUPERUSER);
-  const rows = await backend.query(`select setseed(${fraction})${isStandIn ? `; ${HAS_POLICIES}` : ""}`);
+  const isStub = login.user !== (startup.get("user") ?? SUPERUSER);
+  const rows = await backend.query(`select setseed(${fraction})${isStub ? `; ${HAS_POLICIES}` : ""}`);
   if (rows.length > 1) throw new UnavailableError(describeHiddenPolicies(session.name, startup.get("user")!));
   return [
     encode("R", int32(0)),

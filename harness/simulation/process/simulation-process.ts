@@ -15,7 +15,7 @@ import type { ParentListener } from "./serve.ts";
 const SILENT_MS = 20_000;
 /** A process that has work, and uses no processor time for this long, waits in a synchronous call, ms. */
 const BLOCKED_MS = 30_000;
-const LOOK_EVERY_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 
 /**
  * A schedule runs much code, and each part of it only a few times. V8 spends less processor time on it when it collects garbage
@@ -82,9 +82,9 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
   };
   const channel = new Channel<Offered, ParentListener>(port, listener);
   const timer = setInterval(async () => {
-    const error = watchdog.look(await processorTimeMs(child.pid!));
+    const error = watchdog.poll(await processorTimeMs(child.pid!));
     if (error && isWatched) channel.close(error);
-  }, LOOK_EVERY_MS);
+  }, POLL_INTERVAL_MS);
   return {
     call(name, ...args) {
       // A later call waits in the queue of the process, and is watched from the end of the one before it.
@@ -117,9 +117,9 @@ export class Watchdog {
   }
 
   /** Call it once in `LOOK_EVERY_MS`, with the processor time of the process. Returns an error if the process is stuck. */
-  look(usedMs = this.usedMs): Error | undefined {
+  poll(usedMs = this.usedMs): Error | undefined {
     // The looks are counted, and the clock is not read, because the whole machine may have slept.
-    this.idleMs = usedMs > this.usedMs ? 0 : this.idleMs + LOOK_EVERY_MS;
+    this.idleMs = usedMs > this.usedMs ? 0 : this.idleMs + POLL_INTERVAL_MS;
     this.usedMs = usedMs;
     if (this.idleMs >= BLOCKED_MS) return stuck(BLOCKS, "call");
     return usedMs - this.usedAtResetMs > this.silentMs ? stuck(neverAwaits(this.silentMs), "loop") : undefined;

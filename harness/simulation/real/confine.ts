@@ -18,7 +18,7 @@ export function confineProcess(
   files?: FileCalls,
 ): void {
   // Only the gateway knows the stand-ins. Each connection leads there, and it refuses all other hosts.
-  confine({ ...own, isLocalName: (host) => dialledHosts.has(host), isStandIn: () => true });
+  confine({ ...own, isLocalName: (host) => dialledHosts.has(host), isStub: () => true });
   const { kill } = process;
   closeEscapes(PROGRAM_ESCAPES);
   closeProgramEscapes();

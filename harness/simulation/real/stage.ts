@@ -24,7 +24,14 @@ import { type InjectionTarget, injectFaults } from "../scene/injection.ts";
 import { findReplicas, ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { listVariables, perform } from "../scene/sim.ts";
-import type { InjectedWorker, Launch, ProcessEvents, Stage, StagedPostgres, StagedProcess } from "../scene/stage.ts";
+import type {
+  InjectedWorker,
+  Launch,
+  ProcessEvents,
+  SimulationStage,
+  StagedPostgres,
+  StagedProcess,
+} from "../scene/stage.ts";
 import { TEST } from "../scene/traffic.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { withAnyLogin } from "./any-login.ts";
@@ -162,10 +169,10 @@ function takeCall(socket: net.Socket, { switchboard }: Scene): void {
   });
 }
 
-class RealStage implements Stage {
+class RealStage implements SimulationStage {
   scene: Scene | undefined;
   readonly layout: RedisLayout;
-  postgres: Stage["postgres"];
+  postgres: SimulationStage["postgres"];
   startMs = 0;
   /** How far the wall clocks of the simulation and its processes are from the true one, which Redis keeps. */
   clockOffsetMs = 0;

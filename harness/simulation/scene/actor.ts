@@ -2,7 +2,7 @@ import { GRACE_MS } from "../../contracts/command-fault.ts";
 import type { ProcessExit } from "../../contracts/simulation.ts";
 import type { Accept } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
-import type { InjectedWorker, Launch, Stage, StagedProcess } from "./stage.ts";
+import type { InjectedWorker, Launch, SimulationStage, StagedProcess } from "./stage.ts";
 
 const RESTART_MS = 500;
 
@@ -51,7 +51,7 @@ export class Actor implements InjectedWorker {
   /** When it first listened after its latest start. */
   readyAtMs = 0;
   private readonly launch: Launch;
-  private readonly stage: Stage;
+  private readonly stage: SimulationStage;
   private readonly events: ActorEvents;
   private process: StagedProcess | undefined;
   private pauses = 0;
@@ -60,7 +60,7 @@ export class Actor implements InjectedWorker {
   constructor(
     launch: Launch,
     { group, number, restarts, isSpared = false, graceMs = GRACE_MS }: ActorOptions,
-    stage: Stage,
+    stage: SimulationStage,
     events: ActorEvents,
   ) {
     this.name = launch.name;

@@ -6,7 +6,7 @@ import type { Link } from "../../traffic/link.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
 import { findReplicas } from "./redis-layout.ts";
-import type { Stage } from "./stage.ts";
+import type { SimulationStage } from "./stage.ts";
 import type { Switchboard } from "./switchboard.ts";
 import { TEST } from "./traffic.ts";
 
@@ -24,12 +24,12 @@ export class AimedFaults {
   private readonly heals = new Set<() => void>();
   /** What the present faults do to a new connection. */
   private readonly onLink = new Set<(link: Link<Actor>) => void>();
-  private readonly stage: Stage;
+  private readonly stage: SimulationStage;
   private readonly switchboard: Switchboard;
   private readonly fail: FaultEvents["fail"];
   private readonly note: FaultEvents["note"];
 
-  constructor(stage: Stage, switchboard: Switchboard, { fail, note }: FaultEvents) {
+  constructor(stage: SimulationStage, switchboard: Switchboard, { fail, note }: FaultEvents) {
     this.stage = stage;
     this.switchboard = switchboard;
     this.fail = fail;

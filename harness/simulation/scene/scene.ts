@@ -24,7 +24,7 @@ import { covers, nameFaults } from "../../verdict/finding-key.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
 import { AimedFaults } from "./aimed-faults.ts";
 import { BoundedLog } from "./bounded-log.ts";
-import type { Stage } from "./stage.ts";
+import type { SimulationStage } from "./stage.ts";
 import { Steering } from "./steering.ts";
 import { Switchboard } from "./switchboard.ts";
 import { TEST, Traffic } from "./traffic.ts";
@@ -48,7 +48,7 @@ export interface Crash {
 
 /** One run of a simulation: its processes, faults and properties. `sim.ts` gives the user a handle on it. */
 export class Scene {
-  readonly stage: Stage;
+  readonly stage: SimulationStage;
   readonly order: RunOrder;
   readonly seed: number;
   readonly switchboard: Switchboard;
@@ -94,7 +94,7 @@ export class Scene {
   private isCutShort = false;
   private gap: string | undefined;
 
-  constructor(stage: Stage, order: RunOrder) {
+  constructor(stage: SimulationStage, order: RunOrder) {
     const steering = order.follows && new Steering(order.follows, stage);
     forgetSeenSecrets();
     this.steering = steering;

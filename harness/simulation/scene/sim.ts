@@ -14,11 +14,11 @@ import { Actor, type ActorOptions } from "./actor.ts";
 import { resolveFile } from "./loader.ts";
 import { ENVIRONMENT, REDIS_ADDRESS } from "./redis-layout.ts";
 import type { Scene } from "./scene.ts";
-import type { Launch, Stage } from "./stage.ts";
+import type { Launch, SimulationStage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
 
 /** What a simulation and its processes find in their environment. */
-export const listVariables = ({ postgres }: Pick<Stage, "postgres">): Record<string, string> =>
+export const listVariables = ({ postgres }: Pick<SimulationStage, "postgres">): Record<string, string> =>
   postgres ? { ...ENVIRONMENT, ...POSTGRES_ENVIRONMENT } : ENVIRONMENT;
 const HTTP_PORT = "3000";
 const MOST_PROCESSES = 1_000;
@@ -76,7 +76,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
         throw mistake(`sim.service takes a host such as "pay.example", not "${host}".`);
       const server = createServer(answerWith(handler, (error) => scene.threw(error))).listen(0);
       const accept = () => switchboard.ownPorts.get((server.address() as AddressInfo).port)!;
-      switchboard.addStandIn(host, (client) => accept()(client));
+      switchboard.addStub(host, (client) => accept()(client));
     },
     always(name, check) {
       scene.invariants.push({ name: nameOf("always", name, check), check });
@@ -220,12 +220,12 @@ function waitUntil(scene: Scene, mostMs: number, isReached: () => boolean): Prom
   return new Promise((resolve) => {
     const goOn = () => {
       cancel();
-      scene.onListening.delete(look);
+      scene.onListening.delete(poll);
       scene.stage.inTest(0, resolve);
     };
-    const look = () => isReached() && goOn();
+    const poll = () => isReached() && goOn();
     const cancel = scene.stage.after(mostMs, goOn);
-    scene.onListening.add(look);
-    look();
+    scene.onListening.add(poll);
+    poll();
   });
 }

@@ -73,7 +73,7 @@ export interface StagedPostgres {
 }
 
 /** Where a simulation takes place: in virtual time, or on real processes and a real Redis. Everything in this folder works on both. */
-export interface Stage {
+export interface SimulationStage {
   /** Each `server` below is an index into its servers. */
   readonly layout: RedisLayout;
   /** Undefined: the simulation has none. */

@@ -1,10 +1,10 @@
 import type { CommandPlace } from "../../contracts/command-fault.ts";
 import type { TimedCommand } from "../../search/observed.ts";
-import type { Stage } from "./stage.ts";
+import type { SimulationStage } from "./stage.ts";
 
 /** How long anything waits for the commands that came before it in the other run. */
 const PATIENCE_MS = 1_000;
-const LOOK_EVERY_MS = 2;
+const POLL_INTERVAL_MS = 2;
 
 const keyOf = ({ process, command, nth }: CommandPlace): string => `${process} ${command} ${nth}`;
 
@@ -14,7 +14,7 @@ const keyOf = ({ process, command, nth }: CommandPlace): string => `${process} $
  */
 export class Steering {
   private readonly order: readonly TimedCommand[];
-  private readonly stage: Stage;
+  private readonly stage: SimulationStage;
   private readonly numbers: Map<string, number>;
   private readonly waiting = new Map<number, () => void>();
   private next = 0;
@@ -22,7 +22,7 @@ export class Steering {
   private reachedMs = 0;
   private lagMs = 0;
 
-  constructor(order: readonly TimedCommand[], stage: Stage) {
+  constructor(order: readonly TimedCommand[], stage: SimulationStage) {
     this.order = order;
     this.stage = stage;
     this.numbers = new Map(order.map((place, number) => [keyOf(place), number]));
@@ -56,15 +56,16 @@ export class Steering {
   after(ms: number, act: () => void): void {
     const { stage } = this;
     const dueMs = this.reachedMs + ms;
-    const look = () => {
+    const poll = () => {
       const overdueMs = stage.nowMs() - this.lagMs - dueMs;
-      const isBehind = (this.order[this.next]?.atMs ?? dueMs) < dueMs - LOOK_EVERY_MS && !this.waiting.has(this.next);
+      const isBehind =
+        (this.order[this.next]?.atMs ?? dueMs) < dueMs - POLL_INTERVAL_MS && !this.waiting.has(this.next);
       if (overdueMs >= 0 && (!isBehind || overdueMs > PATIENCE_MS)) {
         this.reach(dueMs);
         act();
-      } else stage.after(Math.max(LOOK_EVERY_MS, -overdueMs), look);
+      } else stage.after(Math.max(POLL_INTERVAL_MS, -overdueMs), poll);
     };
-    stage.after(ms, look);
+    stage.after(ms, poll);
   }
 
   private reach(atMs: number): void {

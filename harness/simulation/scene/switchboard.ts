@@ -5,10 +5,10 @@ import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { refuseLogin } from "../../postgres/faults.ts";
 import { isPostgres } from "../../postgres/protocol.ts";
 import { isHttp, isResp, Link, type LinkEnds, type LinkWatcher } from "../../traffic/link.ts";
-import { makeStandInAddress } from "../net/names.ts";
+import { makeStubAddress } from "../net/names.ts";
 import type { Actor } from "./actor.ts";
 import { FIRST_ADDRESS } from "./redis-layout.ts";
-import type { Stage } from "./stage.ts";
+import type { SimulationStage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
 
 export const REDIS_PORTS = new Set([6379, 6380]);
@@ -23,7 +23,7 @@ export class Switchboard {
   /** The stand-ins for other services, by their host. */
   readonly services = new Map<string, Accept>();
   /** The names of these hosts, without ports. */
-  readonly standInHosts = new Set<string>();
+  readonly stubHosts = new Set<string>();
   /** The hosts that were dialled, and can only mean Redis. */
   readonly redisHosts = new Set<string>();
   /** The open connections of processes. */
@@ -41,27 +41,27 @@ export class Switchboard {
   /** True: all addresses of Redis that are not declared lead to the first server. */
   joinsAddresses = false;
   /** Says how to give a host a stand-in. */
-  adviseStandIn = adviseStandIn;
+  adviseStub = adviseStub;
   private readonly turns = new Map<string, number>();
   /** The address by which each process has reached the first server. */
   private readonly firstAddresses = new Map<Actor | undefined, string>();
-  private readonly stage: Stage;
+  private readonly stage: SimulationStage;
   private readonly watcher: LinkWatcher<Actor>;
   private readonly escaped: (message: string) => void;
 
   /** @param escaped is told of a connection to something that the simulation does not have */
-  constructor(stage: Stage, watcher: LinkWatcher<Actor>, escaped: (message: string) => void) {
+  constructor(stage: SimulationStage, watcher: LinkWatcher<Actor>, escaped: (message: string) => void) {
     this.stage = stage;
     this.watcher = watcher;
     this.escaped = escaped;
   }
 
   /** A client reaches the stand-in by its name, or by the address that it has looked up. @param place `HOST` or `HOST:PORT` */
-  addStandIn(place: string, accept: Accept): void {
+  addStub(place: string, accept: Accept): void {
     const host = place.split(":", 1)[0]!;
-    this.standInHosts.add(host);
+    this.stubHosts.add(host);
     this.services.set(place, accept);
-    this.services.set(place.replace(host, makeStandInAddress(host)), accept);
+    this.services.set(place.replace(host, makeStubAddress(host)), accept);
   }
 
   /**
@@ -172,7 +172,7 @@ export class Switchboard {
           notSimulated(
             from,
             address,
-            this.adviseStandIn(address.replace(/:\d+$/, ""), bytes !== undefined && isHttp(bytes)),
+            this.adviseStub(address.replace(/:\d+$/, ""), bytes !== undefined && isHttp(bytes)),
           ),
         );
       server = CLOSED;
@@ -216,7 +216,7 @@ const lacksPostgres = (from: Actor | undefined, address: string): string =>
   `${from?.name ?? "The simulation"} connects to PostgreSQL at ${address}. Give the simulation a private server in the options of ` +
   `defineSimulation: { postgres: true } for an empty one, or { postgres: "./schema.sql" }.`;
 
-function adviseStandIn(host: string, speaksHttp: boolean): string {
+function adviseStub(host: string, speaksHttp: boolean): string {
   return speaksHttp
     ? `Give it a stand-in: sim.service(${JSON.stringify(host)}, handler).`
     : "Only Redis, PostgreSQL and HTTP are simulated. Replace that client, or test the program with `harness app`, without --virtual.";

@@ -12,7 +12,7 @@ export interface Simulation {
   /** The names that `dns.lookup` finds on this machine, beside `localhost`. */
   localNames?: ReadonlySet<string>;
   /** The outside hosts that it finds, because they have a stand-in. */
-  standInHosts?: ReadonlySet<string>;
+  stubHosts?: ReadonlySet<string>;
 }
 
 let current: Simulation | undefined;

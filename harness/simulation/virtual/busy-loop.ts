@@ -115,12 +115,12 @@ export class EventCounter {
     const { stage, faults } = this.scene;
     const healed = { eventsLeft: events, inThisSecond: 0 };
     this.healed = healed;
-    const look = () => {
+    const poll = () => {
       this.hasLoopEnded = healed.inThisSecond <= eventsPerSecond;
       healed.inThisSecond = 0;
-      stage.after(1_000, look);
+      stage.after(1_000, poll);
     };
     stage.after(0, () => faults.healAll());
-    stage.after(1_000, look);
+    stage.after(1_000, poll);
   }
 }

@@ -17,8 +17,8 @@ const LEAST_STEPS = 1_000_000;
 const FACTOR = 10;
 /** A loop without any step can only be timed, in processor time. */
 const LEAST_CPU_MS = 5_000;
-const LOOK_EVERY_MS = 200;
-const LOOK = "holdfast.look";
+const POLL_INTERVAL_MS = 200;
+const POLL_SYMBOL = "holdfast.look";
 
 /** The longest event of a run. A step is a promise, a tick, or a look at the clock, which each output and each packet takes too. */
 export interface EventSize {
@@ -42,11 +42,11 @@ function readCpuMs(): number {
   return (user + system) / 1e3;
 }
 
-let watched: EventWatch | undefined;
+let watched: EventWatchdog | undefined;
 let prepared: Promise<unknown> | undefined;
 
 /** From now on this process counts steps. Call it outside all runs. */
-export function prepareEventWatch(): Promise<unknown> {
+export function prepareEventWatchdog(): Promise<unknown> {
   if (prepared) return prepared;
   const step = () => watched?.step();
   promiseHooks.onInit(step);
@@ -60,18 +60,18 @@ export function prepareEventWatch(): Promise<unknown> {
       real(...args);
     });
   }
-  Reflect.set(globalThis, Symbol.for(LOOK), () => watched?.look());
+  Reflect.set(globalThis, Symbol.for(POLL_SYMBOL), () => watched?.poll());
   // Only the inspector of another thread can run code in the middle of a synchronous loop. It opens no port.
-  const expression = `globalThis[Symbol.for("${LOOK}")]()`;
+  const expression = `globalThis[Symbol.for("${POLL_SYMBOL}")]()`;
   const code = `const session = new (require("node:inspector").Session)();
     session.connectToMainThread();
-    setInterval(() => session.post("Runtime.evaluate", ${JSON.stringify({ expression })}), ${LOOK_EVERY_MS});`;
+    setInterval(() => session.post("Runtime.evaluate", ${JSON.stringify({ expression })}), ${POLL_INTERVAL_MS});`;
   prepared = once(new Worker(code, { eval: true, execArgv: [] }), "online");
   return prepared;
 }
 
 /** Measures the events of one run. If one does not end, it writes the run to `LAST_WORDS` and ends the process. */
-export class EventWatch {
+export class EventWatchdog {
   readonly longest: EventSize = { steps: 0, cpuMs: 0 };
   private readonly stage: VirtualStage;
   private readonly most: EventSize;
@@ -120,7 +120,7 @@ export class EventWatch {
       );
   }
 
-  look(): void {
+  poll(): void {
     if (this.isOwnWork) return;
     const event = this.presentEvent();
     const { steps } = event;

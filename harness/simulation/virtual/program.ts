@@ -124,7 +124,7 @@ export class Program extends VirtualProcess implements StagedProcess {
     this.hasWarnedOfExit &&= this.isIdle;
     if (this.isWatched || !this.isIdle) return;
     this.isWatched = true;
-    const look = () => {
+    const poll = () => {
       this.isWatched = false;
       if (this.turns !== turn || !this.isIdle) return;
       // Its listeners may add work. They are called again only if that was more than promises.
@@ -133,7 +133,7 @@ export class Program extends VirtualProcess implements StagedProcess {
       this.hasWarnedOfExit = true;
       this.listeners.emit("beforeExit", this.exitCode ?? 0);
     };
-    this.time.at(this.time.nowNs + IDLE_NS, look, this);
+    this.time.at(this.time.nowNs + IDLE_NS, poll, this);
   }
 
   override get isAboutToExit(): boolean {

@@ -34,7 +34,7 @@ export interface VirtualRun extends Observed {
 
 type Run = Omit<VirtualRun, "cpuMs">;
 /** Is called before a stage runs, with a function that describes its run so far. */
-type Watch = (stage: VirtualStage, describeRun: () => Run) => void;
+type BeforeRunHook = (stage: VirtualStage, describeRun: () => Run) => void;
 
 /** The longest event without faults. */
 let usual: EventSize | undefined;
@@ -49,12 +49,12 @@ export const virtualRunner = {
 
   /** The same, for a schedule with an event that may never end. Then the process ends, and its last words are the run. */
   async examine(simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> {
-    const { EventWatch, prepareEventWatch } = await import("./endless-event.ts");
-    await prepareEventWatch();
-    let watch: InstanceType<typeof EventWatch> | undefined;
+    const { EventWatchdog, prepareEventWatchdog } = await import("./endless-event.ts");
+    await prepareEventWatchdog();
+    let watch: InstanceType<typeof EventWatchdog> | undefined;
     const runWatched = (wanted: RunOrder, reference: EventSize) =>
       runWith({ cluster }, simulation, wanted, (stage, describeRun) => {
-        watch = new EventWatch(stage, reference, () => ({ cpuMs: 0, ...describeRun() }));
+        watch = new EventWatchdog(stage, reference, () => ({ cpuMs: 0, ...describeRun() }));
       }).finally(() => watch?.stop());
     const { seed, faults } = order.schedule;
     if (!usual && faults.length > 0) {
@@ -98,14 +98,14 @@ const needsPostgres = () => new UnavailableError("This run needs PostgreSQL", { 
 /** Stands for the run without faults where that run itself is examined. */
 const WITHOUT_REFERENCE: EventSize = { steps: 500_000, cpuMs: 1_500 };
 
-function runWith(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: Watch): Promise<Run> {
+function runWith(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: BeforeRunHook): Promise<Run> {
   return attempt(setup, simulation, order, watch).catch((error: unknown) => {
     if (!(error instanceof SetupNeeded)) throw error;
     return runWith({ ...setup, ...error.setup }, simulation, order, watch);
   });
 }
 
-async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: Watch): Promise<Run> {
+async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: BeforeRunHook): Promise<Run> {
   const { injects = false } = setup;
   const injection = injects ? await import("./injector.ts") : undefined;
   const hasReplicas = setup.redis?.servers.some(({ primary }) => primary !== undefined);

@@ -18,7 +18,14 @@ import { Loader, type LoaderHost, SLOW_TO_LOAD } from "../scene/loader.ts";
 import { ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { listVariables } from "../scene/sim.ts";
-import type { InjectedWorker, Launch, ProcessEvents, Stage, StagedPostgres, StoredKey } from "../scene/stage.ts";
+import type {
+  InjectedWorker,
+  Launch,
+  ProcessEvents,
+  SimulationStage,
+  StagedPostgres,
+  StoredKey,
+} from "../scene/stage.ts";
 import { TEST } from "../scene/traffic.ts";
 import { withTransports } from "../scene/transports.ts";
 import type { ReplicatingNode } from "../servers/replication.ts";
@@ -36,7 +43,7 @@ const { cache } = createRequire(import.meta.url);
 
 /** With this factor, a packet takes up to 1.4 ms. */
 const AS_SLOW_AS_REAL = 20;
-const EVENTS_PER_LOOK = 1_000;
+const EVENTS_PER_POLL = 1_000;
 
 /** The network of a stage. The switchboard of the scene decides where a connection leads. */
 class StageNetwork extends VirtualNetwork {
@@ -83,7 +90,7 @@ export class SetupNeeded extends Error {
 }
 
 /** One run in virtual time. */
-export class VirtualStage implements Stage {
+export class VirtualStage implements SimulationStage {
   readonly time = new VirtualTime();
   readonly network: StageNetwork;
   readonly layout: RedisLayout;
@@ -129,7 +136,7 @@ export class VirtualStage implements Stage {
     this.counter = new EventCounter(scene, time);
     // In its handshake, node-redis looks up the host that it has connected to.
     simulation.localNames = scene.switchboard.redisHosts;
-    simulation.standInHosts = scene.switchboard.standInHosts;
+    simulation.stubHosts = scene.switchboard.stubHosts;
     this.servers = redis.servers.map((_, index) => {
       const port = index === 0 ? 6379 : this.network.freePort();
       const name = `node:${index + 1}`;
@@ -187,7 +194,7 @@ export class VirtualStage implements Stage {
     const { time, scene, test } = this;
     const check = () => scene.check();
     describePulsesWith(() =>
-      this.counter.events < EVENTS_PER_LOOK ? undefined : describeBusiest(scene, this.counter.events),
+      this.counter.events < EVENTS_PER_POLL ? undefined : describeBusiest(scene, this.counter.events),
     );
     const watchTime = this.watchProcessorTime();
     try {
@@ -198,7 +205,7 @@ export class VirtualStage implements Stage {
           current.afterEvent();
           this.counter.count(current);
         }
-        if (time.eventsRun % EVENTS_PER_LOOK === EVENTS_PER_LOOK - 1) watchTime();
+        if (time.eventsRun % EVENTS_PER_POLL === EVENTS_PER_POLL - 1) watchTime();
         if (!scene.isOver && scene.invariants.length + scene.situations.length > 0) time.as(test, check);
         return scene.isOver && !this.counter.isWatchingLoop;
       });

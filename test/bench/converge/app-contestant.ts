@@ -3,9 +3,9 @@ import { isDeepStrictEqual } from "node:util";
 import type { Doc } from "yjs";
 import type { Picker } from "../../../harness/contracts/replicas.ts";
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
-import { listAppKinds } from "../../../harness/converge/app/choose.ts";
-import { Story } from "../../../harness/converge/app/story.ts";
-import { tryOut } from "../../../harness/converge/app/try-out.ts";
+import { profileApplication } from "../../../harness/converge/app/profile.ts";
+import { listAppKinds } from "../../../harness/converge/app/step-generator.ts";
+import { StepLog } from "../../../harness/converge/app/step-log.ts";
 import { POOLS } from "../../../harness/converge/schedule/pool.ts";
 import { Generator } from "../../../harness/converge/schedule/schedule.ts";
 import type { RecordedStep } from "../../../harness/converge/world/recorded-steps.ts";
@@ -21,7 +21,7 @@ const isBare = contestant === "bare loop";
 const maxEvents = Number(events);
 const adapter = (await loadAdapter({ name: "board", path }, !isBare)) as PreparedAdapter;
 const application = adapter.application!;
-application.habits = await tryOut(adapter, undefined);
+application.profile = await profileApplication(adapter, undefined);
 const { definition, transfer } = application;
 const runner = new Runner(adapter, { regions: 3, maxEvents });
 const generator = new Generator({
@@ -35,7 +35,7 @@ const generator = new Generator({
 const recordings: RecordedStep[][] = [];
 for (let index = 0; index < SCHEDULES; index++) {
   recordings.push([]);
-  await runner.run(generator.generate(index), false, { story: new Story(), recorded: recordings[index]! });
+  await runner.run(generator.generate(index), false, { stepLog: new StepLog(), recorded: recordings[index]! });
 }
 
 process.on("message", async ({ first, count }: Batch) => {

@@ -2,14 +2,14 @@
 // garbage collection and notes the size of the heap. Prints the sizes in MB. It must be started with --expose-gc.
 
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
-import { tryOut } from "../../../harness/converge/app/try-out.ts";
+import { profileApplication } from "../../../harness/converge/app/profile.ts";
 import { ChunkRunner } from "../../../harness/converge/threads/replica-worker.ts";
 import { builtFile } from "../../../harness/core/folders.ts";
 
 const schedules = Number(process.argv[2]);
 const path = process.argv[3] ?? builtFile("workloads/crdts/types/document.js");
 const adapter = await loadAdapter({ name: "subject", path }, true);
-if (adapter.application) adapter.application.habits = await tryOut(adapter, undefined);
+if (adapter.application) adapter.application.profile = await profileApplication(adapter, undefined);
 const runner = new ChunkRunner(adapter, { seed: 1, regions: 3, ops: 20, mode: "fuzz" });
 const heaps: number[] = [];
 let first = 0;

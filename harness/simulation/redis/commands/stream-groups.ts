@@ -281,9 +281,9 @@ function claimIdle(call: Call): Reply {
   const { pending } = groupOf(call, args[2]!).group;
   const claimed: Reply[] = [];
   const deleted: string[] = [];
-  for (const [looked, { id }] of pending.slice(placeOf(pending, from)).entries()) {
+  for (const [scanned, { id }] of pending.slice(placeOf(pending, from)).entries()) {
     // Redis gives up after ten times as many entries as were asked for.
-    if (looked === 10 * count || claimed.length + deleted.length === count) return [formatId(id), claimed, deleted];
+    if (scanned === 10 * count || claimed.length + deleted.length === count) return [formatId(id), claimed, deleted];
     const reply = claimEntry(call, id, { minIdleMs, justId: !!JUSTID, deliveredAtMs: nowMs, retryCount: -1 });
     if (reply === "deleted") deleted.push(formatId(id));
     else if (reply !== null) claimed.push(reply);

@@ -8,7 +8,7 @@ import {
   recallAccepted,
   selectAccepted,
 } from "../../../../harness/results/known.ts";
-import { readTested } from "../../../../harness/results/tested.ts";
+import { readFindingsAndCoverage } from "../../../../harness/results/tested.ts";
 import { covers } from "../../../../harness/verdict/finding-key.ts";
 import { findReporter } from "../../../../reports/registry.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
@@ -30,7 +30,7 @@ test("a known violation stays violated, and does not fail the run", () => {
   const result = judge();
   expect(result).toMatchObject({ status: "passed", known: [{ outcome: "occurred" }] });
   expect(result.properties![0]).toMatchObject({ name: "exactly once", state: "violated", isKnown: true });
-  expect(readTested(result)!.found).toHaveLength(1);
+  expect(readFindingsAndCoverage(result)!.found).toHaveLength(1);
 });
 
 test.each([

@@ -5,7 +5,7 @@ import { Watchdog } from "../../../../harness/simulation/process/simulation-proc
 function watched(usedMsPerSecond: number, { sendsMessages = false } = {}): string | undefined {
   const watchdog = new Watchdog();
   for (let second = 1; second <= 300; second++) {
-    const stuck = watchdog.look(500 + 10 * Math.floor((second * usedMsPerSecond) / 10));
+    const stuck = watchdog.poll(500 + 10 * Math.floor((second * usedMsPerSecond) / 10));
     if (stuck) return stuck.message;
     if (sendsMessages) watchdog.reset();
   }

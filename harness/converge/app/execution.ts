@@ -1,6 +1,6 @@
-// Carries out the steps of one schedule on the replicas of an application, and judges their views after each.
+// Executes the steps of one schedule on an application's replicas, and checks their views after each step.
 import { formatDurationMs } from "../../core/config/units.ts";
-import { hasCalmRuns } from "../generator.ts";
+import { hasSequentialBaseline } from "../generator.ts";
 import { KIND } from "../schedule/schedule.ts";
 import { same, show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
@@ -11,56 +11,56 @@ import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { copyMessage, copyView } from "./copy.ts";
 import type { Call, Device } from "./device.ts";
-import { Devices, FAILED, type Loader } from "./devices.ts";
+import { Devices, type Loader, SCHEDULE_FAILED } from "./devices.ts";
 import { History } from "./history.ts";
-import { OnlyWriter } from "./only-writer.ts";
 import { Choices, NOTHING_TO_PICK } from "./pick.ts";
-import type { ActionStep, Beside, BesideMessage } from "./steps.ts";
-import type { Story } from "./story.ts";
+import { SingleWriterCheck } from "./single-writer.ts";
+import type { StepLog } from "./step-log.ts";
+import type { ActionStep, MessageOverlap, Overlap } from "./steps.ts";
 import { andThen } from "./transfers.ts";
 
-/** A wait ends early after so many timers, so that a short interval does not take all the time of the search. */
-const MOST_TIMERS = 100;
-/** A second message waits so long for the timers of the first one's handler. */
-const HANDLER_NS = 1e9;
+/** A wait step ends after this many timers, so that a short `setInterval` cannot use up the search's time. */
+const MAX_TIMERS = 100;
+/** How long a racing message waits for the timers of the first message's handler. */
+const MAX_HANDLER_WAIT_NS = 1e9;
 
-export class Scene {
+export class Execution {
   readonly world: World;
   readonly devices: Devices;
-  readonly onlyWriter: OnlyWriter;
+  readonly singleWriter: SingleWriterCheck;
   readonly history = new History();
-  /** False for the seeds and counterexamples of earlier generators. */
-  readonly hasCalmRuns: boolean;
+  /** False when replaying seeds or counterexamples from before generator 5, which had no sequential baseline. */
+  readonly hasSequentialBaseline: boolean;
   /** The actions and faults that the schedule has had so far. */
   readonly used = new Set<string>();
-  /** The running step, as a replay needs it. */
+  /** The current step, in replayable form. */
   step: RecordedStep | undefined;
   actions = 0;
   /** How often a view has changed. */
   changes = 0;
   /** The wall clock of the first region when a view last changed. */
   changedAtMs = 0;
-  /** The views are being compared at rest, so a failure belongs to no single step. */
-  isAtRest = false;
-  /** Its time was over before its end, so it is not judged. */
+  /** True during the final checks, whose failures are not attributed to a single step. */
+  isIdle = false;
+  /** True if the time limit expired before the schedule finished. Such a schedule is not checked. */
   wasCutShort = false;
-  private readonly role: "judged" | "calm";
+  private readonly role: "judged" | "baseline";
   /** The earliest time to which a wall clock was set. */
   private earliestMs: number;
   private backup: { saved: unknown } | undefined;
 
-  /** @param role a calm run is the measure for another scene, and is not judged itself */
-  constructor(world: World, story: Story | undefined, role: "judged" | "calm" = "judged") {
+  /** @param role a `baseline` execution only provides expected views for another execution, so its own views are not checked */
+  constructor(world: World, stepLog: StepLog | undefined, role: "judged" | "baseline" = "judged") {
     this.world = world;
     this.role = role;
     this.earliestMs = world.startMs;
-    this.devices = new Devices(world, story);
-    this.hasCalmRuns = hasCalmRuns(world.options.generator);
-    this.onlyWriter = new OnlyWriter(world, !this.hasCalmRuns);
-    if (role === "calm") this.onlyWriter.giveUp();
+    this.devices = new Devices(world, stepLog);
+    this.hasSequentialBaseline = hasSequentialBaseline(world.options.generator);
+    this.singleWriter = new SingleWriterCheck(world, !this.hasSequentialBaseline);
+    if (role === "baseline") this.singleWriter.disable();
   }
 
-  /** No two readings of any wall clocks in this scene are further apart. */
+  /** An upper bound on the difference between any two wall clock readings in this execution. */
   get clockSpanMs(): number {
     const latestMs = Math.max(this.world.latestMs, ...this.world.regions.map(({ clock }) => clock.ms));
     return Math.ceil(latestMs + this.devices.time.nowMs - this.earliestMs);
@@ -72,7 +72,7 @@ export class Scene {
     this.world.latestMs += ms;
   }
 
-  /** Reads all views again. One that depends on the time changes although no code has run. */
+  /** Reads all views again, because a view that depends on the time can change even if no replica code has run. */
   readViews(): Promise<true> {
     for (const { process } of this.devices.replicas) process.hasRun = true;
     return this.settle();
@@ -89,8 +89,8 @@ export class Scene {
   }
 
   /**
-   * Performs any step but a sync to rest, which `performRest` makes of many of these. False: there was nothing to do.
-   * @throws StaleStep if the application lacks something that the step uses
+   * Performs any step except a full sync (see `performFullSync`). Returns false if the step had nothing to do.
+   * @throws StaleStep if the step uses an action or option that the application no longer has
    */
   perform(step: RecordedStep): boolean | Promise<boolean> {
     this.beginStep(step);
@@ -121,27 +121,27 @@ export class Scene {
     }
   }
 
-  /** Runs the calls that were started, and judges each replica whose code has run. */
+  /** Runs all started calls, then reads and checks the view of each replica whose code has run. */
   async settle(): Promise<true> {
     const { devices, world } = this;
     const { definition } = devices.application;
     await devices.settle();
     for (const device of devices.replicas) {
-      if (world.failure) throw FAILED;
-      // A view may wait for a lock that the open call holds, and would then end the overlap.
+      if (world.failure) throw SCHEDULE_FAILED;
+      // Skip busy replicas: `view()` may wait for a lock that the pending call holds, which would force that call to finish early.
       if (!device.process.hasRun || device.isBusy) continue;
-      const view = await devices.ask(device, "view", () => this.readView(device));
+      const view = await devices.callAndWait(device, "view", () => this.readView(device));
       const isNew = !device.hasView || !same(view, device.view);
       if (isNew && device.hasView) this.noteChange();
       device.view = view;
       device.hasView = true;
       this.history.noteView(device);
-      devices.story?.noteView(device.index, device.id, view);
+      devices.stepLog?.noteView(device.index, device.id, view);
       if (isNew && definition.check && this.role === "judged") await this.check(device);
       device.process.hasRun = false;
-      this.onlyWriter.judgeView(device);
+      this.singleWriter.judgeView(device);
     }
-    if (world.failure) throw FAILED;
+    if (world.failure) throw SCHEDULE_FAILED;
     return true;
   }
 
@@ -154,7 +154,7 @@ export class Scene {
       device.start(this.prepareSync(device, peer));
       return await this.settle();
     }
-    devices.story?.tell("send", device.index, `${device.id} sends m${this.world.mail.count} to ${peer.id}`);
+    devices.stepLog?.addStep("send", device.index, `${device.id} sends m${this.world.mail.count} to ${peer.id}`);
     const since = transfer.version && (await this.read(peer, () => transfer.version!(peer.app)));
     const body = await this.read(device, () => transfer.read(device.app, since));
     devices.post(device.index, peer.index, { kind: "state", body, shown: device.view });
@@ -168,10 +168,10 @@ export class Scene {
     return this.settle();
   }
 
-  /** Reading the document of a library changes no view, so that need not be read again. */
+  /** Reads a replica's state for a sync. Exporting a library's document cannot change the view, so the cached view stays valid. */
   private async read(device: Device, run: () => unknown): Promise<unknown> {
     const { hasRun } = device.process;
-    const result = await this.devices.ask(device, "state", run);
+    const result = await this.devices.callAndWait(device, "state", run);
     if (this.devices.application.transfer!.isOpaque && !this.devices.time.hadTimers) device.process.hasRun = hasRun;
     return result;
   }
@@ -180,8 +180,9 @@ export class Scene {
     this.changes++;
     this.changedAtMs = this.devices.all[0]!.process.wallMs();
     if (this.actions === 0 || this.world.hasChanged) return;
-    // What a replica gets without any action is no evidence.
-    this.world.hasChanged = this.devices.application.habits?.seeded === undefined || this.step?.event === "action";
+    // Receiving the server's initial data does not count as a tested change.
+    this.world.hasChanged =
+      this.devices.application.profile?.initialData === undefined || this.step?.event === "action";
   }
 
   private readView({ app }: Device): unknown {
@@ -190,54 +191,55 @@ export class Scene {
 
   private async check(device: Device): Promise<void> {
     const { devices, world } = this;
-    // It gets a copy, because a check may sort what it gets.
-    const result = await devices.ask(device, "check", () =>
+    // The user's `check` gets a copy of the view, because it may modify its argument, for example by sorting it.
+    const result = await devices.callAndWait(device, "check", () =>
       devices.application.definition.check!(copyView(device.view), device.app),
     );
     if (result === false)
       world.fail("VIEW-CHECK", device.index, "check() passes", `check() returned false for ${show(device.view)}`);
   }
 
-  /** @param original in a calm run, the choices of the action that it repeats */
+  /** Runs one of the user's actions. In a baseline run, `original` holds the choices to repeat. */
   async act(step: ActionStep, original?: Choices): Promise<boolean> {
-    const { devices, onlyWriter, world, history } = this;
+    const { devices, singleWriter, world, history } = this;
     const { definition, actions } = devices.application;
     if (!actions.includes(step.name)) this.refuse(`there is no action "${step.name}"`);
     const device = this.find(step.region);
     const action = definition.actions[step.name]!;
-    const takesNames = devices.story !== undefined || (this.hasCalmRuns && this.role === "judged" && history.isInTurn);
-    const choices = new Choices(step, action, takesNames, original);
+    const recordsItemNames =
+      devices.stepLog !== undefined || (this.hasSequentialBaseline && this.role === "judged" && history.isSequential);
+    const choices = new Choices(step, action, recordsItemNames, original);
     const act = history.begin(step, device, choices);
     const { lostRequests, answeredRequests } = device;
     const end = (outcome: "returned" | "rejected", result: unknown) => {
       act.outcome = outcome;
       act.result = result;
       act.isAnswered = device.answeredRequests > answeredRequests;
-      // A fault that met the open call is over if the call has seen no loss, and has its answer.
-      act.isInDoubt = device.lostRequests > lostRequests || (act.isInDoubt && !act.isAnswered);
+      // An action's outcome is known again once it has a server response, provided that none of its requests was lost.
+      act.isIndeterminate = device.lostRequests > lostRequests || (act.isIndeterminate && !act.isAnswered);
     };
-    if (devices.story) this.step = { ...step, picks: choices.made };
+    if (devices.stepLog) this.step = { ...step, picks: choices.made };
     const number = ++this.actions;
-    const isOverlapped = (step.beside !== undefined || device.isBusy) && !device.isIn("action");
-    const readBetween = () =>
+    const isOverlapped = (step.beside !== undefined || device.isBusy) && !device.hasPendingCall("action");
+    const readIntermediateView = () =>
       andThen(this.readView(device), (view) => {
-        if (this.actions === number) onlyWriter.noteBetween(view, choices.fresh);
+        if (this.actions === number) singleWriter.recordIntermediateView(view, choices.fresh);
       });
     const run = () => action.call(definition.actions, device.app, choices.pick);
-    const runAndRead = () => andThen(run(), (result) => andThen(readBetween(), () => result));
+    const runAndRead = () => andThen(run(), (result) => andThen(readIntermediateView(), () => result));
     const prepare = (): Call => {
-      const told = devices.story?.tell("operation", device.index, () => `${device.id}: ${choices.describe()}`);
+      const logged = devices.stepLog?.addStep("operation", device.index, () => `${device.id}: ${choices.describe()}`);
       return {
         name: step.name,
         role: "action",
-        run: isOverlapped && onlyWriter.isOn ? runAndRead : run,
+        run: isOverlapped && singleWriter.isEnabled ? runAndRead : run,
         onResult(result) {
           end("returned", result);
           world.coverage.actions.add(step.name);
         },
         onError: (error) => (error === NOTHING_TO_PICK ? history.forget(act) : end("rejected", error)),
-        excuses(error) {
-          if (told && error === NOTHING_TO_PICK) told.refused = "there is nothing to pick from";
+        isExpectedError(error) {
+          if (logged && error === NOTHING_TO_PICK) logged.refused = "there is nothing to pick from";
           return error === NOTHING_TO_PICK;
         },
       };
@@ -246,49 +248,49 @@ export class Scene {
     const lastTimer = devices.time.listTimers().at(-1)?.order ?? 0;
 
     this.used.add(`${step.name}()`);
-    onlyWriter.beginAction(act);
-    this.startBeside(device, prepare, step.beside);
+    singleWriter.beginAction(act);
+    this.startWithOverlap(device, prepare, step.beside);
     await this.settle();
 
     if (this.changes === changesBefore && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
-      onlyWriter.giveUp();
+      singleWriter.disable();
     return true;
   }
 
-  /** Starts a call. With `beside`, a sync or the oldest message for the replica overlaps it, if there is one. */
-  private startBeside(device: Device, prepare: () => Call, beside: Beside | undefined): void {
+  /** Starts a call. If `beside` is set, also starts an overlapping call: a sync, or the delivery of the replica's oldest pending message. */
+  private startWithOverlap(device: Device, prepare: () => Call, beside: Overlap | undefined): void {
     this.noteOpenCall(device);
-    const earlier = beside?.isFirst ? this.prepareOther(device, beside.call) : undefined;
+    const earlier = beside?.isFirst ? this.prepareOverlappingCall(device, beside.call) : undefined;
     const own = prepare();
-    const later = beside && !beside.isFirst ? this.prepareOther(device, beside.call) : undefined;
+    const later = beside && !beside.isFirst ? this.prepareOverlappingCall(device, beside.call) : undefined;
     if (earlier ?? later) this.noteOverlap();
     device.start(earlier ?? own, earlier ? own : later, beside?.turns);
   }
 
   private noteOpenCall(device: Device): void {
-    // An action that waits for its own answer overlaps nothing.
+    // Delivering a response to the action that awaits it does not count as an overlap.
     if (device.isBusy && device.requests.length === 0) this.used.add("overlap");
   }
 
   private noteOverlap(): void {
     this.used.add("overlap");
-    this.devices.story?.noteOverlap();
+    this.devices.stepLog?.noteOverlap();
   }
 
   /** Delivers a message, and begins a second call inside one of the awaits of its handler. */
-  private async deliverBeside(message: number, { call, turns, timers = 0 }: BesideMessage): Promise<true> {
+  private async deliverWithOverlap(message: number, { call, turns, timers = 0 }: MessageOverlap): Promise<true> {
     const { devices } = this;
     const { time } = devices;
     const device = devices.receiverOf(message);
     const prepareSecond = () => {
-      const second = call === "repeat" ? this.prepareCopy(message) : this.prepareOther(device, call);
+      const second = call === "repeat" ? this.prepareDuplicate(message) : this.prepareOverlappingCall(device, call);
       if (second) this.noteOverlap();
       return second;
     };
     this.noteOpenCall(device);
     const first = devices.prepareArrival(message);
     device.start(first, timers === 0 ? prepareSecond() : undefined, turns);
-    const endNs = time.nowNs + HANDLER_NS;
+    const endNs = time.nowNs + MAX_HANDLER_WAIT_NS;
     if (timers > 0) await time.advanceTo(time.nowNs);
     for (let left = timers; left > 0 && device.calls.includes(first); left--) {
       const timer = device.findNextTimer();
@@ -299,8 +301,8 @@ export class Scene {
     return await this.settle();
   }
 
-  /** Undefined: the network does not repeat this message. */
-  private prepareCopy(message: number): Call | undefined {
+  /** Prepares a duplicate delivery. Returns undefined if the network may not duplicate this kind of message. */
+  private prepareDuplicate(message: number): Call | undefined {
     const { network } = this.devices;
     const { kind } = network.open(message);
     if (!network.mayRepeat(kind)) return undefined;
@@ -308,7 +310,7 @@ export class Scene {
     return this.devices.prepareArrival(message);
   }
 
-  private prepareOther(device: Device, call: Beside["call"]): Call | undefined {
+  private prepareOverlappingCall(device: Device, call: Overlap["call"]): Call | undefined {
     const { devices } = this;
     if (call === "sync")
       return this.canSync(device) ? this.prepareSync(device, devices.all[device.index === 0 ? 1 : 0]!) : undefined;
@@ -318,14 +320,14 @@ export class Scene {
     return message === undefined ? undefined : devices.prepareArrival(message);
   }
 
-  /** Few applications expect a second sync while the first still runs. */
+  /** A replica runs one sync at a time, because few applications support concurrent calls of `sync`. */
   private canSync(device: Device): boolean {
-    return this.devices.application.definition.sync !== undefined && !device.isIn("sync");
+    return this.devices.application.definition.sync !== undefined && !device.hasPendingCall("sync");
   }
 
   private prepareSync(device: Device, peer: Device): Call {
-    const { story, application } = this.devices;
-    story?.tell("send", device.index, `${device.id}: sync(${this.world.hasServer ? "" : `"${peer.id}"`})`);
+    const { stepLog, application } = this.devices;
+    stepLog?.addStep("send", device.index, `${device.id}: sync(${this.world.hasServer ? "" : `"${peer.id}"`})`);
     return { name: "sync", role: "sync", run: () => application.definition.sync!(device.app, peer.id) };
   }
 
@@ -363,10 +365,12 @@ export class Scene {
       world.coverage.met(SITUATION.outOfOrder);
       this.used.add("reordering");
     }
-    return step.event === "arrive" && step.beside ? this.deliverBeside(message, step.beside) : this.deliver(message);
+    return step.event === "arrive" && step.beside
+      ? this.deliverWithOverlap(message, step.beside)
+      : this.deliver(message);
   }
 
-  /** A request arrives twice only with `repeatsRequests`, but it may arrive after its caller has given up. An answer comes in time or never. */
+  /** Delivers a duplicate, or a message that was considered lost. Requests are duplicated only with `repeatsRequests`. Responses never arrive late. */
   private repeat(message: number): boolean | Promise<boolean> {
     const { mail, fifo, causal, coverage } = this.world;
     const { kind, request } = this.devices.network.open(message);
@@ -385,7 +389,7 @@ export class Scene {
     if (!(kind === "message" ? devices.application.losesMessages : world.survivesLoss)) return false;
     const [from, to] = [devices.all[world.mail.from[message]!]!, devices.receiverOf(message)];
     const affected = kind === "request" ? from : to;
-    devices.story?.tell("lose", affected.index, `m${message} from ${from.id} to ${to.id} is lost`, {
+    devices.stepLog?.addStep("lose", affected.index, `m${message} from ${from.id} to ${to.id} is lost`, {
       received: { number: message, from: from.index, to: to.index },
       content: devices.network.describe(message),
     });
@@ -397,12 +401,12 @@ export class Scene {
   }
 
   private async wait(ms: number): Promise<boolean> {
-    const { time, story, replicas } = this.devices;
+    const { time, stepLog, replicas } = this.devices;
     const startNs = time.nowNs;
     const endNs = startNs + ms * 1e6;
     let passedMs = 0;
-    story?.tell("wait", replicas[0]!.index, () => `${formatDurationMs(passedMs)} pass`);
-    for (let timers = 0; timers < MOST_TIMERS && time.nowNs < endNs; timers++) {
+    stepLog?.addStep("wait", replicas[0]!.index, () => `${formatDurationMs(passedMs)} pass`);
+    for (let timers = 0; timers < MAX_TIMERS && time.nowNs < endNs; timers++) {
       await time.advanceTo(Math.min(endNs, time.nextTimerNs()));
       passedMs = Math.round((time.nowNs - startNs) / 1e6);
     }
@@ -414,9 +418,9 @@ export class Scene {
     const { maxClockSkewMs = Number.POSITIVE_INFINITY } = devices.application.definition;
     const clocksMs = world.regions.map((region) => region.clock.ms + (region.index === index ? ms : 0));
     if (ms === 0 || Math.max(world.latestMs, ...clocksMs) - Math.min(...clocksMs) > maxClockSkewMs) return false;
-    devices.story?.tell("clock", index, `${id}'s wall clock steps by ${ms > 0 ? "+" : ""}${ms} ms`);
+    devices.stepLog?.addStep("clock", index, `${id}'s wall clock steps by ${ms > 0 ? "+" : ""}${ms} ms`);
     this.used.add("clock");
-    this.onlyWriter.noteClockStep();
+    this.singleWriter.noteClockStep();
     this.earliestMs = Math.min(this.earliestMs, ...clocksMs);
     Object.assign(world.action, { region: index, stepMs: ms });
     return EVENTS[KIND.clock]!.perform(world) === true;
@@ -426,7 +430,7 @@ export class Scene {
     Object.assign(this.world.action, { region: one.index, peer: other.index });
     if (!EVENTS[KIND[event]]!.perform(this.world)) return false;
     const text = `the link between ${one.id} and ${other.id} ${event === "cut" ? "breaks" : "heals"}`;
-    this.devices.story?.tell(event, one.index, text, { peer: other.index });
+    this.devices.stepLog?.addStep(event, one.index, text, { peer: other.index });
     return true;
   }
 
@@ -434,9 +438,9 @@ export class Scene {
     const isServer = this.world.hasServer && device.index === 0;
     const saver = isServer ? "saveServer" : "save";
     if (!this.devices.application.definition[saver]) this.refuse(`there is no ${saver}()`);
-    // Nobody would send a half applied message again.
+    // Do not restart during a handler: its message would be lost, and the sender has no reason to resend it.
     if (device.isBusy) return false;
-    this.devices.story?.tell("restart", device.index, `${device.id} restarts from what it saved`);
+    this.devices.stepLog?.addStep("restart", device.index, `${device.id} restarts from what it saved`);
     this.used.add(isServer ? "server restart" : "restart");
     return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
   }
@@ -444,7 +448,7 @@ export class Scene {
   private async backUpServer(): Promise<boolean> {
     const server = this.findRestorableServer();
     if (server.isBusy) return false;
-    this.devices.story?.tell("backup", 0, "server is backed up");
+    this.devices.stepLog?.addStep("backup", 0, "server is backed up");
     this.backup = { saved: await this.save(server, "saveServer") };
     return true;
   }
@@ -452,9 +456,9 @@ export class Scene {
   private async restoreServer(): Promise<boolean> {
     const server = this.findRestorableServer();
     if (server.isBusy || this.backup === undefined) return false;
-    this.devices.story?.tell("restore", 0, "server is restored from its backup");
+    this.devices.stepLog?.addStep("restore", 0, "server is restored from its backup");
     this.used.add("restore");
-    this.onlyWriter.giveUp();
+    this.singleWriter.disable();
     return await this.reboot(server, copyMessage(this.backup.saved), "restoreServer");
   }
 
@@ -465,13 +469,13 @@ export class Scene {
 
   private save(device: Device, member: "save" | "saveServer"): Promise<unknown> {
     const { definition } = this.devices.application;
-    return this.devices.ask(device, member, () => andThen(definition[member]!(device.app), copyMessage));
+    return this.devices.callAndWait(device, member, () => andThen(definition[member]!(device.app), copyMessage));
   }
 
   private async reboot(device: Device, saved: unknown, member: Loader): Promise<true> {
     this.history.noteLoss();
     await this.devices.shutDown(device);
-    this.onlyWriter.noteRestart(await this.devices.boot(device.index, { saved, member }));
+    this.singleWriter.noteRestart(await this.devices.boot(device.index, { saved, member }));
     return await this.settle();
   }
 

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 
 /** Starts a server for a module that connects while it loads, and may wait for an answer. Returns its port. */
-export async function startStandIn(onConnection: () => void = () => {}): Promise<number> {
+export async function startStubRedis(onConnection: () => void = () => {}): Promise<number> {
   const server = createServer((socket) => void serve(socket.on("error", () => {}))).listen(0, "127.0.0.1");
   server.on("connection", onConnection);
   await once(server.unref(), "listening");

@@ -15,10 +15,18 @@ import { type RecordedStep, recordStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { Application } from "./application.ts";
 import type { Devices } from "./devices.ts";
+import type { Execution } from "./execution.ts";
 import type { History } from "./history.ts";
 import { Race } from "./race.ts";
-import type { Scene } from "./scene.ts";
-import { type ActionStep, type Beside, MICROTASK_TURNS, makeRest, makeWait, WAITS_MS, WHOLE_SYNC } from "./steps.ts";
+import {
+  type ActionStep,
+  MICROTASK_TURNS,
+  makeFullSyncStep,
+  makeWaitStep,
+  type Overlap,
+  WAITS_MS,
+  WHOLE_SYNC,
+} from "./steps.ts";
 
 export const listAppKinds = ({ definition }: Application): ReadonlySet<EventKind> =>
   new Set<EventKind>([
@@ -34,56 +42,56 @@ export const listAppKinds = ({ definition }: Application): ReadonlySet<EventKind
     ...(definition.restoreServer ? (["backup", "restore"] as const) : []),
   ]);
 
-/** A schedule of more events is a long one. Mostly one action fills it, so that it reaches hundreds of rows. */
-const LONG_EVENTS = 200;
+/** Schedules with more events than this mostly repeat one action, so that the data grows to hundreds of rows. */
+const LONG_SCHEDULE_EVENTS = 200;
 const DELIVERIES = [0, 0, 0, 1, 2, 3, WHOLE_SYNC, WHOLE_SYNC];
 
 /**
- * Random actions are nearly always concurrent in many ways, and then no calm run can judge them. So some schedules have another shape.
- * - `in turn`: a writer acts only when it has seen all earlier actions. All faults happen in between.
- * - `pair`: a few actions in turn, and then two concurrent ones, without faults.
+ * Fully random (`free`) schedules have too many concurrent actions to compare with a sequential baseline, so some schedules are constrained:
+ * - `sequential`: a replica acts only after it has seen all earlier actions. Faults happen between the actions.
+ * - `pair`: a few sequential actions, followed by two concurrent ones, without faults.
  */
-type Shape = "free" | "in turn" | "pair";
-const SHAPES: readonly Shape[] = ["free", "free", "in turn", "pair"];
-/** An overlap must meet a moment as short as one promise job, and only a free schedule has enough actions for that. */
+type Shape = "free" | "sequential" | "pair";
+const SHAPES: readonly Shape[] = ["free", "free", "sequential", "pair"];
+/** Overlapping calls may have to hit a window of one microtask. Free schedules have the most actions, and so the best chance. */
 const SHAPES_WITH_OVERLAPS: readonly Shape[] = ["free", "free", "free", "pair"];
 /** How many actions a schedule of each shape has. */
-const ACTION_COUNTS = { "in turn": [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
-/** One in so many schedules of each shape has races. */
-const RACES_ONE_IN = { free: 6, "in turn": 3, pair: 2 };
+const ACTION_COUNTS = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
+/** For each shape, one schedule in N includes targeted message races (see race.ts). */
+const RACES_ONE_IN = { free: 6, sequential: 3, pair: 2 };
 const CLOCK_LAGS_MS = [50, 1_000, 30_000, 3_600_000];
-/** After its last action, a schedule in turn has up to so many events. */
-const MOST_EVENTS_AFTER = 24;
+/** The maximum number of events that follow the last action of a sequential schedule. */
+const MAX_TRAILING_EVENTS = 24;
 
-/** Each schedule leaves out some actions and faults. So a frequent failure does not hide the others. */
-export class Chooser {
+/** Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent failure cannot mask the others. */
+export class StepGenerator {
   private readonly devices: Devices;
   private readonly schedule: Int32Array;
   private readonly random: Random;
-  /** A more frequent action is in the list several times. */
+  /** The action names to draw from. A name is repeated to give it more weight. */
   private readonly actions: readonly string[];
   private readonly hasOneWriter: boolean;
   private readonly hasClockFaults: boolean;
   private readonly hasOverlaps: boolean;
-  private readonly picksFromFew: boolean;
-  /** Later actions often hide a wrong value. So a third of the schedules stop early. */
+  private readonly prefersHotItems: boolean;
+  /** The number of events to run. A third of the schedules stop early, because later actions often overwrite a wrong value. */
   private events: number;
   private readonly history: History;
   private readonly shape: Shape = "free";
-  private readonly mostActions: number = Number.POSITIVE_INFINITY;
-  /** The writer for whom the replicas have just synced. */
+  private readonly maxActions: number = Number.POSITIVE_INFINITY;
+  /** The replica that will act next, once the full sync that was inserted for it has run. */
   private nextWriter: number | undefined;
-  /** The next writer after a sync first gets a clock that is behind. Random clock steps seldom meet the right writer. */
+  /** Whether to set the next writer's clock back before it acts. Random clock faults rarely hit the replica that writes next. */
   private stepsClockBack = false;
   private isEnding = false;
   private last: ActionStep | undefined;
   private readonly race: Race | undefined;
 
-  constructor({ devices, history, hasCalmRuns }: Scene, schedule: Int32Array) {
+  constructor({ devices, history, hasSequentialBaseline }: Execution, schedule: Int32Array) {
     const events = eventCount(schedule);
-    const { actions, habits } = devices.application;
+    const { actions, profile } = devices.application;
     const random = new Random().seed(schedule[HEAD.random]!, schedule[HEAD.finish]!);
-    const isLong = events > LONG_EVENTS;
+    const isLong = events > LONG_SCHEDULE_EVENTS;
     this.devices = devices;
     this.schedule = schedule;
     this.random = random;
@@ -92,23 +100,23 @@ export class Chooser {
     this.actions = [...others, ...Array<string>(isLong ? 4 * actions.length : 1).fill(favourite)];
     this.hasOneWriter = random.below(4) === 0;
     this.hasClockFaults = random.below(2) === 0;
-    this.hasOverlaps = random.below(2) === 0 && habits?.isAsync === true;
-    this.picksFromFew = random.below(2) === 0 && !isLong;
+    this.hasOverlaps = random.below(2) === 0 && profile?.isAsync === true;
+    this.prefersHotItems = random.below(2) === 0 && !isLong;
     this.events = random.below(3) === 0 && !isLong ? 4 + random.below(events) : events;
     this.history = history;
-    // The shape has random numbers of its own, so that a free schedule draws what it drew in generator 4.
+    // The shape is drawn from a separate random stream, so that free schedules stay the same as in generator 4.
     const shapes = this.hasOverlaps ? SHAPES_WITH_OVERLAPS : SHAPES;
     const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
-    if (hasCalmRuns && !isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
-    if (this.shape === "pair" && devices.replicas.length < 2) this.shape = "in turn";
-    if (hasCalmRuns && !isLong && habits?.isAsync && ofShape.below(RACES_ONE_IN[this.shape]) === 0)
+    if (hasSequentialBaseline && !isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
+    if (this.shape === "pair" && devices.replicas.length < 2) this.shape = "sequential";
+    if (hasSequentialBaseline && !isLong && profile?.isAsync && ofShape.below(RACES_ONE_IN[this.shape]) === 0)
       this.race = new Race(devices, ofShape);
     if (this.shape === "free") return;
-    this.mostActions = this.draw(ACTION_COUNTS[this.shape]);
+    this.maxActions = this.draw(ACTION_COUNTS[this.shape]);
     this.events = events;
   }
 
-  /** Undefined: there is nothing to do. */
+  /** Returns the step for an event, or undefined if the event is skipped. */
   choose(event: number): RecordedStep | undefined {
     const racing = this.race?.choose(event + 1);
     if (racing || event >= this.events) return racing;
@@ -116,13 +124,13 @@ export class Chooser {
     const { world, network, replicas } = this.devices;
     const at = HEADER + event * STRIDE;
     const [drawn, a, b] = [EVENT_KINDS[schedule[at]!]!, schedule[at + 1]!, schedule[at + 2]!];
-    // Each sync to rest heals the links, so a schedule in turn loses more messages instead.
-    const kind = this.shape === "in turn" && (drawn === "cut" || drawn === "heal") ? "lose" : drawn;
+    // Every full sync heals partitions, so sequential schedules use message loss instead of partitions.
+    const kind = this.shape === "sequential" && (drawn === "cut" || drawn === "heal") ? "lose" : drawn;
     const id = event + 1;
     const { index } = replicas[a % replicas.length]!;
     const region = REGION_IDS[index]!;
     if (this.shape !== "free" && !this.allows(kind, event)) return undefined;
-    if (kind === "operation" && this.shape !== "free") return this.chooseTurn(id, index);
+    if (kind === "operation" && this.shape !== "free") return this.chooseSequentialStep(id, index);
     if (kind === "operation")
       return this.chooseAction(id, this.hasOneWriter && this.last ? this.last.region : region, b === SAME_OPERATION);
     if (kind === "backup" || kind === "restore") return { event: kind, region: REGION_IDS[0]! };
@@ -134,56 +142,58 @@ export class Chooser {
       const peer = world.hasServer ? 0 : (index + 1 + (b % (replicas.length - 1))) % replicas.length;
       return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(DELIVERIES) };
     }
-    if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0)) return makeWait(id, this.draw(WAITS_MS));
+    if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0))
+      return makeWaitStep(id, this.draw(WAITS_MS));
     const isMessage = kind === "deliver" || kind === "again" || kind === "lose";
     if (!EVENTS[KIND[kind]]!.choose(world, isMessage ? random.below(2 ** 20) : a, b, 0)) return undefined;
     if (!isMessage) return recordStep(world, kind);
     const name = network.name(world.action.message);
-    if (kind === "deliver") return { event: "arrive", id, ...name, beside: this.chooseBeside("receive") };
+    if (kind === "deliver") return { event: "arrive", id, ...name, beside: this.chooseOverlap("receive") };
     return { event: kind === "again" ? "repeat" : "drop", id, ...name };
   }
 
-  /** Whether a schedule with a shape has this event. */
+  /** Whether a `sequential` or `pair` schedule may include this event. */
   private allows(kind: EventKind, event: number): boolean {
-    const { acts, isInTurn } = this.history;
-    if (!this.isEnding && (acts.length >= this.mostActions || !isInTurn)) {
+    const { records, isSequential } = this.history;
+    if (!this.isEnding && (records.length >= this.maxActions || !isSequential)) {
       this.isEnding = true;
-      this.events = Math.min(this.events, event + this.random.below(MOST_EVENTS_AFTER));
+      this.events = Math.min(this.events, event + this.random.below(MAX_TRAILING_EVENTS));
     }
     if (kind === "operation") return !this.isEnding;
-    // The order in which the requests of a pair arrive can decide whether one is lost.
-    return this.shape === "in turn" || (this.isEnding && this.hasOverlaps && kind === "deliver");
+    // Pair schedules allow single deliveries at the end, because the arrival order of the two requests can decide whether an update is lost.
+    return this.shape === "sequential" || (this.isEnding && this.hasOverlaps && kind === "deliver");
   }
 
-  /** The next action, or the sync that its writer needs first. */
-  private chooseTurn(id: number, drawn: number): RecordedStep | undefined {
+  /** Returns the next action, or a full sync if the acting replica has not yet seen all earlier actions. */
+  private chooseSequentialStep(id: number, drawn: number): RecordedStep | undefined {
     const { history, random, nextWriter, devices } = this;
-    const { acts } = history;
-    const left = this.shape === "pair" ? this.mostActions - acts.length : Number.POSITIVE_INFINITY;
-    const previous = acts.at(-1)?.device.index ?? drawn;
+    const { records } = history;
+    const left = this.shape === "pair" ? this.maxActions - records.length : Number.POSITIVE_INFINITY;
+    const previous = records.at(-1)?.device.index ?? drawn;
     if (left === 1) {
       const rival = this.draw(devices.replicas.filter(({ index }) => index !== previous));
       return this.chooseAction(id, REGION_IDS[rival.index]!, random.below(4) === 0);
     }
-    // One writer needs fewer syncs to prepare the data for a pair.
+    // Pair schedules run their setup actions on one replica, which saves syncs.
     const staysWithWriter = this.shape === "pair" ? left > 2 : random.below(4) === 0;
     const writer = nextWriter ?? (staysWithWriter ? previous : drawn);
-    const hasRivals = history.listRivals(writer).length > 0;
-    const isDue = acts.length === 0 ? devices.application.habits?.seeded !== undefined : left === 2 || !staysWithWriter;
-    if (nextWriter === undefined && (hasRivals || isDue)) {
+    const hasUnseenActions = history.listUnseenActions(writer).length > 0;
+    const isDue =
+      records.length === 0 ? devices.application.profile?.initialData !== undefined : left === 2 || !staysWithWriter;
+    if (nextWriter === undefined && (hasUnseenActions || isDue)) {
       this.nextWriter = writer;
-      return makeRest(id);
+      return makeFullSyncStep(id);
     }
-    if (this.stepsClockBack && nextWriter !== undefined && left === Number.POSITIVE_INFINITY && acts.length > 0) {
+    if (this.stepsClockBack && nextWriter !== undefined && left === Number.POSITIVE_INFINITY && records.length > 0) {
       this.stepsClockBack = false;
       return { event: "clock", region: REGION_IDS[writer]!, ms: -this.draw(CLOCK_LAGS_MS) };
     }
     this.stepsClockBack = this.hasClockFaults;
     this.nextWriter = undefined;
-    // After the sync, an action is still in doubt, or the replicas disagree.
-    this.isEnding = hasRivals;
-    if (hasRivals) this.events = id;
-    return hasRivals ? undefined : this.chooseAction(id, REGION_IDS[writer]!, false);
+    // If the writer may still be missing an action after a full sync, the schedule cannot stay sequential, so it ends.
+    this.isEnding = hasUnseenActions;
+    if (hasUnseenActions) this.events = id;
+    return hasUnseenActions ? undefined : this.chooseAction(id, REGION_IDS[writer]!, false);
   }
 
   private chooseAction(id: number, region: string, repeats: boolean): ActionStep {
@@ -194,25 +204,25 @@ export class Chooser {
       id,
       region,
       name: same?.name ?? this.draw(this.actions),
-      seed: same?.seed ?? 2 * random.below(2 ** 24) + Number(this.picksFromFew && random.below(4) > 0),
+      seed: same?.seed ?? 2 * random.below(2 ** 24) + Number(this.prefersHotItems && random.below(4) > 0),
       picks: [],
-      beside: this.chooseBeside(random.below(3) === 0 ? "sync" : "receive"),
+      beside: this.chooseOverlap(random.below(3) === 0 ? "sync" : "receive"),
     };
     if (this.race) this.planRace(this.race, region);
     return this.last;
   }
 
-  /** Decides what races after the action that was just chosen. */
+  /** Decides whether a targeted message race follows the action that was just chosen. */
   private planRace(race: Race, writer: string): void {
-    const { acts } = this.history;
-    const both = [acts.at(-1)?.step.region ?? writer, writer];
+    const { records } = this.history;
+    const both = [records.at(-1)?.step.region ?? writer, writer];
     if (this.shape === "free") race.beginSometimes(both, ["repeat", "receive"]);
-    else if (this.shape === "in turn") race.beginSometimes([writer], ["repeat"]);
-    // A pair is judged only without faults, so nothing is repeated.
-    else if (acts.length + 1 === this.mostActions) race.begin(both, ["receive"]);
+    else if (this.shape === "sequential") race.beginSometimes([writer], ["repeat"]);
+    // The lost-update check requires a schedule without faults, so a pair's race uses no duplicate messages.
+    else if (records.length + 1 === this.maxActions) race.begin(both, ["receive"]);
   }
 
-  private chooseBeside(call: Beside["call"]): Beside | undefined {
+  private chooseOverlap(call: Overlap["call"]): Overlap | undefined {
     const { random } = this;
     if (!this.hasOverlaps || random.below(2) === 0) return undefined;
     const turns = this.draw([

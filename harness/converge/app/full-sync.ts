@@ -1,0 +1,324 @@
+// A full sync: all replicas sync without faults until they are idle. After a schedule's final sync, a new replica joins and must catch up.
+
+import { fingerprint, same, show, showBeside } from "../values.ts";
+import type { RecordedStep } from "../world/recorded-steps.ts";
+import { copyView, countRows, listLeaves } from "./copy.ts";
+import type { Device } from "./device.ts";
+import { nameReplica, SCHEDULE_FAILED } from "./devices.ts";
+import type { Execution } from "./execution.ts";
+
+/** The step id that seeds the replicas' random numbers during the final sync. */
+const FINAL_STEP = 2 ** 20;
+/** Diverged replicas get this many more sync rounds without new messages. The pause between rounds quadruples, to outlast a retry backoff. */
+const BACKOFF_ROUNDS = 6;
+const FIRST_PAUSE_MS = 60_000;
+/** Limits on the pending timers that one sync round fires. Diverged replicas get more time, because a late timer may still repair them. */
+const TIMER_LIMITS_WHEN_AGREED = { withinNs: 60e9, timers: 1_000 };
+const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
+/** A timer that sends a message is slower to simulate, so it counts as this many timers towards the limit. */
+const SENDING_TIMER_COST = 16;
+/** A sync round also fires up to this many newly started timers, because one timer may only schedule the next, as in a retry. */
+const CHAINED_TIMERS = 8;
+/** The minimum limit on sync rounds. The limit grows with the number of actions and the size of the data. */
+const BASE_ROUNDS = 40;
+/** The messages allowed per link and per permitted round, before the replicas are reported as never becoming idle. */
+const MESSAGES_PER_ROUND = 8;
+/** A continuously polling client counts as idle after this many consecutive requests and responses with no new content. */
+const IDLE_POLLS = 8;
+/** Wall clocks advance by this much after a full sync, so that the next action gets a later timestamp than the actions before it. */
+const FULL_SYNC_MS = 10;
+
+export async function checkFinalState(execution: Execution): Promise<void> {
+  const { world, devices } = execution;
+  const { stepLog, application } = devices;
+  execution.step = undefined;
+  devices.time.stepId = FINAL_STEP;
+  world.cut.fill(0);
+  world.cuts = 0;
+  for (const { clock } of world.regions) clock.ms = world.latestMs;
+  if (stepLog) stepLog.isFinal = true;
+  stepLog?.beginExchange("the final exchange begins: all sync without faults, until nothing changes");
+  const exchange = new FullSync(execution);
+  const healedAtMs = devices.all[0]!.process.wallMs();
+  const hadDiffered = !agree(devices.replicas);
+  await exchange.runUntilIdle();
+  for (const device of devices.replicas)
+    for (const open of device.calls.filter(({ role }) => role !== "sync")) {
+      if (!device.calls.includes(open)) continue;
+      if (!(await devices.complete(device, open))) devices.failByHang(device, open);
+      await exchange.runUntilIdle();
+    }
+  compareViews(execution, "DIVERGED");
+  const { agreedAt = { rounds: 0, wallMs: healedAtMs } } = exchange;
+  if (hadDiffered) world.coverage.noteAgreement(agreedAt.rounds, Math.max(0, agreedAt.wallMs - healedAtMs));
+  // Without `sync` or a server, a new replica cannot obtain messages that were addressed to others, so the late-joiner check is skipped.
+  if (application.definition.sync || world.hasServer || !devices.hasAddressedMessages) {
+    await exchange.join();
+    compareViews(execution, "LATE-JOINER");
+    if (world.hasChanged) world.coverage.count("late joiners");
+  } else world.coverage.count("skipped joiners");
+  execution.isIdle = true;
+  execution.singleWriter.checkFinalState(devices.all);
+  execution.history.recordFullSync(devices.replicas[0]!.view, devices.time.listTimers().length > 0);
+  if (world.hasChanged) world.coverage.count("synced changes");
+  world.coverage.reach("rows", countRows(devices.replicas[0]!.view));
+  // Restoring a backup can legitimately lose acknowledged actions, so the user's final check is skipped after a restore.
+  if (application.definition.checkAtRest && !execution.used.has("restore")) await checkAtRest(execution);
+}
+
+async function checkAtRest({ devices, world, history }: Execution): Promise<void> {
+  const device = devices.replicas[0]!;
+  const { view, index } = device;
+  const result = await devices.callAndWait(device, "checkAtRest", () =>
+    devices.application.definition.checkAtRest!(copyView(view), history.listForUser()),
+  );
+  if (result === false)
+    world.fail("REST-CHECK", index, "checkAtRest() passes", `checkAtRest() returned false for ${show(view)}`);
+  else if (world.hasChanged) world.coverage.count("checks at rest");
+}
+
+/** Performs a full sync in the middle of a schedule. */
+export async function performFullSync(execution: Execution, step: RecordedStep): Promise<true> {
+  const { stepLog, time, replicas } = execution.devices;
+  execution.beginStep(step);
+  stepLog?.beginExchange("all sync without faults, until nothing changes");
+  const hasAgreed = await syncUntilIdle(execution);
+  if (stepLog) stepLog.isExchanging = false;
+  if (hasAgreed) execution.history.recordFullSync(replicas[0]!.view, time.listTimers().length > 0);
+  execution.moveClocks(FULL_SYNC_MS);
+  return true;
+}
+
+/** Heals partitions, and syncs until nothing changes. Returns whether the replicas agree; under clock skew, they may legitimately differ. */
+export function syncUntilIdle(execution: Execution): Promise<boolean> {
+  execution.world.cut.fill(0);
+  execution.world.cuts = 0;
+  return new FullSync(execution, "midway").tryToAgree(() => false);
+}
+
+/**
+ * Syncs only until the replicas agree, so that little virtual time passes.
+ * @param writer the replica that has just acted. Its action may not be visible yet, so agreement on `viewBefore` does not count
+ */
+export async function syncUntilViewsAgree(
+  execution: Execution,
+  writer?: Device,
+  viewBefore?: unknown,
+): Promise<boolean> {
+  const { replicas, application } = execution.devices;
+  const isDone = () => agree(replicas) && (writer === undefined || !same(writer.view, viewBefore));
+  if (writer && application.transfer) {
+    for (const peer of replicas) {
+      if (peer === writer) continue;
+      await execution.sync(writer, peer);
+      await execution.deliver(execution.world.mail.count - 1);
+    }
+    if (isDone()) return true;
+  }
+  return await new FullSync(execution, "midway").tryToAgree(isDone);
+}
+
+/** Thrown to abandon a mid-schedule sync that never becomes idle. Only the final sync reports that as a failure. */
+const NEVER_IDLE = new Error("The replicas do not come to rest");
+/** A mid-schedule sync gives up on diverged views after this many rounds without a change. */
+const MIDWAY_ROUNDS = 3;
+
+function compareViews(execution: Execution, oracle: string): void {
+  const { world, devices } = execution;
+  const { replicas } = devices;
+  if (agree(replicas)) return;
+  const votes = replicas.map(({ view }) => replicas.filter((other) => same(view, other.view)).length);
+  const usual = replicas[votes.indexOf(Math.max(...votes))]!;
+  const outlier = replicas.find(({ view }) => !same(view, usual.view))!;
+  const stuck = replicas.find((device) => device.hasPendingCall("sync"));
+  const actual = `${showBeside(outlier.view, usual.view)}${stuck ? `, and the sync() of ${stuck.id} never ends` : ""}`;
+  execution.isIdle = true;
+  world.fail(
+    oracle,
+    outlier.index,
+    `${outlier.id} shows what ${usual.id} shows: ${showBeside(usual.view, outlier.view)}`,
+    actual,
+  );
+  world.failure!.comparedWith = usual.index;
+  throw SCHEDULE_FAILED;
+}
+
+const agree = (replicas: readonly Device[]): boolean =>
+  replicas.every(({ view, isBusy }) => !isBusy && same(view, replicas[0]!.view));
+
+class FullSync {
+  /** The round in which the views first agreed, and the time of the last view change before that. */
+  agreedAt: { rounds: number; wallMs: number } | undefined;
+  private rounds = 0;
+  private readonly execution: Execution;
+  private readonly when: "midway" | "at the end";
+  /** Returns true when the sync may stop early. */
+  private isDone = (): boolean => false;
+  /** The fingerprints of the messages so far. */
+  private readonly seen = new Set<number>();
+  /** The views before the sync. Their size determines the limit on rounds. */
+  private readonly views: unknown[];
+  private size: number | undefined;
+
+  constructor(execution: Execution, when: "midway" | "at the end" = "at the end") {
+    this.execution = execution;
+    this.when = when;
+    this.views = [
+      execution.devices.application.profile?.initialData?.view,
+      ...execution.devices.replicas.map(({ view }) => view),
+    ];
+  }
+
+  /** Syncs, and returns whether the replicas agree. Unlike `runUntilIdle`, it never advances wall clocks or reports a failure to become idle. */
+  async tryToAgree(isDone: () => boolean): Promise<boolean> {
+    const { execution } = this;
+    const { replicas, application } = execution.devices;
+    this.isDone = isDone;
+    // A paginated sync can fetch a page that changes no view, so message-based applications need two quiet rounds.
+    const quietRounds = application.transfer ? 1 : 2;
+    try {
+      await this.deliverAll();
+      for (let unchanged = 0; unchanged < (agree(replicas) ? quietRounds : MIDWAY_ROUNDS); ) {
+        const changesBefore = execution.changes;
+        await this.runRound();
+        if (isDone()) return true;
+        unchanged = execution.changes > changesBefore ? 0 : unchanged + 1;
+        if (this.exceedsRoundLimit(this.rounds)) return false;
+      }
+    } catch (error) {
+      if (error !== NEVER_IDLE) throw error;
+      return false;
+    }
+    return agree(replicas);
+  }
+
+  async runUntilIdle(): Promise<void> {
+    const { execution, seen } = this;
+    const { replicas } = execution.devices;
+    await this.deliverAll();
+    this.noteAgreement();
+    let changing = 0;
+    let unchanged = 0;
+    let silent = 0;
+    for (;;) {
+      const [changesBefore, seenBefore] = [execution.changes, seen.size];
+      await this.runRound();
+      this.noteAgreement();
+      if (execution.changes > changesBefore) {
+        if (this.exceedsRoundLimit(++changing)) this.failAsNeverIdle(`the views still change after ${changing} rounds`);
+        unchanged = 0;
+        silent = 0;
+        continue;
+      }
+      if (agree(replicas)) return;
+      // New message content counts as progress, as in a paginated sync. The round limit still applies, because ids or timestamps make every message new.
+      if (seen.size === seenBefore) silent++;
+      if (silent > BACKOFF_ROUNDS || this.exceedsRoundLimit(++unchanged)) return;
+      if (unchanged <= BACKOFF_ROUNDS) await this.pause(FIRST_PAUSE_MS * 4 ** (unchanged - 1));
+    }
+  }
+
+  async join(): Promise<void> {
+    const { execution } = this;
+    const { devices, world } = execution;
+    const index = devices.all.length;
+    const missed = devices.application.losesMessages ? [] : devices.broadcasts;
+    devices.stepLog?.addStep("join", index, `${nameReplica(index, world)} joins as a new replica`);
+    for (const [from, payload] of missed) if (world.isLinked(from, index)) devices.post(from, index, payload);
+    const joiner = await devices.boot(index);
+    await execution.settle();
+    if (devices.application.transfer) await execution.sync(devices.all[world.finishBits % index]!, joiner);
+    else await execution.sync(joiner, devices.all[0]!);
+    await this.deliverAll();
+    if (!agree(devices.replicas)) await this.runUntilIdle();
+  }
+
+  private noteAgreement(): void {
+    const { execution, rounds } = this;
+    if (this.agreedAt === undefined && agree(execution.devices.replicas))
+      this.agreedAt = { rounds, wallMs: execution.changedAtMs };
+  }
+
+  private async runRound(): Promise<void> {
+    const { execution } = this;
+    this.rounds++;
+    const { all, replicas, application, time } = execution.devices;
+    for (let turn = 0; turn < replicas.length; turn++) {
+      const device = replicas[(turn + execution.world.finishBits) % replicas.length]!;
+      for (const peer of all) {
+        if (peer === device || !execution.world.isLinked(device.index, peer.index)) continue;
+        await execution.sync(device, peer);
+        if (!application.transfer) await this.deliverAll();
+      }
+    }
+    // States are delivered only after all were sent. Sequential exchanges would hide a merge that always prefers the incoming state.
+    await this.deliverAll();
+    if (time.hadTimers) await this.firePendingTimers();
+  }
+
+  /** Lets each pending timer fire. Messages arrive in between, so that no request times out. */
+  private async firePendingTimers(): Promise<void> {
+    const { time, replicas } = this.execution.devices;
+    const startNs = time.nowNs;
+    const pending = [...time.listTimers()];
+    let isAgreed = agree(replicas);
+    for (let fired = 0; ; fired++) {
+      const { withinNs, timers } = isAgreed ? TIMER_LIMITS_WHEN_AGREED : TIMER_LIMITS_WHEN_DIVERGED;
+      const awaited = fired < CHAINED_TIMERS ? time.listTimers() : pending;
+      if (this.isDone() || fired >= timers || !awaited.some(({ run, atNs }) => run && atNs <= startNs + withinNs))
+        break;
+      // No view is read here, because reading may start a timer again.
+      await time.advanceTo(time.nextTimerNs());
+      if (this.execution.world.mail.inFlightCount === 0) continue;
+      await this.deliverAll();
+      fired += SENDING_TIMER_COST;
+      isAgreed = agree(replicas);
+    }
+    await this.execution.settle();
+    await this.deliverAll();
+  }
+
+  /** Lets time pass between rounds. If timers are pending, only wall clocks advance, because a short interval would fire millions of times. */
+  private async pause(ms: number): Promise<void> {
+    const { devices, world } = this.execution;
+    if (devices.time.listTimers().length === 0) await devices.time.advanceTo(devices.time.nowNs + ms * 1e6);
+    else for (const { clock } of world.regions) clock.ms += ms;
+  }
+
+  private async deliverAll(): Promise<void> {
+    const { execution, seen } = this;
+    const { mail } = execution.world;
+    const { network, all, application } = execution.devices;
+    const waiting = mail.inFlightCount;
+    const perRound = MESSAGES_PER_ROUND * all.length ** 2;
+    for (let count = 0, idle = 0; mail.inFlightCount > 0 && idle < waiting + IDLE_POLLS * all.length; count++) {
+      if (this.exceedsRoundLimit(Math.max(count / perRound, mail.inFlightCount / all.length ** 2) - waiting))
+        this.failAsNeverIdle(`${count} messages have arrived, and each leads to another`);
+      const message = mail.inFlight[0]!;
+      const { body, request } = network.open(message);
+      const before = seen.size + execution.changes;
+      if (!application.transfer?.isOpaque)
+        seen.add(fingerprint([mail.from[message], mail.to[message], request?.path, body]));
+      const { driftRefusals } = execution.devices;
+      await execution.deliver(message);
+      if (this.when === "midway" && execution.devices.driftRefusals > driftRefusals) throw NEVER_IDLE;
+      idle = request && seen.size + execution.changes === before ? idle + 1 : 0;
+    }
+  }
+
+  /** The round limit allows two rounds for each action and each value: one to reach the server, and one to come back. */
+  private exceedsRoundLimit(rounds: number): boolean {
+    if (rounds <= BASE_ROUNDS) return false;
+    // During profiling, the size of the server's initial data is still unknown, so allow for 500 values.
+    this.size ??= listLeaves(this.views).length + (this.execution.devices.application.profile ? 0 : 500);
+    return rounds > BASE_ROUNDS + 2 * (this.execution.actions + this.size);
+  }
+
+  private failAsNeverIdle(actual: string): never {
+    const { execution } = this;
+    if (this.when === "midway") throw NEVER_IDLE;
+    execution.isIdle = true;
+    execution.world.fail("NO-QUIESCENCE", execution.devices.replicas[0]!.index, "the replicas come to rest", actual);
+    throw SCHEDULE_FAILED;
+  }
+}

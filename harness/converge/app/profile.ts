@@ -1,0 +1,147 @@
+// Profiles an application before the search, with one writer and no faults. Errors in the definition are reported here as usage errors.
+import { createHook } from "node:async_hooks";
+import { relative } from "node:path";
+import { DECADES_MS, START_MS } from "../schedule/schedule.ts";
+import { same } from "../values.ts";
+import { locateError } from "../world/exception.ts";
+import { REGION_IDS } from "../world/region.ts";
+import type { PreparedAdapter } from "../world/replica.ts";
+import { World } from "../world/world.ts";
+import type { AppProfile } from "./application.ts";
+import { definitionError } from "./definition.ts";
+import { Execution } from "./execution.ts";
+import { checkFinalState, syncUntilIdle, syncUntilViewsAgree } from "./full-sync.ts";
+import { runWithReplicas } from "./run-schedule.ts";
+import { makeWaitStep } from "./steps.ts";
+import { runningReplica } from "./time.ts";
+
+/** The async_hooks resource types that indicate real I/O. Its timing cannot be controlled, so schedules would not be reproducible. */
+const UNCONTROLLED_IO: Readonly<Record<string, string>> = {
+  TCPWRAP: "a socket",
+  TCPSERVERWRAP: "a socket",
+  UDPWRAP: "a socket",
+  PIPECONNECTWRAP: "a socket",
+  PROCESSWRAP: "another process",
+  WORKER: "another thread",
+  FSREQCALLBACK: "a file",
+  FSREQPROMISE: "a file",
+};
+
+/** @throws UsageError if the definition has an error, or the application uses real I/O */
+export async function profileApplication(
+  adapter: PreparedAdapter,
+  heartbeat: Int32Array | undefined,
+): Promise<AppProfile> {
+  const world = new World(adapter, { regions: 3, maxEvents: 1, heartbeat });
+  const begin = () =>
+    world.begin({ pool: world.poolNumber(0), finishBits: 0, randomSeed: 0, startMs: START_MS }, 0, false);
+  const play = async (work: (execution: Execution) => Promise<void>) => {
+    begin();
+    let hasBegun = false;
+    const execution = await runWithReplicas(new Execution(world, undefined), (begun) => {
+      hasBegun = true;
+      begun.singleWriter.disable();
+      return work(begun);
+    });
+    throwIfDefinitionError(execution, hasBegun);
+    return execution;
+  };
+  const idle = await play(checkFinalState);
+  // The first run may load modules from disk, so only the second run is checked for real I/O.
+  await play(exerciseDefinition);
+  let real: { what: string; place: string | undefined } | undefined;
+  const hook = createHook({
+    init(_, type) {
+      const what = UNCONTROLLED_IO[type];
+      if (what && runningReplica()) real ??= { what, place: locateError(new Error()) };
+    },
+  }).enable();
+  const { devices } = await play(exerciseDefinition).finally(() => hook.disable());
+  if (real || devices.waitedInRealTime) {
+    const problem = `The application waits for ${real?.what ?? "work outside its thread"}, whose timing Holdfast cannot control. Give it a storage in memory, and let it talk through \`send\` or \`api\`.`;
+    throw definitionError(devices.application.path, devices.waitedInRealTime ?? "create", problem, real?.place);
+  }
+  let hasExpiringData = false;
+  // Failures in the expiry runs are ignored: the search will find them again, and report them with their steps.
+  for (let run = 0; run < EXPIRY_RUNS && !hasExpiringData; run++) {
+    begin();
+    await runWithReplicas(new Execution(world, undefined, "baseline"), async (execution) => {
+      hasExpiringData = await changesWithTime(execution, run);
+    });
+  }
+  return {
+    hasExpiringData,
+    isAsync: devices.isAsync || devices.time.hadTimers || world.hasServer,
+    hasTimers: devices.time.hadTimers,
+    initialData: idle.changes > 0 ? { view: idle.devices.replicas[0]!.view } : undefined,
+  };
+}
+
+async function exerciseDefinition(execution: Execution): Promise<void> {
+  const { devices } = execution;
+  const { actions, definition, path } = devices.application;
+  const [writer, other] = [devices.all[1]!, devices.all[2]!];
+  const region = REGION_IDS[writer.index]!;
+  // Every action runs twice, so that actions which need existing data find some on the second pass.
+  for (const [at, name] of [...actions, ...actions].entries()) {
+    const before = other.view;
+    const { pastCount } = execution.world.mail;
+    await execution.perform({ event: "action", id: at + 1, region, name, seed: 2 * at, picks: [] });
+    other.process.hasRun = true;
+    await execution.settle();
+    if (execution.world.mail.pastCount === pastCount && !same(other.view, before) && same(other.view, writer.view)) {
+      const problem = `${name}() at one replica changed the view of another without a message, so they share their data. Let create() make its own, or name the database by \`storageName\`.`;
+      throw definitionError(path, "create", problem);
+    }
+  }
+  if (definition.save) await execution.perform({ event: "restart", region });
+  if (definition.saveServer) await execution.perform({ event: "restart", region: REGION_IDS[0]! });
+  await checkFinalState(execution);
+}
+
+const YEAR_MS = 366 * 86_400_000;
+const HOUR_MS = 3_600_000;
+/** Expiry is probed in several short runs. A longer run could hit an infinite loop in the application, which only the search can report. */
+const EXPIRY_RUNS = 2;
+
+/** Detects expiring data: after each action, advances clocks and timers, and checks whether the view changes. */
+async function changesWithTime(execution: Execution, run: number): Promise<boolean> {
+  const { devices } = execution;
+  const { time, application } = devices;
+  const writer = devices.all[1]!;
+  const region = REGION_IDS[writer.index]!;
+  const names = [...application.actions, ...application.actions];
+  time.stopsWallClocks = true;
+  for (const [at, name] of names.entries()) {
+    const viewBefore = writer.view;
+    const seed = 2 * (run * names.length + at);
+    await execution.perform({ event: "action", id: at + 1, region, name, seed, picks: [] });
+    if (!(await (time.hadTimers ? syncUntilViewsAgree(execution, writer, viewBefore) : syncUntilIdle(execution))))
+      return false;
+    const { view } = writer;
+    execution.moveClocks(at === names.length - 1 ? DECADES_MS : YEAR_MS);
+    await execution.readViews();
+    // Deliver pending requests before the one-hour wait for long timers, or the requests would time out.
+    await syncUntilIdle(execution);
+    if (time.listTimers().length > 0) await execution.perform(makeWaitStep(at + 1, HOUR_MS));
+    await syncUntilIdle(execution);
+    if (!same(writer.view, view)) return true;
+  }
+  return false;
+}
+
+function throwIfDefinitionError({ world: { failure }, devices }: Execution, hasBegun: boolean): void {
+  if (failure === undefined) return;
+  const { path, definition } = devices.application;
+  const { error, call } = devices.thrown ?? {};
+  const isInFile = failure.place?.startsWith(`${relative(process.cwd(), path)}:`) ?? true;
+  const isCodingError = error instanceof TypeError || error instanceof ReferenceError;
+  const lacksPrivate = isCodingError && /private (member|method)/.test(error.message);
+  if (!((isCodingError && isInFile) || lacksPrivate || (!hasBegun && failure.oracle === "CRASH"))) return;
+  const hint = lacksPrivate
+    ? " A copy has no private fields: send and save plain data."
+    : !hasBegun && error === undefined && definition.receive
+      ? " A replica gets messages only after create() has ended: do not wait there for the first sync."
+      : "";
+  throw definitionError(path, call?.name ?? "create", `${failure.actual.replace(/\.$/, "")}.${hint}`, failure.place);
+}

@@ -1,0 +1,161 @@
+// The SYNC-CHANGED check: while only one replica has written, there are no conflicts, so a sync must not revert that replica's writes. A sequential baseline
+// misses such a bug if it needs no fault, or is visible only between two syncs.
+import { same, show, showBeside } from "../values.ts";
+import type { World } from "../world/world.ts";
+import { listFresh, listLeaves } from "./copy.ts";
+import type { Device } from "./device.ts";
+import { type ActionRecord, isVisibleToWriter } from "./history.ts";
+
+/** We assume that no data expires faster than this, so that short storage delays do not disable the check. */
+const MIN_TTL_MS = 100;
+
+export class SingleWriterCheck {
+  private readonly world: World;
+  /** Up to generator 4, every change by a sync is a failure. Stored seeds and counterexamples rely on that. */
+  private readonly forbidsAnyChange: boolean;
+  private writer: Device | undefined;
+  private expected: unknown;
+  /** The views that the writer had before `expected`. */
+  private readonly earlier: unknown[] = [];
+  /** The writer's view after its last action. Set only after a sync has changed that view. */
+  private replaced: { view: unknown } | undefined;
+  /** The names of actions that are known to take effect locally. If one of them leaves the view unchanged, it was a no-op. */
+  private readonly localActions = new Set<string>();
+  private last: ActionRecord | undefined;
+  private firstWallMs = 0;
+  /** The writer's view right after an action that overlapped another call, and the unique values that the action wrote. */
+  private intermediate: { view: unknown; fresh: readonly string[] } | undefined;
+  /**
+   * - `acting`: the writer is running an action, so its view may change.
+   * - `restarted`: the writer may be missing data until it has synced.
+   * - `off`: the correct view is unknown for the remainder of this schedule.
+   */
+  private state: "acting" | "steady" | "restarted" | "off";
+
+  constructor(world: World, forbidsAnyChange: boolean) {
+    this.world = world;
+    this.forbidsAnyChange = forbidsAnyChange;
+    this.state = world.adapter.application!.definition.syncChangesView ? "off" : "steady";
+  }
+
+  get isEnabled(): boolean {
+    return this.state !== "off";
+  }
+
+  beginAction(act: ActionRecord): void {
+    const { device } = act;
+    const initialData = this.world.adapter.application!.profile?.initialData;
+    const lacksSeed = this.writer === undefined && initialData !== undefined && !same(device.view, initialData.view);
+    // The server may process the requests of two pending actions in either order.
+    const isConcurrent = !this.forbidsAnyChange && device.hasPendingCall("action") && device.requests.length > 0;
+    if (this.writer === undefined) this.firstWallMs = act.wallMs;
+    this.writer ??= device;
+    this.last = act;
+    this.intermediate = undefined;
+    this.replaced = undefined;
+    const isUnknown = this.state === "restarted" || lacksSeed || isConcurrent || this.writer.index !== device.index;
+    this.state = !this.isEnabled || isUnknown ? "off" : "acting";
+  }
+
+  /** Turns the check off when the correct view becomes unknown, for example after a debounced action or a restore from backup. */
+  disable(): void {
+    this.state = "off";
+  }
+
+  noteRestart({ index }: Device): void {
+    if (this.isEnabled && index === this.writer?.index) this.state = "restarted";
+  }
+
+  /** After a clock jump, any data with a TTL may have expired. */
+  noteClockStep(): void {
+    this.firstWallMs = Number.NEGATIVE_INFINITY;
+  }
+
+  recordIntermediateView(view: unknown, fresh: readonly string[]): void {
+    this.intermediate = { view, fresh };
+  }
+
+  judgeView(device: Device): void {
+    if (!this.isEnabled || device.index !== this.writer?.index || device.isBusy) return;
+    if (this.mayHaveExpired(device)) this.disable();
+    else this.judgeOverlap(device);
+    if (this.state === "acting" && this.mayShowLater()) this.disable();
+    if (!this.isEnabled) return;
+    if (this.state === "acting") {
+      this.earlier.push(this.last!.viewBefore);
+      this.expected = device.view;
+    }
+    if (same(device.view, this.expected)) this.state = "steady";
+    else if (this.state === "steady") this.judgeChange(device);
+  }
+
+  checkFinalState(devices: readonly Device[]): void {
+    const device = devices[this.writer?.index ?? -1];
+    if (!this.isEnabled || device === undefined || this.mayHaveExpired(device)) return;
+    if (!same(device.view, this.expected)) this.judgeChange(device);
+    if (this.world.failure || !this.world.hasChanged) return;
+    this.world.coverage.count("synced changes of an only writer");
+    if (this.replaced) this.world.coverage.count("changes taken for the work of a sync");
+  }
+
+  private mayHaveExpired({ process }: Device): boolean {
+    const { hasExpiringData } = this.world.adapter.application!.profile ?? {};
+    return !this.forbidsAnyChange && hasExpiringData === true && process.wallMs() - this.firstWallMs > MIN_TTL_MS;
+  }
+
+  /** Whether a later sync may legitimately apply the last action, or roll it back if it was rejected. */
+  private mayShowLater(): boolean {
+    const act = this.last!;
+    if (this.forbidsAnyChange || act.outcome === "open") return false;
+    if (act.outcome === "rejected") return true;
+    if (!isVisibleToWriter(act)) return !this.localActions.has(act.step.name);
+    if (!act.isAnswered) this.localActions.add(act.step.name);
+    return false;
+  }
+
+  /** Checks that values which an action made visible are still there after the overlapping call has finished. */
+  private judgeOverlap(device: Device): void {
+    if (this.intermediate === undefined) return;
+    const { view: intermediate, fresh } = this.intermediate;
+    this.intermediate = undefined;
+    const read = this.forbidsAnyChange ? listLeaves : listFresh;
+    const [before, after] = [read(intermediate), read(device.view)];
+    if (fresh.some((value) => before.includes(value) && !after.includes(value))) this.fail(device, intermediate);
+  }
+
+  private judgeChange(device: Device): void {
+    const { view } = device;
+    const { expected, replaced } = this;
+    if (replaced && same(view, replaced.view)) this.fail(device, view, expected, "in between, ");
+    else if (this.forbidsAnyChange || this.revertsWrite(view)) this.fail(device, expected);
+    else {
+      this.replaced ??= { view: expected };
+      this.earlier.push(expected);
+      this.expected = view;
+    }
+  }
+
+  /**
+   * Guesses whether a sync reverted a write. A change that introduces a new value is attributed to the server, which may add ids or timestamps. This misses a
+   * sync that always corrupts data in the same way, so the report states the assumption.
+   */
+  private revertsWrite(view: unknown): boolean {
+    const { expected, earlier } = this;
+    if (earlier.some((old) => same(old, view))) return true;
+    const known = new Set(listLeaves([expected, earlier]));
+    if (listLeaves(view).some((leaf) => !known.has(leaf))) return false;
+    const haveSame = (list: (value: unknown) => unknown[]) =>
+      same(list(view).map(show).sort(), list(expected).map(show).sort());
+    // The sync is wrong if it removed, restored or duplicated a written value, or if it only reordered the values.
+    return !haveSame(listFresh) || haveSame(listLeaves);
+  }
+
+  private fail({ index, id, view }: Device, expected: unknown, actual = view, when = ""): void {
+    this.world.fail(
+      "SYNC-CHANGED",
+      index,
+      `${id} is the only writer, and still shows ${showBeside(expected, actual)}`,
+      `${when}${showBeside(actual, expected)}`,
+    );
+  }
+}
