@@ -1,4 +1,4 @@
-// What CI says about a change: base and head in turns, and what broke since the base branch. Also on your own machine:
+// What CI says about a change: base and head interleaved, and what broke since the base branch. Also on your own machine:
 //   npm run ci:compare -- --base ../base-checkout --baseline ./baseline
 //
 //   --base DIR      a built checkout of the base; by default this one, which shows the noise alone
@@ -38,15 +38,16 @@ rmSync(join(out, "runs"), { recursive: true, force: true });
 mkdirSync(join(out, "baseline"), { recursive: true });
 const steps = [];
 
-step("Performance of the lock, base and head in turns", "turns-lock", [
+step("Performance of the lock, base and head interleaved", "turns-lock", [
   ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round],
   "--common",
   "lock --rate 6000 --faults none --job-time constant(2ms) --workers 2 --lock set-nx",
 ]);
-step("Performance of convergence, base and head in turns", "turns-converge", [
+step("Performance of convergence, base and head interleaved", "turns-converge", [
   ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round],
   "--common",
   "converge --crdt document --threads 1",
+  ...["--threshold", "schedules=5"],
 ]);
 
 const lock =

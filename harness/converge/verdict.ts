@@ -50,7 +50,7 @@ export function judgeOutcome(
     return { ...table, status, statusReason: `${[...new Set(reasons)].join(" ")} Nothing failed.` };
   }
   const part = shard === undefined || shard.count === 1 ? "" : ` This was part ${shard.index + 1} of ${shard.count}.`;
-  const statusReason = `The listed properties held, after every step and at the end.${part}${fewerThanAsked(runs)}${tooFew(runs)}`;
+  const statusReason = `All ${properties.length} checks passed.${part}${fewerThanAsked(runs)}${tooFew(runs)}`;
   return { ...table, status, statusReason };
 }
 
@@ -64,14 +64,14 @@ function whyNotTested(run: CrdtRun, property: string): string | undefined {
   }
   if (property === RIGHT_VALUES && alwaysRefused.length > 0) {
     const kinds = alwaysRefused.map((kind) => `"${kind}"`).join(", ");
-    return `${name} refused every operation of the kind ${kinds}. So nothing is known of them. Leave them out of its fields, or let apply() accept them.`;
+    return `${name} refused every operation of the kind ${kinds}. They were not tested. Remove them from its fields, or let apply() accept them.`;
   }
   return endedEarly([run]).trim() || undefined;
 }
 
 const SWITCHED_OFF = {
-  copies: "a save that is opened on a second device (--copies)",
-  overlap: "calls that overlap (--overlap)",
+  copies: "opening a saved state on a second device (--copies)",
+  overlap: "overlapping calls (--overlap)",
 } as const;
 
 const leftOutOf = ({ crdt, crdt: { name, untested = [], switchedOff = [], leftOut = [] } }: CrdtRun): string[] => [
@@ -114,7 +114,7 @@ function endedEarly(runs: readonly Pick<CrdtRun, "crdt">[]): string {
       const { depth, schedules, estimatedSchedules: all } = exhaustive;
       const of = all === undefined ? "" : ` of about ${count(all)} (${percent(schedules / all)})`;
       return [
-        ` The search of ${name} to depth ${depth} did not come to its end: ${count(schedules)} schedules${of} ran, and the others are not covered.`,
+        ` The search of ${name} to depth ${depth} did not finish: ${count(schedules)} schedules${of} ran, and the others are not covered.`,
       ];
     })
     .join("");
@@ -141,7 +141,7 @@ function tooFew(runs: readonly Pick<CrdtRun, "crdt">[]): string {
     .filter(({ crdt }) => crdt.schedules > 1 && crdt.schedules < ENOUGH_SCHEDULES)
     .map(
       ({ crdt: { name, schedules } }) =>
-        ` There was only time for ${count(schedules)} schedules of ${name}, so mistakes may be missed. Give it more --time.`,
+        ` There was only time for ${count(schedules)} schedules of ${name}, so bugs may be missed. Increase --time.`,
     )
     .join("");
 }

@@ -1,16 +1,27 @@
 import type { ComparedLock, LockCard } from "../../harness/results/compare-schema.ts";
-import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
+import type { ArmResult, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { mainControl } from "../summary/lock.ts";
 import { findGroup } from "./losses.ts";
 import { comparedArms } from "./series.ts";
+import { findBenchmarks, hasSameThroughputMethod } from "./stored-speed.ts";
 
 /** The first figures of each lock that both sides ran. A sweep has its plots in their place. */
 export function listLockCards(base: LockResult, head: LockResult): ComparedLock[] {
   if (base.sweep || head.sweep) return [];
   return comparedArms(base).flatMap((arm) => {
     const other = head.arms.find(({ name }) => name === findGroup(arm.name, base, head));
-    return other ? { base: cardOf(arm, base), head: cardOf(other, head) } : [];
+    if (!other) return [];
+    const [before, after] = findBenchmarks([base, arm], [head, other]);
+    const cards = { base: cardOf(withTimings(arm, before), base), head: cardOf(withTimings(other, after), head) };
+    if (hasSameThroughputMethod(base, head)) return cards;
+    return { base: { ...cards.base, fullLoad: undefined }, head: { ...cards.head, fullLoad: undefined } };
   });
+}
+
+function withTimings(arm: ArmResult, benchmark: LatencyBenchmark | undefined): ArmResult {
+  if (!benchmark) return arm;
+  const { acquire, release, reference } = benchmark;
+  return { ...arm, acquire, acquireOutsideFaults: acquire, release, reference };
 }
 
 function cardOf(arm: ArmResult, result: LockResult): LockCard {

@@ -6,7 +6,7 @@ import { covers } from "../../harness/verdict/finding-key.ts";
 import { enumerate, plural, visible } from "../format.ts";
 import { listLockCards } from "./cards.ts";
 import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
-import { type CompareOptions, judgeMetrics, type SameOption } from "./judge.ts";
+import { type CompareOptions, judgeMetrics, type MetricPair, type SameOption } from "./judge.ts";
 import {
   isPair,
   isSameTool,
@@ -18,9 +18,9 @@ import {
   matchMetrics,
 } from "./losses.ts";
 import { searchWarnings } from "./searches.ts";
-import { describeLeftOut, differsOnlyByDraw, leaveOutDrawn } from "./seeds.ts";
+import { differsOnlyByDraw, leaveOutDrawn, listSeedDependent } from "./seeds.ts";
 import { comparedArms } from "./series.ts";
-import { judgeStoredSpeed } from "./stored-speed.ts";
+import { hasSameThroughputMethod, judgeStoredSpeed } from "./stored-speed.ts";
 import { conclude } from "./verdict.ts";
 
 /** The fields of the result that the command provides. */
@@ -52,9 +52,10 @@ export function compareResults(
     base.config.queueOn === head.config.queueOn &&
     !isPlannedAnew(base, head);
   const matches = matchMetrics(base, head);
-  const { metrics: byValue, rounds } = judgeMetrics(matches.filter(isPair), { ...options, simulated });
+  const pairs = matches.filter(isPair).map((pair) => ungateFuzzerSpeed(pair, options));
+  const { metrics: byValue, rounds } = judgeMetrics(pairs, { ...options, simulated });
   const metrics = options.paired || simulated ? byValue : judgeUnpaired(byValue, base, head, options);
-  const leftOut = options.paired ? [] : describeLeftOut(base, head);
+  const leftOut = options.paired ? [] : describeUntested(base, head, metrics);
   const found = compareCorrectness(base, head);
   const correctness = [
     ...found,
@@ -97,6 +98,26 @@ export function compareResults(
         : machineWarnings(simulated || metrics.some(({ judgedBy }) => judgedBy === "reference") ? [] : differences)),
     ],
   };
+}
+
+/** Schedules per second mostly measure the fuzzer and the machine, so they affect the verdict only if the user asks for that. */
+function ungateFuzzerSpeed(pair: MetricPair, { thresholds, gateUnpaired }: CompareOptions): MetricPair {
+  if (pair.base.metric !== "schedules" || thresholds?.schedules !== undefined || gateUnpaired) return pair;
+  return { ...pair, base: { ...pair.base, gated: false, isInformational: true } };
+}
+
+/** One sentence on what a comparison of stored results could not test, and why. */
+function describeUntested(base: RunResult, head: RunResult, metrics: readonly ComparedMetric[]): string[] {
+  const referenced = metrics.filter(({ judgedBy }) => judgedBy === "reference");
+  const count = (name: string) => referenced.filter(({ metric }) => metric === name).length;
+  const missingTails = ["p90", "p95", "p99"].filter((tail) => count(`acquire.${tail}`) < count("acquire.p50"));
+  const hasOtherMethod = base.kind === "lock" && head.kind === "lock" && !hasSameThroughputMethod(base, head);
+  const untested = [
+    ...(missingTails.length > 0 ? [`${missingTails.join("/")} (too few samples)`] : []),
+    ...(hasOtherMethod ? ["peak throughput (measured differently before 0.6)"] : []),
+    ...listSeedDependent(base, head),
+  ];
+  return untested.length > 0 ? [`Not tested: ${untested.join("; ")}.`] : [];
 }
 
 function judgeUnpaired(
@@ -175,15 +196,17 @@ function notRunWarning(cells: readonly string[]): string[] {
   if (cells.length === 0) return [];
   const some = cells.slice(0, 5).join(", ");
   const more = cells.length > 5 ? `, and ${cells.length - 5} more` : "";
-  return [`${plural(cells.length, "cell")} that broke in the base did not run in the head: ${some}${more}.`];
+  return [`${plural(cells.length, "cell")} that failed in the base did not run in the head: ${some}${more}.`];
 }
+
+const shortenCommit = (version: string): string => version.replace(/(?<= [\da-f]{8})[\da-f]+/, "");
 
 const versionWarnings = (differences: readonly Difference[]): string[] =>
   differences
     .filter(({ what }) => what === "Holdfast")
     .map(
       ({ base, head }) =>
-        `Holdfast itself differs: ${base} against ${head}. A change may come from that. To rule it out, run both sides with one version.`,
+        `Holdfast versions differ (${shortenCommit(base)} vs. ${shortenCommit(head)}), which can affect results.`,
     );
 
 function machineWarnings(differences: readonly Difference[]): string[] {
@@ -191,7 +214,7 @@ function machineWarnings(differences: readonly Difference[]): string[] {
     .filter(({ what }) => what === "CPU" || what === "cores")
     .map(
       ({ what, base, head }) =>
-        `Another machine: ${what} ${base} against ${head}. Without references in both runs, their speeds say little.`,
+        `The machines differ (${what}: ${base} vs. ${head}), so their timings are not comparable.`,
     );
 }
 
@@ -277,9 +300,9 @@ export function refusal(differences: readonly Difference[]): string | undefined 
   const blocking = differences.filter((difference) => difference.blocking);
   if (blocking.length === 0) return undefined;
   const list = blocking.map(
-    ({ what, base, head }) => `${visible(what, 60)}: ${visible(base, 120)} against ${visible(head, 120)}`,
+    ({ what, base, head }) => `${visible(what, 60)}: ${visible(base, 120)} vs. ${visible(head, 120)}`,
   );
-  return `These results are not comparable. They differ in ${list.join("; ")}. --force compares them anyway.`;
+  return `These results are not comparable. They differ in ${list.join("; ")}. Use --force to compare them anyway.`;
 }
 
 function text(value: unknown): string {

@@ -100,7 +100,7 @@ function lockFailures(result: LockResult, names: LockResult): Map<string, Failur
     if (isLock && harmful > 0 && !known) {
       found.set(`${group(name)}\nduplicates\n`, {
         group: name,
-        what: "Jobs ran twice or more",
+        what: "Jobs ran more than once",
         shown: formatNumber(harmful),
         isReachedBy: ranAsLong(name),
       });

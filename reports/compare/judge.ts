@@ -173,7 +173,7 @@ function judge(
     (options.simulated === true && base.length > 1 && base.length < LEAST_FOR_INTERVAL);
   const [lo, hi] = (isRange ? range : [shift.lo, shift.hi]).map(Math.expm1) as [number, number];
   const shown = (series: MetricSeries, rounds: number[]) =>
-    (options.paired ? undefined : series.overall) ?? medianOf(rounds);
+    series.hasTooFewSamples ? null : ((options.paired ? undefined : series.overall) ?? medianOf(rounds));
   return {
     name: pair.base.group === pair.head.group ? `${group}: ${name}` : `${group} → ${pair.head.group}: ${name}`,
     group,
@@ -186,7 +186,7 @@ function judge(
     head: shown(pair.head, head),
     baseRounds: base,
     headRounds: head,
-    effect: Math.expm1(shift.estimate),
+    effect: pair.base.hasTooFewSamples ? null : Math.expm1(shift.estimate),
     lo: Number.isFinite(lo) && lo > -1 ? lo : null,
     hi: Number.isFinite(hi) ? hi : null,
     isRange: isRange || undefined,
@@ -227,7 +227,7 @@ function judgeByTest(one: Measured, pAdjusted: number, options: CompareOptions):
   const { verdict } = judgeByEnds(one, [estimate, estimate]);
   if (pAdjusted < level && (verdict === "regressed" || verdict === "improved")) {
     if (mayFailOnSpeed(options)) return { verdict, note: null };
-    return { verdict: "inconclusive", note: `looks ${verdict}, but the rounds are not paired` };
+    return { verdict: "inconclusive", note: `looks ${verdict}, but the runs were not interleaved` };
   }
   const whole = judgeByEnds(one, [lo, hi]);
   return whole.verdict === "unchanged" ? whole : { verdict: "inconclusive", note: tooNoisy };
@@ -247,7 +247,7 @@ const FAR_WORSE: Judged = { verdict: "regressed", note: "far beyond the threshol
 function isFarWorse(one: Measured, options: CompareOptions): boolean {
   const { pair, by, shift, range, threshold } = one;
   const canFail = by === "test" || pair.base.requests !== undefined || pair.base.isExtreme;
-  if (!canFail || !mayFailOnSpeed(options)) return false;
+  if (!canFail || pair.base.hasTooFewSamples || !mayFailOnSpeed(options)) return false;
   const isFar = (ends: LogRange) => harmOf(one, ends)[0] > Math.log(FAR_FACTOR * (1 + threshold));
   const inVirtualTime: LogRange = by === "test" ? [shift.estimate, shift.estimate] : range;
   return isFar([shift.lo, shift.hi]) || (options.simulated === true && isFar(inVirtualTime));
@@ -255,10 +255,10 @@ function isFarWorse(one: Measured, options: CompareOptions): boolean {
 
 function whyNotJudged(pair: MetricPair): string {
   const requests = fewerRequests(pair);
-  if (pair.base.isCount) return "not judged: it differs from round to round";
-  if (pair.base.isExtreme) return "judged only if it is far worse";
-  if (requests === undefined) return "never judged";
-  return `not judged: ${formatNumber(requests.perRound)} requests a round, and it takes ${requests.needed}`;
+  if (pair.base.isCount) return "not tested: the count varies between rounds";
+  if (pair.base.isExtreme) return "fails only if it is far beyond the threshold";
+  if (requests === undefined) return "for information only";
+  return `not tested: ${formatNumber(requests.perRound)} samples per round, ${formatNumber(requests.needed)} needed`;
 }
 
 /** The request counts of the side with fewer requests. */
@@ -271,7 +271,8 @@ function fewerRequests({ base, head }: MetricPair): MetricSeries["requests"] {
  * Where the rounds are too few for an interval, each round must be at least twice as bad.
  */
 function looksWorse(one: Measured): boolean {
-  const { base, head, shift, range, threshold } = one;
+  const { pair, base, head, shift, range, threshold } = one;
+  if (pair.base.isInformational || pair.base.hasTooFewSamples) return false;
   if (Number.isFinite(shift.lo)) return harmOf(one, [shift.lo, shift.hi])[0] > Math.log1p(threshold);
   return Math.min(base.length, head.length) > 1 && harmOf(one, range)[0] >= Math.LN2;
 }
@@ -282,7 +283,7 @@ export const tooNoisy = "too noisy to tell";
 export type Thresholds = Readonly<Record<string, number>>;
 
 export interface CompareOptions {
-  /** True: rounds with the same number ran in turns (`compare --run`). False: two stored results. */
+  /** True: rounds with the same number were interleaved (`compare --run`). False: two stored results. */
   paired: boolean;
   /** True: both sides ran in virtual time with one seed. Their rounds form pairs, whenever they ran. */
   simulated?: boolean;

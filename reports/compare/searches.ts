@@ -59,7 +59,7 @@ function lacks(side: string, own: ExploreResult, other: ExploreResult): string[]
     ...(faults.length === 0 ? [] : [`Not compared: the ${side} has no margin for ${enumerate(faults)}.`]),
     ...late.map(
       ({ tag, foundAfter }) =>
-        `The ${side} may have "${tag}", too. It ran ${plural(schedules, "schedule")}, and the other side needed ${formatNumber(foundAfter)} to find it.`,
+        `The ${side} may also have "${tag}". It ran ${plural(schedules, "schedule")}, and the other side needed ${formatNumber(foundAfter)} to find it.`,
     ),
   ];
 }

@@ -29,20 +29,21 @@ export const leaveOutDrawn = (metrics: readonly ComparedMetric[]): ComparedMetri
   metrics.map((metric) => {
     if (!DRAWN.test(metric.metric)) return metric;
     const { requests: _, ...rest } = metric;
-    return { ...rest, gated: false, verdict: "inconclusive", looksWorse: false, note: "not judged: the seeds differ" };
+    return { ...rest, gated: false, verdict: "inconclusive", looksWorse: false, note: "not tested: the seeds differ" };
   });
 
 const LEFT_OUT: Partial<Record<RunResult["kind"], string>> = {
-  lock: "the response times and the waits for a key, which follow from the drawn jobs, and the pairing of rounds",
-  explore: "the margins, and whether a defect of the base is gone",
-  converge: "whether a failure of the base is gone",
-  matrix: "whether a cell that changed did so by the luck of its draw",
-  simulation: "the match of single schedules. Findings are matched by property and fault",
+  lock: "response and wait times",
+  explore: "safety margins, and whether the base's defects are fixed",
+  converge: "whether the base's failures are fixed",
+  matrix: "whether a cell changed by chance",
+  simulation: "individual schedules",
 };
 
 /** Says what different seeds keep from being compared. For a program they decide almost nothing, because its faults wait for the jobs. */
-export function describeLeftOut(base: RunResult, head: RunResult): string[] {
+export function listSeedDependent(base: RunResult, head: RunResult): string[] {
   const leftOut = LEFT_OUT[base.kind];
   if (base.seed === head.seed || leftOut === undefined) return [];
-  return [`The seeds differ (${base.seed} and ${head.seed}). Left out: ${leftOut}.`];
+  if (base.kind === "converge" && base.findings.length === 0) return [];
+  return [`${leftOut} (the seeds differ)`];
 }

@@ -13,7 +13,9 @@ import type {
 } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { findKnee } from "../../harness/results/sweep.ts";
+import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { medianOf, SAMPLES_FOR } from "../../harness/statistics/significance.ts";
+import { sum } from "../../harness/statistics/sums.ts";
 import { chooseFigures, labelFigure } from "../summary/load-figures.ts";
 import { nameValue } from "../summary/sweep.ts";
 
@@ -31,9 +33,13 @@ export interface MetricSeries {
   better: "lower" | "higher";
   /** False: shown, but never a reason to fail. */
   gated: boolean;
+  /** True: it does not even make a comparison inconclusive. */
+  isInformational?: boolean;
   /** The median number of requests per round, and the number that this percentile needs. */
   requests?: { perRound: number; needed: number } | undefined;
-  /** True: it hangs on one event, so it fails only if it is far worse. */
+  /** True: fewer than ten samples of all rounds lie beyond this percentile, so it is neither shown nor tested. */
+  hasTooFewSamples?: boolean;
+  /** True: it depends on one event, so it fails only if it is far worse. */
   isExtreme?: boolean;
   /** Changes smaller than this do not count, in the unit. */
   floor: number;
@@ -71,11 +77,11 @@ export function comparedArms({ arms }: LockResult): ArmResult[] {
 }
 
 const percentiles = [
-  { metric: "p50", label: "P50", key: "p50Ms" },
-  { metric: "p90", label: "P90", key: "p90Ms" },
-  { metric: "p99", label: "P99", key: "p99Ms" },
-  { metric: "p999", label: "P99.9", key: "p999Ms" },
-  { metric: "max", label: "maximum", key: "maxMs" },
+  { metric: "p50", label: "p50", key: "p50Ms", share: 0.5 },
+  { metric: "p90", label: "p90", key: "p90Ms", share: 0.9 },
+  { metric: "p99", label: "p99", key: "p99Ms", share: 0.99 },
+  { metric: "p999", label: "p99.9", key: "p999Ms", share: 0.999 },
+  { metric: "max", label: "maximum", key: "maxMs", share: undefined },
 ] as const;
 
 function lockSeries(result: LockResult, side: Side): MetricSeries[] {
@@ -135,7 +141,7 @@ function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[
     {
       group: arm,
       metric: "knee",
-      name: "highest rate held in a round",
+      name: "highest sustained rate",
       unit: "jobs/s",
       better: "higher",
       gated: true,
@@ -191,7 +197,7 @@ function latencySeries(
   pick: (figures: ArmFigures) => Latency | undefined,
   gatedKind: boolean,
 ): MetricSeries[] {
-  return percentiles.flatMap(({ metric, label, key }): MetricSeries[] => {
+  return percentiles.flatMap(({ metric, label, key, share }): MetricSeries[] => {
     const rounds = new Map<number, number>();
     for (const round of arm.rounds) {
       const value = pick(round)?.[key] ?? 0;
@@ -200,6 +206,8 @@ function latencySeries(
     if (rounds.size === 0) return [];
     const needed = gatedKind && metric in SAMPLES_FOR ? SAMPLES_FOR[metric as keyof typeof SAMPLES_FOR] : undefined;
     const perRound = medianOf(arm.rounds.map((round) => pick(round)?.count ?? 0));
+    const count = sum(arm.rounds, (round) => pick(round)?.count ?? 0);
+    const hasTooFewSamples = share !== undefined && !hasEnoughSamples(count, share);
     return [
       {
         group: arm.name,
@@ -207,8 +215,9 @@ function latencySeries(
         name: `${latencyNames[kind]} ${label}`,
         unit: "ms",
         better: "lower",
-        gated: needed !== undefined && perRound >= needed,
-        requests: needed === undefined ? undefined : { perRound, needed },
+        gated: needed !== undefined && perRound >= needed && !hasTooFewSamples,
+        hasTooFewSamples,
+        requests: needed === undefined ? undefined : { perRound, needed: arm.rounds.length > 1 ? needed : 2 * needed },
         floor: latencyFloorMs,
         rounds,
       },

@@ -1,16 +1,37 @@
 // The speed of a lock in two stored results. They may come from different machines, so a time alone says little.
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
-import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
+import type { ArmResult, Latency, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles } from "../../harness/statistics/histogram.ts";
-import { medianOf, SAMPLES_FOR } from "../../harness/statistics/significance.ts";
+import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
+import { medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { callsWithReference, type LockCall } from "../summary/reference.ts";
 import { type CompareOptions, ownThresholdOf } from "./judge.ts";
 import { findGroup } from "./losses.ts";
 import { hasSameNetwork } from "./seeds.ts";
 import { comparedArms } from "./series.ts";
+import { compareTail, type TimedCalls } from "./stored-tail.ts";
 
-/** A round, or a pair of slices at full load. For a throughput, the times are those for each job. */
+/** One lock in one stored result. */
+interface LockRun {
+  arm: ArmResult;
+  result: LockResult;
+  /** Set only if both sides have a latency benchmark. Otherwise their rounds are compared. */
+  benchmark: LatencyBenchmark | undefined;
+}
+
+/** The timings of each benchmark slice, or of each round. Real timings without a reference are dropped. */
+function listTimedCalls({ arm, result, benchmark }: LockRun, call: LockCall): TimedCalls[] {
+  const slices = benchmark?.slices.map((slice) => ({ ...slice, acquireOutsideFaults: slice.acquire })) ?? arm.rounds;
+  return slices.flatMap((slice): TimedCalls[] => {
+    const { calls, reference } = callsWithReference(slice, call);
+    if (!calls?.count) return [];
+    if (result.simulated) return [{ calls, reference: undefined }];
+    return reference?.count ? [{ calls, reference }] : [];
+  });
+}
+
+/** A round, a benchmark slice, or a pair of slices at full load. For a throughput, the times are those for each job. */
 interface Reading {
   ms: number;
   /** The same for the plain round trips, or for the slice without the lock. */
@@ -26,11 +47,11 @@ interface ReferencedFigure {
   isThroughput: boolean;
   /** As a factor, about the square of the worst that pairs of unchanged code showed in `npm run soak -- compare`. */
   threshold: number;
-  /** The base needs this many values in all its rounds. */
-  leastCount: number;
-  read(arm: ArmResult, result: LockResult): Reading[];
+  /** Whether this many samples, over all of the base's readings, are enough. */
+  isEnough(count: number): boolean;
+  read(run: LockRun): Reading[];
   /** The figure of the whole run, as its own report gives it. */
-  overall(arm: ArmResult, result: LockResult): number | null;
+  overall(run: LockRun): number | null;
 }
 
 /** A default run has about this many calls outside pauses. With fewer, the thresholds grow as the noise does. */
@@ -51,20 +72,19 @@ function readMs(latency: Latency | undefined, percentile: Percentile): number | 
 
 const latencyFigure = (call: LockCall, percentile: Percentile, threshold: number): ReferencedFigure => ({
   metric: `${call}.${percentile}`,
-  name: `${call} ${percentile.toUpperCase()}`,
+  name: `${call} ${percentile}`,
   isThroughput: false,
   threshold,
-  leastCount: 2 * SAMPLES_FOR[percentile === "p90" ? "p90" : "p50"],
-  read: ({ rounds }, { simulated }) =>
-    rounds.flatMap((round) => {
-      const { calls, reference } = callsWithReference(round, call);
+  isEnough: (count) => hasEnoughSamples(count, percentile === "p50" ? 0.5 : 0.9),
+  read: (run) =>
+    listTimedCalls(run, call).flatMap(({ calls, reference }) => {
       const ms = readMs(calls, percentile);
       // Virtual time is the same machine everywhere. So its reference is a constant, and too small to explain anything.
-      const referenceMs = simulated ? VIRTUAL_REFERENCE_MS : readMs(reference, percentile);
-      if (!calls || !ms || !referenceMs) return [];
+      const referenceMs = run.result.simulated ? VIRTUAL_REFERENCE_MS : readMs(reference, percentile);
+      if (!ms || !referenceMs) return [];
       return { ms, referenceMs, count: Math.min(calls.count, reference?.count ?? calls.count) };
     }),
-  overall: (arm) => readMs(callsWithReference(arm, call).calls, percentile),
+  overall: ({ arm, benchmark }) => readMs(benchmark?.[call] ?? callsWithReference(arm, call).calls, percentile),
 });
 
 const VIRTUAL_REFERENCE_MS = 0.1;
@@ -79,12 +99,13 @@ const FIGURES: readonly ReferencedFigure[] = [
   latencyFigure("release", "p90", 9),
   {
     metric: "fullLoad",
-    name: "throughput at full load",
+    name: "peak throughput",
     isThroughput: true,
     threshold: 1.5,
-    leastCount: 0,
-    overall: ({ name }, { fullLoad }) => fullLoad?.find(({ arm }) => arm === name)?.jobsPerSecond ?? null,
-    read({ name }, { fullLoad }) {
+    isEnough: () => true,
+    overall: ({ arm: { name }, result: { fullLoad } }) =>
+      fullLoad?.find(({ arm }) => arm === name)?.jobsPerSecond ?? null,
+    read({ arm: { name }, result: { fullLoad } }) {
       const { withLock = [], withoutLock = [] } = fullLoad?.find(({ arm }) => arm === name)?.slices ?? {};
       return withoutLock.flatMap((without, pair) =>
         // A slice without a done job counts as one job a second, so that its time is finite.
@@ -110,21 +131,12 @@ export function judgeStoredSpeed(
     const other = head.arms.find(({ name }) => name === findGroup(arm.name, base, head));
     if (!other || arm.role !== "lock" || !canUseReference(base, head)) return [];
     const name = arm.name === other.name ? arm.name : `${arm.name} → ${other.name}`;
-    const judged = FIGURES.flatMap((figure) => {
-      const metric = judgeFigure(figure, figure.read(arm, base), figure.read(other, head), options);
-      if (!metric) return [];
-      const isPart = figure.metric.startsWith("acquire") && arm.acquireOutsideFaults.count < arm.acquire.count;
-      const reference = base.simulated ? undefined : metric.reference;
-      return {
-        ...metric,
-        reference,
-        base: figure.overall(arm, base),
-        head: figure.overall(other, head),
-        group: arm.name,
-        name: `${name}: ${figure.name}${isPart ? " outside pauses" : ""}`,
-      };
-    });
-    return judged.some(({ metric }) => metric === "acquire.p50") ? judged : [];
+    const [before, after] = findBenchmarks([base, arm], [head, other]);
+    return judgeLock(
+      { arm, result: base, benchmark: before },
+      { arm: other, result: head, benchmark: after },
+      options,
+    ).map((metric) => ({ ...metric, group: arm.name, name: `${name}: ${metric.name}` }));
   });
   const isSame = (one: ComparedMetric, other: ComparedMetric) =>
     one.group === other.group && one.metric.replace("OutsideFaults", "") === other.metric;
@@ -141,6 +153,37 @@ export function judgeStoredSpeed(
   return [...standing, ...others];
 }
 
+type LockMetric = Omit<ComparedMetric, "group">;
+
+function judgeLock(base: LockRun, head: LockRun, options: CompareOptions): LockMetric[] {
+  const figures = FIGURES.filter(
+    ({ isThroughput }) => !isThroughput || hasSameThroughputMethod(base.result, head.result),
+  );
+  const judged = figures.flatMap((figure) => {
+    const metric = judgeFigure(figure, figure.read(base), figure.read(head), options);
+    if (!metric) return [];
+    const reference = base.result.simulated ? undefined : metric.reference;
+    return { ...metric, reference, name: figure.name, base: figure.overall(base), head: figure.overall(head) };
+  });
+  if (!judged.some(({ metric }) => metric === "acquire.p50")) return [];
+  return [...judged, ...judgeTails(base, head, "acquire", options), ...judgeTails(base, head, "release", options)];
+}
+
+/** The latency benchmarks of a lock on both sides, or none if one side has no timings from it. */
+export function findBenchmarks(...sides: readonly [LockResult, ArmResult][]): LatencyBenchmark[] {
+  const found = sides.flatMap(
+    ([{ latency }, { name }]) =>
+      latency?.find(({ arm, acquire }) => arm === name && hasEnoughSamples(acquire.count, 0.5)) ?? [],
+  );
+  return found.length === sides.length ? found : [];
+}
+
+/** Before 0.6, throughput was measured on cold workers, where the same lock appears to cost less. */
+export function hasSameThroughputMethod(base: LockResult, head: LockResult): boolean {
+  const isWarm = ({ fullLoad = [] }: LockResult) => fullLoad.some(({ sliceMs }) => sliceMs !== undefined);
+  return !base.fullLoad || !head.fullLoad || isWarm(base) === isWarm(head);
+}
+
 /**
  * Saturated workers slow their round trips as much as their lock does, so those of `--rate max` would hide a slower lock. The steps of
  * a sweep lead up to such a load.
@@ -154,6 +197,49 @@ function canUseReference(base: LockResult, head: LockResult): boolean {
 export const hasSteadyLoad = ({ sweep, arms }: LockResult): boolean =>
   sweep === undefined && arms.every(({ cyclesPerSecond }) => cyclesPerSecond === null);
 
+const TAIL_PERCENTILES = [95, 99];
+const TAIL_THRESHOLD = 1.5;
+
+/** Tails are tested for regressions only, because a shorter tail usually means a quieter machine. */
+function judgeTails(base: LockRun, head: LockRun, call: LockCall, { thresholds }: CompareOptions): LockMetric[] {
+  return TAIL_PERCENTILES.flatMap((percentile): LockMetric[] => {
+    const tail = compareTail(listTimedCalls(base, call), listTimedCalls(head, call), percentile / 100);
+    if (!tail) return [];
+    const { baseMs, headMs, expectedAtMostMs, headAtLeastMs } = tail;
+    // A slowdown that the user allows for a lower percentile also moves the tail.
+    const allowed = ["p50", "p90", "p99"].map((name) => ownThresholdOf(`${call}.${name}`, thresholds) ?? 0);
+    const threshold = Math.max(TAIL_THRESHOLD, ...allowed);
+    const limitMs = expectedAtMostMs * (1 + threshold);
+    const verdict = headAtLeastMs > limitMs ? "regressed" : headMs > limitMs ? "inconclusive" : "unchanged";
+    const excess = (ms: number) => Math.max(0, ms / expectedAtMostMs - 1);
+    return [
+      {
+        metric: `${call}.p${percentile}`,
+        name: `${call} p${percentile}`,
+        unit: "ms",
+        better: "lower",
+        gated: true,
+        judgedBy: "reference",
+        base: baseMs,
+        head: headMs,
+        baseRounds: [baseMs],
+        headRounds: [headMs],
+        effect: excess(headMs),
+        lo: excess(headAtLeastMs),
+        hi: excess(headMs),
+        isRange: true,
+        p: null,
+        pAdjusted: null,
+        threshold,
+        smallestSeen: { from: baseMs, to: limitMs },
+        verdict,
+        looksWorse: verdict === "inconclusive",
+        note: verdict === "inconclusive" ? "beyond the threshold, but not consistently" : null,
+      },
+    ];
+  });
+}
+
 type JudgedFigure = Omit<ComparedMetric, "group" | "name" | "base" | "head">;
 
 function judgeFigure(
@@ -165,9 +251,9 @@ function judgeFigure(
   const { metric, isThroughput } = figure;
   // The base alone decides. Otherwise a head could widen its threshold by serving fewer requests.
   const count = sum(base, (reading) => reading.count);
-  if (base.length === 0 || head.length === 0 || count < figure.leastCount) return undefined;
+  if (base.length === 0 || head.length === 0 || !figure.isEnough(count)) return undefined;
   const measured = (1 + figure.threshold) ** Math.sqrt(Math.max(1, MEASURED_COUNT / count)) - 1;
-  // Who allows a slower median allows it for the fastest calls, too.
+  // The user's threshold for the median also applies to p10.
   const threshold = Math.max(measured, ownThresholdOf(metric.replace("p10", "p50"), thresholds) ?? 0);
   const expectedAt = expectation(base, isThroughput);
   const harms = head.map(({ ms, referenceMs }) => harmOf(ms, expectedAt(referenceMs)));
@@ -199,7 +285,7 @@ function judgeFigure(
     smallestSeen: { from: shown(leastMs), to: shown(mostMs * (1 + threshold)) },
     verdict: looksWorse ? "inconclusive" : clearVerdict,
     looksWorse,
-    note: looksWorse ? "slower in each round, but within the threshold" : null,
+    note: looksWorse ? "slower in every round, but within the threshold" : null,
   };
 }
 
@@ -212,7 +298,7 @@ interface Expected {
 /**
  * Gives a function that says what the base would take beside another reference. A part of its time grows with the reference, as a round
  * trip does. Another part may be fixed, as a sleep is. One run cannot tell them apart, so the result spans both. A call has at least one
- * round trip. A throughput may hang on a fixed time alone.
+ * round trip. A throughput may depend on a fixed time alone.
  */
 function expectation(base: readonly Reading[], isThroughput: boolean): (referenceMs: number) => Expected {
   const multiple = medianOf(base.map(({ ms, referenceMs }) => ms / referenceMs));
@@ -239,7 +325,7 @@ function besideReferences(metric: ComparedMetric): ComparedMetric {
     return hasStayed ? { ...metric, verdict: "unchanged", note: null } : metric;
   }
   const { requests: _, ...rest } = metric;
-  return { ...rest, gated: false, verdict: "inconclusive", looksWorse: false, note: "not judged: it has no reference" };
+  return { ...rest, gated: false, verdict: "inconclusive", looksWorse: false, note: "not tested: no reference timing" };
 }
 
 /** Without a reference, each round of the head must be this many times as slow as each of the base. A latency must also grow by `ms`. */
@@ -253,7 +339,8 @@ function byFactor(metric: ComparedMetric, base: LockResult, head: LockResult): C
   const mayBePause =
     metric.metric === "acquire.p50" && [base, head].some(hasPausedCalls) && !outlastsEveryGap(base, head);
   const isCopy = metric.metric === "acquireOutsideFaults.p50" && ![base, head].some(hasPausedCalls);
-  if (!BY_FACTOR.test(metric.metric) || mayBePause || isCopy || verdict === "regressed") return metric;
+  if (metric.base === null || !BY_FACTOR.test(metric.metric) || mayBePause || isCopy || verdict === "regressed")
+    return metric;
   const { ms } = BEYOND_ANY_MACHINE;
   const factor = Math.max(BEYOND_ANY_MACHINE.factor, 1 + metric.threshold);
   const slowest = better === "lower" ? Math.max(...baseRounds) : Math.min(...baseRounds);
@@ -266,13 +353,13 @@ function byFactor(metric: ComparedMetric, base: LockResult, head: LockResult): C
     threshold: factor - 1,
     verdict: "regressed",
     looksWorse: false,
-    note: "more than any machine explains",
+    note: "too large for a difference between machines",
   };
 }
 
 const hasPausedCalls = ({ arms }: LockResult): boolean =>
   arms.some(({ acquire, acquireOutsideFaults }) => acquireOutsideFaults.count < acquire.count);
 
-/** A lock may be so slow that each of its calls meets a pause. It must not escape by having no call to judge. */
+/** A lock may be so slow that each of its calls overlaps a pause. It must not escape by having no call to judge. */
 const outlastsEveryGap = (base: LockResult, head: LockResult): boolean =>
   hasSameNetwork(base, head) && comparedArms(head).some(({ acquireOutsideFaults }) => acquireOutsideFaults.count === 0);

@@ -1,3 +1,4 @@
+import { groupBy } from "../../harness/core/collections.ts";
 import { capital } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Calibration, ComparedMetric, CompareResult, Correctness } from "../../harness/results/compare-schema.ts";
@@ -32,21 +33,21 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "broke",
       "failed",
-      `The head shows ${plural(broken.length, "failure")} that the base did not ${broken.some(({ base }) => base === NOT_TESTED) ? "show, or did not test for" : "have"}. A new correctness failure always fails the comparison.`,
+      `The head has ${plural(broken.length, "failure")} that the base did not ${broken.some(({ base }) => base === NOT_TESTED) ? "have or did not test for" : "have"}. A new correctness failure always fails the comparison.`,
     );
   if (worsened.length > 0)
     return outcome(
       "regressed",
       "failed",
       of === "explore"
-        ? `${plural(worsened.length, "margin")} became worse.`
+        ? `${plural(worsened.length, "safety margin")} regressed.`
         : `The head lost ${plural(worsened.length, "result")} that the base had.`,
     );
   if (regressed.length > 0)
     return outcome(
       "regressed",
       "failed",
-      `${plural(regressed.length, "metric")} of ${gated.length} became worse by more than the threshold, and ${whyNotNoise(regressed)}.`,
+      `${regressed.length} of ${plural(gated.length, "metric")} regressed beyond the threshold, and ${whyNotNoise(regressed)}.`,
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head was interrupted.");
   const blocking = correctness.filter(({ blocks }) => blocks);
@@ -57,7 +58,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "inconclusive",
       "unknown",
-      "The head did not keep up with a load that the base held. `compare --run` shows whether the machine is the cause.",
+      "The head did not keep up with a load that the base sustained. `compare --run` shows whether the machine is the cause.",
     );
   if (head.status === "unknown" && !options.paired) return outcome("inconclusive", strictly(1, options), NO_VERDICT);
   const unknown = having("unknown").length;
@@ -65,13 +66,13 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "inconclusive",
       strictly(unknown, options),
-      "A finding is fixed only if its fault was injected on the other side, and broke nothing.",
+      "A finding counts as fixed only if the head passed under the same fault.",
     );
   if (betterMargins.length > 0)
     return outcome(
       "improved",
       "passed",
-      `There is no new failure, and ${plural(betterMargins.length, "margin")} became better.`,
+      `There is no new failure, and ${plural(betterMargins.length, "safety margin")} improved.`,
     );
   const worse = metrics.some(({ looksWorse }) => looksWorse);
   if (!worse && gated.some(({ verdict }) => verdict === "improved"))
@@ -86,19 +87,18 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
       options.strict === true ? "unknown" : "passed",
       sentences([whyInconclusive(gated, rounds, options), left]),
     );
-  if (gated.length === 0)
-    return outcome("unchanged", "passed", sentences(["There was nothing to judge on performance.", left]));
-  return outcome("unchanged", "passed", sentences([`Judged: ${enumerate(labelsOf(gated))}.`, left]));
+  if (gated.length === 0) return outcome("unchanged", "passed", sentences(["Performance was not tested.", left]));
+  return outcome("unchanged", "passed", sentences([`Tested: ${listMetrics(gated)}.`, left]));
 }
 
 function whyNotNoise(regressed: readonly ComparedMetric[]): string {
-  if (regressed.every(({ judgedBy }) => judgedBy === undefined)) return "not by chance";
+  if (regressed.every(({ judgedBy }) => judgedBy === undefined)) return "the change is statistically significant";
   return regressed.some(({ judgedBy }) => judgedBy === "factor")
-    ? "no machine explains so much"
-    : "the speed of the machines does not explain it";
+    ? "the change is too large for a difference between machines"
+    : "machine speed does not explain the change";
 }
 
-const NO_VERDICT = "The head has no verdict on some properties, so it may have failures that it did not see.";
+const NO_VERDICT = "Some properties were not tested in the head, so it may have undetected failures.";
 
 const sentences = (all: readonly string[]): string => all.filter((one) => one !== "").join(" ");
 
@@ -107,17 +107,26 @@ const labelsOf = (metrics: readonly ComparedMetric[]): string[] => [
   ...new Set(metrics.map(({ name }) => name.slice(name.lastIndexOf(": ") + 1).trim())),
 ];
 
+/** Names the metrics, with the percentiles of one call together: "acquire p50/p99 and throughput". */
+function listMetrics(metrics: readonly ComparedMetric[]): string {
+  // A sweep repeats its metrics at every step.
+  const labels = labelsOf(metrics.map((one) => ({ ...one, name: one.name.replace(` at ${one.step}`, "") })));
+  const percentile = /\bP[\d.]+/i;
+  const calls = [...groupBy(labels, (label) => label.replace(percentile, "")).values()];
+  return enumerate(
+    calls.map(([first = "", ...others]) =>
+      first.replace(percentile, [first, ...others].map((label) => percentile.exec(label)?.[0].toLowerCase()).join("/")),
+    ),
+  );
+}
+
 /** Says which percentiles had too few requests, and how many they need. */
 function notJudged(metrics: readonly ComparedMetric[]): string {
   const tooFew = metrics.filter(({ gated, requests }) => !gated && requests !== undefined);
-  const needs = [...new Set(tooFew.map(({ requests }) => requests?.needed ?? 0))].sort((a, b) => a - b);
-  if (needs.length === 0) return "";
-  const groups = needs.map((needed) => {
-    const labels = labelsOf(tooFew.filter(({ requests }) => requests?.needed === needed));
-    return `${enumerate(labels)} (it takes ${formatNumber(needed)} requests a round)`;
-  });
+  if (tooFew.length === 0) return "";
+  const needed = Math.max(...tooFew.map(({ requests }) => requests?.needed ?? 0));
   const had = Math.min(...tooFew.map(({ requests }) => requests?.perRound ?? 0));
-  return `Not judged: ${enumerate(groups)}; these rounds had ${formatNumber(had)}, and longer ones have more.`;
+  return `Too few samples for ${listMetrics(tooFew)} (${formatNumber(had)} per round, ${formatNumber(needed)} needed).`;
 }
 
 function outcome(verdict: Conclusion["verdict"], status: Status, statusReason: string): Conclusion {
@@ -130,8 +139,8 @@ function strictly(inconclusive: number, { strict = false }: CompareOptions): Sta
 
 function improvement(gated: readonly ComparedMetric[], inconclusive: number): string {
   const improved = gated.filter(({ verdict }) => verdict === "improved").length;
-  const rest = inconclusive > 0 ? ` ${plural(inconclusive, "other")} gave no clear result.` : "";
-  return `There is no new failure, and ${plural(improved, "metric")} of ${gated.length} became better.${rest}`;
+  const rest = inconclusive > 0 ? ` Inconclusive: ${plural(inconclusive, "other metric")}.` : "";
+  return `There is no new failure, and ${improved} of ${plural(gated.length, "metric")} improved.${rest}`;
 }
 
 function whyInconclusive(
@@ -141,14 +150,13 @@ function whyInconclusive(
 ): string {
   const rounds = Math.min(base, head);
   if (rounds < needed && !gated.some(({ judgedBy }) => judgedBy === "reference")) {
-    const had = paired ? `${plural(rounds, "pair")} besides the warm-up` : plural(rounds, "round");
-    const next = paired ? ` Give --pairs ${needed + 1}.` : "";
-    return `Not enough rounds: ${had}, and it takes ${needed} to find a change in ${plural(gated.length, "metric")}.${next}`;
+    const had = paired ? `${plural(rounds, "pair")} after the warm-up` : plural(rounds, "round");
+    const next = paired ? ` Use --pairs ${needed + 1}.` : "";
+    return `Not enough rounds: ${had}. Detecting a change in ${plural(gated.length, "metric")} requires ${needed}.${next}`;
   }
   const open = gated.filter(({ verdict }) => verdict === "inconclusive");
   const reasons = [...new Set(open.map(({ note }) => note ?? ""))].map((reason) => {
-    const labels = labelsOf(open.filter(({ note }) => (note ?? "") === reason));
-    return `${capital(reason)}: ${enumerate(labels)}.`;
+    return `${capital(reason)}: ${listMetrics(open.filter(({ note }) => (note ?? "") === reason))}.`;
   });
   const more =
     paired && open.some(({ note }) => note === tooNoisy) ? ["More pairs or longer rounds give a clearer result."] : [];
@@ -166,7 +174,7 @@ export function confirmComparison(first: CompareResult, second: CompareResult, o
   const metrics = first.metrics.map((metric) => {
     const again = second.metrics.find(({ name, metric: kind }) => name === metric.name && kind === metric.metric);
     if (metric.verdict !== "regressed" || again?.verdict === "regressed") return metric;
-    const note = "regressed in one batch, not in the second";
+    const note = "the second batch did not confirm the regression";
     return { ...metric, verdict: "inconclusive" as const, note, looksWorse: again?.looksWorse ?? false };
   });
   const known = new Set(first.correctness.map(({ group, what }) => `${group}\n${what}`));

@@ -43,7 +43,7 @@ const acquireTitle = ({ base, head }: ComparedLock): string =>
 function histogram(lock: ComparedLock, index: number): Markup {
   const [before, after] = SIDES.map(({ side }) => inRoundTrips(lock[side], "acquire"));
   const note =
-    before && after ? `P50 in plain round trips: ${formatMultiple(before)} → ${formatMultiple(after)}` : undefined;
+    before && after ? `p50 in PING round trips: ${formatMultiple(before)} → ${formatMultiple(after)}` : undefined;
   return latencyHistogram(
     { id: `histogram-${index}`, title: acquireTitle(lock), note, width: CARD_WIDTH },
     SIDES.map(({ side, label, series }) => ({ label, series, latency: lock[side].acquireOutsideFaults })),
@@ -103,11 +103,11 @@ function cardTable(lock: ComparedLock, title: string): Table {
     head: [title, ...SIDES.map(({ label }) => label)],
     align: "lrr",
     rows: [
-      ...row("Ran twice", ({ withLock }) => ifJobs(withLock)),
+      ...row("Duplicate jobs", ({ withLock }) => ifJobs(withLock)),
       ...row(WITHOUT, ({ withoutLock }) => ifJobs(withoutLock)),
-      ...row("Plain round trip P50", ({ reference }) => reference && formatMs(reference.besideAcquire.p50Ms)),
-      ...row(`${acquireTitle(lock)} P50`, (card) => describeCall(card, "acquire")),
-      ...row("Release P50", (card) => card.release && describeCall(card, "release")),
+      ...row("PING round trip p50", ({ reference }) => reference && formatMs(reference.besideAcquire.p50Ms)),
+      ...row(`${acquireTitle(lock)} p50`, (card) => describeCall(card, "acquire")),
+      ...row("Release p50", (card) => card.release && describeCall(card, "release")),
       ...rates,
     ],
   };

@@ -23,6 +23,7 @@ import {
 import { nameColumn } from "../summary/lock-figures.ts";
 import { listArms } from "../summary/sweep.ts";
 import { lockCards, SIDES } from "./compare-cards.ts";
+import { summariseComparison } from "./compare-summary.ts";
 import { plotSection } from "./sweep.ts";
 
 /** The report of `harness compare`: the first figures of both sides, what changed, worst first, and then the details. */
@@ -35,10 +36,11 @@ export function compareDocument(result: CompareResult): ReportDocument {
       .join(" · "),
     setting: compareSetting(result),
     evidence: [...lockCards(result), ...changes(result), ...describeSensitivity(result), ...(result.leftOut ?? [])],
+    terminalSummary: summariseComparison(result),
     sections: [
       {
         id: "noise",
-        title: "Noise of this machine",
+        title: "Machine noise",
         lead: "Both sides ran the same code, so every difference is noise.",
         blocks: calibration.length === 0 ? [] : noise(result),
       },
@@ -61,10 +63,10 @@ export function compareDocument(result: CompareResult): ReportDocument {
         title: "Round by round",
         lead: hasPairs(result)
           ? "Each line is a pair of rounds with the same jobs."
-          : "The rounds of both runs, which did not run in turns.",
+          : "The rounds of both runs, which were not interleaved.",
         blocks: [{ picture: () => rounds(result) }],
       },
-      { id: "sides", title: "Both runs", blocks: sides(result) },
+      { id: "sides", title: "Both runs", notInTerminal: result.comparable, blocks: sides(result) },
     ],
   };
 }
@@ -96,7 +98,7 @@ function changes(result: CompareResult): Block[] {
           "Change",
           "What",
           "Base → head",
-          hasReferences(result) ? "Beyond the machine (range)" : `By (${spreadName(result)})`,
+          hasReferences(result) ? "Adjusted for machine (range)" : `By (${spreadName(result)})`,
           "Threshold",
         ],
         align: "lttrr",
@@ -122,10 +124,10 @@ function noise(result: CompareResult): Block[] {
     `±${formatShare(threshold)}`,
   ]);
   return [
-    { table: { head: ["Metric", "Noise reaches", "Threshold to use"], align: "lrr", rows } },
+    { table: { head: ["Metric", "Noise", "Suggested threshold"], align: "lrr", rows } },
     ...(flags.length === 0
-      ? ["The default thresholds hold on this machine."]
-      : ["Thresholds that hold on this machine:", { code: flags.join(" ") }]),
+      ? ["The default thresholds are sufficient on this machine."]
+      : ["Suggested thresholds for this machine:", { code: flags.join(" ") }]),
   ];
 }
 
@@ -149,16 +151,16 @@ function metrics(result: CompareResult): Block[] {
     paired
       ? "Pairs: ratios of rounds with the same jobs, exact signed-rank test, Hodges-Lehmann interval."
       : all.some(({ judgedBy }) => judgedBy === "reference")
-        ? "Not paired: each round of the head is held against what the base would have taken on its machine. The middle round decides."
-        : "Not paired: exact rank-sum test. The machine may be the cause, so a slowdown fails only if it is overwhelming, or with --gate-unpaired.",
+        ? "Not paired: the base's timings are adjusted to the head's machine, using the PING round trips that both runs recorded."
+        : "Not paired: exact rank-sum test. The machine may be the cause, so a slowdown fails only if it is very large, or with --gate-unpaired.",
     ...(simulated
       ? [
-          "Virtual time: too few pairs for this test are judged by their interval alone, below six pairs by their range.",
+          "Virtual time: with too few pairs for this test, the interval decides. With fewer than six pairs, the range decides.",
         ]
       : []),
     ...(judged > 0 && !simulated && !all.some(({ judgedBy }) => judgedBy === "reference")
       ? [
-          `p is adjusted by Holm over the ${plural(judged, "metric")} that were judged; it takes ${rounds.needed} ${paired ? "pairs" : "rounds a side"} to be able to find a change in any of them.`,
+          `p-values are Holm-adjusted over ${plural(judged, "metric")}. Detecting a change requires ${rounds.needed} ${paired ? "pairs" : "rounds per side"}.`,
         ]
       : []),
   ];
@@ -169,7 +171,7 @@ function metrics(result: CompareResult): Block[] {
       ? [{ details: "Thresholds and p-values", blocks: [{ table: metricTable(shown, result) }, { list: method }] }]
       : []),
     ...(others.length > 0
-      ? [{ details: `Not judged (${others.length})`, blocks: [{ table: metricTable(others, result) }] }]
+      ? [{ details: `Not tested (${others.length})`, blocks: [{ table: metricTable(others, result) }] }]
       : []),
   ];
 }
@@ -240,7 +242,7 @@ function sides(result: CompareResult): Block[] {
   ];
   return [
     { table: { head: ["", ...SIDES.map(({ label }) => label)], align: "ltt", rows } },
-    { details: "Run one of them again", blocks: both.map(({ replay }) => ({ code: replay })) },
+    { details: "Rerun either side", blocks: both.map(({ replay }) => ({ code: replay })) },
   ];
 }
 
@@ -250,13 +252,13 @@ const maxEffects = 40;
  * Draws each effect with its interval, one metric in each row. Right is always worse. The band around zero is the
  * threshold.
  */
-export function forestPlot(id: string, title: string, metrics: readonly ComparedMetric[], spread = "95 %"): Markup {
+export function forestPlot(id: string, title: string, metrics: readonly ComparedMetric[], spread = "95% CI"): Markup {
   const shown = metrics.filter(({ effect }) => effect !== null).slice(0, maxEffects);
   if (shown.length === 0) return html``;
   return figure({
     id,
     title,
-    note: `Dot: the middle of the rounds’ ratios. Line: its spread (${spread}). Band: the threshold. Right of it is worse.`,
+    note: `Dot: the median ratio between rounds. Line: its spread (${spread}). Band: the threshold. Further right is worse.`,
     draw: (size) => drawForest(size, title, shown),
   });
 }

@@ -39,6 +39,7 @@ import {
   worstExample,
 } from "../summary/converge.ts";
 import { columns, padEnd, paragraph } from "../terminal/text.ts";
+import { summariseConvergence } from "./converge-summary.ts";
 
 /** The report of `harness converge`: what ran, the counterexamples, and what the schedules contained. */
 export function convergeDocument(result: ConvergeResult): ReportDocument {
@@ -55,6 +56,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
     causes: others
       .flatMap((crdt) => firstOfEachCause(crdt.failures).map((failure) => exampleOf({ crdt, failure })))
       .map(({ id: _, ...cause }) => cause),
+    terminalSummary: summariseConvergence(result),
     sections: [
       ...baselineSections(result),
       {
@@ -70,11 +72,11 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
       {
         id: "examples",
         title: worst ? "Other counterexamples" : "Counterexamples",
-        lead: "Each one is as short as it could be made in the time.",
+        lead: "Each one was shrunk as far as time allowed.",
         blocks: [
           { causes: examples.first.filter(isOther).map(exampleOf) },
           ...folded("More of the same kinds", examples.others.filter(isOther)),
-          ...folded("How the broken data types were found out", counterexamplesOf(mutants).first),
+          ...folded("How the broken data types were detected", counterexamplesOf(mutants).first),
         ],
       },
       { id: "coverage", title: "Coverage", blocks: coverage(result) },
@@ -169,7 +171,7 @@ const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): 
   rows: crdts.map((crdt) => [
     visible(crdt.name, 60),
     crdtVerdict(crdt) === "held" && (status === "interrupted" || status === "unknown")
-      ? "? not broken yet"
+      ? "? no failure yet"
       : verdictCell(crdt),
     formatNumber(crdt.schedules),
     formatNumber(crdt.events),
@@ -200,10 +202,12 @@ const mutantTable = (crdts: readonly ConvergeCrdt[]): Table => ({
   }),
 });
 
+const VERDICT_WORDS = { held: "passed", broke: "failed", killed: "killed", survived: "survived" } as const;
+
 function verdictCell(crdt: ConvergeCrdt): Cell {
   const verdict = crdtVerdict(crdt);
   const isGood = verdict === "held" || verdict === "killed";
-  return { text: `${isGood ? "✓" : "✗"} ${verdict}`, tone: isGood ? "good" : "bad" };
+  return { text: `${isGood ? "✓" : "✗"} ${VERDICT_WORDS[verdict]}`, tone: isGood ? "good" : "bad" };
 }
 
 const maxCharts = 6;

@@ -38,13 +38,13 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
       return `Better: ${inBrief(of("improved"))}.`;
     case "unchanged":
       return of("unchanged").length > 0
-        ? `Nothing became worse: ${stayed(of("unchanged").length)}.`
+        ? `No new failure, and no regression beyond the threshold in ${plural(of("unchanged").length, "metric")}.`
         : "No new failure.";
     case "inconclusive":
       if (result.correctness.some(({ blocks }) => blocks))
         return begin("Inconclusive", describeBlocking(result), withWord);
       if (looksWorse(result).length > 0)
-        return `${withWord ? "Inconclusive: " : ""}${inBrief(looksWorse(result))}; ${result.paired || result.simulated ? "this looks worse, but it is not certain" : "but the rounds of both sides did not run in turns, so the machine may be the cause"}.`;
+        return `${withWord ? "Inconclusive: " : ""}${inBrief(looksWorse(result))}. ${result.paired || result.simulated ? "This may be noise" : "The machine may be the cause; use --run to find out"}.`;
       if (nothingCompared(result)) return "Nothing was compared.";
       return begin("Inconclusive", `${failuresNow(result)}${unclearMetrics(result)}.`, withWord);
   }
@@ -83,7 +83,7 @@ function nothingCompared({ status, rounds, metrics, correctness }: CompareResult
 /** The end of the headline. Empty if each metric has a clear result. */
 function unclearMetrics({ metrics }: CompareResult): string {
   const gated = metrics.filter((metric) => metric.gated);
-  if (gated.length === 0) return ", and there was no metric to judge";
+  if (gated.length === 0) return ", and no metric could be tested";
   const open = gated.filter(({ verdict }) => verdict === "inconclusive");
   if (open.length === 0) return "";
   const what = open.length === 1 ? visible(open[0]!.name, 80) : `${open.length} of ${plural(gated.length, "metric")}`;
@@ -95,18 +95,18 @@ function failuresNow({ correctness }: CompareResult): string {
   const unknown = correctness.filter(({ change }) => change === "unknown").length;
   if (unknown > 0)
     return `${plural(unknown, "result")} of one side ${unknown === 1 ? "was" : "were"} not tested on the other`;
-  const mended = correctness.filter(({ change }) => change === "vanished").length;
-  return mended === 0 ? "no new failure" : `${plural(mended, "failure")} of the base did not occur again`;
+  const fixed = correctness.filter(({ change }) => change === "vanished").length;
+  return fixed === 0 ? "no new failure" : `${plural(fixed, "failure")} of the base did not occur again`;
 }
 
 /** Reports the noisiest metric of a calibration. */
 function calibrationHeadline({ calibration = [] }: CompareResult): string {
   const worst = calibration.toSorted((a, b) => b.noise - a.noise)[0];
-  if (worst === undefined) return "too few rounds to tell the noise of this machine.";
+  if (worst === undefined) return "too few rounds to measure this machine's noise.";
   const wider = calibration.filter(({ metric, threshold }) => threshold > thresholdOf(metric)).length;
   const consequence =
     wider === 0
-      ? "the default thresholds hold here"
+      ? "the default thresholds are sufficient"
       : `${plural(wider, "metric")} of ${calibration.length} need a wider threshold`;
   return `noise reaches ±${formatShare(worst.noise)} (${visible(worst.name, 80)}); ${consequence}.`;
 }
@@ -127,7 +127,7 @@ export function compareSetting(result: CompareResult): string {
   if (rounds.base + rounds.head === 0) return `${base} → ${head}.`;
   const how =
     paired || simulated
-      ? `${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "in turns on one machine"}`
+      ? `${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "interleaved on one machine"}`
       : `${rounds.base} and ${plural(rounds.head, "round")}, run at different times`;
   const again =
     confirmed === null ? "" : confirmed ? ", confirmed by a second batch" : ", not confirmed by a second batch";
@@ -150,7 +150,7 @@ export function sideNames({ base, head }: Pick<CompareResult, "base" | "head">):
 export function whatChanged({ base, head }: Pick<CompareResult, "base" | "head">): string | undefined {
   const [before, after] = [base, head].map(commitOf);
   if (before == null || after == null || before === after) return undefined;
-  return `Look for the reason in what changed: git diff ${visible(before.slice(0, 7))} ${visible(after.slice(0, 7))}`;
+  return `Review the changes: git diff ${visible(before.slice(0, 7))} ${visible(after.slice(0, 7))}`;
 }
 
 const commitOf = ({ environment: { code } }: ComparedSide) => code?.commit;
@@ -169,25 +169,15 @@ interface ChangeRow {
 }
 
 const metricWords = { regressed: "Worse", improved: "Better", unchanged: "Same", inconclusive: "Unclear" } as const;
-const failureWords = {
+export const failureWords = {
   appeared: "New failure",
-  vanished: "Mended",
-  unknown: "Not tested there",
+  vanished: "Fixed",
+  unknown: "Not tested",
   remained: "In both",
   worsened: "Worse",
   improved: "Better",
 } as const;
-const order = [
-  "New failure",
-  "Worse",
-  "Looks worse",
-  "In both",
-  "Not tested there",
-  "Mended",
-  "Better",
-  "Unclear",
-  "Same",
-];
+const order = ["New failure", "Worse", "Looks worse", "In both", "Not tested", "Fixed", "Better", "Unclear", "Same"];
 
 /** Failures and metrics in one list, worst first. Metrics that were not judged are in it only if they look worse. */
 export function changeRows(result: CompareResult): ChangeRow[] {
@@ -216,7 +206,7 @@ export function changeRows(result: CompareResult): ChangeRow[] {
     ([metric, ...echoes]): ChangeRow => ({
       word: metric.looksWorse ? "Looks worse" : metricWords[metric.verdict],
       tone: metricTones[metric.verdict],
-      what: `${nameOf(metric)}${echoes.length === 0 ? "" : `, and with it ${enumerate(shortNames(echoes).map((name) => visible(name, 80)))}`}`,
+      what: `${nameOf(metric)}${echoes.length === 0 ? "" : `; also ${enumerate(shortNames(echoes).map((name) => visible(name, 80)))}`}`,
       values: isContrary(metric) ? "" : `${metricValue(metric, metric.base)} → ${metricValue(metric, metric.head)}`,
       change: effectText(metric),
       limit: describeLimit(metric),
@@ -227,32 +217,28 @@ export function changeRows(result: CompareResult): ChangeRow[] {
 
 function describeLimit({ gated, judgedBy, threshold }: ComparedMetric): string {
   if (judgedBy === "factor" && threshold < BEYOND_ANY_MACHINE.factor) return `${BEYOND_ANY_MACHINE.factor} times`;
-  if (!gated) return "not judged";
+  if (!gated) return "not tested";
   return threshold >= 1 ? `${formatNumber(1 + threshold, 1)} times` : formatShare(threshold);
 }
 
-const BEYOND_STORED_RUNS = "Only --run judges a P99, or takes a narrower --threshold.";
+/** The metrics whose detection limits the summary names. The table of metrics has the thresholds of the others. */
+const LIMITS_SHOWN = ["acquire.p10", "acquire.p95", "acquire.p99", "fullLoad"];
 
-/** The smallest slowdowns that a comparison of stored runs could have seen. */
+/** The smallest slowdowns that a comparison of stored runs could have detected. With several locks, the least sensitive one counts. */
 export function describeSensitivity({ metrics }: CompareResult): string[] {
-  const referenced = metrics.filter(
-    ({ judgedBy, metric }) => judgedBy === "reference" && !/\.p50$|release\.p90/.test(metric),
-  );
-  const names = shortNames(referenced);
-  const sizes = referenced.flatMap(({ smallestSeen, better }, index) => {
-    if (!smallestSeen) return [];
-    const { from, to } = smallestSeen;
-    return `${visible(names[index] ?? "", 100)} ${better === "lower" ? `+${formatMs(to - from)}` : `−${formatNumber(100 * (1 - to / from))} %`}`;
+  const referenced = metrics.filter(({ judgedBy }) => judgedBy === "reference");
+  const sizes = LIMITS_SHOWN.flatMap((name) => {
+    const limits = referenced.flatMap(({ metric, smallestSeen }) => (metric === name && smallestSeen) || []);
+    if (limits.length === 0) return [];
+    return name === "fullLoad"
+      ? `throughput −${formatNumber(100 * Math.max(...limits.map(({ from, to }) => 1 - to / from)))}%`
+      : `${name.replace("acquire.", "")} +${formatMs(Math.max(...limits.map(({ from, to }) => to - from)))}`;
   });
   const { factor, ms } = BEYOND_ANY_MACHINE;
   return [
-    ...(sizes.length > 0
-      ? [`The smallest slowdowns that this comparison could have seen: ${enumerate(sizes)}. ${BEYOND_STORED_RUNS}`]
-      : []),
+    ...(sizes.length > 0 ? [`Detection limits: acquire ${sizes.join(", ")}.`] : []),
     ...(metrics.some(({ judgedBy }) => judgedBy === "factor")
-      ? [
-          `No reference tells the lock from the machine here. So a slowdown fails only if each round is ${factor} times as slow, and a latency ${ms} ms longer. Runs of 0.5 or later have references, if they have one fixed --rate and at least 20 jobs.`,
-        ]
+      ? [`Without reference timings, a latency fails only if it is ${factor} times as long and ${ms} ms longer.`]
       : []),
   ];
 }
@@ -276,8 +262,8 @@ function groupSlowdowns(metrics: readonly ComparedMetric[]): [ComparedMetric, ..
 /** What stands in brackets after each change. */
 export const spreadName = ({ paired, simulated, metrics }: CompareResult): string =>
   !metrics.some(({ isRange, metric }) => isRange && (metric !== "commands" || !(paired || simulated)))
-    ? "95 %"
-    : "range of the rounds";
+    ? "95% CI"
+    : "range";
 
 /** Whether the medians of all rounds change in the opposite direction to the paired effect. They would then confuse. */
 const isContrary = ({ base, head, effect, judgedBy }: ComparedMetric): boolean =>
@@ -300,8 +286,8 @@ export function settleSentence({ metrics, rounds, paired, durationMs }: CompareR
   if (factor <= 1 || !Number.isFinite(factor)) return undefined;
   const pairs = Math.ceil((rounds.base * factor) / 5) * 5;
   const threshold = Math.min(...open.map((metric) => metric.threshold));
-  if (durationMs * factor > LONGEST_MS) return "This machine is too busy to settle it: run it on a quieter one.";
-  return `About ${plural(pairs, "pair")} (${formatDuration(Math.ceil((durationMs * factor) / 60_000) * 60_000)}) would settle changes of ±${formatShare(threshold)}.`;
+  if (durationMs * factor > LONGEST_MS) return "This machine is too noisy for a clear result. Use a quieter one.";
+  return `About ${plural(pairs, "pair")} (${formatDuration(Math.ceil((durationMs * factor) / 60_000) * 60_000)}) would detect a change of ±${formatShare(threshold)}.`;
 }
 
 /** Signs that something became worse, although they are too weak for a verdict. */
@@ -312,12 +298,6 @@ function looksWorse({ metrics }: CompareResult): ComparedMetric[] {
 /** What a reader must see: the metrics that were judged, and whatever else looks worse. */
 export function metricsToShow(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   return metrics.filter(({ gated, looksWorse: worse }) => gated || worse);
-}
-
-function stayed(judged: number): string {
-  return judged === 1
-    ? "the one metric that was judged stayed within its threshold"
-    : `the ${judged} metrics that were judged stayed within their thresholds`;
 }
 
 /** Replaces "passed" where it would mislead: an inconclusive comparison passes, but proves nothing. */

@@ -51,7 +51,7 @@ export function convergeHeadline(result: ConvergeResult): string {
     const schedules = held.reduce((sum, crdt) => sum + crdt.schedules, 0);
     const who =
       held.length > 3 ? plural(held.length, "data type") : enumerate(held.map(({ name }) => visible(name, 60)));
-    sentences.push(`${who} converged in all of ${plural(schedules, "schedule")}${describeLosses(held)}.`);
+    sentences.push(`${who} converged in all ${plural(schedules, "schedule")}${describeLosses(held)}.`);
   }
   return sentences.join(" ") || "No verdict.";
 }
@@ -266,7 +266,7 @@ export function convergeSetting(result: ConvergeResult): string {
   const regions = [...new Set(result.crdts.map(({ regions }) => regions))].join(" or ");
   // Without --regions, the number of regions varies between random schedules.
   const most = result.config.regions === undefined && result.mode === "fuzz" ? "up to " : "";
-  return `${visible(result.mode, 40)}, ${plural(result.crdts.length, "data type")}, ${most}${regions} regions, ${whoRan(result)}, seed ${result.seed}, ${formatDuration(result.durationMs)} in all.`;
+  return `${visible(result.mode, 40)}, ${plural(result.crdts.length, "data type")}, ${most}${regions} regions, ${whoRan(result)}, seed ${result.seed} (${formatDuration(result.durationMs)})`;
 }
 
 /** The number of threads, or of shards and agents if the run was distributed. */
@@ -318,9 +318,7 @@ export function neverMet(result: ConvergeResult): string[] {
     const what = enumerate(missing.map(([never]) => visible(never, 120)));
     gaps.set(what, [...(gaps.get(what) ?? []), visible(name, 60)]);
   }
-  return [...gaps].map(
-    ([what, names]) => `${enumerate(names)}: it never happened that ${what}. The result says nothing about that.`,
-  );
+  return [...gaps].map(([what, names]) => `${enumerate(names)}: not tested, because it never happened that ${what}.`);
 }
 
 /**
@@ -331,7 +329,7 @@ export function priceSentences(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, writesWaitFor }) =>
     writesWaitFor === undefined
       ? []
-      : [`${visible(name, 60)} has its price in latency. A write waits for ${visible(writesWaitFor, 300)}.`],
+      : [`${visible(name, 60)} trades latency for consistency. A write waits for ${visible(writesWaitFor, 300)}.`],
   );
 }
 

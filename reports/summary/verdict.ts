@@ -74,7 +74,7 @@ function speakByKind(result: Result): SpokenVerdict {
       return {
         word,
         headline: compareHeadline(result, word === undefined),
-        reason: `${checkOutcomes[result.status]}${reason}${settle === undefined ? "" : ` ${settle}`}`,
+        reason: `${word === undefined ? "" : checkOutcomes[result.status]}${reason}${settle === undefined ? "" : ` ${settle}`}`,
         fix: result.status === "failed" ? whatChanged(result) : undefined,
       };
     }
@@ -109,7 +109,7 @@ const checkOutcomes = {
 };
 
 const NEXT_AFTER_BASELINE =
-  "Next, test your own sync code: `npx harness init` writes my-replicas.ts, an example to begin with.";
+  "Next: `npx harness init` writes my-replicas.ts, a template for testing your own sync code.";
 
 /** Readers might take exit code 0 to mean that all locks held. */
 const exitCodeSentence = "This does not fail the command. With `--fail-on`, it can.";

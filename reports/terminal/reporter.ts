@@ -50,7 +50,13 @@ function renderSummary(
   { paint, width, folder }: Screen,
 ): string[] {
   const verdict = spokenVerdict(result);
-  const remarks = [...notes, ...[...result.warnings, ...warnings].map((text) => `Warning: ${visible(text, 600)}`)];
+  const { assumptions = [], known = [] } = propertyTableOf(result) ?? {};
+  const remarks = [
+    ...notes,
+    ...assumptions.map((text) => `Assumed: ${text}`),
+    ...known.map(({ label, text }) => `${label}: ${text}`),
+    ...[...result.warnings, ...warnings].map((text) => `Warning: ${visible(text, 600)}`),
+  ];
   return [
     [paint.quiet(paragraph(setting, width)), ...figures.map((block) => renderBlock(block, paint, width))],
     [renderVerdict(result, verdict, paint, width), renderBlock({ list: remarks }, paint, width)],

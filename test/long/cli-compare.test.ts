@@ -49,7 +49,7 @@ describe("two stored results", () => {
     expect(shown).toMatchObject({ exitCode: 0, result: { verdict: "inconclusive", paired: false } });
     const p50 = shown.result?.metrics.find(({ metric }) => metric === "acquire.p50");
     expect(p50?.effect).toBeGreaterThan(3);
-    expect(p50?.note).toContain("looks regressed, but the rounds are not paired");
+    expect(p50?.note).toContain("looks regressed, but the runs were not interleaved");
     const gated = await compare(cwd, "base", "head", "--gate-unpaired");
     expect(gated).toMatchObject({ exitCode: 1, result: { verdict: "regressed" } });
     const wide = ["--threshold", "p50=900,p90=900,p99=900", "--threshold", "response.p50=900"];
@@ -90,7 +90,7 @@ describe("two stored results", () => {
       await startHarness(["lock", "--virtual", "--faults", "none", "--duration", "3s", "--out", out], cwd);
     const { exitCode, result } = await compare(cwd, "base/latest/report.html", "head/latest/report.html");
     expect(exitCode).toBe(0);
-    expect(result?.leftOut).toEqual([expect.stringContaining("The seeds differ")]);
+    expect(result?.leftOut).toEqual([expect.stringContaining("the seeds differ")]);
   });
 
   test("thresholds may stand in the configuration file", async () => {
@@ -122,7 +122,7 @@ describe("two stored results", () => {
     const cwd = stored({ base: lockResult(), head, other: convergeResult() });
     const refused = await compare(cwd, "base", "head");
     expect(refused).toMatchObject({ exitCode: 64, result: undefined });
-    expect(refused.stderr).toContain("workers: 4 against 8");
+    expect(refused.stderr).toContain("workers: 4 vs. 8");
     expect(await compare(cwd, "base", "head", "--force")).toMatchObject({ exitCode: 0, result: { comparable: false } });
     const kinds = await compare(cwd, "base", "other", "--force");
     expect(kinds.exitCode).toBe(64);
@@ -155,7 +155,7 @@ describe("two stored results", () => {
     expect(same).toMatchObject({ exitCode: 0, result: { differences: [] } });
     const refused = await compare(cwd, "base", "other");
     expect(refused.exitCode).toBe(64);
-    expect(refused.stderr).toContain("rate: 1200/min against 1201; job: webhook(a=1, b=2) against webhook(a=1,b=3). ");
+    expect(refused.stderr).toContain("rate: 1200/min vs. 1201; job: webhook(a=1, b=2) vs. webhook(a=1,b=3). ");
   });
 
   test("with an option left out in one and its default written in the other are the same", async () => {
@@ -255,7 +255,7 @@ describe("two builds in turns", () => {
   test("too few pairs are inconclusive, and it says how many it takes", async () => {
     const { exitCode, result } = await compare(builds({ addedMs: 3 }), "--run", "base", "head", "--pairs", "4");
     expect(exitCode).toBe(0);
-    expect(result?.statusReason).toContain("it takes 9");
+    expect(result?.statusReason).toContain("requires 9");
   });
 
   test("--calibrate gives the noise of a configuration against itself, and the thresholds to use", async () => {
@@ -274,7 +274,7 @@ describe("two builds in turns", () => {
     // The stand-in gives both sides of a pair the same: no noise at all.
     expect(p50).toMatchObject({ noise: 0, threshold: 0.05 });
     const { stdout } = await startHarness(["report"], cwd);
-    expect(stdout).toContain("The default thresholds hold on this machine.");
+    expect(stdout).toMatch(/default\s+thresholds\s+are\s+sufficient/);
   });
 
   test.each([

@@ -57,7 +57,7 @@ describe("a replica that misbehaves", () => {
     const { stdout, stderr, exitCode } = await harness("converge", "--crdt", fault, ...args);
     expect(exitCode, stderr).toBe(1);
     const { statusReason, crdts, warnings } = JSON.parse(stdout);
-    expect(statusReason).toMatch(/: CRASH\. The search of .* did not come to its end/);
+    expect(statusReason).toMatch(/: CRASH\. The search of .* did not finish/);
     const [{ failures, failed, exhaustive }] = crdts;
     expect(failures[0]).toMatchObject({ oracle: "CRASH", actual: "the adapter did not return within 200 ms" });
     expect(failures[0].steps.at(-1).text).toBe("all replicas exchange everything");

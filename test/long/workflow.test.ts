@@ -63,7 +63,10 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
     return [codes, readFileSync(env.GITHUB_STEP_SUMMARY, "utf8")];
   }
   commit(1);
-  expect(await runJob(jobs.compare)).toEqual([[0, 0, 0], expect.stringContaining("Nothing became worse")]);
+  expect(await runJob(jobs.compare)).toEqual([
+    [0, 0, 0],
+    expect.stringContaining("no regression beyond the threshold"),
+  ]);
   commit(5);
   expect(await runJob(jobs.compare)).toEqual([[0, 0, 1], expect.stringContaining("Slower")]);
 });

@@ -100,7 +100,7 @@ function refuseImpossible({ values, origins }: CompareFlags): void {
     throw impossible(`--${pointless} works only with --run or --calibrate. Add one of them.`);
   }
   if (runs && values.gateUnpaired) {
-    throw impossible("--gate-unpaired is only for two stored results. Leave it out.");
+    throw impossible("--gate-unpaired applies only to two stored results. Remove it.");
   }
 }
 
@@ -201,7 +201,7 @@ function refuseDecided(kind: ComparedKind, args: readonly string[]): void {
       continue;
     const instead = { rounds: "--pairs", duration: "--round", time: "--round", seed: "--seed" }[key];
     throw impossible(
-      `The comparison decides ${flag} itself${instead === undefined ? "" : `. Use ${instead} of harness compare`}.`,
+      `The comparison sets ${flag} itself${instead === undefined ? "" : `. Pass ${instead} to harness compare instead`}.`,
     );
   }
 }

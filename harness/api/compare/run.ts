@@ -51,7 +51,7 @@ export interface Side {
 }
 
 /**
- * Runs base and head in turns, and compares them pair by pair. If there is a regression, a second batch of pairs must confirm it before the comparison
+ * Interleaves base and head, and compares them pair by pair. If there is a regression, a second batch of pairs must confirm it before the comparison
  * fails.
  */
 export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<RecordedRun<CompareResult>> {
@@ -69,7 +69,7 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
     // Virtual time has no noise, so two pairs show a change there.
     if (pairs < needed && !request.head.args.includes("--virtual")) {
       io.progress.note(
-        `${pairs} ${pairs === 1 ? "pair shows" : "pairs show"} only new failures and changed counts. To find a change of speed, give --pairs ${needed} or more.`,
+        `${pairs} ${pairs === 1 ? "pair shows" : "pairs show"} only new failures and changed counts. To detect a change in speed, use --pairs ${needed} or more.`,
       );
     }
     const { folder } = run;
@@ -107,7 +107,7 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
     if (reason !== undefined) return cutShort(first, reason);
     const result = judge(first);
     if (!needsConfirmation(result) || request.calibrate) return result;
-    io.progress.note("There seems to be a regression. A second batch of pairs now checks it.");
+    io.progress.note("Possible regression. Running a second batch of pairs to confirm it.");
     const second = await playAll(batch(2), context);
     const confirmed = second.length === pairs ? confirmComparison(result, judge(second), request.statistics) : result;
     const interrupted = run.interruption();
@@ -190,7 +190,8 @@ function metaOf(request: TurnsRequest, run: Run<"compare">): CompareMeta {
 }
 
 function interruption(reason: string, played: number, pairs: number): Pick<CompareResult, "status" | "statusReason"> {
-  const compared = played === 0 ? " No pair is complete, so nothing is compared." : " What is complete is compared.";
+  const compared =
+    played === 0 ? " No pair is complete, so nothing is compared." : " The completed pairs were compared.";
   return {
     status: "interrupted",
     statusReason: `Interrupted after ${played} of ${pairs} pairs (${reason.replace(/\.$/, "")}).${compared}`,
@@ -264,7 +265,7 @@ export async function compareStored(request: CompareRequest, io: CommandIo): Pro
 
 /** Warns if one of the results was interrupted or has no verdict, because it may lack findings. */
 function warningsAbout(side: "base" | "head", { result }: FoundResult): string[] {
-  if (result.status === "interrupted") return [`The ${side} was interrupted, so it may lack findings.`];
+  if (result.status === "interrupted") return [`The ${side} was interrupted, so its findings may be incomplete.`];
   if (result.status === "unknown") return [`The ${side} has no verdict: ${result.statusReason}`];
   return [];
 }
@@ -295,7 +296,7 @@ interface PairContext extends ProcessContext {
 }
 
 /**
- * Runs base and head in turns, in the order ABBA. So if the machine becomes slower over minutes, both sides become slower. Yields each pair when it is
+ * Interleaves base and head, in the order ABBA. So if the machine becomes slower over minutes, both sides become slower. Yields each pair when it is
  * complete.
  */
 async function* playPairs(
@@ -452,7 +453,7 @@ function failureOf({ label, kind, args }: Side, code: number | null, stderr: str
   if (code === 64) return new UsageError(labelledMessage(label, said), { code: "SIDE_REFUSED" });
   if (code === 69) return new UnavailableError(labelledMessage(label, said), { code: "SIDE_UNAVAILABLE" });
   const command = `harness ${[kind, ...args].join(" ")}`;
-  return new Error(`${label}: ${command} ended with ${code ?? "a signal"} and no result. It says: ${said}`);
+  return new Error(`${label}: ${command} ended with ${code ?? "a signal"} and no result. Output: ${said}`);
 }
 
 /** Joins a label and a message. If the label ends with the option with which the message begins, the option is written once. */

@@ -44,22 +44,22 @@ export const compareOptions = {
     inFile: { key: "thresholds", map: true },
     whenAbsent: "p50=5, p90=10, p99=10, others 5",
     examples: ["p99=15", "acquire.p50=8"],
-    summary: "From how many per cent a slowdown counts",
+    summary: "The slowdown, in percent, above which a metric fails. Set schedules=N to test the speed of converge",
   }),
-  strict: flag({ group: verdict, summary: "End with exit code 2 if the result is inconclusive" }),
-  force: flag({ group: verdict, summary: "Compare although the load, the faults or the versions differ" }),
+  strict: flag({ group: verdict, summary: "Exit with code 2 if the result is inconclusive" }),
+  force: flag({ group: verdict, summary: "Compare even if the load, the faults or the versions differ" }),
   gateUnpaired: flag({
     group: verdict,
-    summary: "Judge two stored results also by their plain times. Only useful on a machine that nobody else uses",
+    summary: "Also compare the raw timings of two stored results. Use this only on a dedicated machine",
   }),
 
   run: flag({
     group: runs,
-    summary: "Run both sides now, in turns. Then a slowdown in real time fails the comparison, too",
+    summary: "Run both sides now, interleaved, which detects smaller slowdowns than stored results can",
   }),
   calibrate: flag({
     group: runs,
-    summary: "Compare BASE with itself. This shows how much the figures of this machine vary, and which thresholds fit",
+    summary: "Compare BASE with itself, to measure this machine's noise and suggest thresholds",
   }),
   common: option({
     group: runs,

@@ -23,15 +23,15 @@ export const command = defineCommand({
     {
       command:
         "compare --run '--lock set-nx' '--lock set-nx-fenced' --common '--rate 6000 --faults none --job-time constant(5ms)' --round 6s",
-      does: "runs two locks in turns, and says whether the second is slower",
+      does: "interleaves two locks, and reports whether the second is slower",
     },
     {
-      command: "compare --run ../base . --common 'converge --crdt document' --round 1s",
-      does: "runs two builds of Holdfast in turns",
+      command: "compare --run ../base . --common 'converge --crdt document' --round 1s --threshold schedules=5",
+      does: "interleaves two builds of Holdfast, and fails if the fuzzer is more than 5% slower",
     },
     {
       command: "compare --calibrate '--rate 6000 --faults none' --round 1s",
-      does: "measures how much the figures of this machine vary",
+      does: "measures this machine's noise",
     },
   ],
   async run({ options, positionals, file }, io) {

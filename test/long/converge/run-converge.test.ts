@@ -25,7 +25,7 @@ describe("an exhaustive search that is too large", () => {
     const { status, statusReason, crdts } = result;
     expect(status).toBe("unknown");
     expect(statusReason).toMatch(
-      /^The search of correct to depth 12 did not come to its end: [\d,]+ schedules of about \d\.\de\+1\d \(less than 0\.1 %\) ran, and the others are not covered\. Nothing failed\.$/,
+      /^The search of correct to depth 12 did not finish: [\d,]+ schedules of about \d\.\de\+1\d \(less than 0\.1 %\) ran, and the others are not covered\. Nothing failed\.$/,
     );
     const { exhaustive, schedules } = crdts[0]!;
     expect(exhaustive).toMatchObject({ exhausted: false, schedules, estimatedSchedules: expect.any(Number) });
@@ -55,7 +55,7 @@ describe("an exhaustive search that is too large", () => {
       result = await run({ ...mistaken, timeMs });
     const { status, statusReason, crdts } = result;
     expect(status).toBe("failed");
-    expect(statusReason).toContain("did not come to its end");
+    expect(statusReason).toContain("did not finish");
     expect(crdts[0]!.failures.length).toBeGreaterThan(0);
   });
 });

@@ -58,7 +58,7 @@ describe("pairs of rounds", () => {
       noisyLockResult({ seed: 2, rounds: 4, addedMs: 3 }),
     );
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed", rounds: { base: 4, needed: 9 } });
-    expect(result.statusReason).toContain("it takes 9");
+    expect(result.statusReason).toContain("requires 9");
     expect(metric(result, "acquire.p50").note).toBe("not enough rounds");
   });
 
@@ -143,25 +143,23 @@ describe("rounds of 20 requests", () => {
   it("are enough to show a lock that became 60 ms slower", () => {
     const result = compared(short(), short({ seed: 2, addedMs: 60 }), { warmupRounds: 1 });
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
-    expect(compareHeadline(result)).toContain("acquire P50 110 times");
+    expect(compareHeadline(result)).toContain("acquire p50 110 times");
   });
 
   it("are unchanged in what was judged, and it is said what was not, and what that takes", () => {
     const result = compared(short(), short({ seed: 2 }));
     expect(result).toMatchObject({ verdict: "unchanged", status: "passed" });
     const shown = reported("terminal", result, { width: 1000 }).replace(/\s+/g, " ");
-    expect(shown).toContain("the 3 metrics that were judged stayed within their thresholds.");
-    expect(shown).toContain("Judged: acquire P50, response P50 and achieved / offered.");
-    expect(shown).toContain(
-      "Not judged: acquire P90 and response P90 (it takes 50 requests a round) and acquire P99 and response P99 (it takes 500 requests a round); these rounds had 20",
-    );
+    expect(shown).toContain("no regression beyond the threshold in 3 metrics.");
+    expect(shown).toContain("Tested: acquire p50, response p50 and achieved / offered.");
+    expect(shown).toContain("Too few samples for acquire p90/p99 and response p90/p99 (20 per round, 500 needed)");
     expect(shown).not.toContain("every metric");
   });
 
   it("fail if their slowest requests are far beyond the threshold, though they are too few for a small change", () => {
     const result = compared(short(), slowTail(2.4));
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
-    expect(metric(result, "acquire.p99")).toMatchObject({ gated: true, note: "far beyond the threshold" });
+    expect(metric(result, "acquire.p90")).toMatchObject({ gated: true, note: "far beyond the threshold" });
     expect(needsConfirmation(result)).toBe(true);
     expect(compared(short(), slowTail(2.4), { paired: false }).status).toBe("passed");
   });
@@ -169,14 +167,14 @@ describe("rounds of 20 requests", () => {
   it("whose slowest requests became twice as slow are inconclusive, not unchanged, and show it in every report", () => {
     const result = compared(short(), slowTail(2));
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
-    expect(compareHeadline(result)).toMatch(/acquire P99 \+\d+(\.\d)? %.* looks worse/);
+    expect(compareHeadline(result)).toMatch(/acquire p90 \+\d+(\.\d)? %.* may be noise/);
     expect(metric(result, "acquire.p90")).toMatchObject({
       gated: false,
       looksWorse: true,
-      note: "not judged: 20 requests a round, and it takes 50",
+      note: "not tested: 20 samples per round, 50 needed",
     });
     for (const reporter of ["terminal", "markdown", "html", "junit", "github"])
-      expect(reported(reporter, result), reporter).toMatch(/acquire P90/);
+      expect(reported(reporter, result), reporter).toMatch(/acquire p90/);
     expect(compared(short(), slowTail(2), { strict: true }).status).toBe("unknown");
     // Better is no reason for doubt.
     expect(compared(slowTail(10), short()).verdict).toBe("unchanged");
@@ -185,8 +183,10 @@ describe("rounds of 20 requests", () => {
   it("name what is many times slower though there are too few of them to judge anything", () => {
     const result = compared(short({ rounds: 3 }), short({ rounds: 3, seed: 2, addedMs: 60 }));
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
-    expect(compareHeadline(result)).toContain("acquire P50 100 times");
-    expect(result.statusReason).toContain("Not enough rounds: 3 pairs besides the warm-up, and it takes 7");
+    expect(compareHeadline(result)).toContain("acquire p50 100 times");
+    expect(result.statusReason).toContain(
+      "Not enough rounds: 3 pairs after the warm-up. Detecting a change in 3 metrics requires 7",
+    );
   });
 
   it("count by the middle one: a single round of few requests leaves nothing out", () => {
@@ -224,8 +224,8 @@ describe("stored results", () => {
     const shard = (part: string) => ({ ...whole, config: { ...whole.config, shard: part } });
     const refused = (base: ConvergeResult, head: ConvergeResult) =>
       refusal(compared(base, head, { paired: false }).differences);
-    expect(refused(shard("1/3"), whole)).toContain("shard: 1/3 against none");
-    expect(refused(shard("1/3"), shard("2/3"))).toContain("shard: 1/3 against 2/3");
+    expect(refused(shard("1/3"), whole)).toContain("shard: 1/3 vs. none");
+    expect(refused(shard("1/3"), shard("2/3"))).toContain("shard: 1/3 vs. 2/3");
     expect(refused(shard("1/3"), shard("1/3"))).toBeUndefined();
   });
 
@@ -235,7 +235,7 @@ describe("stored results", () => {
     expect(result.comparable).toBe(false);
     const message = refusal(result.differences);
     expect(message).not.toContain("seed");
-    expect(message).toContain("workers: 4 against 8");
+    expect(message).toContain("workers: 4 vs. 8");
     expect(message).not.toContain("lock:");
     expect(refusal(compared(lockResult(), lockResult(), { paired: false }).differences)).toBeUndefined();
   });
@@ -255,7 +255,7 @@ describe("stored results", () => {
     const head = { ...lockResult(), environment: { ...lockResult().environment, cpu: "Another CPU" } };
     const result = compared(lockResult(), head, { paired: false });
     expect(result.comparable).toBe(true);
-    expect(result.warnings[0]).toContain("Another machine");
+    expect(result.warnings[0]).toContain("The machines differ");
   });
 
   it("of two kinds cannot be compared at all", () => {
@@ -269,7 +269,7 @@ describe("correctness", () => {
     expect(result).toMatchObject({ verdict: "broke", status: "failed" });
     expect(result.correctness.filter(({ fails }) => fails).map(({ what }) => what)).toEqual([
       "Two workers held the same lock, because a lease had ended",
-      "Jobs ran twice or more",
+      "Jobs ran more than once",
     ]);
     expect(result.findings).toHaveLength(1);
   });
@@ -314,7 +314,7 @@ describe("correctness", () => {
     const head = result([found("CAUSALITY", "an older write shows"), found("LOST-UPDATE", "an update was lost")]);
     const comparison = compared(base, head, { paired: false });
     expect(comparison.findings.map(({ check }) => check)).toEqual(["LOST-UPDATE"]);
-    const shown = reported("terminal", comparison);
+    const shown = reported("terminal", { ...comparison, status: "failed" });
     expect(shown).toContain("✗ row-lww: An update was lost (12 times)");
   });
 
@@ -344,7 +344,7 @@ describe("correctness", () => {
       result.correctness.filter(({ group, what }) => group === broken?.lock && what.startsWith(broken.scenario)),
     ).toEqual([]);
     expect(result.warnings).toContainEqual(
-      `1 cell that broke in the base did not run in the head: ${broken?.lock} in ${broken?.scenario}.`,
+      `1 cell that failed in the base did not run in the head: ${broken?.lock} in ${broken?.scenario}.`,
     );
   });
 
@@ -388,7 +388,7 @@ describe("a second batch", () => {
     });
     const back = confirmComparison(first, unchangedComparison(), { paired: true });
     expect(back).toMatchObject({ verdict: "inconclusive", status: "passed", confirmed: false });
-    expect(metric(back, "acquire.p50").note).toContain("not in the second");
+    expect(metric(back, "acquire.p50").note).toContain("the second batch did not confirm");
   });
 
   it("does not take back what broke", () => {
@@ -420,7 +420,7 @@ describe("a calibration", () => {
 
   it("of a quiet machine says that the defaults hold", () => {
     expect(compareHeadline(calibrated(0.001))).toMatch(
-      /^Calibrated: noise reaches ±.* the default thresholds hold here\.$/,
+      /^Calibrated: noise reaches ±.* the default thresholds are sufficient\.$/,
     );
     expect(thresholdFlags(calibrated(0.001))).toEqual([]);
   });
@@ -465,8 +465,8 @@ describe("two stored runs", () => {
   it("of a real machine show the range of their rounds by that name, and no 95 %", () => {
     const result = compared(run({}), run({ change: 0.5 }), stored);
     expect(result.status).toBe("passed");
-    expect(reported("terminal", result, { width: 200 })).toContain("By (range of the rounds)");
-    expect(reported("markdown", result)).not.toContain("(95 %)");
+    expect(reported("terminal", result, { width: 200 })).toContain("Change (range)");
+    expect(reported("markdown", result)).not.toContain("(95% CI)");
   });
 
   it("fail for more Redis commands per job, unless that of the base differs from round to round", () => {

@@ -167,7 +167,7 @@ test("a property that the same lock no longer has takes the pass away", () => {
 test("another version of Holdfast is named, and its commits are not the user's", () => {
   const [base] = KINDS.explore.bases;
   const result = compared(base, { ...base, tool: { version: "9.0.0", commit: "abcdef012345" } });
-  expect(result.warnings).toEqual([expect.stringMatching(/^Holdfast itself differs: .* against 9.0.0/)]);
+  expect(result.warnings).toEqual([expect.stringMatching(/^Holdfast versions differ .* vs. 9.0.0/)]);
   expect(whatChanged(result)).toBeUndefined();
 });
 

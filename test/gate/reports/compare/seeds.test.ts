@@ -31,9 +31,7 @@ test("what follows from the drawn jobs is left out by name, and only if the seed
   const isJudged = ({ metrics }) => metrics.find(({ metric }) => metric === "response.p50").gated;
   expect([isJudged(same), isJudged(other)]).toEqual([true, false]);
   expect(same.leftOut).toBeUndefined();
-  expect(other.leftOut).toEqual([
-    expect.stringMatching(/^The seeds differ \(1 and 2\)\. Left out: the response times/),
-  ]);
+  expect(other.leftOut).toEqual([expect.stringMatching(/^Not tested: response and wait times \(the seeds differ\)/)]);
 });
 
 test("in virtual time, a slower lock fails with another seed, unless that seed drew other faults", () => {

@@ -46,9 +46,7 @@ describe("two stored runs with references", () => {
   test("fail just beyond the slowdown that they print, and not just below it", () => {
     const same = judge({}, {});
     expect(describeSensitivity(same)).toEqual([
-      expect.stringMatching(
-        /could have seen: acquire P10 \+0.16 ms, release P10 \+0.23 ms, acquire P90 \+[\d.]+ ms and throughput at full load −60 %. Only --run judges a P99/,
-      ),
+      expect.stringMatching(/Detection limits: acquire p10 \+0.16 ms, throughput −60%/),
     ]);
     expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["passed", "failed"]);
   });
@@ -103,8 +101,11 @@ describe("a stored run without references", () => {
     ["both", older, older],
   ])("as %s fails for a slowdown that no machine explains", (_, base, head) => {
     const result = judge(base, { ...head, sleepMs: 200 });
-    expect(result).toMatchObject({ status: "failed", statusReason: expect.stringContaining("no machine explains") });
-    expect(describeSensitivity(result)).toEqual([expect.stringContaining("20 times as slow")]);
+    expect(result).toMatchObject({
+      status: "failed",
+      statusReason: expect.stringContaining("too large for a difference between machines"),
+    });
+    expect(describeSensitivity(result)).toEqual([expect.stringContaining("20 times as long")]);
   });
 
   test.each([
@@ -119,5 +120,51 @@ describe("a stored run without references", () => {
     const head = run(older);
     head.arms.at(-1).rounds[0] = run({ ...older, sleepMs: 200 }).arms.at(-1).rounds[0];
     expect(compared(run(older), head, { paired: false })).toMatchObject({ status: "passed", verdict: "inconclusive" });
+  });
+});
+
+describe("the tail of two stored runs", () => {
+  const benchmark = { hasBenchmark: true, calls: 1_000 };
+  const tested = ({ metrics }) => metrics.filter(({ gated }) => gated).map(({ metric }) => metric);
+
+  test.each([
+    [10, 3, ["acquire.p95", "acquire.p99"]],
+    [10, 30, ["acquire.p95", "acquire.p99"]],
+    [50, 300, ["acquire.p99"]],
+    [10, 0.3, []],
+    [500, 30, []],
+  ])("with one acquire in %s delayed by %s ms regresses in %j", (tailEvery, tailSleepMs, expected) => {
+    expect(regressed(judge(benchmark, { ...benchmark, tailEvery, tailSleepMs }))).toEqual(expected);
+  });
+
+  test.each([3, 30, 300])("passes if the machine's stalls of %s ms also hit the reference", (stallMs) => {
+    const busy = { ...benchmark, stallMs };
+    expect([judge(benchmark, busy).verdict, judge(busy, benchmark).verdict]).toEqual(["unchanged", "unchanged"]);
+  });
+
+  test("is inconclusive if only one slice is slow", () => {
+    const head = run(benchmark);
+    head.latency[0].slices[0] = run({ ...benchmark, tailSleepMs: 100 }).latency[0].slices[0];
+    expect(compared(run(benchmark), head, { paired: false })).toMatchObject({
+      status: "passed",
+      verdict: "inconclusive",
+    });
+  });
+
+  test("is neither tested nor shown without ten samples beyond the percentile", () => {
+    const [few, enough] = [333, 334].map((calls) => judge({ calls }, { calls }));
+    expect(tested(enough)).toContain("acquire.p99");
+    expect(few.metrics.find(({ metric }) => metric === "acquire.p99")).toMatchObject({
+      gated: false,
+      base: null,
+      head: null,
+    });
+    expect(few.leftOut).toEqual(["Not tested: p99 (too few samples)."]);
+  });
+
+  test("is taken from the rounds if only one side has a benchmark, and throughput is then not tested", () => {
+    const result = judge({ calls: 80 }, { ...benchmark, keptShare: 0.1, tailEvery: 10, tailSleepMs: 30 });
+    expect(regressed(result)).toEqual(["acquire.p95"]);
+    expect(result.leftOut.join()).toContain("peak throughput (measured differently");
   });
 });

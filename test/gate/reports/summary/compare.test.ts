@@ -26,7 +26,7 @@ describe("a comparison that was interrupted before both sides had played a round
   });
 
   it("is another than one without metrics, such as of two matrices", () => {
-    expect(compareHeadline(empty("passed"))).toBe("Inconclusive: no new failure, and there was no metric to judge.");
+    expect(compareHeadline(empty("passed"))).toBe("Inconclusive: no new failure, and no metric could be tested.");
   });
 });
 
@@ -72,7 +72,7 @@ describe("the changes of a comparison", () => {
     const rows = changeRows(regressedComparison());
     expect(rows[0]).toMatchObject({
       word: "Worse",
-      what: expect.stringMatching(/^acquire P50, and with it acquire P90, /),
+      what: expect.stringMatching(/^acquire p50; also acquire p90, /),
       tone: "bad",
     });
     expect(rows[0]?.limit).toMatch(/ %$/);
@@ -94,7 +94,7 @@ describe("the changes of a comparison", () => {
       ...(metric.gated ? { verdict: "inconclusive" as const, lo: -0.1, hi: 0.1, threshold: 0.05 } : {}),
     }));
     // An interval that is twice too wide takes four times as many pairs.
-    expect(settleSentence({ ...comparison, metrics })).toBe("About 50 pairs (7 min) would settle changes of ±5.0 %.");
+    expect(settleSentence({ ...comparison, metrics })).toBe("About 50 pairs (7 min) would detect a change of ±5.0 %.");
     expect(settleSentence(comparison)).toBeUndefined();
   });
 });

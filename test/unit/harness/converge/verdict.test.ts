@@ -27,9 +27,9 @@ test("a pass says so when a slow data type left time for little", () => {
         crdts: [{}] as never,
       },
     ).statusReason;
-  expect(reason({ schedules: 97 })).toMatch(/only time for 97 schedules of document, so mistakes may be missed/);
+  expect(reason({ schedules: 97 })).toMatch(/only time for 97 schedules of document, so bugs may be missed/);
   for (const enough of [{ schedules: 5_000 }, { schedules: 97, schedulesAsked: 97 }, { schedules: 1 }]) {
-    expect(reason(enough)).toBe("The listed properties held, after every step and at the end.");
+    expect(reason(enough)).toMatch(/^All \d+ checks passed\.$/);
   }
 });
 

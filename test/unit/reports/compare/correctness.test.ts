@@ -25,21 +25,21 @@ const brokenLock = lockResult({ status: "failed", findings: [overlapFinding()] }
 const shortLock = { ...lock, arms: lock.arms.map((arm) => ({ ...arm, rounds: arm.rounds.slice(1) })) };
 
 test.each<[string, string, RunResult, RunResult]>([
-  ["a long search", "Mended", exploreResult(), search(1e6)],
-  ["a short search", "Not tested there", exploreResult(), search(0)],
-  ["an interrupted search", "Not tested there", exploreResult(), search(1e6, "interrupted")],
-  ["a search that still has the finding", "Not tested there", exploreResult(), { ...exploreResult(), defects: [] }],
-  ["many schedules of replicas", "Mended", failedConvergeResult(), replicas(1e9)],
-  ["few schedules of replicas", "Not tested there", failedConvergeResult(), replicas(0)],
-  ["another data type", "Not tested there", failedConvergeResult(), convergeResult()],
-  ["a lock without a verdict", "Not tested there", brokenLock, { ...lock, status: "unknown" }],
-  ["a lock with fewer rounds", "Not tested there", brokenLock, shortLock],
-  ["a lock with fewer parts", "Not tested there", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
-  ["a cell without a verdict", "Not tested there", matrix("broke"), matrix("unknown")],
+  ["a long search", "Fixed", exploreResult(), search(1e6)],
+  ["a short search", "Not tested", exploreResult(), search(0)],
+  ["an interrupted search", "Not tested", exploreResult(), search(1e6, "interrupted")],
+  ["a search that still has the finding", "Not tested", exploreResult(), { ...exploreResult(), defects: [] }],
+  ["many schedules of replicas", "Fixed", failedConvergeResult(), replicas(1e9)],
+  ["few schedules of replicas", "Not tested", failedConvergeResult(), replicas(0)],
+  ["another data type", "Not tested", failedConvergeResult(), convergeResult()],
+  ["a lock without a verdict", "Not tested", brokenLock, { ...lock, status: "unknown" }],
+  ["a lock with fewer rounds", "Not tested", brokenLock, shortLock],
+  ["a lock with fewer parts", "Not tested", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
+  ["a cell without a verdict", "Not tested", matrix("broke"), matrix("unknown")],
 ])("a failure of the base, against %s: %s", (_, word, base, head) => {
   const result = compared(base, head, { paired: false, strict: true });
   expect(new Set(changeRows({ ...result, metrics: [] }).map((row) => row.word))).toEqual(new Set([word]));
-  if (word === "Not tested there") expect(result.status).toBe("unknown");
+  if (word === "Not tested") expect(result.status).toBe("unknown");
 });
 
 test("a cell that never broke is not mended", () => {
@@ -74,7 +74,7 @@ test.each([
   [withFindings(finding({ count: 2 })), ["appeared! set-nx: c: k: none → 2 times"]],
   [withFindings(finding({ inherent: true })), []],
   [withJobs({ lost: 2 }), ["appeared! set-nx: Jobs were lost: none → 2"]],
-  [withJobs({ duplicated: 5, inherentDuplicates: 2 }), ["appeared! set-nx: Jobs ran twice or more: none → 3"]],
+  [withJobs({ duplicated: 5, inherentDuplicates: 2 }), ["appeared! set-nx: Jobs ran more than once: none → 3"]],
   [withJobs({ duplicated: 2, inherentDuplicates: 2 }), []],
 ])("what a lock newly does wrong: %#", (head, expected) => {
   expect(rows(lock, head)).toEqual(expected);
@@ -82,7 +82,7 @@ test.each([
 
 test.each([
   [{ lost: 1 }, "lost work", "Jobs were lost"],
-  [{ duplicated: 1 }, "duplicates", "Jobs ran twice or more"],
+  [{ duplicated: 1 }, "duplicates", "Jobs ran more than once"],
 ])("%j is a row of its own only if no finding of this lock says it", (jobs, check, what) => {
   const hasRow = (...findings) => rows(lock, withJobs(jobs, findings)).some((row) => row.includes(`: ${what}:`));
   expect(hasRow(finding(), finding({ check }))).toBe(false);
@@ -185,7 +185,7 @@ test("a cell names its checks", () => {
 });
 
 test.each([
-  [5, "5 cells that broke in the base did not run in the head: a in s2, a in s3, a in s4, a in s5, a in s6."],
+  [5, "5 cells that failed in the base did not run in the head: a in s2, a in s3, a in s4, a in s5, a in s6."],
   [7, expect.stringMatching(/a in s6, and 2 more\.$/)],
 ])("%d broken cells that did not run again are a warning", (count, warning) => {
   const base = { ...matrixResult(), ...cells(false, "broke", "held", ...Array(count).fill("broke")) };

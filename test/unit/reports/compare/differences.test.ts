@@ -63,7 +63,7 @@ test("a difference shows both values, and only those that block are in the refus
   const head = { ...withOption(withOption(lock, "keys", [1]), "x", "y"), tool: { version: "2", commit: "c" } };
   const differences = differencesOf(base, head);
   expect(differences.at(-1)).toEqual({ what: "Holdfast", base: "1", head: "2 c", blocking: false });
-  expect(refusal(differences)).toContain("differ in keys: none against [1]; x: none against y. --force");
+  expect(refusal(differences)).toContain("differ in keys: none vs. [1]; x: none vs. y. Use --force");
   expect(refusal(differences.slice(2))).toBeUndefined();
   expect(compared(base, head, stored).comparable).toBe(false);
   const inTurns = compared(base, head);
@@ -84,7 +84,7 @@ test.each([
 
 test("another machine is a warning, and not in virtual time", () => {
   const head = on({ cpu: "other", cores: 99 });
-  const warnings = (base, other) => compared(base, other, stored).warnings.map((text) => text.split(" ")[2]);
+  const warnings = (base, other) => compared(base, other, stored).warnings.map((text) => /\((\w+):/.exec(text)[1]);
   expect(warnings(lock, head)).toEqual(["CPU", "cores"]);
   const simulate = (result) => ({ ...result, simulated: true });
   expect(warnings(simulate(lock), simulate(head))).toEqual([]);
@@ -98,12 +98,12 @@ test("locks are paired by name, or by their place if each side has one", () => {
     const { metrics, spectra } = compared(base, head, stored);
     return [...metrics.filter(({ metric }) => metric === "acquire.p50"), ...spectra].map(({ name }) => name);
   };
-  expect(pairs(run("a"), run("b"))).toEqual(["a → b: acquire P50", "a: acquire", "a: response"]);
+  expect(pairs(run("a"), run("b"))).toEqual(["a → b: acquire p50", "a: acquire", "a: response"]);
   for (const [base, head] of [
     [run("a", "b"), run("b")],
     [run("b"), run("a", "b")],
   ])
-    expect(pairs(base, head)).toEqual(["b: acquire P50", "b: acquire", "b: response"]);
+    expect(pairs(base, head)).toEqual(["b: acquire p50", "b: acquire", "b: response"]);
   const silent = { ...lock, arms: lock.arms.map((arm) => ({ ...arm, acquire: { ...arm.acquire, count: 0 } })) };
   for (const sides of [pairs(lock, silent), pairs(silent, lock)]) expect(sides).not.toContain("set-nx: acquire");
 });

@@ -19,12 +19,12 @@ const passedApp = (trial = {}, state = "held") => ({
 const appWith = (finding) => ({ ...app, findings: app.findings.map((one) => ({ ...one, ...finding })) });
 
 test.each([
-  ["the fault struck without harm", passedApp(), ["Mended"]],
-  ["only another fault ran", passedApp({ fault: "reset" }), ["Not tested there"]],
-  ["the fault missed", passedApp({ struck: false }), ["Not tested there"]],
-  ["the property was not tested", passedApp({}, "not tested"), ["Not tested there"]],
+  ["the fault struck without harm", passedApp(), ["Fixed"]],
+  ["only another fault ran", passedApp({ fault: "reset" }), ["Not tested"]],
+  ["the fault missed", passedApp({ struck: false }), ["Not tested"]],
+  ["the property was not tested", passedApp({}, "not tested"), ["Not tested"]],
   ["it has another class", appWith({ class: "other" }), ["In both"]],
-  ["another fault did the harm", appWith({ fault: "reset" }), ["New failure", "Mended"]],
+  ["another fault did the harm", appWith({ fault: "reset" }), ["New failure", "Fixed"]],
 ])("a finding of a program, if in the head %s", (_, head, expected) => {
   expect([...new Set(words(app, head))]).toEqual(expected);
 });
@@ -44,12 +44,12 @@ const passedSearch = (faults, more = {}) => ({
 });
 
 test.each([
-  ["the same search got further", passedSearch(["worker-kill", "reset"]), "Mended"],
-  ["the same search ended before", passedSearch(["worker-kill", "reset"], { schedules: 2 }), "Not tested there"],
-  ["the fault was not tried", passedSearch(["reset"]), "Not tested there"],
-  ["an older result lacks the fault", passedSearch(["reset"], { struck: undefined }), "Not tested there"],
-  ["the fault struck at each kind of command", passedSearch(["worker-kill"]), "Mended"],
-  ["it struck at some", passedSearch(["worker-kill"], { covered: covered(["worker-kill"], 1) }), "Not tested there"],
+  ["the same search got further", passedSearch(["worker-kill", "reset"]), "Fixed"],
+  ["the same search ended before", passedSearch(["worker-kill", "reset"], { schedules: 2 }), "Not tested"],
+  ["the fault was not tried", passedSearch(["reset"]), "Not tested"],
+  ["an older result lacks the fault", passedSearch(["reset"], { struck: undefined }), "Not tested"],
+  ["the fault struck at each kind of command", passedSearch(["worker-kill"]), "Fixed"],
+  ["it struck at some", passedSearch(["worker-kill"], { covered: covered(["worker-kill"], 1) }), "Not tested"],
 ])("a finding of a simulation, if in the head %s", (_, head, word) => {
   expect(words(search, head)).toEqual([word]);
 });

@@ -103,7 +103,7 @@ describe("stored runs of a real machine", () => {
     const changed = pair(near(8, 100), near(8, value));
     expect(judge(changed, stored)).toMatchObject({
       verdict: "inconclusive",
-      note: `looks ${verdict}, but the rounds are not paired`,
+      note: `looks ${verdict}, but the runs were not interleaved`,
       looksWorse: verdict === "regressed",
     });
     expect(judge(changed, { ...stored, gateUnpaired: true }).verdict).toBe(verdict);
@@ -157,7 +157,7 @@ describe("a metric that is not gated", () => {
     expect(judge(pair(flat(8), flat(8), few, many))).toMatchObject({
       ...few,
       verdict: "inconclusive",
-      note: "not judged: 20 requests a round, and it takes 50",
+      note: "not tested: 20 samples per round, 50 needed",
       pAdjusted: null,
     });
   });
@@ -165,7 +165,10 @@ describe("a metric that is not gated", () => {
   test("fails only far beyond its threshold, and never if no number of requests would gate it", () => {
     expect(judge(pair(flat(8), near(8, 221), few))).toMatchObject({ gated: true, verdict: "regressed" });
     expect(judge(pair(flat(8), near(8, 219), few))).toMatchObject({ gated: false, looksWorse: true });
-    expect(judge(pair(flat(8), near(8, 900), { gated: false }))).toMatchObject({ gated: false, note: "never judged" });
+    expect(judge(pair(flat(8), near(8, 900), { gated: false }))).toMatchObject({
+      gated: false,
+      note: "for information only",
+    });
   });
 
   test.each([
@@ -189,7 +192,7 @@ test.each([
   [[2.5], [4], undefined],
 ])("a count of %j against %j is %s", (base, head, verdict) => {
   expect(judge(pair(base, head, { isCount: true }), stored)).toMatchObject(
-    verdict ? { verdict, gated: true, p: null } : { gated: false, note: "not judged: it differs from round to round" },
+    verdict ? { verdict, gated: true, p: null } : { gated: false, note: "not tested: the count varies between rounds" },
   );
 });
 

@@ -49,7 +49,7 @@ test("a defect is the same under another name of the lock", () => {
 test("a search that ended before the other one found a defect may have it, too", () => {
   const short = search(stop);
   short.tried.schedules = 50;
-  expect(compare(short, exploreResult()).warnings[0]).toContain('The base may have "exclusion: expired hold", too');
+  expect(compare(short, exploreResult()).warnings[0]).toContain('The base may also have "exclusion: expired hold"');
 });
 
 test("a margin at which nothing broke is a lower bound, and a search without margins has none to compare", () => {

@@ -31,14 +31,14 @@ test("a percentile is gated if a round has enough requests for it, and a round w
     round(2, { acquire: { ...none, count: 50, p50Ms: 0 } }),
   ]);
   expect(lines(result)).toEqual([
-    "a|acquire.p50|acquire P50|ms|lower|true|0.05|1,1",
-    "a|acquire.p90|acquire P90|ms|lower|true|0.05|1,2",
-    "a|acquire.p99|acquire P99|ms|lower|false|0.05|1,3",
-    "a|acquire.p999|acquire P99.9|ms|lower|false|0.05|1,4",
+    "a|acquire.p50|acquire p50|ms|lower|true|0.05|1,1",
+    "a|acquire.p90|acquire p90|ms|lower|true|0.05|1,2",
+    "a|acquire.p99|acquire p99|ms|lower|false|0.05|1,3",
+    "a|acquire.p999|acquire p99.9|ms|lower|false|0.05|1,4",
     "a|acquire.max|acquire maximum|ms|lower|false|0.05|1,5",
-    "a|release.p50|release P50|ms|lower|true|0.05|1,6",
-    "a|response.p50|response P50|ms|lower|true|0.05|1,6",
-    "a|acquireOutsideFaults.p50|acquire outside faults P50|ms|lower|false|0.05|1,6",
+    "a|release.p50|release p50|ms|lower|true|0.05|1,6",
+    "a|response.p50|response p50|ms|lower|true|0.05|1,6",
+    "a|acquireOutsideFaults.p50|acquire outside faults p50|ms|lower|false|0.05|1,6",
   ]);
   const needed = seriesOf(result as never).map(({ requests }) => requests?.needed);
   expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, 10, undefined]);
@@ -116,8 +116,8 @@ test("a sweep has the knee of each round, and the figures of each lock at the ra
   const knees = [10, null, 10].map((heldPerSecond, index) => ({ arm: ["a", "b", "none"][index], heldPerSecond }));
   const result = { kind: "lock", sweep: { of: "rate", points, knees } };
   expect(lines(result).slice(0, 2)).toEqual([
-    "a|knee|highest rate held in a round|jobs/s|higher|true|0|1,10 2,20 3,0",
-    "b|knee|highest rate held in a round|jobs/s|higher|true|0|1,0",
+    "a|knee|highest sustained rate|jobs/s|higher|true|0|1,10 2,20 3,0",
+    "b|knee|highest sustained rate|jobs/s|higher|true|0|1,0",
   ]);
   const [first, second, ...rest] = seriesOf(result as never);
   // With the knees of the whole runs beside the change of the rounds, a row would read "1,830 → 1,830, +9.1 %".

@@ -17,33 +17,33 @@ test.each([
   [
     { correctness: [row("appeared"), row("appeared", { base: "not tested there" })] },
     "broke failed failed",
-    "2 failures that the base did not show, or did not test for",
+    "2 failures that the base did not have or did not test for",
   ],
   [{ correctness: [row("worsened"), row("improved")] }, "regressed failed failed", "The head lost 1 result"],
-  [{ metrics: [metric("regressed"), metric("improved")] }, "regressed failed failed", "1 metric of 2 became worse"],
+  [{ metrics: [metric("regressed"), metric("improved")] }, "regressed failed failed", "1 of 2 metrics regressed"],
   [{ head: { status: "interrupted" } }, "inconclusive unknown unknown", "was interrupted"],
   [{ correctness: [row("unknown"), row("improved")] }, "inconclusive passed unknown", "fixed only if"],
-  [{ correctness: [row("improved")] }, "improved passed passed", "1 margin became better"],
-  [{ metrics: [metric("improved"), metric("unchanged")] }, "improved passed passed", /1 metric of 2 became better\.$/],
-  [{ metrics: [metric("improved"), open(noisy)] }, "improved passed unknown", "better. 1 other gave no clear result"],
+  [{ correctness: [row("improved")] }, "improved passed passed", "1 safety margin improved"],
+  [{ metrics: [metric("improved"), metric("unchanged")] }, "improved passed passed", /1 of 2 metrics improved\.$/],
+  [{ metrics: [metric("improved"), open(noisy)] }, "improved passed unknown", "improved. Inconclusive: 1 other metric"],
   [{ metrics: [metric("improved"), { gated: false, looksWorse: true }] }, "inconclusive passed unknown", /^$/],
-  [{ metrics: [metric("regressed", { gated: false })] }, "unchanged passed passed", /^There was nothing to judge/],
-  [{ head: { status: "unknown" } }, "unchanged passed passed", /performance\.$/],
+  [{ metrics: [metric("regressed", { gated: false })] }, "unchanged passed passed", /^Performance was not tested/],
+  [{ head: { status: "unknown" } }, "unchanged passed passed", /Performance was not tested\.$/],
   [
     { metrics: [metric("unchanged"), metric("unchanged", { name: "x: y → z:  P50" })] },
     "unchanged passed passed",
-    /^Judged: P50\.$/,
+    /^Tested: p50\.$/,
   ],
   [
     { metrics: [open(noisy), open("other", "a: P90"), open(noisy, "a: P99"), metric("unchanged", { name: "max" })] },
     "inconclusive passed unknown",
-    /^Too noisy to tell: P50 and P99\. Other: P90\. More pairs or longer rounds give a clearer result\.$/,
+    /^Too noisy to tell: p50\/p99\. Other: p90\. More pairs or longer rounds give a clearer result\.$/,
   ],
-  [{ metrics: [open("other")] }, "inconclusive passed unknown", /^Other: P50\.$/],
+  [{ metrics: [open("other")] }, "inconclusive passed unknown", /^Other: p50\.$/],
   [
     { metrics: [open("few")], rounds: { base: 9, head: 8, needed: 9 } },
     "inconclusive passed unknown",
-    /^Not enough rounds: 8 pairs besides the warm-up, and it takes 9 to find a change in 1 metric\. Give --pairs 10\.$/,
+    /^Not enough rounds: 8 pairs after the warm-up\. Detecting a change in 1 metric requires 9\. Use --pairs 10\.$/,
   ],
 ])("%j gives the verdict, the status and the status with --strict: %s", (given, expected, reason) => {
   const { verdict, status, statusReason } = conclude(comparison(given), paired);
@@ -54,8 +54,10 @@ test.each([
 
 test("stored runs get no advice about pairs", () => {
   const explain = (more) => conclude(comparison({ metrics: [open(noisy)], ...more }), { paired: false }).statusReason;
-  expect(explain({})).toBe("Too noisy to tell: P50.");
-  expect(explain({ rounds: { base: 3, head: 5, needed: 4 } })).toMatch(/^Not enough rounds: 3 rounds, .* metric\.$/);
+  expect(explain({})).toBe("Too noisy to tell: p50.");
+  expect(explain({ rounds: { base: 3, head: 5, needed: 4 } })).toMatch(
+    /^Not enough rounds: 3 rounds\. .* requires 4\.$/,
+  );
 });
 
 test("percentiles with too few requests are named by what they need", () => {
@@ -63,8 +65,7 @@ test("percentiles with too few requests are named by what they need", () => {
   const enough = metric("unchanged", { requests: { perRound: 12, needed: 10 } });
   const metrics = [few("P99", 30, 500), few("P90", 20, 50), few("Q90", 25, 50), enough];
   expect(conclude(comparison({ metrics }), paired).statusReason).toBe(
-    "Judged: P50. Not judged: P90 and Q90 (it takes 50 requests a round) and P99 (it takes 500 requests a round); " +
-      "these rounds had 20, and longer ones have more.",
+    "Tested: p50. Too few samples for p99/p90 and Q90 (20 per round, 500 needed).",
   );
 });
 

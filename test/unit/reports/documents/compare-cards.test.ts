@@ -40,7 +40,7 @@ test("no legend is a path, no axis repeats a label, and a name keeps its comma",
 
 test("the terminal has the same figures as a table", () => {
   const { rows } = compareDocument(slower).evidence[0].instead.table;
-  expect(rows).toContainEqual(["Acquire P50", "0.44 ms (1.1 ×)", "2.44 ms (6.2 ×)"]);
+  expect(rows).toContainEqual(["Acquire p50", "0.44 ms (1.1 ×)", "2.44 ms (6.2 ×)"]);
   expect(rows).toContainEqual(["Jobs/s at full load", "3,800", "3,800"]);
 });
 

@@ -23,7 +23,7 @@ import {
 
 describe("the words of a convergence result", () => {
   it("say what held, what broke and what was not found", () => {
-    expect(convergeHeadline(convergeResult())).toBe("document converged in all of 214,300 schedules.");
+    expect(convergeHeadline(convergeResult())).toBe("document converged in all 214,300 schedules.");
     expect(convergeHeadline(failedConvergeResult())).toContain(
       "row-lww: an update was lost (in 7,204 of 214,300 schedules).",
     );
@@ -45,13 +45,13 @@ describe("the words of a convergence result", () => {
     expect(priceSentences(result)).toEqual([]);
     const priced = { ...crdt, name: "consensus", writesWaitFor: "a majority: a round trip" };
     expect(priceSentences({ ...result, crdts: [priced] })).toEqual([
-      "consensus has its price in latency. A write waits for a majority: a round trip.",
+      "consensus trades latency for consistency. A write waits for a majority: a round trip.",
     ]);
   });
 
   it("say once what no data type met", () => {
     expect(neverMet(failedConvergeResult())).toEqual([
-      "document and row-lww: it never happened that a collection ran during a partition. The result says nothing about that.",
+      "document and row-lww: not tested, because it never happened that a collection ran during a partition.",
     ]);
     expect(neverMet(zooResult())).toEqual([]);
   });
@@ -172,7 +172,7 @@ it("the first operation of a replica does not change its other, empty fields", (
 it("a data type is said to have held only in a run that has a verdict", () => {
   const shown = (status: "passed" | "interrupted" | "unknown") =>
     JSON.stringify(convergeDocument({ ...convergeResult(), status }).sections[0]);
-  expect(shown("passed")).toContain("✓ held");
+  expect(shown("passed")).toContain("✓ passed");
   expect(shown("interrupted")).not.toContain("held");
   expect(shown("unknown")).not.toContain("held");
 });

@@ -53,11 +53,11 @@ describe("a side of a comparison by runs", () => {
   });
 
   it.each([
-    ["--rounds 3", undefined, "The comparison decides --rounds itself. Use --pairs"],
-    ["--duration=3s", undefined, "Use --round"],
-    ["converge --time 3s", undefined, "Use --round"],
-    ["--seed 3", undefined, "Use --seed of harness compare"],
-    ["--no-control", undefined, "The comparison decides --control itself."],
+    ["--rounds 3", undefined, "The comparison sets --rounds itself. Pass --pairs"],
+    ["--duration=3s", undefined, "Pass --round"],
+    ["converge --time 3s", undefined, "Pass --round"],
+    ["--seed 3", undefined, "Pass --seed to harness compare"],
+    ["--no-control", undefined, "The comparison sets --control itself."],
     ["lock --ttl 1s", "converge", "--common says converge, and this side says lock"],
     ["nowhere", undefined, '"nowhere" is neither a build'],
   ])("%s is refused", (text, common, message) => {
@@ -72,7 +72,7 @@ it("two stored results may be compared if they have the same rate, in whatever u
   };
   const refused = (rate: string) => refusal(differencesOf(ran("1200/min"), ran(rate), sameOption));
   expect(refused("1200")).toBeUndefined();
-  expect(refused("1201")).toContain("rate: 1200/min against 1201");
+  expect(refused("1201")).toContain("rate: 1200/min vs. 1201");
 });
 
 it("takes turns, ABBA", () => {

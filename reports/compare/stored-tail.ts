@@ -1,0 +1,71 @@
+// Compares the tail latency of a lock in two stored results.
+//
+// A busy machine adds rare, long stalls, so a tail does not scale with the machine's speed as a median does. The PING round trips of the
+// head's run suffer the same stalls. A tail has regressed only if neither the base's tail nor those stalls can account for it.
+import type { Latency } from "../../harness/results/lock-schema.ts";
+import { latencyAtPercentiles, mergeLatencies } from "../../harness/statistics/histogram.ts";
+import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
+
+/** The lock calls of one round or benchmark slice, and the PING round trips sent with them. Virtual time has no PINGs. */
+export interface TimedCalls {
+  calls: Latency;
+  reference: Latency | undefined;
+}
+
+export interface TailComparison {
+  baseMs: number;
+  headMs: number;
+  /** The highest value that the base's code could plausibly have had on the head's machine. */
+  expectedAtMostMs: number;
+  /** The lowest plausible value for the head, given its sampling error and the differences between its slices. */
+  headAtLeastMs: number;
+}
+
+/** The width of a quantile's confidence bounds, in standard errors of its rank. */
+const STANDARD_ERRORS = 2;
+
+/** Returns undefined if either side has too few samples for the quantile, or a histogram is missing. */
+export function compareTail(
+  baseSlices: readonly TimedCalls[],
+  headSlices: readonly TimedCalls[],
+  share: number,
+): TailComparison | undefined {
+  const [base, head] = [pool(baseSlices), pool(headSlices)];
+  if (!base || !head || ![base, head].every(({ calls }) => hasEnoughSamples(calls.count, share))) return undefined;
+  // One stall can delay many calls, but only within one slice. Slower code shows in every slice.
+  const bestSliceMs = Math.min(...headSlices.map(({ calls }) => upperBoundMs(calls, share)));
+  return {
+    baseMs: quantileMs(base.calls, share),
+    headMs: quantileMs(head.calls, share),
+    expectedAtMostMs: Math.max(upperBoundMs(base.calls, share), explainedByMachineMs(base, head, share)),
+    headAtLeastMs: Math.min(quantileMs(head.calls, share - rankError(head.calls, share)), bestSliceMs),
+  };
+}
+
+/** A call that lasts as long as n round trips is n times as likely to be hit by a stall, and can be hit n times. */
+function explainedByMachineMs(base: TimedCalls, head: TimedCalls, share: number): number {
+  if (!base.reference || !head.reference) return 0;
+  const roundTrips = Math.max(1, quantileMs(base.calls, 0.5) / quantileMs(base.reference, 0.5));
+  return roundTrips * upperBoundMs(head.reference, 1 - (1 - share) / roundTrips);
+}
+
+function pool(slices: readonly TimedCalls[]): TimedCalls | undefined {
+  const references = slices.flatMap(({ reference }) => reference ?? []);
+  const calls = slices.map((slice) => slice.calls);
+  if ([...calls, ...references].some(({ hdr }) => !hdr)) return undefined;
+  try {
+    return { calls: mergeLatencies(calls), reference: references.length > 0 ? mergeLatencies(references) : undefined };
+  } catch {
+    // A damaged histogram rules out the tail. The stored medians can still be compared.
+    return undefined;
+  }
+}
+
+const rankError = ({ count }: Latency, share: number): number =>
+  STANDARD_ERRORS * Math.sqrt((share * (1 - share)) / count);
+
+const upperBoundMs = (latency: Latency, share: number): number =>
+  quantileMs(latency, Math.min(1, share + rankError(latency, share)));
+
+const quantileMs = ({ hdr }: Latency, share: number): number =>
+  latencyAtPercentiles(hdr, [100 * share])[0]?.valueMs ?? 0;

@@ -1,0 +1,63 @@
+// A passing convergence run on one screen.
+import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
+import type { Table, TerminalSummary } from "../document.ts";
+import { formatNumber, plural, visible } from "../format.ts";
+import { exhaustiveSentences } from "../summary/converge.ts";
+import { propertyTableOf } from "../summary/properties.ts";
+
+const MAX_ROWS = 6;
+/** A list of caveats is cut after about this many characters. The report has all of them. */
+const MAX_NOTE_LENGTH = 160;
+
+/** Returns undefined for `--zoo`, whose output is the list of the broken implementations. */
+export function summariseConvergence(result: ConvergeResult): TerminalSummary | undefined {
+  if (result.mode === "zoo") return undefined;
+  const { limits = [] } = propertyTableOf(result) ?? {};
+  const neverOccurred = new Set(
+    result.crdts.flatMap(({ sometimes }) => Object.keys(sometimes).filter((situation) => sometimes[situation] === 0)),
+  );
+  return {
+    figures: [{ table: baselineTable(result) ?? typeTable(result) }],
+    notes: [
+      ...(result.crdts.length === 1 ? exhaustiveSentences(result) : []),
+      ...listBriefly("Not guaranteed", limits),
+      ...listBriefly("Not tested", result.leftOut ?? []),
+      ...listBriefly("Never occurred", [...neverOccurred]),
+    ],
+  };
+}
+
+function listBriefly(label: string, items: readonly string[]): string[] {
+  if (items.length === 0) return [];
+  const fits = (count: number) => items.slice(0, count).join("; ").length <= MAX_NOTE_LENGTH;
+  const shown = items.filter((_, index) => index === 0 || fits(index + 1)).map((item) => item.replace(/\.$/, ""));
+  const more = shown.length < items.length ? ` (${items.length - shown.length} more in the report)` : "";
+  return [`${label}: ${shown.join("; ")}${more}.`];
+}
+
+function baselineTable({ baseline, crdts: [crdt] }: ConvergeResult): Table | undefined {
+  if (!baseline || !crdt) return undefined;
+  const rows = baseline.faults.map(({ fault, baseline: lost, subject }) => [
+    `\u00a0\u00a0${fault === "none" ? "no fault" : visible(fault, 60)}`,
+    formatNumber(lost),
+    formatNumber(subject),
+  ]);
+  return {
+    head: ["", "last writer wins", `${visible(crdt.name, 60)} (CRDT)`],
+    align: "lrr",
+    rows: [[`Schedules with a lost update, of ${formatNumber(baseline.schedules)}`], ...rows],
+  };
+}
+
+function typeTable({ crdts }: ConvergeResult): Table {
+  const rows = crdts.map(({ name, schedules, events, schedulesPerSecond }) => [
+    visible(name, 60),
+    ...[schedules, events, schedulesPerSecond].map((count) => formatNumber(count)),
+  ]);
+  const more = [`${plural(rows.length - MAX_ROWS + 1, "more data type")} in the report`];
+  return {
+    head: ["", "Schedules", "Events", "Schedules/s"],
+    align: "lrrr",
+    rows: rows.length > MAX_ROWS ? [...rows.slice(0, MAX_ROWS - 1), more] : rows,
+  };
+}

@@ -1,0 +1,34 @@
+import { expect, test } from "vitest";
+import { terminal } from "../../../../reports/terminal/reporter.ts";
+import { compared, noisyLockResult, storedComparison } from "../../../fixtures/results/compare-result.ts";
+import { context } from "../../../fixtures/results/context.ts";
+import { convergeResult } from "../../../fixtures/results/converge-result.ts";
+import { referencedLockResult } from "../../../fixtures/results/referenced-result.ts";
+
+const converge = convergeResult();
+const lock = (seed) => referencedLockResult({ seed, hasBenchmark: true, calls: 400 });
+const atSpeed = (speed) => ({
+  ...converge,
+  crdts: [{ ...converge.crdts[0], schedulesPerSecond: speed, speeds: Array(10).fill(speed) }],
+});
+
+test.each(
+  Object.entries({
+    "one data type": () => converge,
+    "60 data types": () => ({ ...converge, crdts: Array(60).fill(converge.crdts[0]) }),
+    "two stored lock runs": () => compared(lock(1), lock(2), { paired: false }),
+    "an inconclusive comparison": storedComparison,
+    "interleaved lock runs": () => compared(noisyLockResult({ seed: 1 }), noisyLockResult({ seed: 2 })),
+  }),
+)("a pass of %s fits in 20 lines", (_, make) => {
+  const result = make();
+  expect(result.status).toBe("passed");
+  expect(terminal.onResult(result, context).stdout.trimEnd().split("\n").length).toBeLessThanOrEqual(20);
+});
+
+test("the fuzzer's speed is shown, and affects the verdict only on request", () => {
+  const compare = (options) => compared(atSpeed(1_000), atSpeed(100), { strict: true, ...options });
+  for (const paired of [true, false])
+    expect(terminal.onResult(compare({ paired }), context).stdout).toMatch(/100 schedules\/s +not tested\n\nPASSED/);
+  expect(compare({ thresholds: { schedules: 0.05 } }).status).toBe("failed");
+});
