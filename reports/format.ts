@@ -1,5 +1,6 @@
 import { endsOf } from "../harness/contracts/fault.ts";
 import type { ReporterContext } from "../harness/contracts/reporter.ts";
+import { hasEnoughSamples } from "../harness/statistics/quantiles.ts";
 
 /** Shown in place of a missing figure. */
 export const nothing = "–";
@@ -36,15 +37,14 @@ export function formatMs(ms: number | null | undefined): string {
   return formatDuration(ms);
 }
 
-/** The smallest number of values with which one value lies beyond the percentile. */
-const valuesFor = { p90Ms: 10, p99Ms: 100, p999Ms: 1000 } as const;
+const SHARES = { p50Ms: 0.5, p90Ms: 0.9, p99Ms: 0.99, p999Ms: 0.999 } as const;
 
-/** A percentile in ms, if there are enough values. With fewer values, it would only be the maximum. */
-export function formatPercentile<Key extends keyof typeof valuesFor>(
+/** A percentile in ms, or a dash if it has too few samples. */
+export function formatPercentile<Key extends keyof typeof SHARES>(
   latency: { count: number } & Record<Key, number | null>,
   percentile: Key,
 ): string {
-  return latency.count < valuesFor[percentile] ? nothing : formatMs(latency[percentile]);
+  return hasEnoughSamples(latency.count, SHARES[percentile]) ? formatMs(latency[percentile]) : nothing;
 }
 
 /** A span of time in the largest unit that reads well: "15 s", "2.03 s", "1 min 30 s", "72 h". */

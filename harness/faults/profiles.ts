@@ -35,6 +35,8 @@ export const extraPauseMs = (pauseMs = DEFAULT_SIZES.pause): number =>
 /** A named fault plan: a text of the plan language that fits any round from `minRoundMs` on. */
 export interface FaultProfile {
   name: string;
+  /** The name in plans and results, if it differs. It keeps results comparable across releases. */
+  storedName?: string;
   /** One sentence, without a full stop at the end. */
   summary: string;
   /** With the default sizes. */
@@ -45,6 +47,28 @@ export interface FaultProfile {
   text(roundMs: number, sizes: FaultSizes): string;
 }
 
+const defaultProfile: FaultProfile = {
+  name: "default",
+  storedName: "article",
+  summary:
+    "Network jitter, a Redis pause of 2 s, then a worker stopped for longer than the visibility timeout, a clock a minute ahead",
+  minRoundMs: 4_000,
+  sizes: SIZE_NAMES,
+  text(roundMs, { jitter, pause, clockOffset }) {
+    const extraMs = extraPauseMs(pause);
+    const { cycleMs, every } = cycles(roundMs, 5_000 + extraMs);
+    const usualMs = cycleMs - extraMs;
+    // A worker that stops while Redis pauses holds no new jobs, so it stops after the pause. Only a cycle under 5 s has no room for that.
+    const stopAt = rounded(extraMs + Math.min(0.51 * usualMs, usualMs - 2_450));
+    return [
+      sizedFaults.jitter.write(jitter),
+      `redis-pause(at=${rounded(usualMs * 0.08)}, every=${every}, for=${formatDurationMs(pause)})`,
+      `worker-stop(at=${stopAt}, every=${every}, for=2.4s, target=worker:any)`,
+      sizedFaults.clockOffset.write(clockOffset),
+    ].join(", ");
+  },
+};
+
 export const faultProfiles: readonly FaultProfile[] = [
   {
     name: "none",
@@ -52,27 +76,8 @@ export const faultProfiles: readonly FaultProfile[] = [
     minRoundMs: 0,
     text: () => "",
   },
-  {
-    // Named after a text about Redis locks in production, from which this tool grew. These are the faults of its experiment.
-    name: "article",
-    summary:
-      "Network jitter, a Redis pause of 2 s, then a worker stopped for longer than the visibility timeout, a clock a minute ahead",
-    minRoundMs: 4_000,
-    sizes: SIZE_NAMES,
-    text(roundMs, { jitter, pause, clockOffset }) {
-      const extraMs = extraPauseMs(pause);
-      const { cycleMs, every } = cycles(roundMs, 5_000 + extraMs);
-      const usualMs = cycleMs - extraMs;
-      // A worker that stops while Redis pauses holds no new jobs, so it stops after the pause. Only a cycle under 5 s has no room for that.
-      const stopAt = rounded(extraMs + Math.min(0.51 * usualMs, usualMs - 2_450));
-      return [
-        sizedFaults.jitter.write(jitter),
-        `redis-pause(at=${rounded(usualMs * 0.08)}, every=${every}, for=${formatDurationMs(pause)})`,
-        `worker-stop(at=${stopAt}, every=${every}, for=2.4s, target=worker:any)`,
-        sizedFaults.clockOffset.write(clockOffset),
-      ].join(", ");
-    },
-  },
+  defaultProfile,
+  { ...defaultProfile, name: "article", summary: "An older name for the profile default" },
   {
     name: "incident",
     summary: "Redis stalls once for 2 s",
@@ -97,7 +102,7 @@ export const faultProfiles: readonly FaultProfile[] = [
   {
     name: "harsh",
     summary:
-      "The faults of the profile article, at once and more often: two workers stopped, two Redis pauses, clocks ahead and behind",
+      "The default faults, overlapping and more frequent: two workers stopped, two Redis pauses, clocks ahead and behind",
     minRoundMs: 5_000,
     text(roundMs) {
       const { every, at } = cycles(roundMs, 5_000);

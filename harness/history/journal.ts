@@ -117,6 +117,12 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
   };
 }
 
+/** A journal that keeps time and discards all entries. */
+export function nullJournal(startNs: bigint): Journal {
+  const now = (): number => Number(process.hrtime.bigint() - startNs);
+  return { now, record() {}, recordJson() {}, flush() {}, close() {} };
+}
+
 function schedule(run: () => void, afterMs: number | undefined): { cancel(): void } {
   if (afterMs === undefined) {
     const immediate = setImmediate(run);

@@ -184,11 +184,12 @@ export function withDoubts(properties: readonly Property[], doubts: readonly Dou
   });
 }
 
+/** Each line follows "Not guaranteed:". */
 const LIMIT_LINES: Readonly<Record<NonNullable<Finding["limit"]>, string>> = {
-  "outlived lease": "A job or a pause that outlasts the lease lets a second worker in. Use fencing tokens.",
-  "lost writes": "If Redis loses writes (restart, failover), a second worker gets in.",
-  "late grant": "A reply after the lease's end still grants. Check the elapsed time.",
-  redelivery: "A job runs again after a crash or a lost ack. Make jobs idempotent.",
+  "outlived lease": "mutual exclusion if a job or a pause outlasts the TTL. Use fencing tokens.",
+  "lost writes": "mutual exclusion if a Redis restart or failover loses writes.",
+  "late grant": "that the lock is still held if acquire takes longer than the TTL. Check the elapsed time.",
+  redelivery: "that a job runs only once after a crash or a lost acknowledgement. Make jobs idempotent.",
 };
 
 /** One line for each lock and kind of limit. */

@@ -17,6 +17,8 @@ export interface WorkerAssignment {
   /** CLOCK_MONOTONIC at the start of the run, ns, decimal. */
   startedAtMonotonicNs: string;
   journalFile: string;
+  /** True: the worker records nothing, so that recording is not part of what is measured. */
+  isBenchmark?: boolean;
   lockNodes: readonly LockNode[];
   /** The addresses that a client can learn from a sentinel or a cluster. */
   discoverable?: readonly Pick<LockNode, "host" | "port">[];

@@ -264,7 +264,7 @@ export const lockOptions = {
     group: trouble,
     type: text("PLAN|PROFILE|FILE"),
     split: false,
-    whenAbsent: "article; none for --rate max",
+    whenAbsent: "default; none for --rate max",
     examples: ["none", "redis-pause(every=10s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)", "plan.yaml"],
     summary:
       "What goes wrong: a profile, faults with parameters, or a YAML or JSON file. With this option, there are no trials",

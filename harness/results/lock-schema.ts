@@ -167,7 +167,7 @@ export const seriesPointSchema = z.object({
   /** Executions that began during or after another execution of the same job. */
   duplicates: z.int(),
   acquireP50Ms: z.number().nullable(),
-  /** null: there are too few values. The P90 needs 10, and the P99 needs 100. */
+  /** null: there are too few values. The P90 needs 100, and the P99 needs 1,000. */
   acquireP90Ms: z.number().nullable(),
   acquireP99Ms: z.number().nullable(),
   acquireMaxMs: z.number().nullable(),
@@ -332,6 +332,8 @@ const exploredLockSchema = z.object({
   schedules: z.int(),
   /** The mistakes of the lock, the worst first. Limits that every lock has are left out. */
   mistakes: z.array(z.string()),
+  /** What looked wrong without breaking a check. Absent if nothing did, and before 0.6. */
+  harmless: z.string().optional(),
   /** What the search says of each property. It is part of the result's table. */
   properties: z.array(propertySchema).optional(),
   /** The violations, and one example of each limit. Their events have the round 0. */
@@ -350,7 +352,7 @@ export const fullLoadSchema = z.object({
   slices: fullLoadSlicesSchema.optional(),
   /** The length of one slice. Absent for the baseline, and before 0.6. */
   sliceMs: z.number().optional(),
-  /** How busy the machine and the workers were during the slices with the lock. Absent for the baseline, and before 0.6. */
+  /** How busy the machine and the workers were during the slices. Absent for the baseline, and before 0.6. */
   machine: machineUsageSchema.optional(),
 });
 

@@ -13,8 +13,7 @@ export const hasEnoughSamples = (count: number, share: number): boolean =>
 
 /** Like `quantile`, but null if there are too few values. For example, the P99 of two values is only their maximum. */
 export function tailQuantile(sorted: ArrayLike<number>, share: number): number | null {
-  const beyond = sorted.length - Math.ceil(share * sorted.length - 1e-9);
-  return beyond < 1 ? null : quantile(sorted, share);
+  return hasEnoughSamples(sorted.length, share) ? quantile(sorted, share) : null;
 }
 
 /** The values in ascending order, in a new array. */

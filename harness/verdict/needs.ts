@@ -13,7 +13,7 @@ export const NEEDS = {
   // Locks.
   "lock: mutual exclusion": {
     "contested acquires":
-      "No two workers asked for the same lock. Use stronger faults, such as `--faults article`, or fewer keys (--keys).",
+      "No two workers asked for the same lock. Use stronger faults, such as `--faults default`, or fewer keys (--keys).",
   },
   "lock: keys": { grants: "The command trace shows the key of no grant." },
   "lock: renewal": { "long jobs": "No job held the lock for longer than its lease." },

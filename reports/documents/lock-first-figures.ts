@@ -1,13 +1,16 @@
 // The first figures of a lock run: duplicates, acquire and throughput, without and with the lock. The page draws these three.
+
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
+import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import type { Cell, ReportDocument, Table } from "../document.ts";
-import { formatMs, formatNumber } from "../format.ts";
+import { formatMs, formatNumber, formatPercentile } from "../format.ts";
 import { type Bar, duplicateBars, throughputBars, valueBars } from "../html/charts/bars.ts";
-import { CARD_WIDTH, latencyHistogram } from "../html/charts/histogram.ts";
+import { CARD_WIDTH, type HistogramSeries, latencyHistogram } from "../html/charts/histogram.ts";
 import type { TimedArm } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
 import { binLatencies, writeHistogram } from "../summary/histogram.ts";
+import { explainPause, findFullLoad, findLatency } from "../summary/lock-benchmarks.ts";
 import {
   describeDuplicates,
   firstArms,
@@ -28,6 +31,13 @@ export function firstFigures(result: LockResult): Table | undefined {
   return tableOf(result, [duplicates, ...causes("\u00a0\u00a0"), lost, ...acquire, ...fullLoad, pace, ...others]);
 }
 
+/** The figures that the terminal prints for a passing run. */
+export function summaryFigures(result: LockResult): Table | undefined {
+  const { duplicates, lost, acquire, fullLoad, pace, waits } = listRows(result);
+  const isPaceOfInterest = !fullLoad.some(Boolean) || !firstArms(result).every(hasKeptUp);
+  return tableOf(result, [duplicates, lost, ...acquire, waits, ...fullLoad, isPaceOfInterest && pace]);
+}
+
 /** The three charts, and the first figures that they do not show. */
 export function firstCharts(result: LockResult, timed: readonly TimedArm<ArmResult>[]): ReportDocument["charts"] {
   const { causes, lost, others, pace } = listRows(result);
@@ -39,16 +49,16 @@ export function firstCharts(result: LockResult, timed: readonly TimedArm<ArmResu
   const hasFullLoad = locks.some(({ arm }) => findFullLoad(result, arm));
   const draw = () => [
     drawDuplicates(compared),
-    drawAcquire(locks),
+    drawAcquire(result, locks),
     hasFullLoad ? drawFullLoad(result, locks) : drawPace(result, compared),
   ];
   return {
     picture: () => html`<div class="cards">${draw()}</div>`,
-    otherFigures: tableOf(result, [...causes("Ran twice: "), lost, hasFullLoad && pace, ...others]),
+    otherFigures: tableOf(result, [...causes("Duplicates from "), lost, hasFullLoad && pace, ...others]),
   };
 }
 
-const nameSide = (arm: ArmResult): string => (arm.role === "lock" ? `with ${nameColumn(arm)}` : "without a lock");
+const nameSide = (arm: ArmResult): string => (arm.role === "lock" ? nameColumn(arm) : "no lock");
 
 function tableOf(result: LockResult, all: readonly Row[]): Table | undefined {
   const arms = firstArms(result);
@@ -62,24 +72,25 @@ function listRows(result: LockResult) {
   const arms = firstArms(result);
   const row = (label: string, cell: (arm: ArmResult) => Cell): Cell[] => [label, ...arms.map(cell)];
   const hadJobs = arms.some(({ jobs }) => jobs.offered > 0);
-  const acquire = chooseAcquires(arms);
+  const acquire = chooseAcquires(result);
+  const waits =
+    arms.some(hasRepeatedCalls) && jobLatencyRow("Wait for the lock", arms, (arm) => ofLock(arm, arm.grant));
   const changes = arms.map((arm) => summariseFullLoad(result, arm));
   const burstLabel = hasOnlyBursts(result) ? "Acquire just after pauses" : "Acquire in and after pauses";
   return {
     duplicates:
-      hadJobs &&
-      row("Jobs that ran twice", (arm) => ({ text: describeDuplicates(arm.jobs), tone: toneOfDuplicates(arm) })),
+      hadJobs && row("Duplicate jobs", (arm) => ({ text: describeDuplicates(arm.jobs), tone: toneOfDuplicates(arm) })),
     causes: (lead: string) =>
       listCauses(arms).map((cause) =>
         row(`${lead}${nameCause(cause)}`, ({ jobs }) => count(jobs.duplicatesByCause?.[cause] ?? 0, false)),
       ),
-    lost: hadJobs && row("Jobs lost", ({ jobs }) => count(jobs.lost, true)),
+    lost: hadJobs && row("Lost jobs", ({ jobs }) => count(jobs.lost, true)),
     acquire: [latencyRow(acquire.label, arms, acquire.pick), histogramRow(arms, acquire.pick)],
     fullLoad: [
       arms.some((arm) => findFullLoad(result, arm)) &&
-        row("Jobs/s at full load", (arm) => plain(formatJobsPerSecond(findFullLoad(result, arm)?.jobsPerSecond))),
+        row("Peak jobs/s", (arm) => plain(formatJobsPerSecond(findFullLoad(result, arm)?.jobsPerSecond))),
       changes.some(Boolean) && [
-        "\u00a0\u00a0change (95 % interval)",
+        "\u00a0\u00a0change with the lock",
         ...changes.map((one) => (one ? plain(describeThroughputChange(one)) : quiet())),
       ],
     ],
@@ -91,12 +102,14 @@ function listRows(result: LockResult) {
               ? { text: "yes", tone: "good" }
               : { text: `no: ${formatNumber(arm.throughputPerMin)}/min`, tone: "strong" },
           )
-        : row("Jobs/min done in the end", (arm) => plain(formatNumber(arm.throughputPerMin)))),
+        : row("Completed jobs/min", (arm) => plain(formatNumber(arm.throughputPerMin)))),
+    waits,
     others: [
-      // One call that a pause has caught would lie beyond the P99.
-      latencyRow(burstLabel, arms, (arm) => ofLock(arm, arm.acquireInBursts), "maxMs"),
+      latencyRow("Acquire across a Redis pause", arms, (arm) => findLatency(result, arm)?.underPause?.acquire) ||
+        // A single call that overlapped a pause would lie beyond the p99.
+        latencyRow(burstLabel, arms, (arm) => ofLock(arm, arm.acquireInBursts), "maxMs"),
       arms.some(hasMultiples) && row("Acquire / release in round trips", multiples),
-      arms.some(hasRepeatedCalls) && jobLatencyRow("First call to grant", arms, (arm) => ofLock(arm, arm.grant)),
+      waits,
       jobLatencyRow("Response", arms, ({ response }) => response),
     ],
   };
@@ -117,24 +130,34 @@ type PickLatency = (arm: ArmResult) => Latency | undefined;
 const ofLock = ({ role }: ArmResult, latency: Latency | undefined) => (role === "lock" ? latency : undefined);
 
 /** The calls that show what the lock costs. */
-function chooseAcquires(arms: readonly ArmResult[]): { label: string; pick: PickLatency } {
+function chooseAcquires(result: LockResult): { label: string; pick: PickLatency } {
+  const { arms, latency } = result;
+  if (latency) return { label: "Acquire", pick: (arm) => findLatency(result, arm)?.acquire };
   return arms.some((arm) => ofLock(arm, arm.acquireOutsideFaults) && arm.acquireOutsideFaults.count < arm.acquire.count)
     ? { label: "Acquire outside pauses", pick: (arm) => ofLock(arm, arm.acquireOutsideFaults) }
     : { label: "Acquire", pick: (arm) => ofLock(arm, arm.acquire) };
 }
 
-function drawAcquire(locks: readonly TimedArm<ArmResult>[]): Markup {
-  const { label: title, pick } = chooseAcquires(locks.map(({ arm }) => arm));
-  const series = locks.flatMap(({ arm, label, series }) => {
+function drawAcquire(result: LockResult, locks: readonly TimedArm<ArmResult>[]): Markup {
+  const { label: title, pick } = chooseAcquires(result);
+  const note = "Share of calls by latency.";
+  return latencyHistogram({ id: "histogram", title, note, width: CARD_WIDTH }, histogramSeries(locks, pick));
+}
+
+/** The histogram of the benchmark phase that includes a Redis pause. Empty if the run had none. */
+export function drawAcquireUnderPause(result: LockResult, arms: readonly TimedArm<ArmResult>[]): Markup {
+  const note = result.latency?.map(explainPause).find(Boolean);
+  const series = histogramSeries(arms, (arm) => findLatency(result, arm)?.underPause?.acquire);
+  return latencyHistogram({ id: "histogram-pause", title: "Acquire across a Redis pause", note }, series);
+}
+
+function histogramSeries(arms: readonly TimedArm<ArmResult>[], pick: PickLatency): HistogramSeries[] {
+  return arms.flatMap(({ arm, label, series }) => {
     const latency = pick(arm);
     if (!latency) return [];
     const tail = chooseTail([latency]);
     return { label, series, latency, more: `${TAIL_NAMES[tail]} ${formatMs(latency[tail])}` };
   });
-  return latencyHistogram(
-    { id: "histogram", title, note: "Share of the calls, by how long they took.", width: CARD_WIDTH },
-    series,
-  );
 }
 
 const TEXT_BINS = 16;
@@ -150,15 +173,18 @@ function histogramRow(arms: readonly ArmResult[], pick: PickLatency): Row {
     const shares = bins.shares[timed.indexOf(arm)];
     return shares?.some(Boolean) ? plain(writeHistogram(shares)) : quiet();
   });
-  return [`\u00a0\u00a0log histogram, ${formatMs(bins.edgesMs[0])} to ${formatMs(bins.edgesMs.at(-1))}`, ...cells];
+  return [`\u00a0\u00a0histogram, ${formatMs(bins.edgesMs[0])} to ${formatMs(bins.edgesMs.at(-1))}`, ...cells];
 }
 
-const TAIL_NAMES = { p99Ms: "P99", maxMs: "max" } as const;
+const TAIL_NAMES = { p99Ms: "p99", p90Ms: "p90", maxMs: "max" } as const;
 type Tail = keyof typeof TAIL_NAMES;
 
-/** With fewer than 100 values, the P99 would only be the maximum, and is called so. */
-const chooseTail = (latencies: readonly Latency[]): Tail =>
-  latencies.every(({ count }) => count >= 100) ? "p99Ms" : "maxMs";
+/** The highest percentile for which every distribution has enough samples, or else the maximum. */
+function chooseTail(latencies: readonly Latency[]): Tail {
+  const fewest = Math.min(...latencies.map(({ count }) => count));
+  if (hasEnoughSamples(fewest, 0.99)) return "p99Ms";
+  return hasEnoughSamples(fewest, 0.9) ? "p90Ms" : "maxMs";
+}
 
 /** The P50 and the tail of a latency. */
 function latencyRow(label: string, arms: readonly ArmResult[], pick: PickLatency, chosen?: Tail): Row {
@@ -167,11 +193,11 @@ function latencyRow(label: string, arms: readonly ArmResult[], pick: PickLatency
   const key = chosen ?? chooseTail(measured);
   const cells = arms.map(pick).map((latency) => {
     if (latency === undefined || latency.count === 0) return quiet();
-    const [middle, tail] = [formatMs(latency.p50Ms), formatMs(latency[key])];
+    const [middle, tail] = [formatPercentile(latency, "p50Ms"), formatMs(latency[key])];
     const hasOneUnit = middle.split(" ")[1] === tail.split(" ")[1];
     return plain(`${hasOneUnit ? middle.split(" ")[0] : middle} / ${tail}`);
   });
-  return [`${label} P50 / ${TAIL_NAMES[key]}`, ...cells];
+  return [`${label} p50 / ${TAIL_NAMES[key]}`, ...cells];
 }
 
 /** A job that never got so far has no such time. These are the slowest jobs, so the label says if there are any. */
@@ -186,8 +212,6 @@ const hasRepeatedCalls = ({ role, jobs, grant, contention }: ArmResult): boolean
   grant !== undefined &&
   (grant.count < jobs.offered || (contention?.waits.count ?? 0) > 0.01 * grant.count);
 
-const findFullLoad = ({ fullLoad }: LockResult, { name }: ArmResult) => fullLoad?.find(({ arm }) => arm === name);
-
 function summariseFullLoad(result: LockResult, arm: ArmResult) {
   const slices = findFullLoad(result, arm)?.slices;
   return slices && summariseThroughput(slices);
@@ -201,7 +225,7 @@ function drawFullLoad(result: LockResult, locks: readonly TimedArm<ArmResult>[])
     if (withLock === undefined) return [];
     return { label: nameSide(arm), series, throughput: summariseFullLoad(result, arm) ?? { withLock, withoutLock } };
   });
-  return throughputBars(bars, { label: "without a lock", series: "s-control" });
+  return throughputBars(bars, { label: "no lock", series: "s-control" });
 }
 
 /** Older results have no backlog, and count the jobs that were done after the load, too. */
@@ -217,7 +241,7 @@ function countOfferedPerMin(result: LockResult): number {
   return (offered * 60_000) / (plan.roundMs * plan.rounds * (parts?.done ?? 1));
 }
 
-const nameLoad = (result: LockResult): string =>
+export const nameLoad = (result: LockResult): string =>
   result.status === "interrupted" ? "the load" : `${formatNumber(countOfferedPerMin(result))} jobs/min`;
 
 /** Stands for the throughput of a run that did not measure it at full load. */
@@ -229,6 +253,6 @@ function drawPace(result: LockResult, arms: readonly TimedArm<ArmResult>[]): Mar
     const value = result.status === "interrupted" ? bar.value : countOfferedPerMin(result);
     return { ...bar, value, text: `kept up with ${nameLoad(result)}` };
   });
-  const note = "This run did not measure full load.";
+  const note = "This run did not measure peak throughput.";
   return valueBars({ title: "Jobs/min at the given load", note, bars, leastEnd: 4, formatTick: formatNumber });
 }

@@ -3,7 +3,7 @@ import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/
 import type { Block, ReportDocument, Section, ShownCause } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
 import { faultsNear } from "../evidence/lanes.ts";
-import { formatDuration, formatLength, formatNumber, plural, targetText, visible } from "../format.ts";
+import { formatDuration, formatNumber, targetText, visible } from "../format.ts";
 import { runOverTime, type TimedArm } from "../html/charts/over-time.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
 import { choice, sentences } from "../html/components.ts";
@@ -19,22 +19,22 @@ import {
   removedSentences,
   trialSentences,
 } from "../summary/lock.ts";
+import { findLatency } from "../summary/lock-benchmarks.ts";
 import { explainFigures } from "../summary/lock-figures.ts";
 import { closedLoopSection, closedLoopTable, explainClosedLoop, isClosedLoop } from "./closed-loop.ts";
-import { firstCharts, firstFigures } from "./lock-first-figures.ts";
+import { drawAcquireUnderPause, firstCharts, firstFigures } from "./lock-first-figures.ts";
+import { describeRounds, describeSetting, summariseForTerminal } from "./lock-screen.ts";
 import { comparisonTable, roundsTable } from "./lock-tables.ts";
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function lockDocument(result: LockResult): ReportDocument {
-  const { status, plan, parts, seed, durationMs, findings, suspicions = [] } = result;
+  const { status, plan, findings, suspicions = [] } = result;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const harm = status === "failed" ? "This alone does not fail the run." : "It did no harm in this run.";
   const { worst, others } = causeBlocks(status, causes);
-  const trials = result.trials?.length ? ` and ${plural(result.trials.length, "trial")}` : "";
-  const faults = plan.profile === null ? "own faults" : `faults ${visible(plan.profile, 60)}`;
   return {
     kind: "lock report",
-    setting: `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)}${trials}${describeHotKeys(result)}, ${faults}, seed ${seed}, ${formatLength(durationMs)}.${partsText(parts)}`,
+    setting: describeSetting(result),
     ...(isClosedLoop(result)
       ? { figures: closedLoopTable(result), figureNotes: explainClosedLoop(result) }
       : {
@@ -42,6 +42,7 @@ export function lockDocument(result: LockResult): ReportDocument {
           charts: firstCharts(result, timedArms(result)),
           figures: firstFigures(result),
           figureNotes: explainFigures(result),
+          terminalSummary: summariseForTerminal(result),
         }),
     causes,
     warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. ${harm}`),
@@ -67,31 +68,26 @@ export function lockDocument(result: LockResult): ReportDocument {
         ],
       },
       {
+        id: "pause",
+        title: "Latency under faults",
+        blocks: [{ picture: () => drawAcquireUnderPause(result, timedArms(result)) }],
+      },
+      {
         id: "time",
         title: "Over time",
-        lead: "Each dot is a call of acquire: the higher it stands, the longer it took.",
+        lead: "Each dot is one acquire call. Higher dots took longer.",
         blocks: [{ picture: () => runOverTime(timedArms(result), result.faults, plan.roundMs) }],
       },
       {
         id: "latency",
         title: "Latency by percentile",
         lead: "Each step to the right shows requests that are ten times rarer.",
-        blocks: [{ picture: () => latencies(timedArms(result)) }],
+        blocks: [{ picture: () => latencies(result, timedArms(result)) }],
       },
       { id: "advice", title: "Advice", blocks: advice(result) },
       { id: "faults", title: "Plan and faults", blocks: planned(result) },
     ],
   };
-}
-
-const describeHotKeys = ({ plan: { hotKeys } }: LockResult): string =>
-  hotKeys ? ` on ${plural(hotKeys.count, "key")}, held for ${formatDuration(hotKeys.holdMs)}` : "";
-
-function partsText(parts: LockResult["parts"]): string {
-  if (!parts) return "";
-  const { planned, done, shown } = parts;
-  const ran = done < planned ? `ended after part ${done} of ${planned}` : `had ${plural(done, "part")}`;
-  return ` The run ${ran}. Only part ${shown} is stored, and shown round by round.`;
 }
 
 /** If the worst cause failed the run, it is shown beside the verdict. The other causes have a section. */
@@ -118,7 +114,8 @@ function advice(result: LockResult): Block[] {
   ];
 }
 
-function planned({ plan, topology, config, faults }: LockResult): Block[] {
+function planned(result: LockResult): Block[] {
+  const { plan, topology, config, faults } = result;
   const { file, sha256, faultsText } = plan;
   return [
     {
@@ -126,6 +123,7 @@ function planned({ plan, topology, config, faults }: LockResult): Block[] {
       blocks: [
         {
           list: [
+            describeRounds(result),
             `Topology: ${topology}${config.queueOn === "own" ? "; the queue on a server of its own" : ""}.`,
             `File: ${visible(file, 100)}, SHA-256 ${visible(sha256.slice(0, 16))}…`,
             "The seed fixes arrivals, job times, keys and faults. It does not fix how the operating system schedules the processes.",
@@ -139,7 +137,7 @@ function planned({ plan, topology, config, faults }: LockResult): Block[] {
 }
 
 /** One chart, and a choice of what it shows. */
-function latencies(arms: readonly TimedArm<ArmResult>[]): Markup {
+function latencies(result: LockResult, arms: readonly TimedArm<ArmResult>[]): Markup {
   const locks = arms.filter(({ arm }) => arm.role === "lock");
   const spectrum = (
     id: string,
@@ -155,6 +153,7 @@ function latencies(arms: readonly TimedArm<ArmResult>[]): Markup {
   };
   const competing = locks.filter(({ arm }) => arm.hotKeys);
   const charts = [
+    spectrum("benchmark", "Acquire, latency benchmark", locks, (arm) => findLatency(result, arm)?.acquire),
     spectrum("grant", "First call to grant", competing, ({ grant }) => grant),
     spectrum("hand-over", "Hand-over", competing, ({ hotKeys }) => hotKeys?.handOver),
     spectrum("acquire", "Time to acquire", locks, ({ acquire }) => acquire),

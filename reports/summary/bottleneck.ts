@@ -1,4 +1,4 @@
-import type { ArmFigures } from "../../harness/results/lock-schema.ts";
+import type { ArmFigures, MachineUsage } from "../../harness/results/lock-schema.ts";
 import { formatMs, formatNumber } from "../format.ts";
 
 /** What limited a measurement, other than the lock. */
@@ -26,16 +26,21 @@ export function findBottleneck(
   holdMs?: number,
 ): Bottleneck | undefined {
   if (machine === undefined) return undefined;
-  const { busyShare = 0, workerBusyShare } = machine;
-  if (busyShare >= SATURATED) return { what: "machine", why: `its processors were ${percent(busyShare)} busy` };
+  const saturation = findSaturation(machine);
+  if (saturation?.what === "machine") return saturation;
   const heldMs = hotKeys?.meanHoldMs ?? 0;
   if (holdMs !== undefined && heldMs > 1.1 * holdMs + LATE_TIMER_MS)
     return { what: "machine", why: `a hold of ${formatMs(holdMs)} took ${formatMs(heldMs)}` };
-  if (workerBusyShare >= SATURATED) {
-    const why = `the event loop of a worker, which also runs the lock's client, was ${percent(workerBusyShare)} busy`;
-    return { what: "harness", why };
-  }
+  if (saturation) return saturation;
   const lateMs = Math.max(0, ...rounds.map(({ starts }) => starts.lateP50Ms ?? 0));
   if (lateMs < LATE_JOBS_MS) return undefined;
   return { what: "harness", why: `half of the jobs of a round reached the queue ${formatMs(lateMs)} late or more` };
+}
+
+/** Undefined: neither the processors nor a worker's event loop were saturated. */
+export function findSaturation({ busyShare = 0, workerBusyShare }: MachineUsage): Bottleneck | undefined {
+  if (busyShare >= SATURATED) return { what: "machine", why: `its processors were ${percent(busyShare)} busy` };
+  if (workerBusyShare < SATURATED) return undefined;
+  const why = `a worker's event loop, which also runs the lock's client, was ${percent(workerBusyShare)} busy`;
+  return { what: "harness", why };
 }

@@ -1,4 +1,4 @@
-// The conditions of a lock run in one line: the faults that happened, with their sizes, and the TTL.
+// The conditions of a lock run in one line: the faults that happened, with their sizes.
 import { groupBy } from "../../harness/core/collections.ts";
 import type { FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
 import { enumerate, formatDuration, formatNumber, visible } from "../format.ts";
@@ -6,7 +6,7 @@ import { lockArms } from "./lock.ts";
 
 const MOST_KINDS = 6;
 
-/** "Injected: jitter 1.5 ms (P99), Redis pause 2 s. TTL 15 s." */
+/** "Faults: 1.5 ms jitter (p99), 2 s Redis pause" */
 export function describeConditions(result: LockResult): string {
   const described = listInjected(result).toSorted(byPlace).map(describeFault);
   const kinds = groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
@@ -14,13 +14,16 @@ export function describeConditions(result: LockResult): string {
     const { kind, unit, write = writeMs } = same[0]!;
     const sizes = [...new Set(same.flatMap(({ sizeMs }) => sizeMs ?? []))].sort((a, b) => a - b);
     const size = sizes.length > 2 ? `${write(sizes[0]!)} to ${write(sizes.at(-1)!)}` : enumerate(sizes.map(write));
-    return [kind, size, unit].filter(Boolean).join(" ");
+    return [size, kind, unit].filter(Boolean).join(" ");
   });
   const more = named.length > MOST_KINDS ? ` and ${named.length - MOST_KINDS} more` : "";
-  const faults =
-    named.length === 0 ? "No fault was injected." : `Injected: ${named.slice(0, MOST_KINDS).join(", ")}${more}.`;
+  return `Faults: ${named.slice(0, MOST_KINDS).join(", ") || "none"}${more}`;
+}
+
+/** "TTL 15 s". Undefined: the result does not have it. */
+export function describeTtl(result: LockResult): string | undefined {
   const ttlsMs = new Set(lockArms(result).flatMap(({ ttlMs = result.plan.ttlMs }) => ttlMs ?? []));
-  return ttlsMs.size === 0 ? faults : `${faults} TTL ${enumerate([...ttlsMs].map(writeMs))}.`;
+  return ttlsMs.size === 0 ? undefined : `TTL ${enumerate([...ttlsMs].map(writeMs))}`;
 }
 
 /** The faults of the default run come first, so that they are always named, and in one order. */
@@ -41,7 +44,7 @@ export function lengthOfFaultMs({ plannedForMs, injectedAtMs, healedAtMs }: Faul
 interface DescribedFault {
   kind: string;
   sizeMs: number | undefined;
-  /** What the size measures. It stands after it. */
+  /** Follows the kind. */
   unit?: string;
   write?(ms: number): string;
 }
@@ -57,18 +60,18 @@ function describeFault(fault: FaultRecord): DescribedFault {
   const { name, params } = fault;
   const { base, p99, jitter, offset } = params;
   if (name === "latency" || name === "jitter") {
-    if (typeof p99 === "number") return { kind: "jitter", sizeMs: p99, unit: "(P99)" };
-    const unit = typeof jitter === "number" && jitter > 0 ? `with jitter ${writeMs(jitter)}` : "";
+    if (typeof p99 === "number") return { kind: "jitter", sizeMs: p99, unit: "(p99)" };
+    const unit = typeof jitter === "number" && jitter > 0 ? `with ${writeMs(jitter)} jitter` : "";
     return { kind: "delay", sizeMs: typeof base === "number" ? base : undefined, unit };
   }
   if (typeof offset === "number" && (name === "worker-clock" || name === "redis-clock"))
     return {
-      kind: name === "worker-clock" ? "clock offset" : "offset of Redis's clock",
+      kind: name === "worker-clock" ? "clock offset" : "Redis clock offset",
       sizeMs: offset,
       write: writeOffset,
     };
   const sizeMs = lengthOfFaultMs(fault);
-  return { kind: pauseNames.get(name) ?? `${visible(name, 40)}${sizeMs === undefined ? "" : " for"}`, sizeMs };
+  return { kind: pauseNames.get(name) ?? visible(name, 40), sizeMs };
 }
 
 const writeMs = (ms: number): string => (ms < 1_000 ? `${formatNumber(ms, 3)} ms` : formatDuration(ms));

@@ -1,5 +1,6 @@
 import { commandsPerJob, perJob } from "../../harness/results/add-figures.ts";
 import type { ArmFigures, ArmResult, Latency } from "../../harness/results/lock-schema.ts";
+import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { formatMs, formatNumber, formatShare, nothing } from "../format.ts";
 
 /** One figure of a benchmark. Tables, plots and comparisons all read it from here. */
@@ -29,16 +30,24 @@ export function formatValue({ unit }: Pick<LoadFigure, "unit">, value: number | 
 export const showFigure = (figure: LoadFigure, figures: ArmFigures): string =>
   formatValue(figure, figure.read(figures));
 
-/** With fewer than 100 values, the P99 would only be the maximum. */
+/** A single round's p99 is only one sample of a spread or a comparison, so it needs fewer values than a figure that is reported. */
+const MIN_COUNT_FOR_ROUND_P99 = 100;
+
 function percentiles(metric: string, name: string, pick: (figures: ArmFigures) => Latency | undefined) {
-  const of = (key: "p50" | "p99" | "max", label: string, leastCount: number): LoadFigure => ({
+  const of = (key: "p50" | "p99" | "max", label: string): LoadFigure => ({
     metric: `${metric}.${key}`,
     name: [name, label],
     unit: "ms",
     better: "lower",
-    read: (figures) => ((pick(figures)?.count ?? 0) >= leastCount ? pick(figures)?.[`${key}Ms`] : undefined),
+    read(figures) {
+      const latency = pick(figures);
+      if (!latency?.count) return undefined;
+      const hasTail =
+        "round" in figures ? latency.count >= MIN_COUNT_FOR_ROUND_P99 : hasEnoughSamples(latency.count, 0.99);
+      return key !== "p99" || hasTail ? latency[`${key}Ms`] : undefined;
+    },
   });
-  return { p50: of("p50", "P50", 1), p99: of("p99", "P99", 100), max: of("max", "max", 1) };
+  return { p50: of("p50", "P50"), p99: of("p99", "P99"), max: of("max", "max") };
 }
 
 const grant = percentiles("grant", "To grant", ({ grant }) => grant);

@@ -8,18 +8,20 @@ import {
   UNKNOWN_CAUSE,
 } from "../../harness/results/lock-schema.ts";
 import { enumerate, formatNumber, formatShare, plural, visible } from "../format.ts";
+import { findSaturation } from "./bottleneck.ts";
 import { isPause, lengthOfFaultMs } from "./injected.ts";
-import { armTitle, isLiteral, lockArms, mainControl } from "./lock.ts";
+import { armTitle, describeTestedWorker, isLiteral, lockArms, mainControl } from "./lock.ts";
+import { explainBenchmarks } from "./lock-benchmarks.ts";
 
 const causeNames = new Map([
   [LONG_JOB, "a long job"],
-  ["redis-pause", "a pause of Redis"],
+  ["redis-pause", "a Redis pause"],
   ["worker-stop", "a paused worker"],
   ["worker-kill", "a killed worker"],
-  ["worker-clock", "the clock of a worker"],
-  ["redis-clock", "the clock of Redis"],
+  ["worker-clock", "a worker's clock offset"],
+  ["redis-clock", "Redis's clock offset"],
   ["latency", "network delay"],
-  [UNKNOWN_CAUSE, "no known cause"],
+  [UNKNOWN_CAUSE, "an unknown cause"],
 ]);
 
 /** A cause of duplicates in words. Rare faults keep their names. */
@@ -63,16 +65,18 @@ export function hasOnlyBursts(result: LockResult): boolean {
 /** What a reader needs beside the first figures to understand them. */
 export function explainFigures(result: LockResult): string[] {
   return [
+    ...explainBenchmarks(result),
     ...explainBursts(result),
     ...explainRedeliveryCheck(result),
     ...nameHarmlessFaults(result),
-    ...nameBacklog(result),
+    ...explainBacklog(result),
+    ...(result.status === "passed" && result.power ? [describeTestedWorker(result)] : []),
   ];
 }
 
 const explainBursts = (result: LockResult): string[] =>
-  hasOnlyBursts(result) && result.faults.some(({ name }) => name === "redis-pause")
-    ? ["No acquire met a pause: the queue pauses with Redis. With --queue-on own, calls meet it."]
+  !result.latency && hasOnlyBursts(result) && result.faults.some(({ name }) => name === "redis-pause")
+    ? ["No lock request overlapped a pause, because the queue pauses with Redis. Use --queue-on own to separate them."]
     : [];
 
 function explainRedeliveryCheck(result: LockResult): string[] {
@@ -81,9 +85,9 @@ function explainRedeliveryCheck(result: LockResult): string[] {
   const stopped = listCauses([literal]).filter(
     (cause) => cause !== UNKNOWN_CAUSE && !listCauses([control]).includes(cause),
   );
-  const also = stopped.length === 0 ? "" : `, also by ${enumerate(stopped.map(nameCause))}`;
+  const also = stopped.length === 0 ? "" : `, some because of ${enumerate(stopped.map(nameCause))}`;
   return [
-    `Workers skip jobs that the queue has handed on. With neither this nor a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
+    `A worker skips a job that was already redelivered to another worker. Without this check and without a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
   ];
 }
 
@@ -99,17 +103,32 @@ function nameHarmlessFaults(result: LockResult): string[] {
   const names = enumerate(timedByRedis.map(nameColumn));
   const why =
     harmless.includes("worker-clock") && timedByRedis.length > 0
-      ? ` A worker's clock cannot move the lease of ${names}: no command carries a time of day, so Redis alone times it.`
+      ? ` The commands of ${names} contain no timestamp, so only Redis's clock decides when the lock expires.`
       : "";
   return [`${capital(enumerate(harmless.map(nameCause)))} caused no duplicate.${why}`];
 }
 
-function nameBacklog({ arms }: LockResult): string[] {
-  const behind = arms.filter((arm) => !isLiteral(arm) && hasGrowingBacklog(arm));
+export function explainBacklog(result: LockResult): string[] {
+  const behind = result.arms.filter((arm) => !isLiteral(arm) && hasGrowingBacklog(arm));
   if (behind.length === 0) return [];
   const shares = behind.map((arm) => {
     const { grewBy = 0, arrived = 0 } = arm.backlog ?? {};
     return `${nameColumn(arm)}: by ${formatNumber(grewBy)} while ${formatNumber(arrived)} jobs arrived`;
   });
-  return [`The backlog grows (${shares.join("; ")}). A longer run would have longer waits.`];
+  return [`The backlog grew (${shares.join("; ")}). ${adviseOnBacklog(result)}`];
+}
+
+/** With random arrivals, jobs already queue for long when this share of the slots is in use. */
+const FULL_SLOTS = 0.8;
+
+function adviseOnBacklog(result: LockResult): string {
+  const { config, advice, arms } = result;
+  const [workers, concurrency] = [Number(config.workers), Number(config.concurrency)];
+  const saturation = arms.map(({ machine }) => machine && findSaturation(machine)).find(Boolean);
+  if (saturation) return `The machine could not keep up: ${saturation.why}. Use a lower --rate.`;
+  // Little's law: the average number of running jobs is their rate times their duration.
+  const running = advice.lockWorthIt.product ?? 0;
+  if (!(running > FULL_SLOTS * workers * concurrency)) return "A longer run would have longer waits.";
+  const suggested = Math.ceil((1.5 * running) / workers);
+  return `This rate needs about ${formatNumber(running)} concurrent jobs, and the workers have ${plural(workers * concurrency, "slot")}. Use --concurrency ${suggested}, or more --workers.`;
 }

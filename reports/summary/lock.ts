@@ -38,16 +38,17 @@ export function headline(result: LockResult): string {
   if (control === undefined || result.power === null || control.jobs.offered === 0) {
     return `The cost of ${names || "the lock"} was measured.`;
   }
-  // The count says which jobs are meant. In a trial, other jobs may run twice on purpose.
+  // Only the rounds count here. In a trial, jobs may run twice on purpose.
   const { offered, duplicated, maxExecutionsOfOneJob } = control.jobs;
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
-  const held =
+  const outcome =
     twice === 0
-      ? `None of ${plural(offered, "job")} ran twice with ${names}`
+      ? `No duplicates with ${names}`
       : `${formatNumber(twice)} of ${plural(offered * locks.length, "job")} ran twice with ${names}, which no lock could prevent`;
-  return isIncident(result)
-    ? `${held}. Without a lock, one job ran ${formatNumber(maxExecutionsOfOneJob)} times, and ${formatNumber(duplicated)} more than once.`
-    : `${held}. Without a lock, ${formatNumber(duplicated)} did.`;
+  if (isIncident(result))
+    return `${outcome}. Without a lock, one job ran ${formatNumber(maxExecutionsOfOneJob)} times, and ${formatNumber(duplicated)} ran more than once.`;
+  const checks = new Set(result.properties?.map(({ name }) => name)).size;
+  return `${outcome}. All ${checks > 1 ? `${checks} ` : ""}checks passed.`;
 }
 
 /** With `--preset incident` several workers get the same job, and the headline says how often it ran. */
@@ -101,11 +102,13 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
 /** As the command line takes it, in whole tenths of a second: `5.7s`. */
 const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 
-/** What stands below the headline of a run without a violation. */
-export function lockReason({ status, power, statusReason, config }: LockResult): string {
-  if (status !== "passed" || power === null) return statusReason;
-  const when = config.ack === "after" ? "after the release" : "inside the lock";
-  return `It holds for Holdfast's worker, which acknowledges ${when}. harness app tests yours.`;
+/** The text below the headline of a run without a violation. A pass under faults needs none. */
+export const lockReason = ({ status, power, statusReason }: LockResult): string | undefined =>
+  status === "passed" && power !== null ? undefined : statusReason;
+
+export function describeTestedWorker({ config }: LockResult): string {
+  const when = config.ack === "after" ? "after" : "before";
+  return `This run tested the built-in worker, which acknowledges each job ${when} it unlocks. Use \`harness app\` to test your own worker.`;
 }
 
 const trialNames: Readonly<Record<string, (lease: string) => string>> = {
@@ -120,10 +123,10 @@ export function trialSentences(result: LockResult): string[] {
   return [...realTrialSentences(result), ...(result.explored ?? []).map(exploredSentence)];
 }
 
-function exploredSentence({ arm, schedules, mistakes, command }: ExploredLock): string {
-  const found = mistakes.length === 0 ? "Nothing was found" : `Found: ${visible(mistakes.join(". "), 600)}`;
+function exploredSentence({ arm, schedules, mistakes, harmless, command }: ExploredLock): string {
+  const found = mistakes.length === 0 ? "No check failed" : `Found: ${visible(mistakes.join(". "), 600)}`;
   const said = schedules === 0 ? "no schedule ran in the time" : `${plural(schedules, "schedule")}. ${found}`;
-  return `Virtual time, ${visible(arm, 60)}: ${said}. For more: ${visible(command, 600)}`;
+  return `Virtual time, ${visible(arm, 60)}: ${said}.${harmless ? ` ${visible(harmless, 600)}` : ""} To search longer: ${visible(command, 600)}`;
 }
 
 /** Whether a defect from virtual time was also found anywhere in the run on real processes. */
@@ -243,7 +246,7 @@ export function adviceSentences(result: LockResult): { topic: string; text: stri
   if (advice.suggestedTtlMs !== null && !advice.notes.some(({ topic }) => topic === "ttl")) {
     sentences.push({
       topic: "TTL",
-      text: `Jobs held the lock for up to ${formatMs(advice.jobTimeP999Ms)} (P99.9${faults.length > 0 ? ", with the time that faults added" : ""}). For such jobs, take a TTL of at least ${formatMs(advice.suggestedTtlMs)} (1.5 ×), or renew the lock.`,
+      text: `Jobs held the lock for up to ${formatMs(advice.jobTimeP999Ms)}${faults.length > 0 ? ", including delays from faults" : ""}. For such jobs, use a TTL of at least ${formatMs(advice.suggestedTtlMs)} (1.5 ×), or renew the lock.`,
     });
   }
   const worth = describeWorth(result);

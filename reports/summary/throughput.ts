@@ -28,12 +28,12 @@ export function summariseThroughput(slices: FullLoadSlices): Throughput | undefi
   return { ...figures, interval: [Math.max(0, ratio - half) - 1, ratio + half - 1] };
 }
 
-/** "−24 % (−31 to −18 %)". */
+/** "−24% (95% CI −31 to −18)". */
 export function describeThroughputChange({ change, interval }: Throughput): string {
   const signed = (share: number) => `${share < 0 ? "−" : "+"}${formatNumber(Math.abs(100 * share))}`;
-  return `${signed(change)} %${interval ? ` (${interval.map(signed).join(" to ")} %)` : ""}`;
+  return `${signed(change)}%${interval ? ` (95% CI ${interval.map(signed).join(" to ")})` : ""}`;
 }
 
-/** So short a measurement has no more than two digits. */
+/** A measurement of a few seconds supports only two significant digits. */
 export const formatJobsPerSecond = (rate: number | undefined): string =>
   formatNumber(rate && Number(rate.toPrecision(2)));

@@ -3,7 +3,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
-import { type LockResult, lockResultSchema } from "../../harness/results/lock-schema.ts";
+import { type Latency, type LockResult, lockResultSchema } from "../../harness/results/lock-schema.ts";
+import { summariseLatencies } from "../../harness/statistics/histogram.ts";
 import { findPythonWithRedis } from "../e2e/interpreters.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { withRedis } from "./redis.ts";
@@ -141,35 +142,45 @@ export const saturation: Benchmark = {
   },
 };
 
-/** How late the load generator starts jobs. */
-export const lateness: Benchmark = {
-  name: "open loop",
-  method: "How late jobs of 1 ms start, with 4 workers, no faults, and 6 s for each rate",
+/** Whether the latency benchmark measures the lock, and not Holdfast. */
+export const acquireTail: Benchmark = {
+  name: "acquire latency",
+  method:
+    "The latency benchmark of `harness lock --faults none`: 4 workers, 300 acquires/s for 8 s, 3 runs. The peer is 4 warm ioredis processes on the same schedule",
   async run() {
-    const figures: Figure[] = [];
-    for (const rate of sized(["20/s", "2000/s"], ["20/s"])) {
-      const result = await harnessLock([
-        "--rate",
-        rate,
-        "--job-time",
-        "constant(1ms)",
-        "--duration",
-        `${LOAD_SECONDS}s`,
-      ]);
-      const { lateP50Ms, lateP99Ms, dropped } = lockArm(result).starts;
-      const late = (name: string, value: number | null): Figure => ({
-        name: `${name} at ${rate}`,
-        measured: `${value?.toFixed(2)} ms`,
-      });
-      figures.push({ ...late("P50", lateP50Ms), detail: true }, late("P99", lateP99Ms));
-      const name = `dropped at ${rate}`;
-      figures.push({ name, measured: String(dropped), detail: true });
+    const runs = [];
+    for (let round = 0; round < ROUNDS; round += 1) {
+      const [ours] = (await harnessLock(["--no-control", "--job-time", "20ms"])).latency!;
+      runs.push({ ours: ours!.acquire, bare: await bareLatency(ours!.perSecond) });
     }
-    return figures;
+    return (["p99", "p50"] as const).map((name) => {
+      const [ours, bare] = (["ours", "bare"] as const).map((side) =>
+        median(runs.map((run) => run[side][`${name}Ms`]!)),
+      );
+      return {
+        name: `acquire ${name}`,
+        measured: `${ours!.toFixed(2)} ms`,
+        peer: `bare ioredis ${bare!.toFixed(2)} ms`,
+        ratio: ours! / bare!,
+        goal: { atMost: 1.5 },
+      };
+    });
   },
 };
 
-async function harnessLock(args: string[]): Promise<LockResult> {
+function bareLatency(perSecond: number): Promise<Latency> {
+  return withRedis(async ({ port }) => {
+    const startMs = Date.now() + 3_000;
+    const start = (worker: number) => {
+      const args = [port, startMs + (1_000 * worker) / perSecond, perSecond / WORKERS, sized(8, 1)].map(String);
+      return execa(process.execPath, ["test/bench/programs/bare-acquire.mjs", ...args], { detached: true });
+    };
+    const outputs = await Promise.all(Array.from({ length: WORKERS }, (_, worker) => start(worker)));
+    return summariseLatencies(outputs.flatMap(({ stdout }) => JSON.parse(stdout)));
+  });
+}
+
+export async function harnessLock(args: string[]): Promise<LockResult> {
   const out = mkdtempSync(join(tmpdir(), "holdfast-bench-out-"));
   try {
     const common = [
@@ -194,7 +205,7 @@ async function harnessLock(args: string[]): Promise<LockResult> {
   }
 }
 
-function lockArm({ arms }: LockResult) {
+export function lockArm({ arms }: LockResult) {
   const arm = arms.find(({ role }) => role === "lock");
   if (!arm) throw new Error("the result has no lock arm");
   return arm;

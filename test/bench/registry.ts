@@ -12,7 +12,8 @@ import { convergeApplication, convergeLibraries, convergeRunner } from "./conver
 import { due } from "./due.ts";
 import type { Benchmark } from "./figure.ts";
 import { largeService } from "./large-service.ts";
-import { lateness, observerEffect, pythonLock, saturation } from "./lock.ts";
+import { loadGenerator } from "./load-generator.ts";
+import { acquireTail, observerEffect, pythonLock, saturation } from "./lock.ts";
 import { modelScripts } from "./model.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
@@ -27,10 +28,11 @@ import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
 
 /** Every benchmark, in the order of the table: the main results come first. */
 export const benchmarks: readonly Benchmark[] = [
+  acquireTail,
   observerEffect,
   pythonLock,
   saturation,
-  lateness,
+  loadGenerator,
   app,
   realRun,
   redelivery,

@@ -1,7 +1,8 @@
 import { plural } from "../../../reports/format.ts";
 import { armTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { type LockProgress, type Turn, turnsOf } from "../../lock/run/run.ts";
+import type { LockProgress } from "../../lock/run/run.ts";
+import { type Turn, turnsOf } from "../../lock/run/turns.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { Progress } from "../terminal.ts";
 
@@ -10,10 +11,10 @@ const EVERY_MS = 500;
 const BETWEEN_ROUNDS_MS = 700;
 
 /** Shows the progress of a lock run. */
-export function showLockProgress(plan: LockPlan, progress: Progress) {
+export function showLockProgress(plan: LockPlan, progress: Progress, benchmarksMs = 0) {
   const startedMs = performance.now();
   const turns = turnsOf(plan);
-  let latest: LockProgress | "starting servers and workers" | "measuring at full load" = "starting servers and workers";
+  let latest: LockProgress | string = "starting servers and workers";
   let turnStartedMs = startedMs;
   let twice = 0;
 
@@ -37,7 +38,7 @@ export function showLockProgress(plan: LockPlan, progress: Progress) {
       phase: `${nameOfTurn(plan, now.turn)}: ${now.phase}`,
       done: twice > 0 ? plural(twice, "duplicate") : undefined,
       elapsedMs,
-      totalMs: turnStartedMs - startedMs + leftMs,
+      totalMs: turnStartedMs - startedMs + leftMs + benchmarksMs,
       rate: now.phase === "load" && jobs > 0 ? { perSecond: jobs / seconds, unit: "jobs" } : undefined,
       faults: now.activeFaults(),
     });
@@ -51,8 +52,8 @@ export function showLockProgress(plan: LockPlan, progress: Progress) {
       latest = next;
       void draw();
     },
-    atFullLoad(): void {
-      latest = "measuring at full load";
+    atBenchmark(name: string, arm: string): void {
+      latest = `measuring the ${name} of ${arm}`;
     },
     end(): void {
       clearInterval(timer);
@@ -73,6 +74,6 @@ export function nameOfTurn(
     return `round ${round}${of}, ${role === "lock" ? title.name : title.role}`;
   }
   const index = trials.findIndex(({ plan }) => plan.rounds[0]?.round === round);
-  if (index < 0) return `replaying a defect of the search, ${arm}`;
+  if (index < 0) return `replaying a defect found in virtual time, ${arm}`;
   return `trial ${index + 1} of ${trials.length} (${trials[index]!.scenario}), ${arm}`;
 }

@@ -15,6 +15,7 @@ import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/p
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
+import { benchmarkScale } from "../../lock/benchmark/phase.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import {
@@ -85,7 +86,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     searchedLocks,
     uncontestedLocks:
       costOnly(plan) && !hasRivalLoops(plan) ? locks.filter((lock) => lock.family === "own" && !lock.isBridged) : [],
-    measuresFullLoad: hasTrials(options),
+    hasBenchmarks: hasBenchmarks(options, plan),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
@@ -228,11 +229,19 @@ const isSpecial = ({ values, origins }: LockOptions): boolean =>
   values.rate === "max" ||
   !values.control;
 
-/** The trials need servers that the run starts, the built-in fault proxy, and workers on this machine. */
-function hasTrials(options: LockOptions): boolean {
-  const { redis, toxiproxy, remoteWorkers, topology } = options.values;
+/** Trials and benchmarks need servers that the run starts, the built-in fault proxy, and workers on this machine. */
+function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockValues): boolean {
   const elsewhere = redis.length > 0 || toxiproxy !== undefined || remoteWorkers > 0;
-  return !isSpecial(options) && !elsewhere && (topology === "single" || topology === "redlock");
+  return !elsewhere && (topology === "single" || topology === "redlock");
+}
+
+const hasTrials = (options: LockOptions): boolean => !isSpecial(options) && isSelfContained(options.values);
+
+/** Sweeps and `--rate max` are benchmarks themselves. Other special experiments skip the benchmarks if the user shortened them. */
+function hasBenchmarks(options: LockOptions, plan: LockPlan): boolean {
+  const { values } = options;
+  if (values.sweep !== undefined || values.rate === "max" || !isSelfContained(values)) return false;
+  return !isSpecial(options) || benchmarkScale(plan) === 1;
 }
 
 interface Shape {

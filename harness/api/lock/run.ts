@@ -9,22 +9,24 @@ import { StorageError, writing } from "../../core/storage-error.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory, tornWarnings } from "../../history/read.ts";
+import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
+import type { Benchmarks } from "../../lock/benchmark/run-benchmarks.ts";
 import { assembleLockResult, type LockRunMeta, resultOfRun } from "../../lock/judge-run.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { loadChecks } from "../../lock/own-checks.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
-import { summariseFullLoad } from "../../lock/result/full-load.ts";
-import { startServersAndRun, turnsOf } from "../../lock/run/run.ts";
+import { startServersAndRun } from "../../lock/run/run.ts";
 import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
+import { turnsOf } from "../../lock/run/turns.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
 import type { PlannedParts } from "../../lock/virtual/long-run.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
 import { applyAccepted } from "../../results/known.ts";
-import type { ExploredLock, FullLoadSlices, LockResult } from "../../results/lock-schema.ts";
+import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
@@ -49,12 +51,12 @@ export interface LockRequest extends ResolvedRequest {
   parts?: PlannedParts | undefined;
   /** With `--sweep`. The plan is then that of its first step. */
   sweep?: PlannedSweep | undefined;
-  /** These locks are also searched in virtual time, beside the rounds. */
+  /** These locks are also searched in virtual time, before their rounds. */
   searchedLocks: readonly MatrixLock[];
   /** The user's locks, if the plan only measures their cost. Each meets rivals once after the rounds, in virtual time. */
   uncontestedLocks?: readonly MatrixLock[] | undefined;
-  /** True: the run ends with a short measurement at full load. */
-  measuresFullLoad?: boolean;
+  /** True: the run ends with the latency and throughput benchmarks. */
+  hasBenchmarks?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
   externalServers: readonly NodeAddress[];
   /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
@@ -110,7 +112,6 @@ async function recordInPieces(
       environment,
       io: pieceIo,
       search: undefined,
-      fullLoad: new Map(),
       triesLocksFirst,
     };
     const { error } = await runAndStoreHistory(piece, options);
@@ -144,15 +145,13 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   run.begin((reason) => unfinished(request, metaNow(reason)));
 
   const search = await startSearch(request, run, io);
-  const fullLoad: FullLoad = new Map();
-  const { error, hadServers } = await runAndStoreHistory(request, {
+  const { error, hadServers, benchmarks } = await runAndStoreHistory(request, {
     run,
     folder,
     redis,
     environment,
     io,
     search,
-    fullLoad,
   });
   const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
   if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
@@ -165,12 +164,14 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   storedPlan = folder.writePlan(played);
   const meta = metaNow(run.interruption());
   run.save(meta.interrupted ?? NOT_JUDGED);
-  const allWarnings = [...(meta.warnings ?? []), ...warnings];
+  const allWarnings = [...(meta.warnings ?? []), ...warnings, ...(benchmarks?.warnings ?? [])];
+  const { latency = [], fullLoad = [] } = benchmarks ?? {};
   const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
   return {
     ...result,
     ...(explored.length > 0 && { explored }),
-    ...(fullLoad.size > 0 && { fullLoad: summariseFullLoad(fullLoad, played) }),
+    ...(latency.length > 0 && { latency }),
+    ...(fullLoad.length > 0 && { fullLoad }),
   };
 }
 
@@ -316,9 +317,6 @@ function metaOf({ plan, config, replay, lacksRedis }: LockRequest, storedPlan: {
 const unfinished = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
   assembleLockResult({ plan, armRounds: [] }, {}, meta);
 
-/** By the name of the lock. */
-type FullLoad = Map<string, FullLoadSlices>;
-
 interface ExperimentOptions {
   run: Run<"lock">;
   /** Gets the journals and the history. */
@@ -329,23 +327,22 @@ interface ExperimentOptions {
   environment: ServerEnvironment;
   io: CommandIo;
   search: Search | undefined;
-  /** Gets the figures of the measurement at full load. */
-  fullLoad: FullLoad;
 }
 
 /** Runs the plan, and merges the journals into the history. Returns the error that ended the run early. */
 async function runAndStoreHistory(
   request: LockRequest,
-  { run, folder, triesLocksFirst, redis, environment, io, search, fullLoad }: ExperimentOptions,
-): Promise<{ error?: unknown; hadServers: boolean }> {
+  { run, folder, triesLocksFirst, redis, environment, io, search }: ExperimentOptions,
+): Promise<{ error?: unknown; hadServers: boolean; benchmarks?: Benchmarks | undefined }> {
   const { plan, externalServers, toxiproxyUrl } = request;
   const { startedAt } = run;
   const hosts = await remoteHosts(request, io);
   const startedAtMonotonicNs = String(process.hrtime.bigint());
-  const shown = showLockProgress(plan, io.progress);
+  const shown = showLockProgress(plan, io.progress, request.hasBenchmarks ? expectedBenchmarksMs(plan) : 0);
   let brokeOff: unknown;
+  let benchmarks: Benchmarks | undefined;
   try {
-    await startServersAndRun({
+    benchmarks = await startServersAndRun({
       plan,
       runId: folder.id,
       folder: folder.path,
@@ -362,9 +359,8 @@ async function runAndStoreHistory(
       runsAlone: request.sweep !== undefined,
       moreTrials: search?.trials,
       onProgress: shown.at,
-      fullLoad: request.measuresFullLoad
-        ? { onBegin: shown.atFullLoad, onMeasured: (arm, slices) => fullLoad.set(arm, slices) }
-        : undefined,
+      searchEnded: search?.ended,
+      onBenchmark: request.hasBenchmarks ? shown.atBenchmark : undefined,
     });
   } catch (error) {
     brokeOff =
@@ -386,7 +382,7 @@ async function runAndStoreHistory(
     if (!(error instanceof StorageError)) throw error;
     return { error: brokeOff ?? error, hadServers };
   }
-  return { error: brokeOff, hadServers };
+  return { error: brokeOff, hadServers, benchmarks };
 }
 
 /** Whether the run began before this error ended it. It did not if a usage error came before the first event. */

@@ -7,7 +7,7 @@ import { type Explored, explore, letsRivalsIn } from "../../lock/explore/explore
 import { planOf } from "../../lock/explore/play.ts";
 import { stepsOf } from "../../lock/explore/schedule.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
-import { turnsOf } from "../../lock/run/run.ts";
+import { turnsOf } from "../../lock/run/turns.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -16,6 +16,7 @@ import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 
 export interface Search {
+  ended: Promise<void>;
   /** Waits for the end of the search, and returns the trials that replay its defects on real processes. */
   trials(): Promise<readonly PlannedTrial[]>;
   /** Ends the search, and returns its findings and the trials that were asked for. */
@@ -37,7 +38,7 @@ const MAX_SCHEDULES = 2_000;
 const MAX_REPLAYS = 3;
 const LONGEST_REPLAY_MS = 15_000;
 
-/** Searches the locks in virtual time while the rounds run. Real processes meet only a few faults, and the search tries hundreds. */
+/** Searches the locks in virtual time while the first baselines run. Real processes get only a few faults, and the search tries hundreds. */
 export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: Run<"lock">, io: CommandIo): Search {
   const over = new AbortController();
   const signal = AbortSignal.any([io.signal, over.signal]);
@@ -57,14 +58,18 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
     if (explored.gap && explored.defects.length === 0) throw new Error(explored.gap);
     const defects = gravestDefectsFirst(explored.defects);
     const titles = defects.map(({ findings }) => causeInSchedule(findings).title);
+    const harmless = describeHarmless(explored);
+    // Users can act only on remarks about their own lock. Those about a built-in lock stay in the report.
+    const warnings = [...explored.warnings, ...(harmless && lock.family === "own" ? [harmless] : [])];
     found.explored.push({
       arm: lock.name,
       schedules: explored.tried.schedules,
       mistakes: [...new Set(titles)],
+      harmless,
       ...tableOf({ ...explored, defects }),
       command: writeCommand(lock, seed, io),
     });
-    found.warnings.push(...warningsOf(explored).map((warning) => `${lock.name} in virtual time: ${warning}`));
+    found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
     if (explored.doubt) found.doubts.push(explored.doubt);
     // The replays need what the trials need.
     if (!plan.trials) return;
@@ -87,6 +92,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
   })();
   let replayed: PlannedTrial[] = [];
   return {
+    ended: searching,
     async trials() {
       await searching;
       replayed = found.trials;
@@ -100,11 +106,11 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
   };
 }
 
-/** What the search could not test, and in one entry all that looked wrong. */
-function warningsOf({ warnings, suspicions }: Explored): string[] {
-  if (suspicions.length === 0) return warnings;
+/** Everything that looked wrong without breaking a check, as one text. */
+function describeHarmless({ suspicions }: Explored): string | undefined {
+  if (suspicions.length === 0) return undefined;
   const titles = new Set(suspicions.map(({ findings }) => causeInSchedule(findings).title));
-  return [...warnings, `${[...titles].join(". ")}. This did no harm in any schedule.`];
+  return `${[...titles].join(". ")}. This did no harm in any schedule.`;
 }
 
 const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo): string =>

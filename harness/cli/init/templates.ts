@@ -19,7 +19,7 @@ export default defineConfig({
     ttl: "15s",
     workers: 4,
     rate: "1200/min",
-    faults: "article",
+    faults: "default",
   },
   converge: {
     crdt: ["./my-replicas.ts", "./my-crdt.ts"],

@@ -107,7 +107,8 @@ export function resolveEntries(entries: readonly FaultEntry[], context: PlanCont
   });
   refuseUnusedSizes(entries, context);
   const [only, ...others] = entries;
-  return { specs, profile: only && others.length === 0 ? profileOf(only)?.name : undefined };
+  const profile = only && others.length === 0 ? profileOf(only) : undefined;
+  return { specs, profile: profile?.storedName ?? profile?.name };
 }
 
 function refuseNoneBesideOthers(entries: readonly FaultEntry[]): void {
@@ -125,7 +126,9 @@ function refuseUnusedSizes(entries: readonly FaultEntry[], { sizes = {}, hasBrid
     const ms = sizes[name];
     if (ms === undefined || entries.some((entry) => profileOf(entry)?.sizes?.includes(name))) continue;
     const flag = `--${flagName(name)}`;
-    const profiles = faultProfiles.filter((profile) => profile.sizes?.includes(name)).map((profile) => profile.name);
+    const profiles = faultProfiles
+      .filter((profile) => profile.sizes?.includes(name) && profile.name !== profile.storedName)
+      .map((profile) => profile.name);
     const way = ms === 0 ? "name only the faults that you want" : `write ${sizedFaults[name].write(ms)}`;
     throw impossible(
       `${flag} changes only the fault profile ${profiles.join(" or ")}, and this run has other faults. ` +

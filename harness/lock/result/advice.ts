@@ -49,7 +49,7 @@ function ttlNotes({ jobTimeP999Ms, suggestedTtlMs }: ReturnType<typeof ttlAdvice
     {
       topic: "ttl",
       text:
-        `The TTL of this run, ${duration(ttlMs * 1e6)}, is ${relation} the time for which its ${kind} jobs held the lock: ${duration(jobTimeP999Ms * 1e6)} (P99.9, with any pauses). ` +
+        `The TTL of this run, ${duration(ttlMs * 1e6)}, is ${relation} the time for which its ${kind} jobs held the lock: up to ${duration(jobTimeP999Ms * 1e6)}, including pauses. ` +
         `For such jobs, use a TTL of ${duration(suggestedTtlMs * 1e6)} or more, or renew the lock while the job runs.`,
     },
   ];

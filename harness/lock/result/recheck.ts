@@ -62,7 +62,7 @@ export async function recheck(
     unknown: gap === undefined ? doubts : [gap, ...doubts],
     interrupted,
   });
-  return { run, result: { ...result, explored: stored.explored, fullLoad: stored.fullLoad } };
+  return { run, result: { ...result, explored: stored.explored, fullLoad: stored.fullLoad, latency: stored.latency } };
 }
 
 export function readPlan(folder: string): LockPlan {

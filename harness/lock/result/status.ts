@@ -85,7 +85,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
   if (seen === 0) {
     return (
       `Without a lock, no job ran twice at the same time in ${duration(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ` +
-      "More time may not help. Use stronger faults, such as `--faults article`, " +
+      "More time may not help. Use stronger faults, such as `--faults default`, " +
       `or jobs that take longer than the visibility timeout of ${duration(plan.visibilityMs * 1e6)}.`
     );
   }

@@ -2,7 +2,7 @@ import type { PlannedArrival } from "../../contracts/lock-plan.ts";
 import type { QueuedJob, QueueProducer } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import type { Journal } from "../../history/journal.ts";
+import { type Journal, nullJournal } from "../../history/journal.ts";
 
 /** Timers are late by up to a millisecond. So the timer ends this early, and short naps fill the rest, µs. */
 const WAKE_EARLY_US = 1_200;
@@ -15,6 +15,11 @@ const NAP_US = 200;
 const NAP_WHILE_UNCONFIRMED_US = 50;
 /** How much longer than requested a nap takes (the kernel's timer slack), µs. */
 const NAP_SLACK_US = 60;
+
+/** Naps cost processor time before every job. If jobs come closer than this on average, a timer sends them in batches instead, µs. */
+const MIN_GAP_FOR_NAPS_US = 4_000;
+/** A generator that is behind its schedule still lets the event loop read replies after this many jobs. */
+const MAX_BATCH = 200;
 
 const WARM_UP_JOBS = 50;
 const WARM_UP_EVERY_US = 200;
@@ -71,15 +76,19 @@ export function produce(
     }
   }
 
+  const nowUs = (): number => journal.now() / 1000;
+  const longestNapUs = (): number => (unsettled.size > 0 ? NAP_WHILE_UNCONFIRMED_US : NAP_US);
+  const isDense = arrivals.length > MAX_BATCH && (arrivals.at(-1)?.atUs ?? 0) / arrivals.length < MIN_GAP_FOR_NAPS_US;
+
   async function sendAll(): Promise<void> {
     for (const arrival of arrivals) {
       const atUs = loadStartNs / 1000 + arrival.atUs;
-      await (waitUntil?.(atUs * 1000) ??
-        until(atUs, {
-          nowUs: () => journal.now() / 1000,
-          longestNapUs: () => (unsettled.size > 0 ? NAP_WHILE_UNCONFIRMED_US : NAP_US),
-          signal,
-        }));
+      if (waitUntil) await waitUntil(atUs * 1000);
+      else if (!isDense) await until(atUs, { nowUs, longestNapUs, signal });
+      else {
+        if (sentCount % MAX_BATCH === 0) await new Promise((resolve) => setImmediate(resolve));
+        while (nowUs() < atUs && !signal.aborted) await sleepUnlessAborted((atUs - nowUs()) / 1000, signal);
+      }
       if (signal.aborted) return;
       sentCount += 1;
       const adding = add(arrival);
@@ -102,9 +111,7 @@ export function produce(
  * first, which would make the first jobs of a round late.
  */
 export async function warmUpProducer(): Promise<void> {
-  const startNs = process.hrtime.bigint();
-  const now = () => Number(process.hrtime.bigint() - startNs);
-  const journal: Journal = { now, record() {}, recordJson() {}, flush() {}, close() {} };
+  const journal = nullJournal(process.hrtime.bigint());
   const nowhere = { add: async () => {} };
   const arrivals = Array.from({ length: WARM_UP_JOBS }, (_, index) => ({
     job: `warm-up-${index}`,
@@ -113,7 +120,7 @@ export async function warmUpProducer(): Promise<void> {
     atUs: index * WARM_UP_EVERY_US,
   }));
   const { signal } = new AbortController();
-  const production = produce(arrivals, { queue: nowhere, journal, loadStartNs: now(), signal });
+  const production = produce(arrivals, { queue: nowhere, journal, loadStartNs: journal.now(), signal });
   await production.sent;
   await production.settled();
 }

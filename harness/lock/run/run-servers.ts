@@ -76,6 +76,8 @@ interface RunServersOptions {
   /** A Toxiproxy server to use in place of the built-in proxy. */
   toxiproxyUrl?: URL | undefined;
   runId: string;
+  /** True: start a separate server for the queue, even if the plan does not use one. */
+  needsQueueServer?: boolean;
 }
 
 /** How long a node may take to answer after everything was healed, ms. */
@@ -93,7 +95,7 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
   const [topology, witness, ownQueue, mutex] = await Promise.all([
     openTopology(options, network),
     start("witness"),
-    plan.queueOn === "own" || plan.trials ? start("queue") : undefined,
+    plan.queueOn === "own" || plan.trials || options.needsQueueServer ? start("queue") : undefined,
     startMutexServer(),
   ]);
   const { nodes, clientNodes } = topology;

@@ -1,35 +1,22 @@
 import { setMaxListeners } from "node:events";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import type { LockNode } from "../../contracts/lock-adapter.ts";
-import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
-import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
-import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
-import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
-import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER, journalPath, openJournal } from "../../history/journal.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import type { FullLoadSlices } from "../../results/lock-schema.ts";
-import type { WorkerAssignment } from "../messages.ts";
-import type { RemoteHosts } from "../remote/hosts.ts";
+import { type BenchmarkName, type Benchmarks, runBenchmarks } from "../benchmark/run-benchmarks.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
-import { measureSlices } from "./full-load.ts";
 import { watchProcessors } from "./processors.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
+import { loadProducer, type Turn, turnsOf, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
 import { readWitness, type WitnessReader } from "./witness.ts";
-import {
-  createRoundWorkers,
-  type RoundWorkers,
-  type StartWorkerProcess,
-  startWorkerProcess,
-  WorkerRefusal,
-} from "./worker-process.ts";
+import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
 
 /** The progress of a run. It is reported at each change of phase. */
 export interface LockProgress {
@@ -45,24 +32,14 @@ export interface LockProgress {
   activeFaults(): readonly string[];
 }
 
-interface LockRunOptions {
+interface LockRunOptions extends Omit<WorkerSetup, "servers"> {
   plan: LockPlan;
-  runId: string;
-  /** The run folder; journals are written below it. */
-  folder: string;
-  /** A folder for the servers' files. The caller removes it at the end. */
-  temporaryFolder: string;
   redis: RedisInstallation;
   environment: ServerEnvironment;
-  supervisor: Supervisor;
   /** Redis servers of the user, which run already. Empty: the run starts its own. */
   externalServers: readonly NodeAddress[];
   /** A Toxiproxy server that takes the place of the built-in proxy. */
   toxiproxyUrl?: URL | undefined;
-  /** Hosts that have joined, and run some of the workers. */
-  hosts?: RemoteHosts | undefined;
-  /** CLOCK_MONOTONIC at the start, ns, decimal. The times in the journals count from it. */
-  startedAtMonotonicNs: string;
   /** Ends the run early: the load stops, the faults are healed, and what was recorded is kept. */
   signal: AbortSignal;
   /** False: the locks are not tried before the first round. */
@@ -72,19 +49,10 @@ interface LockRunOptions {
   /** Further trials, which are not known when the run begins. Asked for when the others are over. */
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
-  /** If set, the run ends with a short measurement at full load. It is not recorded in the history. */
-  fullLoad?: { onBegin(): void; onMeasured(arm: string, slices: FullLoadSlices): void } | undefined;
-}
-
-/** One round of one arm. */
-export interface Turn {
-  /** The plan of the comparison, or of a trial. */
-  plan: LockPlan;
-  round: PlannedRound;
-  arm: PlannedArm;
-  armIndex: number;
-  /** Absent: the turn belongs to the comparison. */
-  trial?: PlannedTrial;
+  /** Resolves when the search in virtual time is over. No round of a lock starts before that, because its calls are timed. */
+  searchEnded?: Promise<void> | undefined;
+  /** If set, the run ends with benchmarks, which are not in the history. It is called as each one starts. */
+  onBenchmark?: ((name: BenchmarkName, arm: string) => void) | undefined;
 }
 
 /**
@@ -92,12 +60,14 @@ export interface Turn {
  * servers, proxy and workers have ended when this returns.
  * @throws Error when the run could not go on. What was recorded until then stays in the journals
  */
-export async function startServersAndRun(options: LockRunOptions): Promise<void> {
+export async function startServersAndRun(options: LockRunOptions): Promise<Benchmarks | undefined> {
+  const { onBenchmark } = options;
   const sets = countServerSets(options);
   const opening = Array.from({ length: sets.forRounds + sets.forTrials }, (_, index) => {
     const temporaryFolder = join(options.temporaryFolder, index === 0 ? "servers" : `servers-${index + 1}`);
     mkdirSync(temporaryFolder);
-    return startRunServers({ ...options, temporaryFolder, keyPrefix: keyPrefixOf(options.runId) });
+    const needsQueueServer = index === 0 && onBenchmark !== undefined;
+    return startRunServers({ ...options, temporaryFolder, needsQueueServer, keyPrefix: keyPrefixOf(options.runId) });
   });
   const opened = await unlessAborted(options.signal, Promise.all(opening)).catch((error: unknown) => {
     // Closes all servers, including those that are still starting.
@@ -107,58 +77,13 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
   const [servers, ...spareServers] = opened.slice(0, sets.forRounds) as [RunServers, ...RunServers[]];
   const trialServers = opened.slice(sets.forRounds);
   const playing = { ...options, servers, triesLocksFirst: options.triesLocksFirst ?? true };
-  const [firstAtFullLoad] = options.fullLoad ? turnsAtFullLoad(options.plan) : [];
-  let startedAhead: RoundWorkers | undefined;
-  const onLastLoad = () => {
-    startedAhead ??= firstAtFullLoad && workersAtFullLoad(firstAtFullLoad, playing);
-  };
   try {
-    await playTurns({ ...playing, spareServers, trialServers, onLastLoad });
-    if (options.fullLoad) await measureFullLoad(playing, options.fullLoad, startedAhead);
+    await playTurns({ ...playing, spareServers, trialServers });
+    // Even idle servers wake up many times a second, which would disturb the benchmarks.
+    await Promise.all(opened.splice(1).map((one) => one.close()));
+    return onBenchmark && (await runBenchmarks({ ...playing, onBenchmark }));
   } finally {
-    startedAhead?.kill();
     await Promise.all(opened.map((one) => one.close()));
-  }
-}
-
-const turnsAtFullLoad = (plan: LockPlan): Turn[] =>
-  turnsOfPart({ ...plan, queueOn: "own", trace: false, timesReference: false, rounds: plan.rounds.slice(0, 1) }).filter(
-    ({ arm }) => arm.role === "lock",
-  );
-
-/** These workers reach Redis directly, because the proxy would be measured, too. */
-function workersAtFullLoad(turn: Turn, options: PlayTurnsOptions): RoundWorkers {
-  const { servers } = options;
-  const lockNodes = servers.topology.clientNodes.map(({ direct: { host, port, db } }) => ({ host, port, db }));
-  return workersFor(turn, { ...options, servers: { ...servers, lockNodes, markOf: () => ({}) } }, "full-load");
-}
-
-/**
- * Measures each lock, one after the other.
- * @param startedAhead the workers of the first lock, if they run already
- */
-async function measureFullLoad(
-  options: PlayTurnsOptions,
-  { onBegin, onMeasured }: NonNullable<LockRunOptions["fullLoad"]>,
-  startedAhead: RoundWorkers | undefined,
-): Promise<void> {
-  const { plan, servers, signal } = options;
-  if (signal.aborted) return;
-  onBegin();
-  for (const [index, turn] of turnsAtFullLoad(plan).entries()) {
-    const workers = (index === 0 && startedAhead) || workersAtFullLoad(turn, options);
-    const queue = (await loadProducer(plan))(servers.queueNodes(turn.plan).direct, keyPrefixOf(options.runId));
-    try {
-      await unlessAborted(signal, Promise.all([workers.load(), servers.empty()]));
-      const measuring = measureSlices(queue, workers, plan.workers * plan.concurrency, signal);
-      onMeasured(turn.arm.name, await Promise.race([measuring, workers.broken]));
-    } catch {
-      // The rounds have decided the verdict. Without this figure, the report shows a dash.
-      if (signal.aborted) return;
-    } finally {
-      workers.kill();
-      await queue.close();
-    }
   }
 }
 
@@ -177,21 +102,15 @@ function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone
   return { forRounds: baselines > 1 ? 3 : 2, forTrials: Math.min(2, plan.trials?.length ?? 0) };
 }
 
-interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment"> {
-  /** Servers and network that fit the plan. They are emptied before each round. The caller closes them. */
-  servers: RunServers;
+interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment">, WorkerSetup {
   /** Further sets of servers. Then the load of a round begins while the queue of the round before drains. */
   spareServers?: readonly RunServers[] | undefined;
   /** Sets of servers for the trials. Then these run beside each other, and beside the last baselines. */
   trialServers?: readonly RunServers[] | undefined;
-  /** Called when the load of the last known turn has begun, if other processes may start beside it. */
-  onLastLoad?: (() => void) | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
   /** How long workers may take to end, beyond the TTL and the longest job, ms. */
   finishGraceMs?: number;
-  /** Starts the workers' processes. Absent: every worker is a new one. */
-  startProcess?: StartWorkerProcess;
 }
 
 /** A set of servers. It runs one round at a time. */
@@ -299,10 +218,19 @@ class TurnPlayer {
     while (this.next < this.turns.length) {
       const serverSet = this.serverSetOf(this.next);
       await serverSet.idle;
+      await this.waitForQuiet(this.turns[this.next] as Turn);
       if (this.options.signal.aborted) return;
       this.startNextWorkers();
       await this.begin(this.next++, serverSet, this.waiting.shift() as RoundWorkers);
     }
+  }
+
+  /** Delays a lock's round until the search is over. A round without faults only measures, so it also waits for all draining. */
+  private async waitForQuiet({ arm, round, trial }: Turn): Promise<void> {
+    const { signal, searchEnded } = this.options;
+    if (arm.role !== "lock" || trial) return;
+    await unlessAborted(signal, searchEnded);
+    if (round.faults.length === 0) await Promise.all(this.serverSets.map(({ idle }) => idle));
   }
 
   /** Waits for the turns that have begun. */
@@ -338,10 +266,7 @@ class TurnPlayer {
         // Once the next turn has begun, only that one reports its progress.
         if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
         const hasRoom = this.hasRoom(index);
-        if (hasRoom && phase.phase === "load") {
-          this.startNextWorkers(countTurnsAhead(turn));
-          if (index === turns.length - 1) options.onLastLoad?.();
-        }
+        if (hasRoom && phase.phase === "load") this.startNextWorkers(countTurnsAhead(turn));
         if (phase.phase !== (hasRoom && this.hasRoom(index + 1) ? "load" : "drain")) return;
         this.startNextWorkers();
         if (this.serverSets.length > 1) nextMayBegin();
@@ -464,85 +389,6 @@ function armRoundTrace({ topology, workerAt, proxyTraces }: RunServers, startNs:
       await running?.stop(TRACE_END_MS);
     },
   };
-}
-
-/** Every round of every arm, in the order of the plan. The trials come last. */
-export function turnsOf(plan: LockPlan): Turn[] {
-  return [...turnsOfPart(plan), ...turnsOfTrials(plan.trials)];
-}
-
-const turnsOfTrials = (trials: readonly PlannedTrial[] = []) =>
-  trials.flatMap((trial) => turnsOfPart(trial.plan).map((turn) => ({ ...turn, trial })));
-
-const turnsOfPart = (plan: LockPlan): Turn[] =>
-  plan.rounds.flatMap((round) =>
-    round.order.map((armIndex) => ({ plan, round, arm: plan.arms[armIndex] as PlannedArm, armIndex })),
-  );
-
-/** Connects to the queue of a plan, to add jobs. */
-export type ConnectProducer = (node: LockNode, keyPrefix: string) => QueueProducer;
-
-export async function loadProducer({
-  queue: { path, options = {} },
-  visibilityMs,
-}: LockPlan): Promise<ConnectProducer> {
-  const create = exportedFunction<QueueModule["createProducer"]>(await loadModule(path), "createProducer", path);
-  return (node, keyPrefix) => create({ node, keyPrefix, visibilityMs, options });
-}
-
-function workersFor(
-  { plan, round, arm, armIndex }: Turn,
-  {
-    runId,
-    folder,
-    temporaryFolder,
-    supervisor,
-    hosts,
-    servers,
-    startedAtMonotonicNs,
-    startProcess = startWorkerProcess,
-  }: PlayTurnsOptions,
-  purpose: "round" | "first-try" | "full-load" = "round",
-): RoundWorkers {
-  const { rounds: _, trials: __, ...settings } = plan;
-  const assign = (worker: number, incarnation: number): WorkerAssignment => ({
-    plan: settings,
-    arm: withMutexServer(arm, servers),
-    round: round.round,
-    worker,
-    incarnation,
-    startedAtMonotonicNs,
-    journalFile:
-      purpose === "round"
-        ? journalPath(folder, round.round, armIndex, `worker${worker}.${incarnation}`)
-        : join(temporaryFolder, `${purpose}-${armIndex}-${worker}.ndjson`),
-    lockNodes: servers.lockNodes,
-    discoverable: servers.topology.nodes.flatMap(({ address, direct }) =>
-      [address, direct].map(({ host, port }) => ({ host, port })),
-    ),
-    queueNode: servers.queueNodes(plan).ofWorkers,
-    witnessNode: servers.witnessNode,
-    keyPrefix: keyPrefixOf(runId),
-    ...servers.markOf(worker),
-  });
-  const workers = createRoundWorkers({
-    count: plan.workers,
-    assign,
-    startProcess(worker) {
-      const options = { ...worker, supervisor };
-      return startProcess(hosts?.runsWorker(worker.assignment.worker) ? hosts.withProcess(options) : options);
-    },
-  });
-  // Loading begins at once. The round waits for it, and gets its error there.
-  workers.load().catch(() => {});
-  return workers;
-}
-
-/** The lock that asks the run's mutex server gets the server's address as an option. */
-function withMutexServer(arm: PlannedArm, { mutexAddress }: RunServers): PlannedArm {
-  const { lock } = arm;
-  if (lock.name !== MUTEX_SERVER) return arm;
-  return { ...arm, lock: { ...lock, options: { ...lock.options, address: mutexAddress } } };
 }
 
 function progressOf(turn: Turn, done: number, phase: ArmRoundPhase, witness: WitnessReader): LockProgress {

@@ -11,6 +11,8 @@ import { createFailureChannel, withinTime } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
+import type { CallSchedule, TimedCycle } from "../benchmark/time-calls.ts";
+import type { SliceSchedule, TimedJobs } from "../benchmark/time-jobs.ts";
 import { hostNameFlag, hostNameOf } from "../host-name.ts";
 import {
   endFromOutside,
@@ -38,8 +40,9 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   tryLock(): Promise<void>;
   /** Resolves when the worker waits for jobs. With `--rate max`, it resolves when the work is over. */
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
-  /** Jobs that begin from now on run without the lock, or with it again. Absent in virtual time. */
-  bypassLock?(isBypassed: boolean): Promise<void>;
+  /** The worker's part of the two benchmarks. Absent in virtual time. */
+  timeCalls?(schedule: CallSchedule): Promise<TimedCycle[]>;
+  timeJobs?(schedule: SliceSchedule): Promise<TimedJobs>;
   /** Resolves when the worker has ended its jobs and is gone; rejects when it ended in another way. */
   finish(): Promise<void>;
   /** SIGKILL, also when the process is stopped. */
@@ -143,7 +146,8 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     tryLock: () => answered(channel.call("tryLock"), BUSY_LIMIT_MS),
     // If the call fails, the history shows a worker that takes no jobs.
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
-    bypassLock: (isBypassed) => answered(channel.call("bypassLock", isBypassed)),
+    timeCalls: (schedule) => channel.call("timeCalls", schedule),
+    timeJobs: (schedule) => channel.call("timeJobs", schedule),
     stop: () => connected.stop(),
     async resume() {
       connected.signal("SIGCONT");
@@ -335,8 +339,10 @@ export interface RoundWorkers {
   /** Has each worker acquire and release once. Rejects with a WorkerRefusal when the lock cannot reach its server or log in. */
   tryLock(): Promise<void>;
   takeJobs(triggersFor: (worker: number) => ArmedTrigger[]): Promise<void>;
-  /** Jobs that begin from now on run without the lock, or with it again. */
-  bypassLock(isBypassed: boolean): Promise<void>;
+  /** Runs a phase of the latency benchmark on all workers. */
+  timeCalls(schedule: CallSchedule): Promise<TimedCycle[]>;
+  /** Runs a phase of the throughput benchmark, with one result for each worker. */
+  timeJobs(schedule: SliceSchedule): Promise<TimedJobs[]>;
   onTrigger(listener: (line: TriggerLine) => boolean): void;
   /** Lets running jobs end, and then the workers. Kills those that have not ended after `limitMs`, and gives their names. */
   finish(limitMs: number): Promise<string[]>;
@@ -486,9 +492,10 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
         if (process.assignment.plan.load.kind !== "max") await withinTime(IN_TURN_MS, begun, () => {});
       }
     },
-    async bypassLock(isBypassed) {
-      await Promise.all(processes.map((process) => process.bypassLock?.(isBypassed)));
+    async timeCalls(schedule) {
+      return (await Promise.all(processes.flatMap((process) => process.timeCalls?.(schedule) ?? []))).flat();
     },
+    timeJobs: (schedule) => Promise.all(processes.flatMap((process) => process.timeJobs?.(schedule) ?? [])),
     onTrigger(listener) {
       triggerListener = listener;
     },

@@ -17,7 +17,7 @@ import { judgeCell } from "../matrix/judge-cell.ts";
 import type { JudgeOrder } from "../matrix/judge-process.ts";
 import { scenarioNamed } from "../matrix/judge-stored.ts";
 import { loadChecks } from "../own-checks.ts";
-import { turnsOf } from "../run/run.ts";
+import { turnsOf } from "../run/turns.ts";
 import { type LoadWorkloads, loadCopies } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
 import { streamRound } from "./simulate.ts";

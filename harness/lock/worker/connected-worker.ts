@@ -33,8 +33,8 @@ export interface ConnectedWorker {
   /** The lock broke its contract: the run ends with this reason. */
   breach(breach: ContractBreach): void;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
-  /** Jobs that begin from now on take this lock. */
-  useLock(lock: Lock): void;
+  /** Jobs that begin from now on are passed to this function instead of `execute`. */
+  runJobsWith(run: typeof execute): void;
   /** Adds a function that is called, and awaited, before the connections close. */
   beforeClose(end: () => Promise<void>): void;
   /** Takes no more jobs, ends those that run, closes every connection. */
@@ -129,7 +129,8 @@ export async function connectWorker(
           },
         });
   const reference = plan.timesReference ? connectReference?.() : undefined;
-  let tools: ExecutionTools = {
+  let runJob = execute;
+  const tools: ExecutionTools = {
     assignment,
     lock,
     job,
@@ -153,13 +154,13 @@ export async function connectWorker(
     async takeJobs(armed) {
       triggers.arm(armed);
       await consumer?.start(async (delivery) => {
-        const execution = execute(delivery, tools);
+        const execution = runJob(delivery, tools);
         running.add(execution);
         await execution.finally(() => running.delete(execution));
       });
     },
-    useLock(other) {
-      tools = { ...tools, lock: other };
+    runJobsWith(run) {
+      runJob = run;
     },
     beforeClose(end) {
       endings.push(end);

@@ -17,11 +17,13 @@ import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
-import { type Journal, openJournal } from "../../history/journal.ts";
+import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
 import { adaptByCall, callIn } from "../as-written/call.ts";
 import { needsRelay, startLoginRelay } from "../as-written/login-relay.ts";
 import { watchOwnAddresses } from "../as-written/own-address.ts";
 import { asLock, createAsLock, endRedirection, redirectLock } from "../as-written/redirect-real.ts";
+import { type CallSchedule, type TimedCycle, timeCalls } from "../benchmark/time-calls.ts";
+import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-jobs.ts";
 import { createBridgedLock } from "../bridge/bridged-lock.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
@@ -101,7 +103,8 @@ export class LockWorker {
   async connect(limitMs: number): Promise<readonly KeyTemplate[] | null> {
     if (!this.loaded) throw new Error("The worker was told to connect before it had loaded anything");
     const { assignment } = this.loaded;
-    const journal = journalOf(assignment);
+    const { isBenchmark, startedAtMonotonicNs } = assignment;
+    const journal = isBenchmark ? nullJournal(BigInt(startedAtMonotonicNs)) : journalOf(assignment);
     this.stopReporting = reportUnhandled(journal);
     if (assignment.mark) markConnections(assignment.mark);
     // A lock of the user may connect as it loads.
@@ -110,7 +113,7 @@ export class LockWorker {
     const connecting = connectWorker(assignment, workloads, {
       clock: this.clock,
       journal,
-      startSampling,
+      startSampling: isBenchmark ? () => () => {} : startSampling,
       // The journal is flushed first, because the fault may stop or kill the worker at this event.
       triggers: createTriggers((line) => {
         journal.flush();
@@ -149,12 +152,14 @@ export class LockWorker {
     await this.begun;
   }
 
-  /** Jobs that begin from now on run without the lock, or with it again. */
-  async bypassLock(isBypassed: boolean): Promise<void> {
+  timeCalls(schedule: CallSchedule): Promise<TimedCycle[]> {
+    return timeCalls(this.connectedWorker(), schedule);
+  }
+
+  async timeJobs(schedule: SliceSchedule): Promise<TimedJobs> {
     const worker = this.connectedWorker();
-    if (!isBypassed) return worker.useLock(worker.lock);
     this.baselineLock ??= await createBaselineLock(worker.assignment, this.clock);
-    worker.useLock(this.baselineLock);
+    return await timeJobs(worker, this.baselineLock, schedule);
   }
 
   setClock(change: ClockChange): void {

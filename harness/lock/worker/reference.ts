@@ -8,11 +8,13 @@ import { REFERENCE_WORD } from "../../redis/commands.ts";
 export interface ReferenceProbe {
   /** Sends a round trip and does not wait for it. Call it after the lock has answered, so that it never delays the call that it stands beside. */
   sample(beside: ReferenceDetail["beside"]): void;
+  /** Times one round trip without recording it, in ns. Undefined: there was no reply. */
+  ping(): Promise<number | undefined>;
   close(): void;
 }
 
-/** A worker rests this long between two round trips beside one kind of call. So their cost does not grow with the load. */
-const REST_NS = 20e6;
+/** A worker waits this long between two round trips beside one kind of call. So their cost does not grow with the load. */
+const MIN_GAP_NS = 20e6;
 
 /**
  * The round trip is a PING on a connection of its own. It passes the proxy and the faults of the worker's network, as the lock's commands
@@ -38,27 +40,30 @@ export function connectReference(
   let isWaiting = false;
   let isClosed = false;
 
-  async function time(beside: ReferenceDetail["beside"], sentAtNs: number): Promise<void> {
-    isWaiting = true;
+  async function ping(): Promise<number | undefined> {
+    const sentAtNs = journal.now();
     try {
       await client.ping(REFERENCE_WORD);
-      const atNs = journal.now();
-      dueAtNs[beside] = atNs + REST_NS;
-      const detail = { beside, tookNs: atNs - sentAtNs } satisfies ReferenceDetail;
-      if (!isClosed) journal.record({ op: "reference", phase: "info", atNs, detail });
+      return journal.now() - sentAtNs;
     } catch {
-      // A round trip without a reply has no time. The result counts those that have one.
-      dueAtNs[beside] = journal.now() + REST_NS;
-    } finally {
-      isWaiting = false;
+      return undefined;
     }
   }
 
+  async function record(beside: ReferenceDetail["beside"]): Promise<void> {
+    isWaiting = true;
+    const tookNs = await ping();
+    isWaiting = false;
+    const atNs = journal.now();
+    dueAtNs[beside] = atNs + MIN_GAP_NS;
+    if (tookNs === undefined || isClosed) return;
+    journal.record({ op: "reference", phase: "info", atNs, detail: { beside, tookNs } satisfies ReferenceDetail });
+  }
+
   return {
+    ping,
     sample(beside) {
-      if (isWaiting) return;
-      const nowNs = journal.now();
-      if (nowNs >= dueAtNs[beside]) void time(beside, nowNs);
+      if (!isWaiting && journal.now() >= dueAtNs[beside]) void record(beside);
     },
     close() {
       isClosed = true;

@@ -84,8 +84,8 @@ export function throughputBars(
     const text = `${formatJobsPerSecond(withLock)}, ${describeThroughputChange(throughput)}`;
     return [{ ...bar(withLock), label, text, range }, ...baseline];
   });
-  const note = bars.some(({ range }) => range) ? "With the lock’s cost, and its 95 % interval." : undefined;
-  return valueBars({ title: "Jobs/s at full load", note, bars, leastEnd: 4, formatTick: formatNumber });
+  const note = bars.some(({ range }) => range) ? "The line is the 95% confidence interval (CI)." : undefined;
+  return valueBars({ title: "Peak jobs/s", note, bars, leastEnd: 4, formatTick: formatNumber });
 }
 
 /** A horizontal axis from zero, with grid lines. `at` gives the place of a value as a percentage of the width. */

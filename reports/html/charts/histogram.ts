@@ -1,5 +1,5 @@
 import type { Latency } from "../../../harness/results/lock-schema.ts";
-import { formatMs, formatShare } from "../../format.ts";
+import { formatMs, formatPercentile, formatShare } from "../../format.ts";
 import { binLatencies, type LatencyBins } from "../../summary/histogram.ts";
 import { html, type Markup, numeric } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
@@ -15,7 +15,7 @@ import {
   valueAxis,
 } from "./figure.ts";
 
-interface HistogramSeries {
+export interface HistogramSeries {
   label: string;
   series: SeriesName;
   latency: Latency;
@@ -42,7 +42,7 @@ export function latencyHistogram(
   );
   if (!bins) return html``;
   const described = series.map(
-    ({ label, latency, more }) => `${label}: P50 ${formatMs(latency.p50Ms)}${more ? `, ${more}` : ""}`,
+    ({ label, latency, more }) => `${label}: p50 ${formatPercentile(latency, "p50Ms")}${more ? `, ${more}` : ""}`,
   );
   return figure({
     id,

@@ -1,6 +1,7 @@
 import { line } from "d3-shape";
 import type { Latency } from "../../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles } from "../../../harness/statistics/histogram.ts";
+import { hasEnoughSamples } from "../../../harness/statistics/quantiles.ts";
 import { formatMs, formatPercentile } from "../../format.ts";
 import { html, type Markup, numeric } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
@@ -54,7 +55,7 @@ function draw(
   );
   const ticks = shares
     .map((share, index) => ({ share, name: shareNames[index] ?? "" }))
-    .filter(({ share }) => rarity(share) <= reach);
+    .filter(({ share }) => share === 0 || series.some(({ latency }) => hasEnoughSamples(latency.count, share)));
   const path = line<CurvePoint>(
     (point) => x(point.share),
     (point) => y.at(point.ms),
@@ -69,7 +70,7 @@ function rowsOf(series: readonly SpectrumSeries[]): string[][] {
     ...series.map(({ latency }) => text(latency)),
   ];
   return [
-    row("P50", ({ p50Ms }) => formatMs(p50Ms)),
+    row("P50", (latency) => formatPercentile(latency, "p50Ms")),
     row("P90", (latency) => formatPercentile(latency, "p90Ms")),
     row("P99", (latency) => formatPercentile(latency, "p99Ms")),
     row("P99.9", (latency) => formatPercentile(latency, "p999Ms")),

@@ -2,7 +2,7 @@ import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
 import { lockTable, makeLockRequest } from "../../../../../harness/api/lock/request.ts";
 import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/option.ts";
-import { turnsOf } from "../../../../../harness/lock/run/run.ts";
+import { turnsOf } from "../../../../../harness/lock/run/turns.ts";
 
 const request = (flags: Given["texts"] = {}) =>
   makeLockRequest(resolveOptions(lockTable, [fromFlags({ seed: ["1"], ...flags })]), {

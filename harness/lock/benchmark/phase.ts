@@ -1,0 +1,26 @@
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import type { RoundWorkers } from "../run/worker-process.ts";
+
+/** What the latency and throughput benchmarks both need. */
+export interface BenchmarkPhase {
+  /** Connected, and doing nothing yet. */
+  workers: Pick<RoundWorkers, "takeJobs" | "timeCalls" | "timeJobs">;
+  /** See `benchmarkScale`. */
+  scale: number;
+  /** A time by which every worker will have received a message that is sent now, in ns since the start of the run. */
+  nextStartNs(): number;
+  signal: AbortSignal;
+}
+
+const FULL_BENCHMARK_FROM_MS = 15_000;
+
+/** The share of their full length for which the benchmarks run. A `--duration` below the default shortens them too. */
+export const benchmarkScale = ({ roundMs, rounds }: LockPlan): number =>
+  // Round lengths are rounded down to whole milliseconds.
+  Math.min(1, ((roundMs + 1) * rounds.length) / FULL_BENCHMARK_FROM_MS);
+
+const TYPICAL_MS_PER_LOCK = 23_000;
+
+/** An estimate for the progress line. */
+export const expectedBenchmarksMs = (plan: LockPlan): number =>
+  plan.arms.filter(({ role }) => role === "lock").length * benchmarkScale(plan) * TYPICAL_MS_PER_LOCK;

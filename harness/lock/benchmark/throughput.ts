@@ -1,0 +1,90 @@
+import type { QueueProducer } from "../../contracts/queue.ts";
+import { sleepUnlessAborted } from "../../core/waiting.ts";
+import type { FullLoad, FullLoadSlices } from "../../results/lock-schema.ts";
+import { mean } from "../../statistics/quantiles.ts";
+import { sum } from "../../statistics/sums.ts";
+import { lockName } from "../plan/lock-name.ts";
+import { watchProcessors } from "../run/processors.ts";
+import type { BenchmarkPhase } from "./phase.ts";
+import { type JobSpan, type SliceSchedule, sliceAt, type TimedJobs, usesLock } from "./time-jobs.ts";
+
+const WARM_UP_MS = 2_000;
+const MEASURE_MS = 6_000;
+const MIN_SLICE_MS = 60;
+const MAX_SLICE_MS = 1_000;
+const MIN_PAIRS = 4;
+/** The first part of a slice does not count, because jobs of the previous slice are still running. */
+const HANDOVER_SHARE = 0.25;
+const TOP_UP_EVERY_MS = 10;
+/** More jobs than the workers can do between two top-ups. */
+const BACKLOG = 2_000;
+
+/**
+ * Measures jobs per second with a queue that is never empty and jobs that take no time. The same workers alternate between short
+ * slices with and without the lock, so anything that slows the machine slows both.
+ */
+export async function measureThroughput(phase: BenchmarkPhase, queue: QueueProducer): Promise<Omit<FullLoad, "arm">> {
+  const over = new AbortController();
+  await queue.setup();
+  await phase.workers.takeJobs(() => []);
+  const [measured] = await Promise.all([
+    measureSlices(phase).finally(() => over.abort()),
+    keepFilled(queue, AbortSignal.any([phase.signal, over.signal])),
+  ]);
+  return measured;
+}
+
+async function keepFilled(queue: QueueProducer, signal: AbortSignal): Promise<void> {
+  let added = 0;
+  const add = (): Promise<void> => queue.add({ job: `j${++added}`, key: lockName(`j${added}`), durationUs: 0 });
+  while (!signal.aborted) {
+    const { waiting } = await queue.depth();
+    await Promise.all(Array.from({ length: Math.max(0, BACKLOG - waiting) }, add));
+    await sleepUnlessAborted(TOP_UP_EVERY_MS, signal);
+  }
+}
+
+async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): Promise<Omit<FullLoad, "arm">> {
+  const plan = (sliceMs: number, forMs: number): SliceSchedule => ({
+    startNs: nextStartNs(),
+    sliceNs: sliceMs * 1e6,
+    pairs: Math.max(MIN_PAIRS, Math.round((forMs * scale) / sliceMs / 2)),
+  });
+  const warmUp = plan(MIN_SLICE_MS, WARM_UP_MS);
+  const sliceMs = chooseSliceMs(spansOf(await workers.timeJobs(warmUp)), warmUp);
+  const schedule = plan(sliceMs, MEASURE_MS);
+  const readBusyShare = watchProcessors();
+  const timed = await workers.timeJobs(schedule);
+  const machine = {
+    busyShare: readBusyShare(),
+    workerBusyShare: Math.max(...timed.map(({ busyShare }) => busyShare)),
+    workerCpuMs: sum(timed, ({ cpuMs }) => cpuMs),
+  };
+  const slices = ratesBySlice(spansOf(timed), schedule);
+  return { jobsPerSecond: mean(slices.withLock) ?? 0, slices, sliceMs, machine };
+}
+
+const spansOf = (timed: readonly TimedJobs[]): JobSpan[] => timed.flatMap(({ spans }) => spans);
+
+/** Makes a slice long enough for an average job with the lock to finish during the handover. */
+export function chooseSliceMs(spans: readonly JobSpan[], warmUp: SliceSchedule): number {
+  const locked = spans.filter(([startNs]) => usesLock(sliceAt(warmUp, startNs))).sort(([a], [b]) => a - b);
+  const warm = locked.slice(Math.floor(locked.length / 2));
+  const jobMs = mean(warm.map(([startNs, endNs]) => (endNs - startNs) / 1e6)) ?? MAX_SLICE_MS;
+  return Math.round(Math.min(MAX_SLICE_MS, Math.max(MIN_SLICE_MS, jobMs / HANDOVER_SHARE)));
+}
+
+/** Jobs per second in each slice. Jobs finish in batches, so one that crosses a slice's edge counts in proportion. */
+export function ratesBySlice(spans: readonly JobSpan[], { startNs, sliceNs, pairs }: SliceSchedule): FullLoadSlices {
+  const slices: FullLoadSlices = { withLock: [], withoutLock: [] };
+  for (let slice = 0; slice < 2 * pairs; slice += 1) {
+    const fromNs = startNs + (slice + HANDOVER_SHARE) * sliceNs;
+    const toNs = startNs + (slice + 1) * sliceNs;
+    const jobs = sum(spans, ([beganNs, endedNs]) => {
+      const overlapNs = Math.min(endedNs, toNs) - Math.max(beganNs, fromNs);
+      return overlapNs > 0 ? overlapNs / (endedNs - beganNs) : 0;
+    });
+    slices[usesLock(slice) ? "withLock" : "withoutLock"].push((jobs * 1e9) / (toNs - fromNs));
+  }
+  return slices;
+}

@@ -1,0 +1,50 @@
+// The worker's side of the throughput benchmark.
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Lock } from "../../contracts/lock-adapter.ts";
+import type { ConnectedWorker } from "../worker/connected-worker.ts";
+import { execute } from "../worker/execution.ts";
+
+/** Slices alternate: the first runs with the lock, the second without it. All workers switch by one clock, without a message. */
+export interface SliceSchedule {
+  /** In ns since the start of the run. */
+  startNs: number;
+  sliceNs: number;
+  pairs: number;
+}
+
+/** A job that was done, from its delivery to the end of its release. */
+export type JobSpan = [startNs: number, endNs: number];
+
+export interface TimedJobs {
+  spans: JobSpan[];
+  /** The share of the time for which the worker's event loop was busy. */
+  busyShare: number;
+  cpuMs: number;
+}
+
+export const sliceAt = ({ startNs, sliceNs }: SliceSchedule, atNs: number): number =>
+  Math.floor((atNs - startNs) / sliceNs);
+
+export const usesLock = (slice: number): boolean => slice % 2 === 0;
+
+/** @param noLock grants every acquire immediately */
+export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: SliceSchedule): Promise<TimedJobs> {
+  const { now } = worker.journal;
+  const spans: JobSpan[] = [];
+  worker.runJobsWith(async (delivery, tools) => {
+    const startNs = now();
+    let isDone = false;
+    const ack = async (): Promise<void> => {
+      await delivery.ack();
+      isDone = true;
+    };
+    const lock = usesLock(sliceAt(schedule, startNs)) ? tools.lock : noLock;
+    await execute({ ...delivery, look: () => delivery.look(), ack }, { ...tools, lock });
+    if (isDone) spans.push([startNs, now()]);
+  });
+  const [loopBefore, cpuBefore] = [performance.eventLoopUtilization(), process.cpuUsage()];
+  // An extra half slice lets the jobs of the last slice finish.
+  await sleep((schedule.startNs + (2 * schedule.pairs + 0.5) * schedule.sliceNs - now()) / 1e6);
+  const { user, system } = process.cpuUsage(cpuBefore);
+  return { spans, busyShare: performance.eventLoopUtilization(loopBefore).utilization, cpuMs: (user + system) / 1_000 };
+}

@@ -1,0 +1,128 @@
+// The turns of a lock run, and the workers and queue that each turn gets.
+import { join } from "node:path";
+import type { LockNode } from "../../contracts/lock-adapter.ts";
+import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
+import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
+import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
+import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { journalPath } from "../../history/journal.ts";
+import { keyPrefixOf } from "../../redis/leftover-keys.ts";
+import type { WorkerAssignment } from "../messages.ts";
+import type { RemoteHosts } from "../remote/hosts.ts";
+import type { RunServers } from "./run-servers.ts";
+import {
+  createRoundWorkers,
+  type RoundWorkers,
+  type StartWorkerProcess,
+  startWorkerProcess,
+} from "./worker-process.ts";
+
+/** One round of one arm. */
+export interface Turn {
+  /** The plan of the comparison, or of a trial. */
+  plan: LockPlan;
+  round: PlannedRound;
+  arm: PlannedArm;
+  armIndex: number;
+  /** Absent: the turn belongs to the comparison. */
+  trial?: PlannedTrial;
+}
+
+/** Every round of every arm, in the order of the plan. The trials come last. */
+export function turnsOf(plan: LockPlan): Turn[] {
+  return [...turnsOfPart(plan), ...turnsOfTrials(plan.trials)];
+}
+
+export const turnsOfTrials = (trials: readonly PlannedTrial[] = []): Turn[] =>
+  trials.flatMap((trial) => turnsOfPart(trial.plan).map((turn) => ({ ...turn, trial })));
+
+const turnsOfPart = (plan: LockPlan): Turn[] =>
+  plan.rounds.flatMap((round) =>
+    round.order.map((armIndex) => ({ plan, round, arm: plan.arms[armIndex] as PlannedArm, armIndex })),
+  );
+
+/** Connects to the queue of a plan, to add jobs. */
+export type ConnectProducer = (node: LockNode, keyPrefix: string) => QueueProducer;
+
+export async function loadProducer({
+  queue: { path, options = {} },
+  visibilityMs,
+}: LockPlan): Promise<ConnectProducer> {
+  const create = exportedFunction<QueueModule["createProducer"]>(await loadModule(path), "createProducer", path);
+  return (node, keyPrefix) => create({ node, keyPrefix, visibilityMs, options });
+}
+
+/** What starting a turn's workers needs. */
+export interface WorkerSetup {
+  runId: string;
+  /** The run folder; journals are written below it. */
+  folder: string;
+  /** A folder for the servers' files. The caller removes it at the end. */
+  temporaryFolder: string;
+  supervisor: Supervisor;
+  /** Hosts that have joined, and run some of the workers. */
+  hosts?: RemoteHosts | undefined;
+  /** Servers and network that fit the plan. They are emptied before each round. The caller closes them. */
+  servers: RunServers;
+  /** CLOCK_MONOTONIC at the start, ns, decimal. The times in the journals count from it. */
+  startedAtMonotonicNs: string;
+  /** Starts the workers' processes. Absent: every worker is a new one. */
+  startProcess?: StartWorkerProcess;
+}
+
+export function workersFor(
+  { plan, round, arm, armIndex }: Turn,
+  {
+    runId,
+    folder,
+    temporaryFolder,
+    supervisor,
+    hosts,
+    servers,
+    startedAtMonotonicNs,
+    startProcess = startWorkerProcess,
+  }: WorkerSetup,
+  purpose: "round" | "first-try" | "benchmark" = "round",
+): RoundWorkers {
+  const { rounds: _, trials: __, ...settings } = plan;
+  const assign = (worker: number, incarnation: number): WorkerAssignment => ({
+    plan: settings,
+    arm: withMutexServer(arm, servers),
+    round: round.round,
+    worker,
+    incarnation,
+    startedAtMonotonicNs,
+    journalFile:
+      purpose === "round"
+        ? journalPath(folder, round.round, armIndex, `worker${worker}.${incarnation}`)
+        : join(temporaryFolder, `${purpose}-${armIndex}-${worker}.ndjson`),
+    isBenchmark: purpose === "benchmark",
+    lockNodes: servers.lockNodes,
+    discoverable: servers.topology.nodes.flatMap(({ address, direct }) =>
+      [address, direct].map(({ host, port }) => ({ host, port })),
+    ),
+    queueNode: servers.queueNodes(plan).ofWorkers,
+    witnessNode: servers.witnessNode,
+    keyPrefix: keyPrefixOf(runId),
+    ...servers.markOf(worker),
+  });
+  const workers = createRoundWorkers({
+    count: plan.workers,
+    assign,
+    startProcess(worker) {
+      const options = { ...worker, supervisor };
+      return startProcess(hosts?.runsWorker(worker.assignment.worker) ? hosts.withProcess(options) : options);
+    },
+  });
+  // Loading begins at once. The round waits for it, and gets its error there.
+  workers.load().catch(() => {});
+  return workers;
+}
+
+/** The lock that asks the run's mutex server gets the server's address as an option. */
+function withMutexServer(arm: PlannedArm, { mutexAddress }: RunServers): PlannedArm {
+  const { lock } = arm;
+  if (lock.name !== MUTEX_SERVER) return arm;
+  return { ...arm, lock: { ...lock, options: { ...lock.options, address: mutexAddress } } };
+}

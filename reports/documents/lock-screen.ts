@@ -1,0 +1,75 @@
+// The first line of a lock report, and the single screen that a passing run prints.
+import { groupBy } from "../../harness/core/collections.ts";
+import type { LockResult } from "../../harness/results/lock-schema.ts";
+import type { TerminalSummary } from "../document.ts";
+import { enumerate, formatDuration, formatLength, plural, visible } from "../format.ts";
+import { describeConditions, describeTtl } from "../summary/injected.ts";
+import { lockArms } from "../summary/lock.ts";
+import { explainBacklog, nameColumn } from "../summary/lock-figures.ts";
+import { isClosedLoop } from "./closed-loop.ts";
+import { nameLoad, summaryFigures } from "./lock-first-figures.ts";
+
+const MAX_NAMED_LOCKS = 3;
+
+/** "Lock set-nx, 4 workers, 1,200 jobs/min, TTL 15 s (ran for 54 s)" */
+export function describeSetting(result: LockResult): string {
+  const { config, status, durationMs, parts } = result;
+  if (isClosedLoop(result) || status === "interrupted" || parts) return describeRounds(result);
+  const names = lockArms(result).map(nameColumn);
+  const locks =
+    names.length > MAX_NAMED_LOCKS
+      ? plural(names.length, "lock")
+      : `Lock${names.length > 1 ? "s" : ""} ${enumerate(names)}`;
+  const workers = config.workers !== undefined && plural(Number(config.workers), "worker");
+  const facts = [locks, workers, nameLoad(result), describeTtl(result)].filter(Boolean);
+  return `${facts.join(", ")} (ran for ${formatDuration(Math.ceil(durationMs / 1_000) * 1_000)})`;
+}
+
+export function describeRounds({ plan, parts, trials = [], seed, durationMs }: LockResult): string {
+  const { hotKeys, profile } = plan;
+  const rounds = `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)}`;
+  const andTrials = trials.length > 0 ? ` and ${plural(trials.length, "trial")}` : "";
+  const keys = hotKeys ? ` on ${plural(hotKeys.count, "key")}, held for ${formatDuration(hotKeys.holdMs)}` : "";
+  const faults = PROFILE_WORDS.get(profile) ?? visible(profile ?? "", 60);
+  return `${rounds}${andTrials}${keys}, ${faults} faults, seed ${seed}, ${formatLength(durationMs)}.${describeParts(parts)}`;
+}
+
+const PROFILE_WORDS = new Map<string | null, string>([
+  [null, "custom"],
+  ["none", "no"],
+  ["article", "default"],
+]);
+
+function describeParts(parts: LockResult["parts"]): string {
+  if (!parts) return "";
+  const { planned, done, shown } = parts;
+  const ran = done < planned ? `ended after part ${done} of ${planned}` : `had ${plural(done, "part")}`;
+  return ` The run ${ran}. Only part ${shown} is stored, and shown round by round.`;
+}
+
+export function summariseForTerminal(result: LockResult): TerminalSummary {
+  const table = summaryFigures(result);
+  return {
+    figures: [describeConditions(result), ...(table ? [{ table }] : [])],
+    notes: [...explainBacklog(result), ...listNotGuaranteed(result), ...listNotTested(result)],
+  };
+}
+
+/** One line for each tolerated failure, without the advice that the report adds. */
+function listNotGuaranteed(result: LockResult): string[] {
+  return [...groupBy(result.limits ?? [], ({ message }) => message)].map(([message, same]) => {
+    const [what] = message.split(/(?<=\.) /);
+    const locks = same.length < lockArms(result).length ? ` by ${enumerate(same.flatMap(({ arm }) => arm ?? []))}` : "";
+    return `Not guaranteed${locks}: ${what}`;
+  });
+}
+
+function listNotTested({ power, leftOut = [] }: LockResult): string[] {
+  if (power === null) return [];
+  // Checks of a feature that the lock does not have are listed only in the report.
+  const skipped = leftOut.filter((line) => !/^(renewal|fencing): the lock/.test(line));
+  return [
+    ...skipped.map((line) => `Not tested: ${line}.`),
+    "Not tested: your own worker code. Use `harness app` for that.",
+  ];
+}

@@ -1,0 +1,72 @@
+import { describe, expect, test } from "vitest";
+import { summariseCycles, summariseFromSchedule } from "../../../../harness/lock/benchmark/latency.ts";
+import { chooseSliceMs, ratesBySlice } from "../../../../harness/lock/benchmark/throughput.ts";
+import { timeCalls } from "../../../../harness/lock/benchmark/time-calls.ts";
+import { sliceAt, usesLock } from "../../../../harness/lock/benchmark/time-jobs.ts";
+import { hasEnoughSamples } from "../../../../harness/statistics/quantiles.ts";
+
+test.each([
+  [0.5, 20],
+  [0.9, 100],
+  [0.99, 1_000],
+  [0.999, 10_000],
+])("the quantile %d needs %d samples", (share, count) => {
+  expect([count - 1, count].map((one) => hasEnoughSamples(one, share))).toEqual([false, true]);
+});
+
+describe("throughput", () => {
+  /** One slot that runs jobs back to back. A job takes 1 ms without the lock. */
+  function runJobs(schedule, lockedMs) {
+    const spans = [];
+    for (let atNs = 0; sliceAt(schedule, atNs) < 2 * schedule.pairs; atNs = spans.at(-1)[1])
+      spans.push([atNs, atNs + (usesLock(sliceAt(schedule, atNs)) ? lockedMs : 1) * 1e6]);
+    return spans;
+  }
+
+  test.each([1.5, 17, 170])("no slice counts jobs of the other kind if a locked job takes %d ms", (lockedMs) => {
+    const warmUp = { startNs: 0, sliceNs: 60e6, pairs: 16 };
+    const schedule = { startNs: 0, sliceNs: chooseSliceMs(runJobs(warmUp, lockedMs), warmUp) * 1e6, pairs: 8 };
+    expect(ratesBySlice(runJobs(schedule, lockedMs), schedule)).toEqual({
+      withLock: Array(8).fill(expect.closeTo(1_000 / lockedMs)),
+      withoutLock: Array(8).fill(expect.closeTo(1_000)),
+    });
+  });
+});
+
+describe("latency", () => {
+  /** Ten requests, 10 ms apart, on one slot. The first acquire stalls until 200 ms of a fake clock, and the others take no time. */
+  function callThroughStall(catchUpNs, answer = { outcome: "granted", token: "t" }) {
+    let nowNs = 0;
+    const lock = {
+      async acquire() {
+        nowNs = 200e6;
+        return answer;
+      },
+      release: async () => ({ outcome: "released" }),
+    };
+    const assignment = { worker: 1, plan: { workers: 1, concurrency: 1, ttlMs: 1_000 } };
+    return timeCalls(
+      { lock, assignment, journal: { now: () => nowNs } },
+      { startNs: 0, endNs: 100e6, gapNs: 10e6, catchUpNs },
+    );
+  }
+
+  test("requests that were due during a stall count their wait", async () => {
+    const { count, p50Ms } = summariseFromSchedule(await callThroughStall(1e9));
+    expect([count, p50Ms]).toEqual([10, expect.closeTo(150, 0)]);
+  });
+
+  test("a lock that is too slow for the planned rate reports the rate that it reached", async () => {
+    expect(summariseCycles(await callThroughStall(0), 100)).toMatchObject({ perSecond: 10, acquire: { count: 1 } });
+  });
+
+  test("a lock in another process is timed by its own measurement", async () => {
+    const cycles = await callThroughStall(1e9, { outcome: "granted", token: "t", tookNs: 3e6 });
+    expect(summariseCycles(cycles, 100).acquire.maxMs).toBeCloseTo(3, 1);
+  });
+
+  test("a refusal is not a fast acquire", async () => {
+    const cycles = await callThroughStall(0, { outcome: "refused" });
+    expect(summariseCycles(cycles, 100)).toMatchObject({ notGranted: 1, acquire: { count: 0 } });
+  });
+});
