@@ -72,6 +72,8 @@ export interface QueueConsumer {
 
 /** The part of the queue that adds jobs. Network faults do not reach it, but faults of the queue's server do. */
 export interface QueueProducer {
+  /** An optimization for high rates: jobs that are added before the next tick may be sent in one write. */
+  beginBatch?(): void;
   setup(): Promise<void>;
   /** Resolves when the queue confirmed the message. */
   add(job: QueuedJob): Promise<void>;

@@ -59,3 +59,6 @@ function isOurs(folder: string): boolean {
   const stat = lstatSync(folder);
   return stat.isDirectory() && stat.uid === process.getuid?.() && (stat.mode & 0o022) === 0;
 }
+
+/** Whether a lock, queue or job ships with Holdfast. */
+export const isBuiltIn = ({ path }: { path: string }): boolean => path.startsWith(builtFile("workloads"));

@@ -93,7 +93,7 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
     now,
     record(entry, of) {
       if (closed) return;
-      const { atNs = now(), ...rest } = { ...entry, ...of };
+      const { atNs = now(), ...rest } = of ? Object.assign({}, entry, of) : entry;
       // Much of this text comes from the user's lock.
       if (rest.error !== undefined) rest.error = blankSecrets(rest.error);
       // The time comes first, so that the merging of journals finds it without parsing the line.

@@ -186,6 +186,11 @@ function createProducer({ node, keyPrefix }: Pick<QueueContext, "node" | "keyPre
       await client.xgroup("CREATE", stream, GROUP, "0", "MKSTREAM");
       await warmUp();
     },
+    beginBatch() {
+      const socket = client.stream;
+      socket.cork();
+      process.nextTick(() => socket.uncork());
+    },
     add: (job) => addTo(stream, job),
     async depth() {
       const [length, summary] = await Promise.all([client.xlen(stream), client.xpending(stream, GROUP)]);

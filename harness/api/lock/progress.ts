@@ -1,8 +1,9 @@
 import { plural } from "../../../reports/format.ts";
 import { armTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
 import type { LockProgress } from "../../lock/run/run.ts";
-import { type Turn, turnsOf } from "../../lock/run/turns.ts";
+import { type Turn, turnsInOrder } from "../../lock/run/turns.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { Progress } from "../terminal.ts";
 
@@ -11,9 +12,10 @@ const EVERY_MS = 500;
 const BETWEEN_ROUNDS_MS = 700;
 
 /** Shows the progress of a lock run. */
-export function showLockProgress(plan: LockPlan, progress: Progress, benchmarksMs = 0) {
+export function showLockProgress(plan: LockPlan, progress: Progress, hasBenchmarks = false) {
+  const benchmarksMs = hasBenchmarks ? expectedBenchmarksMs(plan) : 0;
   const startedMs = performance.now();
-  const turns = turnsOf(plan);
+  const turns = turnsInOrder(plan, hasBenchmarks);
   let latest: LockProgress | string = "starting servers and workers";
   let turnStartedMs = startedMs;
   let twice = 0;
@@ -26,10 +28,11 @@ export function showLockProgress(plan: LockPlan, progress: Progress, benchmarksM
     }
     const jobs = now.jobsSent();
     const seconds = Math.max(1, (performance.now() - turnStartedMs) / 1_000);
-    // Trials run two at a time.
+    // Trials and baselines overlap.
     const leftMs = sum(
       turns.slice(now.done),
-      ({ plan, trial }) => (plan.roundMs + BETWEEN_ROUNDS_MS) / (trial ? 2 : 1),
+      ({ plan, trial, arm }) =>
+        (plan.roundMs + BETWEEN_ROUNDS_MS) / (trial || (hasBenchmarks && arm.role === "control") ? 2 : 1),
     );
     // If the effect log is busy, the last count is shown.
     twice = await now.surplusEffects().catch(() => twice);

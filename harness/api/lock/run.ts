@@ -9,7 +9,6 @@ import { StorageError, writing } from "../../core/storage-error.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory, tornWarnings } from "../../history/read.ts";
-import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
 import type { Benchmarks } from "../../lock/benchmark/run-benchmarks.ts";
 import { assembleLockResult, type LockRunMeta, resultOfRun } from "../../lock/judge-run.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
@@ -338,7 +337,7 @@ async function runAndStoreHistory(
   const { startedAt } = run;
   const hosts = await remoteHosts(request, io);
   const startedAtMonotonicNs = String(process.hrtime.bigint());
-  const shown = showLockProgress(plan, io.progress, request.hasBenchmarks ? expectedBenchmarksMs(plan) : 0);
+  const shown = showLockProgress(plan, io.progress, request.hasBenchmarks);
   let brokeOff: unknown;
   let benchmarks: Benchmarks | undefined;
   try {

@@ -3,6 +3,7 @@ import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
+import { isBuiltIn } from "../../core/folders.ts";
 import { type Explored, explore, letsRivalsIn } from "../../lock/explore/explore.ts";
 import { planOf } from "../../lock/explore/play.ts";
 import { stepsOf } from "../../lock/explore/schedule.ts";
@@ -60,7 +61,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
     const titles = defects.map(({ findings }) => causeInSchedule(findings).title);
     const harmless = describeHarmless(explored);
     // Users can act only on remarks about their own lock. Those about a built-in lock stay in the report.
-    const warnings = [...explored.warnings, ...(harmless && lock.family === "own" ? [harmless] : [])];
+    const warnings = [...explored.warnings, ...(harmless && !isBuiltIn(lock.module) ? [harmless] : [])];
     found.explored.push({
       arm: lock.name,
       schedules: explored.tried.schedules,

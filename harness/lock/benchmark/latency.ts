@@ -8,7 +8,7 @@ import { LAST_CALLS_MS, type TimedCycle } from "./time-calls.ts";
 
 /** High enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
-const WARM_UP_MS = 1_500;
+const WARM_UP_MS = 1_000;
 /** After the warm-up at full speed, V8 finishes compiling in the background, and optimizes the code that waits for timers. */
 const SETTLE_MS = 500;
 const MEASURE_MS = 8_000;
@@ -20,11 +20,11 @@ const AROUND_PAUSE_MS = 700;
 
 /**
  * Measures acquire and release under the run's network jitter, and then acquire across one Redis pause.
- * @param faults the faults of a round. Only its permanent jitter and its first Redis pause are used
+ * Both come from the faults of a round.
  */
 export async function measureLatency(
   phase: BenchmarkPhase,
-  faults: readonly PlannedFault[],
+  { faults, roundMs }: { faults: readonly PlannedFault[]; roundMs: number },
   system: SystemUnderTest,
 ): Promise<Omit<LatencyBenchmark, "arm">> {
   const { workers, scale, nextStartNs, signal } = phase;
@@ -57,7 +57,7 @@ export async function measureLatency(
     return cycles.sort((a, b) => a.dueNs - b.dueNs);
   }
 
-  const jitter = faults.filter(isPermanentJitter);
+  const jitter = permanentJitter(faults, roundMs);
   await send(WARM_UP_MS * scale, Number.POSITIVE_INFINITY, jitter);
   await send(SETTLE_MS * scale, CALLS_PER_SECOND, jitter);
   const measureMs = Math.max(MIN_MEASURE_MS, MEASURE_MS * scale);
@@ -71,8 +71,12 @@ export async function measureLatency(
   return { ...measured, underPause: { pauseMs: pause.forMs, phaseMs, acquire: summariseFromSchedule(cycles) } };
 }
 
-const isPermanentJitter = ({ name, trigger, forMs }: PlannedFault): boolean =>
-  name === "latency" && trigger.kind === "at" && trigger.atMs === 0 && forMs === undefined;
+/** The network delays that last for the whole round, without their end. */
+export const permanentJitter = (faults: readonly PlannedFault[], roundMs: number): PlannedFault[] =>
+  faults.flatMap(({ forMs = roundMs, ...fault }) => {
+    const { name, trigger } = fault;
+    return name === "latency" && trigger.kind === "at" && trigger.atMs === 0 && forMs >= roundMs ? fault : [];
+  });
 
 /** @param cycles in the order of their schedule. A slow lock fills all slots, and then has fewer cycles than were planned */
 export function summariseCycles(cycles: readonly TimedCycle[], phaseMs: number): Omit<LatencyBenchmark, "arm"> {

@@ -8,7 +8,7 @@ import { watchProcessors } from "../run/processors.ts";
 import type { BenchmarkPhase } from "./phase.ts";
 import { type JobSpan, type SliceSchedule, sliceAt, type TimedJobs, usesLock } from "./time-jobs.ts";
 
-const WARM_UP_MS = 2_000;
+const WARM_UP_MS = 3_500;
 const MEASURE_MS = 6_000;
 const MIN_SLICE_MS = 60;
 const MAX_SLICE_MS = 1_000;
@@ -39,6 +39,7 @@ async function keepFilled(queue: QueueProducer, signal: AbortSignal): Promise<vo
   const add = (): Promise<void> => queue.add({ job: `j${++added}`, key: lockName(`j${added}`), durationUs: 0 });
   while (!signal.aborted) {
     const { waiting } = await queue.depth();
+    queue.beginBatch?.();
     await Promise.all(Array.from({ length: Math.max(0, BACKLOG - waiting) }, add));
     await sleepUnlessAborted(TOP_UP_EVERY_MS, signal);
   }

@@ -46,7 +46,7 @@ export function produce(
     signal,
     waitUntil,
   }: {
-    queue: Pick<QueueProducer, "add">;
+    queue: Pick<QueueProducer, "add" | "beginBatch">;
     journal: Journal;
     loadStartNs: number;
     signal: AbortSignal;
@@ -85,9 +85,10 @@ export function produce(
       const atUs = loadStartNs / 1000 + arrival.atUs;
       if (waitUntil) await waitUntil(atUs * 1000);
       else if (!isDense) await until(atUs, { nowUs, longestNapUs, signal });
-      else {
-        if (sentCount % MAX_BATCH === 0) await new Promise((resolve) => setImmediate(resolve));
+      else if (nowUs() < atUs || sentCount % MAX_BATCH === 0) {
+        await new Promise((resolve) => setImmediate(resolve));
         while (nowUs() < atUs && !signal.aborted) await sleepUnlessAborted((atUs - nowUs()) / 1000, signal);
+        queue.beginBatch?.();
       }
       if (signal.aborted) return;
       sentCount += 1;

@@ -8,13 +8,13 @@ import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER, journalPath, openJournal } from "../../history/journal.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import { type BenchmarkName, type Benchmarks, runBenchmarks } from "../benchmark/run-benchmarks.ts";
+import { type BenchmarkName, BenchmarkRunner, type Benchmarks } from "../benchmark/run-benchmarks.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
 import { watchProcessors } from "./processors.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
-import { loadProducer, type Turn, turnsOf, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
+import { loadProducer, type Turn, turnsInOrder, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
 import { readWitness, type WitnessReader } from "./witness.ts";
 import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
 
@@ -62,8 +62,7 @@ interface LockRunOptions extends Omit<WorkerSetup, "servers"> {
  */
 export async function startServersAndRun(options: LockRunOptions): Promise<Benchmarks | undefined> {
   const { onBenchmark } = options;
-  const sets = countServerSets(options);
-  const opening = Array.from({ length: sets.forRounds + sets.forTrials }, (_, index) => {
+  const opening = Array.from({ length: countServerSets(options) }, (_, index) => {
     const temporaryFolder = join(options.temporaryFolder, index === 0 ? "servers" : `servers-${index + 1}`);
     mkdirSync(temporaryFolder);
     const needsQueueServer = index === 0 && onBenchmark !== undefined;
@@ -74,39 +73,37 @@ export async function startServersAndRun(options: LockRunOptions): Promise<Bench
     for (const one of opening) void one.then((late) => late.close()).catch(() => {});
     throw error;
   });
-  const [servers, ...spareServers] = opened.slice(0, sets.forRounds) as [RunServers, ...RunServers[]];
-  const trialServers = opened.slice(sets.forRounds);
+  const [servers, ...spareServers] = opened as [RunServers, ...RunServers[]];
   const playing = { ...options, servers, triesLocksFirst: options.triesLocksFirst ?? true };
+  const benchmarks = onBenchmark && new BenchmarkRunner({ ...playing, onBenchmark });
   try {
-    await playTurns({ ...playing, spareServers, trialServers });
+    await playTurns({ ...playing, spareServers, onLastLoad: () => benchmarks?.startWorkersAhead() });
     // Even idle servers wake up many times a second, which would disturb the benchmarks.
     await Promise.all(opened.splice(1).map((one) => one.close()));
-    return onBenchmark && (await runBenchmarks({ ...playing, onBenchmark }));
+    return await benchmarks?.run();
   } finally {
+    benchmarks?.close();
     await Promise.all(opened.map((one) => one.close()));
   }
 }
 
 /**
- * With a second set of servers, a round begins while the queue of the round before drains. Two baselines run side by side
- * and drain at the same time, so the round after them needs a third set. Trials run two at a time, on sets of their own.
+ * With a second set of servers, a round starts while the previous round's queue drains. Two baselines run concurrently and
+ * drain together, so the round after them needs a third set. A fourth lets another pair, or four trials, run concurrently.
  */
-function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone }: LockRunOptions): {
-  forRounds: number;
-  forTrials: number;
-} {
+function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone }: LockRunOptions): number {
   const startsAllItself = externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
-  if (plan.load.kind !== "open" || !startsAllItself || runsAlone) return { forRounds: 1, forTrials: 0 };
-  if (plan.topology !== "single") return { forRounds: 2, forTrials: 0 };
-  const baselines = plan.arms.filter(({ role }) => role === "control").length;
-  return { forRounds: baselines > 1 ? 3 : 2, forTrials: Math.min(2, plan.trials?.length ?? 0) };
+  if (plan.load.kind !== "open" || !startsAllItself || runsAlone) return 1;
+  if (plan.topology !== "single") return 2;
+  if (plan.trials) return 4;
+  return plan.arms.filter(({ role }) => role === "control").length > 1 ? 3 : 2;
 }
 
 interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment">, WorkerSetup {
   /** Further sets of servers. Then the load of a round begins while the queue of the round before drains. */
   spareServers?: readonly RunServers[] | undefined;
-  /** Sets of servers for the trials. Then these run beside each other, and beside the last baselines. */
-  trialServers?: readonly RunServers[] | undefined;
+  /** Called when the load of the last known turn has begun, if other processes may start beside it. */
+  onLastLoad?: (() => void) | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
   /** How long workers may take to end, beyond the TTL and the longest job, ms. */
@@ -125,7 +122,7 @@ interface ServerSet {
 export async function playTurns(options: PlayTurnsOptions): Promise<void> {
   const { plan, folder, moreTrials } = options;
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
-  const turns = turnsOf(plan);
+  const turns = turnsInOrder(plan, options.onBenchmark !== undefined);
   if (turns.length === 0) throw new Error("the plan has no rounds");
   options.hosts?.begin(options.servers, options.startedAtMonotonicNs);
   const { signal, breakOff } = earlyEnd(options);
@@ -154,14 +151,14 @@ interface EarlyEnd {
 
 /** An error ends the run in the same way as the signal of the caller does. So does the loss of a process that the run needs. */
 function earlyEnd(options: PlayTurnsOptions): EarlyEnd {
-  const { signal: ofCaller, supervisor, hosts, servers, spareServers = [], trialServers = [] } = options;
+  const { signal: ofCaller, supervisor, hosts, servers, spareServers = [] } = options;
   const breaking = new AbortController();
   const signal = AbortSignal.any([ofCaller, breaking.signal]);
   // Every fault of several rounds listens to the signal, and Node warns of a leak from the eleventh listener on.
   setMaxListeners(0, signal);
   const breakOff = (error: unknown) => breaking.abort(error);
   void supervisor.lost.then(breakOff);
-  const sets = [servers, ...spareServers, ...trialServers];
+  const sets = [servers, ...spareServers];
   for (const loss of [hosts?.lost, ...sets.map(({ broken }) => broken)]) loss?.catch(breakOff);
   return { signal, breakOff };
 }
@@ -178,7 +175,8 @@ function earlyEnd(options: PlayTurnsOptions): EarlyEnd {
 class TurnPlayer {
   private readonly options: PlayTurnsOptions & EarlyEnd;
   private readonly serverSets: readonly ServerSet[];
-  private readonly trialSets: readonly ServerSet[];
+  /** For each turn that has begun: resolves when its load is over. */
+  private readonly loadsEnded: Promise<void>[] = [];
   private readonly turns: Turn[] = [];
   /** The index of the first turn that has not begun. */
   private next = 0;
@@ -193,7 +191,6 @@ class TurnPlayer {
       idle: Promise.resolve(),
     });
     this.serverSets = [options.servers, ...(options.spareServers ?? [])].map(open);
-    this.trialSets = (options.trialServers ?? []).map(open);
   }
 
   add(turns: readonly Turn[]): void {
@@ -228,22 +225,24 @@ class TurnPlayer {
   /** Delays a lock's round until the search is over. A round without faults only measures, so it also waits for all draining. */
   private async waitForQuiet({ arm, round, trial }: Turn): Promise<void> {
     const { signal, searchEnded } = this.options;
-    if (arm.role !== "lock" || trial) return;
+    if (trial) return;
+    // More than two concurrent baselines could overload the machine at a high rate.
+    await this.loadsEnded.at(-2);
+    if (arm.role !== "lock") return;
     await unlessAborted(signal, searchEnded);
     if (round.faults.length === 0) await Promise.all(this.serverSets.map(({ idle }) => idle));
   }
 
   /** Waits for the turns that have begun. */
   async close(): Promise<void> {
-    const sets = [...this.serverSets, ...this.trialSets];
+    const sets = this.serverSets;
     await Promise.all(sets.map(({ idle }) => idle));
     for (const workers of this.waiting) workers.kill();
     for (const { witness } of sets) witness.close();
   }
 
   private serverSetOf(index: number): ServerSet {
-    const sets = this.turns[index]?.trial && this.trialSets.length > 0 ? this.trialSets : this.serverSets;
-    return sets[index % sets.length] as ServerSet;
+    return this.serverSets[index % this.serverSets.length] as ServerSet;
   }
 
   /**
@@ -252,7 +251,7 @@ class TurnPlayer {
    */
   private hasRoom(index: number): boolean {
     const turn = this.turns[index];
-    if (turn?.trial) return this.trialSets.length > 0 && !turn.trial.defect;
+    if (turn?.trial) return this.serverSets.length > 2 && !turn.trial.defect;
     return this.serverSets.length > 1 && turn?.arm.role === "control";
   }
 
@@ -261,18 +260,29 @@ class TurnPlayer {
     const { options, turns } = this;
     const turn = turns[index] as Turn;
     workers.broken.catch(options.breakOff);
+    let endLoad = (): void => {};
+    this.loadsEnded.push(
+      new Promise((resolve) => {
+        endLoad = resolve;
+      }),
+    );
     return new Promise((nextMayBegin) => {
       const onPhase = (phase: ArmRoundPhase) => {
         // Once the next turn has begun, only that one reports its progress.
         if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
         const hasRoom = this.hasRoom(index);
-        if (hasRoom && phase.phase === "load") this.startNextWorkers(countTurnsAhead(turn));
+        if (phase.phase !== "load") endLoad();
+        else if (hasRoom) {
+          this.startNextWorkers(countTurnsAhead(turn));
+          if (index === turns.length - 1) options.onLastLoad?.();
+        }
         if (phase.phase !== (hasRoom && this.hasRoom(index + 1) ? "load" : "drain")) return;
         this.startNextWorkers();
         if (this.serverSets.length > 1) nextMayBegin();
       };
       serverSet.idle = runTurn(turn, { ...options, ...serverSet, workers }, onPhase)
         .catch(options.breakOff)
+        .then(endLoad)
         .then(nextMayBegin);
     });
   }
@@ -281,7 +291,7 @@ class TurnPlayer {
 /** With more workers, two further sets of processes would take too much memory. */
 const FEW_WORKERS = 8;
 
-/** For how many turns the workers start beside this one. Two trials run at once, so each starts only one set. */
+/** For how many turns the workers start beside this one. Trials overlap, so each starts only one set. */
 const countTurnsAhead = ({ plan, trial }: Turn): number => (trial || plan.workers > FEW_WORKERS ? 1 : 2);
 
 /** How long createLock may take before the first fault, ms. */

@@ -34,6 +34,15 @@ export function turnsOf(plan: LockPlan): Turn[] {
   return [...turnsOfPart(plan), ...turnsOfTrials(plan.trials)];
 }
 
+/**
+ * The order in which turns run. Normally that is the plan's balanced order, so that drift in the machine's speed favours no arm.
+ * If benchmarks measure the speed instead, all baselines go first: they can overlap with each other and with the search.
+ */
+export function turnsInOrder(plan: LockPlan, hasBenchmarks: boolean): Turn[] {
+  const rank = ({ arm }: Turn): number => Number(hasBenchmarks && arm.role === "lock");
+  return turnsOf(plan).sort((a, b) => rank(a) - rank(b));
+}
+
 export const turnsOfTrials = (trials: readonly PlannedTrial[] = []): Turn[] =>
   trials.flatMap((trial) => turnsOfPart(trial.plan).map((turn) => ({ ...turn, trial })));
 

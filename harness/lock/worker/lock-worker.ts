@@ -9,7 +9,7 @@ import { isBridged } from "../../contracts/module-ref.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { isBuiltIn } from "../../core/folders.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { type Destination, type Diversion, interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { keepSecret } from "../../core/secrets.ts";
@@ -301,8 +301,6 @@ async function createBaselineLock({ plan, lockNodes, keyPrefix }: WorkerAssignme
   if (path === undefined) throw new Error("The worker was told to run without the lock, but the plan has no baseline");
   return await createLockOf(await loadModule(path), path)({ nodes: lockNodes, options: {}, keyPrefix, clock });
 }
-
-const isBuiltIn = ({ path }: { path: string }): boolean => path.startsWith(builtFile("workloads"));
 
 async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<CreateLock> {
   if (!isBridged(lock))
