@@ -57,7 +57,7 @@ function annotationsOf(result: Result): Annotation[] {
   return [
     ...rows,
     ...known,
-    ...table.limits.map((message): Annotation => ({ level: "notice", title: "Limit", message })),
+    ...table.limits.map((message): Annotation => ({ level: "notice", title: "Not guaranteed", message })),
     ...table.assumptions.map((message): Annotation => ({ level: "notice", title: "Assumed", message })),
   ];
 }

@@ -43,7 +43,7 @@ function suitesOf(result: Result): TestSuite[] {
 
 function propertyCase({ name, state, detail, causes, evidence, limits }: PropertyRow): TestCase {
   if (state === "held") {
-    const output = [detail, ...limits.map((limit) => `Limit: ${limit}`)].filter(Boolean).join("\n");
+    const output = [detail, ...limits.map((limit) => `Not guaranteed: ${limit}`)].filter(Boolean).join("\n");
     return output === "" ? { name } : { name, output };
   }
   if (state === "known violation")

@@ -75,7 +75,7 @@ function renderProperties({ groups, leftOut = "", limits, assumptions, known }: 
       .map(({ name, evidence }) => renderDetails(inline(name), codeBlock(evidence.slice(0, maxRows).join("\n")))),
     inline(leftOut, 1000),
     renderList([
-      ...limits.map((limit) => `Limit: ${limit}`),
+      ...limits.map((limit) => `Not guaranteed: ${limit}`),
       ...assumptions.map((line) => `Assumed: ${line}`),
       ...known.map(({ label, text }) => `${label}: ${text}`),
     ]),

@@ -120,7 +120,7 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): AssertionO
     const shown = bad.slice(0, maxCells).map(({ lock, scenario, verdict, reason, evidence, replay }) => {
       const findings = evidence.slice(0, 1) as readonly ShownFinding[];
       const proof = findings.length > 0 ? `\n${renderCauses(causesOf(findings), paint, width)}` : "";
-      return `✗ ${lock} in ${scenario}  ${verdict}\n  ${reason}${proof}\n  Again: ${replay}`;
+      return `✗ ${lock} in ${scenario}  ${verdict}\n  ${reason}${proof}\n  Rerun: ${replay}`;
     });
     const left = bad.length - shown.length;
     const more = left > 0 ? [`${left} more cells broke or hung.`] : [];
@@ -161,7 +161,7 @@ const unknown = (result: Result, reason: string, proof: readonly string[] = []):
 
 function ending(result: Result): string {
   const folder = runFolder(result);
-  const again = `Again:   ${result.replay}`;
+  const again = `Rerun:   ${result.replay}`;
   return folder === undefined ? again : `${again}\nStored:  ${shownFolder({ folder, cwd: process.cwd() })}`;
 }
 

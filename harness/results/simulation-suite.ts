@@ -63,7 +63,7 @@ const listProperties = (member: SuiteMember): Property[] =>
 export function noteReplay({ properties = [], counterexample }: SimulationResult): Property[] {
   return properties.map((one) =>
     one.state === "violated" && one.name === counterexample?.property
-      ? { ...one, evidence: [`Again: ${counterexample.replay}`, ...(one.evidence ?? [])] }
+      ? { ...one, evidence: [`Rerun: ${counterexample.replay}`, ...(one.evidence ?? [])] }
       : one,
   );
 }

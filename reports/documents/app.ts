@@ -59,7 +59,7 @@ export function appDocument(result: AppResult): ReportDocument {
 function showRedelivery({ redelivery }: AppResult): Block[] {
   const { counterexample, further = [] } = redelivery ?? {};
   if (!counterexample) return [];
-  return [...showFindings([counterexample, ...further], true), { list: [`Again: ${counterexample.replay}`] }];
+  return [...showFindings([counterexample, ...further], true), { list: [`Rerun: ${counterexample.replay}`] }];
 }
 
 const nameOfTrial = ({ fault, role }: TrialRow): string =>

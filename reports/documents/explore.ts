@@ -36,7 +36,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
         blocks: [
           {
             list: suspicions.map(({ steps, message, replay }) =>
-              visible([...steps, message, `Again: ${replay}`].join(" "), 2_000),
+              visible([...steps, message, `Rerun: ${replay}`].join(" "), 2_000),
             ),
           },
         ],

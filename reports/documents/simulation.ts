@@ -84,7 +84,7 @@ export function showFindings(findings: readonly SimulationCounterexample[], isAp
       ),
       ...(isInTable || evidence.length === 0 ? [] : [{ list: evidence.map((line) => visible(line, 400)) }]),
       ...showTimeline(),
-      ...(index === 0 ? [] : [{ list: [`Again: ${replay}`] }]),
+      ...(index === 0 ? [] : [{ list: [`Rerun: ${replay}`] }]),
     ];
   });
 }

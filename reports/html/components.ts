@@ -204,7 +204,7 @@ export function propertyRows({ groups, leftOut }: PropertyTable): Markup {
 }
 
 export const limitLines = ({ limits, assumptions, known }: PropertyTable): Markup =>
-  html`${limits.map((limit) => html`<p class="limit"><strong>Limit:</strong> ${limit}</p>`)}${assumptions.map((line) => html`<p class="limit"><strong>Assumed:</strong> ${line}</p>`)}${known.map(({ label, text }) => html`<p class="limit"><strong>${label}:</strong> ${text}</p>`)}`;
+  html`${limits.map((limit) => html`<p class="limit"><strong>Not guaranteed:</strong> ${limit}</p>`)}${assumptions.map((line) => html`<p class="limit"><strong>Assumed:</strong> ${line}</p>`)}${known.map(({ label, text }) => html`<p class="limit"><strong>${label}:</strong> ${text}</p>`)}`;
 
 function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRow): Markup {
   const { sign, tone } = stateMarks[state];
@@ -212,7 +212,7 @@ function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRo
   const said = state === "held" ? `It never broke${detail && ` in ${detail}`}.` : capital(detail);
   const lines =
     evidence.length > 0 && html`<pre class="scroll pad" tabindex="0">${evidence.map((line) => html`${line}\n`)}</pre>`;
-  const content = html`<p>${said}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Limit: ${limit}</p>`)}`;
+  const content = html`<p>${said}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
   // The reason why a property was not tested is what the reader needs next.
   return html`<li>${disclosure(summary, content, state === "not tested")}</li>`;
 }

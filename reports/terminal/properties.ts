@@ -38,7 +38,7 @@ export function renderProperties(table: PropertyTable, paint: Paint, width: numb
   return [
     ...joinAlike(table.groups).flatMap(renderGroup),
     ...(table.leftOut === undefined ? [] : [paint.quiet(paragraph(table.leftOut, width, "  ", ""))]),
-    ...table.limits.map((limit) => paragraph(`Limit: ${limit}`, width, "  ", "")),
+    ...table.limits.map((limit) => paragraph(`Not guaranteed: ${limit}`, width, "  ", "")),
     ...table.assumptions.map((line) => paragraph(`Assumed: ${line}`, width, "  ", "")),
     ...table.known.map(({ label, text }) => paragraph(`${label}: ${text}`, width, "  ", "")),
   ].join("\n");

@@ -128,7 +128,7 @@ function renderEnding(
 ) {
   return [
     ...(fix === undefined ? [] : [paragraph(visible(fix, 1000), width, "         ", paint.strong("Fix:     "))]),
-    `Again:   ${paint.link(visible(replay, 2000))}`,
+    `Rerun:   ${paint.link(visible(replay, 2000))}`,
     ...(folder === undefined
       ? []
       : [`Report:  ${paint.link(visible(`${folder.replace(/\/$/, "")}/report.html`, 1000))}`]),
@@ -165,7 +165,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
     "  ",
     `${sign} `,
   );
-  const again = replay === undefined ? [] : [`  Again: ${paint.link(visible(replay, 1000))}`];
+  const again = replay === undefined ? [] : [`  Rerun: ${paint.link(visible(replay, 1000))}`];
   // A brief counterexample has no steps and no fix. The page has them.
   if (brief && example !== undefined) return [title, paragraph(visible(why, 1500), width, "  "), ...again].join("\n");
   const said = [

@@ -31,7 +31,7 @@ test("the first command of the README runs in virtual time, and its verdict says
   const said = stdout.replace(/\s+/g, " ");
   expect(said).toMatch(SAYS_SO);
   expect(said).toMatch(/set-nx in virtual time: [^:]*An acquire took the key, but did not grant the lock/);
-  expect(said).toMatch(/Again: npx harness lock [^:]*--virtual/);
+  expect(said).toMatch(/Rerun: npx harness lock [^:]*--virtual/);
   expect((await harness(["check"])).stdout.replace(/\s+/g, " ")).toContain("because no Redis was found");
 });
 

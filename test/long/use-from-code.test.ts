@@ -61,7 +61,7 @@ test("no such option", async () => {
     expect(message).toContain("set-nx did not hold");
     expect(message).toContain("exclusion: expired hold");
     expect(message).toMatch(/\+\d.* ms +worker \d +is granted the lock/);
-    expect(message).toMatch(/Again: +npx harness lock .*--ttl 200ms .*--seed 3/);
+    expect(message).toMatch(/Rerun: +npx harness lock .*--ttl 200ms .*--seed 3/);
     const stored = /# FOLDER (.*)$/m.exec(stdout)?.[1] ?? "";
     expect(JSON.parse(readFileSync(join(stored, "result.json"), "utf8"))).toMatchObject({ kind: "lock", seed: 3 });
     expect(existsSync(join(stored, "report.html"))).toBe(true);
@@ -93,7 +93,7 @@ test("a counter converges", async () => {
   const result = await converge({ crdt: ["pn-counter", "row-lww"], schedules: 300, seed: 5, threads: 1 });
   expect(result).toConverge("pn-counter");
   expect(result).not.toConverge("row-lww");
-  expect(() => expect(result).toConverge()).toThrow(/row-lww did not converge[^]*Expected: [^]*Again: npx harness converge .*--index \\d+/);
+  expect(() => expect(result).toConverge()).toThrow(/row-lww did not converge[^]*Expected: [^]*Rerun: npx harness converge .*--index \\d+/);
 });
 
 test("a matrix", async () => {

@@ -36,7 +36,7 @@ export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord)
         ...outcome,
       };
     case "passed": {
-      const notes = noticed.map((one) => ` ${one.kind === "limit" ? "Limit" : "Warning"}: ${classOf(one)?.title}.`);
+      const notes = noticed.map((one) => ` ${one.kind === "limit" ? "Not guaranteed" : "Warning"}: ${classOf(one)?.title}.`);
       return {
         verdict: "held",
         reason: `The case came about, and no property was violated.${notes.join("")}`,

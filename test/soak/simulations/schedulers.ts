@@ -28,7 +28,7 @@ export async function soakSchedulers(only: string[]): Promise<number> {
     console.log(`${name}: ${status}`);
     for (const { message, steps } of counterexample ? [counterexample, ...further] : [])
       console.log(`  ${message.split("\n", 1)[0]} ${steps.join(" ")}`);
-    for (const { message } of limits) console.log(`  Limit: ${message}`);
+    for (const { message } of limits) console.log(`  Not guaranteed: ${message}`);
     if (status !== "passed" && status !== "failed") exitCode = 1;
   }
   return exitCode;

@@ -17,7 +17,7 @@ describe("a lock", () => {
     expect(message).toMatch(/did not hold/);
     expect(message).toContain("exclusion");
     expect(message).toMatch(/\+\d+.* ms +worker/);
-    expect(message).toContain("Again:   npx harness lock");
+    expect(message).toContain("Rerun:   npx harness lock");
   });
 
   test("one of several is judged by its own findings", () => {
@@ -68,7 +68,7 @@ describe("replicas", () => {
     const failure = result.crdts.flatMap(({ failures }) => failures)[0]!;
     expect(verdict).toBe("no");
     expect(message).toContain(failure.oracle);
-    expect(message).toContain(`Again: ${failure.replay}`);
+    expect(message).toContain(`Rerun: ${failure.replay}`);
     expect(message).toContain("Expected: ");
   });
 
