@@ -4,12 +4,8 @@ import { missingFrom } from "../test/documentation/page.ts";
 
 const sample = /^```text\n(.+?)^```$/ms.exec(readFileSync("README.md", "utf8"))![1]!;
 const output = readFileSync(process.argv[2]!, "utf8");
-// Timing decides whether a pause meets an acquire, and so the label of that row. It also decides the bars and the signs.
-const withoutTiming = (text: string) =>
-  text
-    .replace(" outside pauses", "")
-    .replace(/[·▁-█]+/g, "▁")
-    .replace(/[−+](?=\d)/g, "");
+// Timing decides the histogram's bars, and the signs of the throughput interval.
+const withoutTiming = (text: string) => text.replace(/[·▁-█]+/g, "▁").replace(/[−+](?=\d)/g, "");
 const missing = missingFrom(withoutTiming(output), withoutTiming(sample));
 if (missing.length > 0) {
   console.error(`harness lock no longer prints these lines of README.md:\n${missing.join("\n")}`);

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { firstFigures } from "../../reports/documents/lock-first-figures.ts";
 import { describeConditions } from "../../reports/summary/injected.ts";
+import { explainBacklog } from "../../reports/summary/lock-figures.ts";
 import { runLock } from "../e2e/run-harness.ts";
 
 async function readScreen(...options) {
@@ -20,8 +21,8 @@ async function readScreen(...options) {
 
 test("the first screen has the jobs that were asked for, duplicates of each pause, and the burst apart", async () => {
   const { rows, arms } = await readScreen("--faults", "article");
-  expect(rows).toMatchObject({ "Jobs that ran twice": "0 of 100", "Kept up with 1,200 jobs/min": "yes" });
-  expect(Object.keys(rows).join()).not.toContain("First call");
+  expect(rows).toMatchObject({ "Duplicate jobs": "0 of 100", "Kept up with 1,200 jobs/min": "yes" });
+  expect(Object.keys(rows).join()).not.toContain("Wait for the lock");
   const [literal, none, lock] = arms;
   expect(literal.jobs.duplicatesByCause["redis-pause"]).toBeGreaterThan(0);
   expect(none.jobs.duplicatesByCause["worker-stop"]).toBeGreaterThanOrEqual(5);
@@ -34,13 +35,13 @@ test("the first screen has the jobs that were asked for, duplicates of each paus
 test("workers that wait for one key did not keep up, and the wait has its row", async () => {
   const { rows } = await readScreen("--faults", "none", "--no-control", "--keys", "1", "--job-time", "100ms");
   expect(rows["Kept up with 1,200 jobs/min"]).toMatch(/^no: [1-5]\d\d\/min$/);
-  expect(Object.keys(rows).join()).toContain("First call");
+  expect(Object.keys(rows).join()).toContain("Wait for the lock");
 });
 
 test("the first screen names the sizes that were asked for, and says whether a call met the pause", async () => {
   const sizes = [
     "--faults",
-    "article",
+    "default",
     "--jitter",
     "50ms",
     "--pause",
@@ -52,7 +53,17 @@ test("the first screen names the sizes that were asked for, and says whether a c
   ];
   const screen = await readScreen(...sizes, "--queue-on", "own");
   expect(describeConditions(screen)).toBe(
-    "Injected: jitter 50 ms (P99), Redis pause 1.25 s, worker pause 2.4 s, clock offset −5 s. TTL 9 s.",
+    "Faults: 50 ms jitter (p99), 1.25 s Redis pause, 2.4 s worker pause, −5 s clock offset",
   );
-  expect(screen.rows["Acquire in and after pauses P50 / max"]).toMatch(/ [12][\d.]* s$/);
+  expect(screen.rows["Acquire in and after pauses p50 / max"]).toMatch(/ [12][\d.]* s$/);
+});
+
+test("a backlog for lack of slots names a --concurrency that is enough, and one behind a shared key does not", async () => {
+  const load = ["--faults", "none", "--no-control", "--job-time", "500ms"];
+  const [advice] = explainBacklog(await readScreen(...load, "--concurrency", "1"));
+  const [, concurrency] = /--concurrency (\d+)/.exec(advice);
+  expect(explainBacklog(await readScreen(...load, "--concurrency", concurrency))).toEqual([]);
+  expect(explainBacklog(await readScreen(...load, "--keys", "1"))).toEqual([
+    expect.not.stringContaining("--concurrency"),
+  ]);
 });

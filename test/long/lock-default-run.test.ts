@@ -16,7 +16,7 @@ test("the default run of a lock of one's own also tries it in virtual time, and 
   ]);
   expect(explored![0]!.schedules).toBeGreaterThan(0);
   expect(status).not.toBe("failed");
-  const { stdout: shown } = await startHarness(["report", latestRun(cwd)], cwd);
+  const shown = readFileSync(join(latestRun(cwd), "report.html"), "utf8");
   expect(shown.replaceAll(/\s+/g, " ")).toMatch(/\d+ schedules in virtual time/);
 });
 
@@ -51,4 +51,17 @@ test("what was found in virtual time fails the default run if it happens on real
   expect(status).toBe("failed");
   const plan = JSON.parse(readFileSync(join(latestRun(cwd), "plan.json"), "utf8"));
   expect(plan.trials).toHaveLength(trials.length);
+});
+
+test("the benchmarks use the run's jitter, overlap the Redis pause, and add no jobs to the rounds", async () => {
+  const { result } = await runLock(["--duration", "5s", "--rounds", "1", "--jitter", "150ms"]);
+  const [{ acquire, underPause }] = result.latency;
+  // Load can only make calls slower, so these lower bounds hold on any machine.
+  expect(acquire.maxMs).toBeGreaterThan(100);
+  expect(underPause.acquire.maxMs).toBeGreaterThan(1_500);
+  expect(result.fullLoad.map(({ arm, jobsPerSecond }) => [arm, jobsPerSecond > 0])).toEqual([
+    ["none", true],
+    ["set-nx", true],
+  ]);
+  expect(result.arms.map(({ jobs }) => jobs.offered)).toEqual([100, 100, 100]);
 });

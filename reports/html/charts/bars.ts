@@ -14,7 +14,7 @@ interface DuplicateBar extends Pick<Bar, "label" | "series" | "isBaseline" | "ra
 /** Which share of the jobs ran twice. A range is that of the rounds. */
 export function duplicateBars(all: readonly DuplicateBar[]): Markup {
   return valueBars({
-    title: "Jobs that ran twice",
+    title: "Duplicate jobs",
     note: all.some(({ range }) => range) ? "Line: from the lowest round to the highest." : undefined,
     bars: all.map(({ jobs, ...bar }) => ({ ...bar, value: shareOfDuplicates(jobs), text: describeDuplicates(jobs) })),
     leastEnd: 0.04,

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { assertHolds } from "../../../harness/api/assert.ts";
 import { reported } from "../../fixtures/results/context.ts";
-import { failedLocks, passedLock, tableOf } from "../../fixtures/results/with-properties.ts";
+import { failedLocks, tableOf } from "../../fixtures/results/with-properties.ts";
 
 test("JUnit has one case for each property: a violation fails, and what was not tested is an error", () => {
   const xml = reported("junit", failedLocks());
@@ -16,7 +16,7 @@ test("the row of a violated property opens to its events", () => {
 });
 
 test("locks for which everything held share their lines on the terminal", () => {
-  const text = reported("terminal", { ...passedLock(), properties: [...tableOf("a"), ...tableOf("b")] });
+  const text = reported("terminal", { ...failedLocks(), properties: [...tableOf("a"), ...tableOf("b")] });
   expect(text).toContain("a, b\n✓ mutual exclusion");
   expect(text).toContain("each: 179 hand-overs, 1,311 schedules");
 });

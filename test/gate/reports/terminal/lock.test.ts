@@ -17,7 +17,7 @@ describe("the terminal report of a lock run", () => {
       lockResult({ status: "failed", findings: [inherent, overlapFinding()] }),
       options,
     );
-    expect(text).toMatch(/✗ set-nx.*\nLimit: /s);
+    expect(text).toMatch(/✗ set-nx.*\nNot guaranteed: /s);
   });
 
   it("shows ten causes and says how many more there are", () => {
@@ -38,14 +38,14 @@ describe("the terminal report of a lock run", () => {
     expect(text).toContain("FAILED  Two workers held the same lock, because a lease had ended");
     expect(text).toContain("One worker went on working after its lease had ended");
     expect(text).toMatch(/Fix: +Renew the lock while the job runs[\s\S]+Report: .*report\.html\n$/);
-    expect(window(lockResult())).toMatch(/PASSED {2}None of \d+ jobs ran twice with set-nx[\s\S]+Report: /);
+    expect(window(lockResult())).toMatch(/PASSED {2}No duplicates with set-nx[\s\S]+Report: /);
   });
 
-  it("shows the whole first screen of a run that passed in a window of 100 by 32", () => {
+  it("shows the whole first screen of a run that passed in a window of 100 by 20", () => {
     const lines = reported("terminal", passedLock(), { width: 100 }).split("\n");
-    expect(lines.length).toBeLessThanOrEqual(32);
-    expect(lines).toContainEqual(expect.stringMatching(/^Acquire outside pauses P50 \/ P99 +– +[\d.]+ \/ [\d.]+ ms$/));
-    expect(lines).toContainEqual(expect.stringMatching(/^Jobs\/s at full load +9,800 +7,100$/));
+    expect(lines.length).toBeLessThanOrEqual(20);
+    expect(lines).toContainEqual(expect.stringMatching(/^Acquire outside pauses p50 \/ p90 +– +[\d.]+ \/ [\d.]+ ms$/));
+    expect(lines).toContainEqual(expect.stringMatching(/^Peak jobs\/s +9,800 +7,100$/));
     expect(lines.join("\n")).not.toMatch(/✗|Fix/);
   });
 
@@ -56,7 +56,7 @@ describe("the terminal report of a lock run", () => {
   it.each([40, 80, 110, 200])("keeps to %s columns", (width) => {
     const failed = lockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [overlapFinding()] });
     const lines = reported("terminal", failed, { ...options, width }).split("\n");
-    const tooLong = lines.filter((line) => columns(line) > Math.max(width, 50) && !/^(Again|Report): /.test(line));
+    const tooLong = lines.filter((line) => columns(line) > Math.max(width, 50) && !/^(Rerun|Report): /.test(line));
     expect(tooLong).toEqual([]);
   });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { summariseCycles, summariseFromSchedule } from "../../../../harness/lock/benchmark/latency.ts";
+import { permanentJitter, summariseCycles, summariseFromSchedule } from "../../../../harness/lock/benchmark/latency.ts";
 import { chooseSliceMs, ratesBySlice } from "../../../../harness/lock/benchmark/throughput.ts";
 import { timeCalls } from "../../../../harness/lock/benchmark/time-calls.ts";
 import { sliceAt, usesLock } from "../../../../harness/lock/benchmark/time-jobs.ts";
@@ -63,6 +63,19 @@ describe("latency", () => {
   test("a lock in another process is timed by its own measurement", async () => {
     const cycles = await callThroughStall(1e9, { outcome: "granted", token: "t", tookNs: 3e6 });
     expect(summariseCycles(cycles, 100).acquire.maxMs).toBeCloseTo(3, 1);
+  });
+
+  test("only jitter that lasts for the whole round is used, and it has no end", () => {
+    const jitter = { name: "latency", trigger: { kind: "at", atMs: 0 } };
+    expect(
+      permanentJitter(
+        [
+          { ...jitter, forMs: 5_000 },
+          { ...jitter, forMs: 500 },
+        ],
+        5_000,
+      ),
+    ).toEqual([jitter]);
   });
 
   test("a refusal is not a fast acquire", async () => {

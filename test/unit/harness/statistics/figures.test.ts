@@ -11,10 +11,10 @@ test("quantiles are values that occurred", () => {
   expect(mean([])).toBeNull();
 });
 
-test("a tail is told from ten values for the P90, and from a hundred for the P99", () => {
+test("a p90 needs 100 values, and a p99 needs 1,000", () => {
   const upTo = (count: number) => Array.from({ length: count }, (_, index) => index + 1);
-  expect([2, 9, 10].map((count) => tailQuantile(upTo(count), 0.9))).toEqual([null, null, 9]);
-  expect([2, 99, 100].map((count) => tailQuantile(upTo(count), 0.99))).toEqual([null, null, 99]);
+  expect([2, 99, 100].map((count) => tailQuantile(upTo(count), 0.9))).toEqual([null, null, 90]);
+  expect([2, 999, 1_000].map((count) => tailQuantile(upTo(count), 0.99))).toEqual([null, null, 990]);
 });
 
 test("starts: late beyond 1 ms, dropped beyond 1 s or never added, on the dot neither", () => {

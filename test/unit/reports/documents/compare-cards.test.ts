@@ -18,10 +18,10 @@ const page = htmlReporter.onResult(withPaths, {}).files["report.html"];
 
 test("the page has duplicates, two histograms and throughput before what changed", () => {
   const places = [
-    "Jobs that ran twice",
+    "Duplicate jobs",
     'class="histogram s-control" d=',
     'class="histogram s1" d=',
-    "Jobs/s at full load",
+    "Peak jobs/s",
     ">Worse<",
   ].map((text) => page.indexOf(text));
   expect(places[0]).toBeGreaterThan(0);

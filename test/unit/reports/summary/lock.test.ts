@@ -5,7 +5,7 @@ import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/
 
 describe("the headline", () => {
   it("counts the jobs that ran twice or more", () => {
-    expect(headline(lockResult())).toMatch(/^None of \d+ jobs ran twice with set-nx\. Without a lock, \d+ did\.$/);
+    expect(headline(lockResult())).toMatch(/^No duplicates with set-nx\. All 3 checks passed\.$/);
   });
 
   it("of the incident tells how often one job ran", () => {
