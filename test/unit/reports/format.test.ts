@@ -73,12 +73,12 @@ test("a run that never said how long it took is of unknown length", () => {
   expect([0, 4_100].map(formatLength)).toEqual(["of unknown length", "4.1 s in all"]);
 });
 
-it("gives no percentile of fewer values than it takes to have one beyond it", () => {
+it("gives no percentile of fewer values than it takes to have ten beyond it", () => {
   const latency = { p90Ms: 4, p99Ms: 9, p999Ms: 12 };
-  expect(formatPercentile({ ...latency, count: 99 }, "p99Ms")).toBe("–");
-  expect(formatPercentile({ ...latency, count: 100 }, "p99Ms")).toBe("9.00 ms");
-  expect(formatPercentile({ ...latency, count: 999 }, "p999Ms")).toBe("–");
-  expect(formatPercentile({ ...latency, count: 10 }, "p90Ms")).toBe("4.00 ms");
+  expect(formatPercentile({ ...latency, count: 999 }, "p99Ms")).toBe("–");
+  expect(formatPercentile({ ...latency, count: 1000 }, "p99Ms")).toBe("9.00 ms");
+  expect(formatPercentile({ ...latency, count: 9999 }, "p999Ms")).toBe("–");
+  expect(formatPercentile({ ...latency, count: 100 }, "p90Ms")).toBe("4.00 ms");
 });
 
 describe("escapeHtml", () => {

@@ -67,6 +67,6 @@ test("the cost in throughput has an interval, which a change of the machine duri
   expect(drifting).toEqual({ withLock: 250, withoutLock: 500, change: -0.5, interval: [-0.5, -0.5] });
   // The residuals are ±10, so the standard error is 5.77 %, and t is 3.18.
   const noisy = summariseThroughput({ withLock: [70, 90, 70, 90], withoutLock: [100, 100, 100, 100] });
-  expect(describeThroughputChange(noisy)).toBe("−20 % (−38 to −2 %)");
+  expect(describeThroughputChange(noisy)).toBe("−20% (95% CI −38 to −2)");
   expect(summariseThroughput({ withLock: [1], withoutLock: [0] })).toBeUndefined();
 });

@@ -5,7 +5,7 @@ import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/
 
 describe("the headline", () => {
   it("counts the jobs that ran twice or more", () => {
-    expect(headline(lockResult())).toMatch(/^No duplicates with set-nx\. All 3 checks passed\.$/);
+    expect(headline(lockResult())).toMatch(/^No duplicates with set-nx\. All checks passed\.$/);
   });
 
   it("of the incident tells how often one job ran", () => {
@@ -54,7 +54,7 @@ describe("the trials", () => {
   it("do not say that nothing was found if nothing was played in virtual time", () => {
     const explored = [{ arm: "set-nx", schedules: 0, mistakes: [], command: "npx harness explore" }];
     expect(trialSentences({ ...lockResult(), explored })).toEqual([
-      "Virtual time, set-nx: no schedule ran in the time. For more: npx harness explore",
+      "Virtual time, set-nx: no schedule ran in the time. To search longer: npx harness explore",
     ]);
   });
 
@@ -89,7 +89,7 @@ describe("the advice", () => {
   });
 
   it("does not call the time of a hold that of a job", () => {
-    expect(advise("TTL")).toContain("held the lock for up to 4.21 s (P99.9, with the time that faults added)");
+    expect(advise("TTL")).toContain("held the lock for up to 4.21 s, including delays from faults");
   });
 });
 
