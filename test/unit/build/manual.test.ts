@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from "node:fs";
+import { globSync } from "tinyglobby";
 import { expect, test } from "vitest";
 
 const pagesIn = (folder) =>
@@ -31,7 +32,7 @@ test("all pages outside the reference have at most 25,000 words", () => {
 });
 
 test("the whole manual has at most 55,000 words, as `wc -w` counts them", () => {
-  const pages = [...pagesIn("docs"), ...guides, ...pagesIn("docs/reference")];
+  const pages = globSync("docs/**/*.md");
   expect(sum(pages, (path) => readFileSync(path, "utf8").match(/\S+/g).length)).toBeLessThanOrEqual(55_000);
 });
 
