@@ -143,6 +143,11 @@ export interface PlannedFault {
   trigger: FaultTrigger;
   /** How long the fault lasts, in ms. Absent: it happens at one instant. */
   forMs?: number;
+  /**
+   * If set, the fault ends when a worker that it does not target gets a lock, or else after this time. If a grant started the
+   * fault, it must be the same lock.
+   */
+  takeoverWaitMs?: number;
 }
 
 /** The processes on the two sides of a partition, such as `client:1` and `node:2`. */

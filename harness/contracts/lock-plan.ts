@@ -73,6 +73,7 @@ const plannedFault: z.ZodType<PlannedFault> = z.object({
     }),
   ]),
   forMs: z.number().positive().exactOptional(),
+  takeoverWaitMs: z.number().positive().exactOptional(),
 });
 
 const plannedRound = z.object({
@@ -161,6 +162,8 @@ const planWithoutTrials = z.object({
 const plannedTrial = z.object({
   scenario: z.string(),
   plan: planWithoutTrials,
+  /** True: an earlier attempt missed its situation, so this one runs alone. */
+  isRepeat: z.boolean().exactOptional(),
   /** What a search in virtual time found with this plan. The trial shows whether it also happens on real processes. */
   defect: z
     .object({

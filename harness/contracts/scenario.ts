@@ -56,6 +56,10 @@ export interface ScenarioPlan {
     | { cycles: number; inFlight: number; holdMs: number };
   /** The faults, as for `--faults`. Empty: there are none. */
   faults: string;
+  /** Faults that end at a takeover instead of after their `for`, by name, with the longest wait. See `PlannedFault`. */
+  takeoverWaitsMs?: Readonly<Record<string, number>>;
+  /** How much longer than usual a call of the lock may take. */
+  ownTimerMs?: number;
   roundMs: number;
 }
 
@@ -65,6 +69,8 @@ export interface ReachCondition {
   name: string;
   /** Why it may not happen on a quiet machine, as a sentence. */
   usualReason?: string;
+  /** True: the search in virtual time also creates this situation, so a JavaScript lock's verdict does not depend on the trial. */
+  isCoveredBySearch?: boolean;
   /** Whether the history of the run shows it. A pure function. */
   reached(round: ArmRound, plan: LockPlan): boolean;
 }

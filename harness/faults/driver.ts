@@ -7,6 +7,7 @@ import type { FaultDefinition, Injection, SystemUnderTest } from "../faults/faul
 import { definitionOf as registered } from "../faults/registry.ts";
 import type { Journal } from "../history/journal.ts";
 import { withDefaults } from "./plan-language/parse.ts";
+import { TakeoverDetector } from "./takeovers.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "./triggers.ts";
 
 /** Injects and heals faults: those of a round, of a call of `sim.inject`, or of a `testRedis`. */
@@ -18,8 +19,8 @@ export interface FaultDriver {
   injectInitial(): Promise<void>;
   /** Starts the timers of all other faults. `loadStartNs` is ns since the start of the run. Default: now. */
   start(loadStartNs?: number): void;
-  /** The events that a worker must count, for the faults that wait for them. */
-  triggersFor(worker: number): ArmedTrigger[];
+  /** The events that a worker must count, for the faults that wait for them. A replacement for a dead worker starts no fault. */
+  triggersFor(worker: number, isReplacement?: boolean): ArmedTrigger[];
   /** A worker reported the event that a fault waits for. Gives false when the fault waits no more. */
   triggered(line: TriggerLine): boolean;
   /** Resolves when every fault has been injected and healed, or has missed its moment. */
@@ -78,6 +79,9 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   const onEvents = faults.filter(({ trigger }) => trigger.kind === "on").map((fault) => waitingFor(fault, system));
   const waiting = new Map(onEvents.map((entry) => [entry.fault.id, entry]));
   const watches = new Map<PlannedFault, CommandTrigger>();
+  const takeovers = new Map(
+    faults.filter(({ takeoverWaitMs }) => takeoverWaitMs).map((fault) => [fault, new TakeoverDetector(fault)]),
+  );
   let loadStart = 0;
   let over = false;
 
@@ -148,8 +152,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   async function injectAndHeal(fault: PlannedFault): Promise<void> {
     await once(injections, fault, inject);
     await unwatch(fault);
-    const forMs = fault.forMs ?? Math.max(0, roundMs - sinceLoadStartMs());
-    const early = fulfilled?.(fault);
+    const forMs = fault.takeoverWaitMs ?? fault.forMs ?? Math.max(0, roundMs - sinceLoadStartMs());
+    const early = takeovers.get(fault)?.signal ?? fulfilled?.(fault);
     const ends = early ? AbortSignal.any([signal, early]) : signal;
     if (definitionOf(fault.name).lasts) await sleepUnlessAborted(forMs, ends);
     await once(healings, fault, heal);
@@ -205,11 +209,14 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
         running.push(trigger.kind === "at" ? atTime(fault, trigger.atMs) : afterEvent(fault, trigger.afterMs));
       }
     },
-    triggersFor(worker) {
-      return onEvents.flatMap((entry) => armedTrigger(entry, effectsOf(entry.fault), worker) ?? []);
+    triggersFor(worker, isReplacement = false) {
+      const ending = [...takeovers.values()].flatMap((detector) => detector.triggersFor(worker));
+      if (isReplacement) return ending;
+      return [...ending, ...onEvents.flatMap((entry) => armedTrigger(entry, effectsOf(entry.fault), worker) ?? [])];
     },
-    triggered({ faultId }) {
-      const entry = waiting.get(faultId);
+    triggered(line) {
+      if ([...takeovers.values()].some((detector) => detector.observe(line))) return true;
+      const entry = waiting.get(line.faultId);
       if (entry?.fault.trigger.kind !== "on" || over) return false;
       entry.seen += 1;
       // If the fault is aimed at workers, each of them counts by itself. Otherwise the events are counted here.

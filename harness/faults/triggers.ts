@@ -18,6 +18,8 @@ export interface TriggerLine {
   faultId: string;
   event: TriggerEvent;
   atNs: number;
+  /** The name of the lock, for a grant. */
+  key?: string | undefined;
   /** The worker stops itself right after this line. */
   stopsHere: boolean;
 }
@@ -33,7 +35,7 @@ export const reportToOrchestrator = (line: string): void => {
 export interface Triggers {
   arm(triggers: readonly ArmedTrigger[]): void;
   /** Called at each event, as the last thing before the worker goes on. In a simulation the worker waits while it is stopped. */
-  happened(event: TriggerEvent, atNs: number): void | Promise<void>;
+  happened(event: TriggerEvent, atNs: number, key?: string): void | Promise<void>;
 }
 
 export function createTriggers(
@@ -45,13 +47,13 @@ export function createTriggers(
     arm(triggers) {
       armed = triggers.map((trigger) => ({ trigger, seen: 0 }));
     },
-    happened(event, atNs) {
+    happened(event, atNs, key) {
       for (const entry of armed) {
         if (entry.trigger.event !== event) continue;
         entry.seen += 1;
         if (entry.trigger.nth !== 0 && entry.seen !== entry.trigger.nth) continue;
         const { faultId, stopHere } = entry.trigger;
-        const line: TriggerLine = { faultId, event, atNs, stopsHere: stopHere };
+        const line: TriggerLine = { faultId, event, atNs, key, stopsHere: stopHere };
         report(`${JSON.stringify(line)}\n`);
         if (stopHere) stopSelf();
       }

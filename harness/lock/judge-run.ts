@@ -1,9 +1,8 @@
 import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts";
-import { findHotKeys, type LockPlan, type PlannedArm, type PlannedTrial } from "../contracts/lock-plan.ts";
+import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-plan.ts";
 import { isBridged } from "../contracts/module-ref.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { duration } from "../core/words.ts";
-import { loadStartNs } from "../history/fault-windows.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
 import { isExact, MAX_LATE_NS, subtractPauses, traceLateness } from "../history/trace-times.ts";
 import { tagOf, uniteFindings } from "../results/causes.ts";
@@ -11,9 +10,9 @@ import type { ArmResult, ExploredLock, FaultRecord, LockResult, TrialResult } fr
 import { sum } from "../statistics/sums.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
 import { checkRegistry, gravestFirst } from "./checks/registry.ts";
-import { lockRoundOf } from "./checks/round.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
-import { type Doubt, type Judgement, judgeLock, limitLines } from "./judge.ts";
+import { judgeLock, type LockCheckResults, limitLines } from "./judge.ts";
+import { judgeTrials, roundsOfPlan } from "./judge-trials.ts";
 import { adviceOf } from "./result/advice.ts";
 import { armResultOf } from "./result/arm-figures.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
@@ -37,7 +36,7 @@ export interface LockRunMeta
 
 /** The judgements of the comparison, the trials and the searches, as one. */
 interface JudgedRun
-  extends Pick<Judgement, "properties" | "leftOut" | "warnings" | "limits" | "doubts" | "checkErrors"> {
+  extends Pick<LockCheckResults, "properties" | "leftOut" | "warnings" | "limits" | "doubts" | "checkErrors"> {
   /** The violations with their causes, and the limits of the comparison. */
   findings: Finding[];
   trials: TrialResult[];
@@ -60,10 +59,8 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
   return assembleLockResult(run, judgeRun(run, options), { ...meta, unknown, warnings });
 }
 
-const NOT_BRIDGED = "clock offsets of workers, and the search in virtual time: a lock is in another language";
-
-/** The trial of a defect needs nothing but its faults. */
-const SCENARIO_OF_DEFECT = { reach: [] };
+const NOT_BRIDGED =
+  "clock offsets, fencing tokens, lost-lock signals, multiple Redis servers and client timeouts above 10 s, because the lock is not in JavaScript";
 
 /** Judges the comparison and each trial, each by its own plan. */
 export function judgeRun(
@@ -71,11 +68,7 @@ export function judgeRun(
   { scenarios, explored = [], checks = [] }: RunOptions,
 ): JudgedRun {
   const comparison = judgeLock({ plan, armRounds: roundsOfPlan(armRounds, plan) }, { checks });
-  const trials = (plan.trials ?? []).flatMap((trial) => {
-    const scenario = trial.defect ? SCENARIO_OF_DEFECT : scenarios.find(({ name }) => name === trial.scenario);
-    const [round] = roundsOfPlan(armRounds, trial.plan);
-    return scenario && round ? [judgeTrial(trial, round, { scenario, checks })] : [];
-  });
+  const trials = judgeTrials(plan.trials ?? [], armRounds, { scenarios, checks });
   const all = [comparison, ...trials];
   const real = uniteFindings(all.map(({ findings }) => findings));
   const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);
@@ -95,58 +88,6 @@ export function judgeRun(
     trials: trials.map(({ result }) => result),
     checks: [...checkRegistry, ...checks].map(({ name }) => name),
   };
-}
-
-/** Judges one trial: a scenario, or a `defect` that the search in virtual time found and real processes are to show. */
-function judgeTrial(
-  { scenario: name, plan: planned, defect }: PlannedTrial,
-  armRound: ArmRound,
-  options: { scenario: Pick<Scenario, "reach" | "premises">; checks: readonly Check[] },
-): Judgement & { result: TrialResult } {
-  const plan = { ...planned, excusesLimits: true };
-  const judgement = judgeLock({ plan, armRounds: [armRound] }, { ...options, defect: defect?.tag });
-  const { findings, limits, doubts } = judgement;
-  const round = lockRoundOf(armRound, plan);
-  const faults = faultRecordsOf([armRound], plan);
-  const doubt = findings.length > 0 ? undefined : (doubts[0]?.message ?? (defect && missingFault(faults)));
-  const seen = defect ? "Found in virtual time, and then seen on real processes." : `Seen in the trial ${name}.`;
-  const countLimits = (check: string) => sum(limits, (one) => (one.check === check ? one.count : 0));
-  const { arm } = armRound;
-  const ofTrial = ({ property = "mutual exclusion", message }: Doubt) => ({
-    arm,
-    property,
-    message: `The trial ${name} of ${arm} has no verdict: ${message}`,
-  });
-  return {
-    ...judgement,
-    findings: findings.map((finding) => ({ ...finding, message: `${finding.message} ${seen}` })),
-    // The search has judged a defect already. Its trial only shows it.
-    doubts: defect ? [] : doubts.map(ofTrial),
-    result: {
-      scenario: name,
-      defect,
-      arm,
-      round: armRound.round,
-      ttlMs: plan.ttlMs,
-      givenTtlMs: round.ttlMs === plan.ttlMs ? undefined : round.ttlMs,
-      roundMs: plan.roundMs,
-      loadStartNs: loadStartNs(round.index),
-      verdict: findings.length > 0 ? "broke" : doubt === undefined ? "held" : "unknown",
-      doubt,
-      takeOvers: round.holds.length - new Set(round.holds.map(({ key }) => key)).size,
-      outlivedLeases: countLimits("exclusion"),
-      ranTwice: countLimits("duplicates"),
-      fenced: round.isFenced,
-      renewed: round.renewal === "auto",
-      faults,
-    },
-  };
-}
-
-/** A sentence about a planned fault that did not happen. */
-function missingFault(faults: readonly FaultRecord[]): string | undefined {
-  const missing = faults.find(({ injectedAtMs, error }) => injectedAtMs === null || error !== undefined);
-  return missing && `The fault ${missing.name} did not happen.`;
 }
 
 /**
@@ -223,11 +164,6 @@ function faultsGoneWrong(faults: readonly FaultRecord[]): string[] {
   return [
     `The run did not go as planned: the fault ${name} (${id}) on ${target}, ${arm}, round ${round}, ${error}${more}`,
   ];
-}
-
-/** The rounds that belong to this plan. Each trial has a plan of its own. */
-function roundsOfPlan(armRounds: readonly ArmRound[], { rounds }: LockPlan): ArmRound[] {
-  return armRounds.filter((each) => rounds.some(({ round }) => round === each.round));
 }
 
 /** How many duplicates the re-check prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */

@@ -12,7 +12,7 @@ import { checkers, gravestFirst } from "./checks/registry.ts";
 import { type LockRound, lockRoundOf } from "./checks/round.ts";
 import { type SortOptions, sortCase } from "./checks/sort-case.ts";
 
-export interface Judgement {
+export interface LockCheckResults {
   /** One row for each lock and property. */
   properties: Property[];
   /** The properties that are not in the table, with the reason: `fencing: the lock has no tokens`. */
@@ -44,7 +44,7 @@ export interface JudgeOptions extends SortOptions {
 }
 
 /** Judges rounds of locks. It is the only judge: the same plan and events always get the same judgement. */
-export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): Judgement {
+export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockCheckResults {
   const { plan, armRounds } = run;
   const { scenario, checks = [] } = options;
   const rounds = armRounds.map((armRound) => lockRoundOf(armRound, plan));

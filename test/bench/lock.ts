@@ -1,3 +1,4 @@
+import { strictEqual } from "node:assert";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,7 +8,10 @@ import { type Latency, type LockResult, lockResultSchema } from "../../harness/r
 import { summariseLatencies } from "../../harness/statistics/histogram.ts";
 import { findPythonWithRedis } from "../e2e/interpreters.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
+import { BASE } from "./large-service.ts";
 import { withRedis } from "./redis.ts";
+import { compare } from "./scenarios.ts";
+import { harness } from "./simulation.ts";
 import { sized } from "./size.ts";
 
 const WORKERS = 4;
@@ -81,6 +85,19 @@ export const pythonLock: Benchmark = {
         goal: { atMost: 1.15 },
       },
     ];
+  },
+};
+
+/** What the extra trials of a lock in another language cost. */
+export const pythonVerdict: Benchmark = {
+  name: "python verdict",
+  method: "Wall time of the default `harness lock` run with redis-py's Lock",
+  findMissing: () => (BASE && findPythonWithRedis() ? undefined : "HOLDFAST_BENCH_BASE, and python3 with redis-py"),
+  async run() {
+    const args = ["lock", "--lock", `${REDIS_PY}(interpreter=${findPythonWithRedis()})`];
+    const [own, base] = [await harness(".", args), await harness(".", args, 0, BASE)];
+    strictEqual(own.result.status, "passed");
+    return [{ ...compare("a passing run", own.seconds, "the base", base.seconds, "s", 1.3), isPeerEarlierBuild: true }];
   },
 };
 

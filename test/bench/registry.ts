@@ -13,7 +13,7 @@ import { due } from "./due.ts";
 import type { Benchmark } from "./figure.ts";
 import { largeService } from "./large-service.ts";
 import { loadGenerator } from "./load-generator.ts";
-import { acquireTail, observerEffect, pythonLock, saturation } from "./lock.ts";
+import { acquireTail, observerEffect, pythonLock, pythonVerdict, saturation } from "./lock.ts";
 import { modelScripts } from "./model.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
@@ -31,6 +31,7 @@ export const benchmarks: readonly Benchmark[] = [
   acquireTail,
   observerEffect,
   pythonLock,
+  pythonVerdict,
   saturation,
   loadGenerator,
   app,

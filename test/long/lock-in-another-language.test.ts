@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { findPhpWithSymfonyLock, findPythonWithRedis, findRubyWithRedis } from "../e2e/interpreters.ts";
-import { folderForTest, latestRun, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, latestRun, runLock, startHarness } from "../e2e/run-harness.ts";
 
 const python = findPythonWithRedis();
 
@@ -34,4 +34,18 @@ test.skipIf(python === undefined)("with python3 and redis-py, a stop and a kill 
   const expected = { "slow-job": "held", "pause-after-grant": "broke", "kill-holder": "held" };
   const options = `interpreter=${python}, renews=true`;
   expect(await verdictsOf("test/fixtures/locks/bridged/renewing.py", options, Object.keys(expected))).toEqual(expected);
+});
+
+test.skipIf(python === undefined).each([
+  [{ MISTAKE: "plain-del", START_SECONDS: "3" }, "ownership"],
+  [{ MISTAKE: "open-on-error" }, "mutual exclusion"],
+  [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion"],
+  [{ TIMEOUT_SECONDS: "0.9" }, undefined],
+])("the trials of a Python lock with %o find: %s", async (env, property) => {
+  for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const lock = `${resolve("test/fixtures/locks/bridged/mistakes.py")}(interpreter=${python})`;
+  const { result } = await runLock(["--lock", lock, "--duration", "5s", "--rounds", "1", "--seed", "1"]);
+  const violated = result.properties.filter(({ state }) => state === "violated").map(({ name }) => name);
+  expect(violated).toEqual(property ? expect.arrayContaining([property]) : []);
 });

@@ -1,6 +1,7 @@
 // npm run soak -- faults [--runs N] [--seed N] [--at-once N]
 // npm run soak -- accused [--seeds N] [--seed N] [--minutes N] [--only lock|matrix] [--load N] [--at-once N]
 // npm run soak -- agree [own|npm|broken|LOCK ...] [--seed N] [--rounds N] [--real]
+// npm run soak -- bridged [LOCK ...]
 // npm run soak -- generated [--locks N] [--seed N] [--minutes N]
 // npm run soak -- generated-services [--services N] [--seed N] [--bin PATH]
 // npm run soak -- model [--commands N] [--seed N]
@@ -17,6 +18,7 @@
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
+import { soakBridged } from "./bridged.ts";
 import { soakCompare } from "./compare.ts";
 import { soakDefects } from "./defects.ts";
 import { soakGenerated } from "./generated.ts";
@@ -36,6 +38,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   faults: soakFaults,
   accused: soakAccused,
   agree: soakAgree,
+  bridged: soakBridged,
   compare: soakCompare,
   generated: soakGenerated,
   "generated-services": soakGeneratedServices,

@@ -4,13 +4,15 @@ import {
   callsOf,
   faultWithinHold,
   holdWindowsOf,
-  othersAsked,
+  lateReleaseHadRival,
+  othersAskedAfter,
+  othersAskedAfterTtl,
   othersAskedTooLate,
   outlivedTtl,
   overlap,
   windowsOf,
 } from "./reach.ts";
-import { ACQUIRE, firstHolderOfTwo, jobsOfOneKey, quick, worker1First } from "./timing.ts";
+import { ACQUIRE, firstHolderOfTwo, jobsOfOneKey, quick, takeoverWaitMs, worker1First } from "./timing.ts";
 
 /** The example of Martin Kleppmann, "How to do distributed locking": a pause between the grant and the write. */
 export const pauseAfterGrant: Scenario = {
@@ -91,7 +93,7 @@ export const slowJob: Scenario = {
       name: "a job of 1.5 s was begun",
       reached: ({ events }) => events.some(({ op, phase, job }) => op === "acquire" && phase === "ok" && job === "j1"),
     },
-    othersAsked,
+    othersAskedAfterTtl,
   ],
 };
 
@@ -155,7 +157,7 @@ export const blockedLoop: Scenario = {
       roundMs: 4_000,
       faults: "worker-block(on=grant, target=worker:1, for=2.5s)",
     }),
-  reach: [faultWithinHold("worker-block"), othersAsked],
+  reach: [faultWithinHold("worker-block"), othersAskedAfter("worker-block")],
   premises: [
     {
       check: "exclusion",
@@ -199,10 +201,10 @@ const lateHolderPremises: readonly Premise[] = [
 export const shortLease: Scenario = {
   name: "short-lease",
   summary:
-    "With a TTL of 1 s, one worker is stopped for 2 s, one is killed while it acquires, and one is killed while it holds a lock; other jobs need their keys",
+    "With a TTL of 1 s, one worker is paused until another has taken over its lock, one is killed while it acquires, and one is killed while it holds a lock; other jobs need their keys",
   correctLock: "No late holder deletes the lock of the next one, and no key stays after its TTL",
   notApplicable: firstOf(needsOwnAcquire, needsTtl),
-  plan: () => ({
+  plan: (lock) => ({
     ...quick,
     workers: 4,
     ttlMs: 1_000,
@@ -220,9 +222,10 @@ export const shortLease: Scenario = {
       `pause-between(command='${ACQUIRE}', target=client:4, for=600ms)`,
       "worker-kill(at=500ms, target=worker:4)",
     ].join(", "),
+    takeoverWaitsMs: { "worker-stop": takeoverWaitMs(lock) },
     roundMs: 3_500,
   }),
-  reach: [othersAskedTooLate],
+  reach: [faultWithinHold("worker-stop"), { ...lateReleaseHadRival, isCoveredBySearch: true }],
   premises: lateHolderPremises,
   weight: 1.3,
 };
@@ -242,5 +245,5 @@ export const clientClockStep: Scenario = {
         "worker-clock(step=+60s, target=worker:2, at=700ms, for=1.5s)",
       ].join(", "),
     }),
-  reach: [faultWithinHold("worker-clock"), othersAsked],
+  reach: [faultWithinHold("worker-clock"), othersAskedAfter("worker-clock")],
 };

@@ -1,6 +1,6 @@
 import type { Scenario, ScenarioJob } from "../../harness/contracts/scenario.ts";
 import { firstOf, needsCommandTimeout, needsOwnAcquire, needsQuorum } from "./needs.ts";
-import { callsOf, faultDuringAcquire, faultWithinHold, othersAsked, overlap, somebodyHeld } from "./reach.ts";
+import { callsOf, faultDuringAcquire, faultWithinHold, othersAskedAfter, overlap, somebodyHeld } from "./reach.ts";
 import { jobsOfOneKey, quick, steadyJobs } from "./timing.ts";
 
 const TTL_MS = 500;
@@ -77,7 +77,7 @@ function splitView({ name, summary, correctLock, fault, faultName }: SplitView):
       ].join(", "),
       roundMs: 3_600,
     }),
-    reach: [faultWithinHold(faultName), othersAsked],
+    reach: [faultWithinHold(faultName), othersAskedAfter(faultName)],
     premises: [
       {
         check: "hygiene",

@@ -42,7 +42,7 @@ export const outlivedTtl: ReachCondition = {
 };
 
 export const othersAsked: ReachCondition = {
-  name: "another asked for a key that was held",
+  name: "another job requested a key while it was held",
   reached(round) {
     const calls = callsOf(round, "acquire");
     return holdWindowsOf(round).some((hold) =>
@@ -53,7 +53,7 @@ export const othersAsked: ReachCondition = {
 
 /** Another job asked for a key after the TTL of its holder had ended, and before the holder stopped using it. */
 export const othersAskedTooLate: ReachCondition = {
-  name: "another asked for a key whose holder had outlived its TTL",
+  name: "another job requested a key after its holder had outlived the TTL",
   reached(round, { ttlMs }) {
     const calls = callsOf(round, "acquire");
     return holdWindowsOf(round).some((hold) =>
@@ -61,10 +61,53 @@ export const othersAskedTooLate: ReachCondition = {
         (call) =>
           call.key === hold.key &&
           call.execution !== hold.execution &&
-          call.startNs > hold.askedNs + ttlMs * 1e6 &&
+          call.endNs > hold.askedNs + ttlMs * 1e6 &&
           call.startNs < hold.endNs,
       ),
     );
+  },
+};
+
+/** A request from before the fault shows nothing about it. A holder that was told of its loss needs no rival. */
+export const othersAskedAfter = (fault: string): ReachCondition => ({
+  name: `another job requested a held key after ${fault} began`,
+  reached: (round) => withinHold(round, fault).some(({ window, hold }) => wasContested(round, hold, window.startNs)),
+});
+
+export const othersAskedAfterTtl: ReachCondition = {
+  name: "another job requested a key that had been held for longer than the TTL",
+  reached: (round, { ttlMs }) =>
+    holdWindowsOf(round).some((hold) => wasContested(round, hold, hold.askedNs + ttlMs * 1e6)),
+};
+
+function wasContested(round: ArmRound, hold: HoldWindow, fromNs: number): boolean {
+  if (eventsOf(round, "lost").some(({ atNs }) => atNs === hold.endNs)) return true;
+  const rivals = callsOf(round, "acquire").filter(
+    ({ key, execution }) => key === hold.key && execution !== hold.execution,
+  );
+  return fromNs <= hold.endNs && rivals.some((call) => overlap(call, { ...hold, startNs: fromNs }));
+}
+
+/** Whether a living worker that got the key after `own` still held it at this time, within its TTL. */
+export const isHeldByRival = (holds: readonly HoldWindow[], own: HoldWindow, atNs: number, ttlMs: number): boolean =>
+  holds.some(
+    ({ key, worker, startNs, endNs }) =>
+      key === own.key &&
+      worker !== own.worker &&
+      own.startNs < startNs &&
+      startNs < atNs &&
+      atNs < Math.min(endNs, startNs + ttlMs * 1e6),
+  );
+
+export const lateReleaseHadRival: ReachCondition = {
+  name: "a worker released its expired lock while another worker held the key",
+  usualReason: "Check that the lock expires after the TTL that it is given.",
+  reached(round, { ttlMs }) {
+    const holds = holdWindowsOf(round);
+    return callsOf(round, "release").some(({ execution, startNs, endNs }) => {
+      const own = holds.find((hold) => hold.execution === execution);
+      return own !== undefined && [startNs, endNs].every((atNs) => isHeldByRival(holds, own, atNs, ttlMs));
+    });
   },
 };
 
@@ -123,7 +166,10 @@ export function holdWindowsOf({ events }: ArmRound): HoldWindow[] {
   const open = new Map<string, HoldWindow>();
   const asked = new Map<string, number>();
   const endNs = events.at(-1)?.atNs ?? 0;
-  for (const { op, phase, execution = "", worker, key = "", token, atNs } of events) {
+  for (const { op, phase, execution = "", worker, key = "", token, outcome, atNs } of events) {
+    // In virtual time a kill and the death share one instant, which still belongs to the hold.
+    if (op === "worker" && (outcome === "killed" || outcome === "crashed"))
+      for (const hold of holds) if (hold.worker === worker) hold.endNs = Math.min(hold.endNs, atNs + 1);
     if (op === "acquire" && phase === "invoke") asked.set(execution, atNs);
     if (op === "acquire" && phase === "ok") {
       const hold = { worker, key, execution, startNs: atNs, endNs, askedNs: asked.get(execution) ?? atNs };

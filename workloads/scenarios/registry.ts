@@ -6,7 +6,9 @@ import {
   lateReplyOrphan,
   resetScenarios,
   scriptFlushScenarios,
+  twoStepRelease,
 } from "./commands.ts";
+import { connectionTrials } from "./connections.ts";
 import {
   blockedLoop,
   clientClockStep,
@@ -61,5 +63,20 @@ export const scenarioRegistry: readonly Scenario[] = [
   rollingDeploy,
 ];
 
-/** The scenarios that `harness lock` runs as trials of every lock. */
-export const trialScenarios: readonly Scenario[] = [contention, shortLease, jobThrows, slowNetwork];
+const unlessSearched = (scenario: Scenario): Scenario => ({
+  ...scenario,
+  notApplicable: ({ isBridged }) => (isBridged ? undefined : "the search in virtual time covers it"),
+});
+
+/** The scenarios that `harness lock` runs as trials. */
+export const trialScenarios: readonly Scenario[] = [
+  ...connectionTrials.map(unlessSearched),
+  contention,
+  shortLease,
+  jobThrows,
+  slowNetwork,
+  ...[killHolder, twoStepRelease].map(unlessSearched),
+];
+
+/** Every scenario that a trial in a stored plan can name. */
+export const knownScenarios: readonly Scenario[] = [...scenarioRegistry, ...trialScenarios];

@@ -1,6 +1,6 @@
 import type { Scenario } from "../../harness/contracts/scenario.ts";
 import { firstOf, needsOwnAcquire, needsRedis, needsRenewal, needsSomeRenewal } from "./needs.ts";
-import { eventsOf, lengthMs, othersAsked, withinHold } from "./reach.ts";
+import { eventsOf, lengthMs, othersAskedAfterTtl, withinHold } from "./reach.ts";
 import { jobsOfOneKey, quick, RENEW, worker1First } from "./timing.ts";
 
 const TTL_MS = 600;
@@ -29,7 +29,7 @@ function lostRenewals(name: string, summary: string, faultName: string, fault: s
         name: "renewals could fail for longer than two TTLs",
         reached: (round) => withinHold(round, faultName).some(({ window }) => lengthMs(window) > 2 * TTL_MS),
       },
-      othersAsked,
+      othersAskedAfterTtl,
     ],
   };
 }
@@ -71,7 +71,7 @@ export const slowNetwork: Scenario = {
     faults: "latency(base=30ms, direction=both, for=5s)",
     roundMs: 5_500,
   }),
-  reach: [othersAsked],
+  reach: [othersAskedAfterTtl],
 };
 
 /** On five nodes every lock takes five times as many commands, so there are fewer locks. */

@@ -10,6 +10,7 @@ import {
   holdWindowsOf,
   lengthMs,
   othersAsked,
+  othersAskedAfter,
   somebodyHeld,
   windowsOf,
 } from "./reach.ts";
@@ -139,7 +140,7 @@ export const eviction: Scenario = {
     faults: `${worker1First(1)}, redis-eviction(at=400ms, for=100ms)`,
     roundMs: 2_000,
   }),
-  reach: [faultWithinHold("redis-eviction"), othersAsked],
+  reach: [faultWithinHold("redis-eviction"), othersAskedAfter("redis-eviction")],
 };
 
 export const flush: Scenario = {
@@ -160,7 +161,7 @@ export const flush: Scenario = {
     faults: `${worker1First(1)}, redis-flush(at=400ms)`,
     roundMs: 2_000,
   }),
-  reach: [faultWithinHold("redis-flush"), othersAsked],
+  reach: [faultWithinHold("redis-flush"), othersAskedAfter("redis-flush")],
 };
 
 export const outage: Scenario = {

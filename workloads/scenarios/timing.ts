@@ -58,3 +58,9 @@ export const RENEW = "EVAL|PEXPIRE|SET";
 /** Creates a fencing token, by itself or within the script that takes the lock. */
 export const MINT = "INCR|HINCRBY|EVAL";
 export const DELETE = "DEL|UNLINK|EVAL";
+
+/**
+ * How long a fault waits for another worker to take over a key. A lock may ignore the TTL that it is given. The search in virtual
+ * time waits for such a lock's own TTL at no cost, but a lock in another language needs the real wait.
+ */
+export const takeoverWaitMs = ({ isBridged }: ScenarioLock): number => (isBridged ? 65_000 : 3_000);

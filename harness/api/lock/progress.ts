@@ -68,7 +68,7 @@ export function showLockProgress(plan: LockPlan, progress: Progress, hasBenchmar
 /** `round 2 of 3, no lock`. The rounds are those that the report counts, and trials are counted apart. */
 export function nameOfTurn(
   { rounds, trials = [] }: LockPlan,
-  { arm: { name: arm, role, lock }, round: { round } }: Pick<Turn, "arm" | "round">,
+  { arm: { name: arm, role, lock }, round: { round }, trial }: Pick<Turn, "arm" | "round" | "trial">,
 ): string {
   if (rounds.some((one) => one.round === round)) {
     const title = armTitle({ name: arm, role, lock: lock.name });
@@ -76,6 +76,7 @@ export function nameOfTurn(
     const of = rounds.length === 1 ? "" : ` of ${rounds.length}`;
     return `round ${round}${of}, ${role === "lock" ? title.name : title.role}`;
   }
+  if (trial?.isRepeat) return `repeating the trial ${trial.scenario}, ${arm}`;
   const index = trials.findIndex(({ plan }) => plan.rounds[0]?.round === round);
   if (index < 0) return `replaying a defect found in virtual time, ${arm}`;
   return `trial ${index + 1} of ${trials.length} (${trials[index]!.scenario}), ${arm}`;

@@ -86,6 +86,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     searchedLocks,
     uncontestedLocks:
       costOnly(plan) && !hasRivalLoops(plan) ? locks.filter((lock) => lock.family === "own" && !lock.isBridged) : [],
+    repeatsTrials: true,
     hasBenchmarks: hasBenchmarks(options, plan),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
@@ -157,7 +158,13 @@ async function planRun(
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
   const searchedLocks = isSpecial(options) ? [] : tried.filter((lock) => lock.queue === undefined && !lock.isBridged);
   if (!hasTrials(options)) return { plan, parts, searchedLocks, locks: tried };
-  const toPlan = { scenarios: trialScenarios, locks: tried, seed, rounds: values.rounds };
+  const toPlan = {
+    scenarios: trialScenarios,
+    locks: tried,
+    seed,
+    rounds: values.rounds,
+    maxConcurrency: values.concurrency,
+  };
   const trials = planTrials(toPlan, await matrixWorkloads());
   return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks, locks: tried };
 }

@@ -1,6 +1,6 @@
 import { appendFileSync, existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
+import { knownScenarios } from "../../../workloads/scenarios/registry.ts";
 import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
@@ -16,6 +16,7 @@ import { loadChecks } from "../../lock/own-checks.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
+import { planRepeats } from "../../lock/run/repeat-trials.ts";
 import { startServersAndRun } from "../../lock/run/run.ts";
 import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { turnsOf } from "../../lock/run/turns.ts";
@@ -56,6 +57,8 @@ export interface LockRequest extends ResolvedRequest {
   uncontestedLocks?: readonly MatrixLock[] | undefined;
   /** True: the run ends with the latency and throughput benchmarks. */
   hasBenchmarks?: boolean;
+  /** True: a trial that missed its situation runs again. A replay runs only the attempts in its plan. */
+  repeatsTrials?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
   externalServers: readonly NodeAddress[];
   /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
@@ -144,7 +147,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   run.begin((reason) => unfinished(request, metaNow(reason)));
 
   const search = await startSearch(request, run, io);
-  const { error, hadServers, benchmarks } = await runAndStoreHistory(request, {
+  const { error, hadServers, benchmarks, repeats } = await runAndStoreHistory(request, {
     run,
     folder,
     redis,
@@ -159,7 +162,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
     throw error;
   }
   if (error !== undefined) run.breakOff(error);
-  const played = withTrials(request.plan, trials);
+  const played = withTrials(request.plan, [...trials, ...repeats]);
   storedPlan = folder.writePlan(played);
   const meta = metaNow(run.interruption());
   run.save(meta.interrupted ?? NOT_JUDGED);
@@ -332,12 +335,18 @@ interface ExperimentOptions {
 async function runAndStoreHistory(
   request: LockRequest,
   { run, folder, triesLocksFirst, redis, environment, io, search }: ExperimentOptions,
-): Promise<{ error?: unknown; hadServers: boolean; benchmarks?: Benchmarks | undefined }> {
+): Promise<{ error?: unknown; hadServers: boolean; benchmarks?: Benchmarks | undefined; repeats: PlannedTrial[] }> {
   const { plan, externalServers, toxiproxyUrl } = request;
   const { startedAt } = run;
   const hosts = await remoteHosts(request, io);
   const startedAtMonotonicNs = String(process.hrtime.bigint());
   const shown = showLockProgress(plan, io.progress, request.hasBenchmarks);
+  const repeats: PlannedTrial[] = [];
+  async function repeatTrials(played: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
+    const planned = request.repeatsTrials ? await planRepeats(played, folder.path, knownScenarios) : [];
+    repeats.push(...planned);
+    return planned;
+  }
   let brokeOff: unknown;
   let benchmarks: Benchmarks | undefined;
   try {
@@ -357,6 +366,7 @@ async function runAndStoreHistory(
       triesLocksFirst,
       runsAlone: request.sweep !== undefined,
       moreTrials: search?.trials,
+      repeatTrials,
       onProgress: shown.at,
       searchEnded: search?.ended,
       onBenchmark: request.hasBenchmarks ? shown.atBenchmark : undefined,
@@ -379,9 +389,9 @@ async function runAndStoreHistory(
     });
   } catch (error) {
     if (!(error instanceof StorageError)) throw error;
-    return { error: brokeOff ?? error, hadServers };
+    return { error: brokeOff ?? error, hadServers, repeats };
   }
-  return { error: brokeOff, hadServers, benchmarks };
+  return { error: brokeOff, hadServers, benchmarks, repeats };
 }
 
 /** Whether the run began before this error ended it. It did not if a usage error came before the first event. */
@@ -419,6 +429,6 @@ async function judge(
   return resultOfRun(
     { plan, armRounds: history.armRounds },
     { ...meta, warnings },
-    { scenarios: scenarioRegistry, explored, checks: await loadChecks(plan) },
+    { scenarios: knownScenarios, explored, checks: await loadChecks(plan) },
   );
 }

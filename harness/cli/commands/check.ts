@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
-import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
+import { knownScenarios } from "../../../workloads/scenarios/registry.ts";
 import { storedRunOptions } from "../../api/config/common-options.ts";
 import { baseFolder } from "../../api/config/config-file.ts";
 import type { CommandIo } from "../../api/io.ts";
@@ -117,7 +117,7 @@ async function recheckAny(
       };
     return assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
   }
-  const { result, run } = await recheck(folder, scenarioRegistry, checks);
+  const { result, run } = await recheck(folder, knownScenarios, checks);
   for (const warning of tornWarnings(run)) io.stderr(`${warning}\n`);
   return result;
 }

@@ -7,6 +7,8 @@ import { subtractPauses, traceLateness } from "../../history/trace-times.ts";
 
 // A scenario is planned to the millisecond. These functions say why a run of it was another one.
 
+export const NOT_REACHED = "This had to happen, and did not:";
+
 /** What the scenario needs and did not get, and why. Undefined: everything happened. */
 export function unreached(
   { reach }: Pick<Scenario, "reach">,
@@ -17,7 +19,7 @@ export function unreached(
   if (missed.length === 0) return undefined;
   const why = whyTooLate(armRounds, plan) ?? missed[0]!.usualReason;
   const needed = missed.map(({ name }) => name).join("; ");
-  return `This had to happen, and did not: ${needed}.${why === undefined ? "" : ` ${why}`}`;
+  return `${NOT_REACHED} ${needed}.${why === undefined ? "" : ` ${why}`}`;
 }
 
 /** If a job or a fault comes later than this, ms, the cell is not the one that was planned. */

@@ -30,7 +30,10 @@ export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWork
     readFaultPlan({ name: `scenario ${scenario.name}`, text: plan.faults }, context),
     context,
     (entry) => randomStream(seed, "faults", 1, entry),
-  );
+  ).map((fault) => {
+    const takeoverWaitMs = plan.takeoverWaitsMs?.[fault.name];
+    return takeoverWaitMs === undefined ? fault : { ...fault, takeoverWaitMs };
+  });
   const job = workloads.job(plan.job ?? (lock.capabilities.fencing === "none" ? "webhook" : "invoice"));
   const queue = workloads.queue(plan.queue?.name ?? lock.queue ?? "streams");
   const ack = queue.ack.includes(plan.ack ?? "inside") ? (plan.ack ?? "inside") : queue.ack[0]!;
@@ -100,11 +103,13 @@ interface TrialsToPlan {
   seed: number;
   /** The number of rounds of the comparison. The trials get the next round numbers. */
   rounds: number;
+  /** No worker runs more jobs concurrently than this. */
+  maxConcurrency?: number;
 }
 
 /** Plans the trials of a lock run: each lock in each scenario that applies to it. A trial is one more round. */
 export function planTrials(
-  { scenarios, locks, seed, rounds }: TrialsToPlan,
+  { scenarios, locks, seed, rounds, maxConcurrency = Number.POSITIVE_INFINITY }: TrialsToPlan,
   workloads: MatrixWorkloads,
 ): PlannedTrial[] {
   const cells = scenarios.flatMap((scenario) =>
@@ -113,6 +118,10 @@ export function planTrials(
   return cells.map(({ scenario, lock }, index) => {
     const plan = planOfCell({ id: `${lock.name}~${scenario.name}`, repeat: 1, lock, scenario, seed }, workloads);
     const round = rounds + index + 1;
-    return { scenario: scenario.name, plan: { ...plan, rounds: plan.rounds.map((each) => ({ ...each, round })) } };
+    const concurrency = Math.min(plan.concurrency, maxConcurrency);
+    return {
+      scenario: scenario.name,
+      plan: { ...plan, concurrency, rounds: plan.rounds.map((each) => ({ ...each, round })) },
+    };
   });
 }

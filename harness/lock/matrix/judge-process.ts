@@ -16,13 +16,13 @@ export interface JudgeProcess {
    * Merges the journals of a cell, and judges it. Returns undefined if the order has no `judge`.
    * @throws StorageError when the history cannot be written
    */
-  judge(order: JudgeOrder): Promise<Judgement | undefined>;
+  judge(order: JudgeOrder): Promise<JudgedCell | undefined>;
   close(): void;
 }
 
 /** The functions of the process. */
 export interface JudgeFunctions {
-  judge(order: JudgeOrder): Promise<Judgement | undefined>;
+  judge(order: JudgeOrder): Promise<JudgedCell | undefined>;
 }
 
 const STDERR_TAIL = 2_000;
@@ -78,7 +78,7 @@ export interface JudgeOrder {
   };
 }
 
-export interface Judgement {
+export interface JudgedCell {
   outcome: CellOutcome;
   /** What came too late, if the machine was too busy for it. */
   late?: string | undefined;

@@ -10,7 +10,7 @@ import { whyTooLate } from "../checks/as-planned.ts";
 import { readPlan } from "../result/recheck.ts";
 import type { Cell, CellOutcome } from "./cells.ts";
 import { judgeCell } from "./judge-cell.ts";
-import type { Judgement, JudgeOrder } from "./judge-process.ts";
+import type { JudgedCell, JudgeOrder } from "./judge-process.ts";
 import { cellFolder, storedOutcome } from "./stored-cells.ts";
 
 /**
@@ -44,7 +44,7 @@ async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Pro
  * Makes one history of a cell's journals and judges it.
  * @throws StorageError when the history cannot be written; the journals are as they were
  */
-export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): Promise<Judgement | undefined> {
+export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): Promise<JudgedCell | undefined> {
   await mergeJournals(journalsOf(folder), { to: join(folder, HISTORY_FILE), header });
   rmSync(join(folder, JOURNALS_FOLDER), { recursive: true, force: true });
   if (!judge) return undefined;

@@ -8,6 +8,7 @@ import { SUPERVISOR_LOST, type Supervisor } from "../../core/supervisor/parent.t
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER } from "../../history/journal.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
+import { NOT_REACHED } from "../checks/as-planned.ts";
 import { playTurns } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { WorkerRefusal } from "../run/worker-process.ts";
@@ -113,14 +114,15 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     const ran = await play(cell);
     if (!ran) return undefined;
     const { outcome, late } = ran;
+    const tried = (tries.get(cell) ?? 0) + 1;
+    tries.set(cell, tried);
     if (late === undefined) {
       adaptive.wasInTime(startedMs);
+      if (tried === 1 && outcome.verdict === "unknown" && outcome.reason.startsWith(NOT_REACHED)) return "again";
       keep(cell, outcome);
       return undefined;
     }
     adaptive.wasLate(startedMs);
-    const tried = (tries.get(cell) ?? 0) + 1;
-    tries.set(cell, tried);
     // Other work may keep the machine busy for a while. So the last try comes at the end.
     if (tried < MAX_TRIES) return tried === MAX_TRIES - 1 ? "at the end" : "again";
     const again = "It was also too busy when this cell ran again, with fewer cells beside it.";

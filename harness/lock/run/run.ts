@@ -2,6 +2,7 @@ import { setMaxListeners } from "node:events";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
@@ -48,6 +49,8 @@ interface LockRunOptions extends Omit<WorkerSetup, "servers"> {
   runsAlone?: boolean | undefined;
   /** Further trials, which are not known when the run begins. Asked for when the others are over. */
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
+  /** Called whenever all trials are over. Returns further attempts at those that missed their situation. */
+  repeatTrials?: ((played: readonly PlannedTrial[]) => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
   /** Resolves when the search in virtual time is over. No round of a lock starts before that, because its calls are timed. */
   searchEnded?: Promise<void> | undefined;
@@ -90,12 +93,13 @@ export async function startServersAndRun(options: LockRunOptions): Promise<Bench
 /**
  * With a second set of servers, a round starts while the previous round's queue drains. Two baselines run concurrently and
  * drain together, so the round after them needs a third set. A fourth lets another pair, or four trials, run concurrently.
+ * A lock in another language has more trials, which mostly wait.
  */
 function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone }: LockRunOptions): number {
   const startsAllItself = externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
   if (plan.load.kind !== "open" || !startsAllItself || runsAlone) return 1;
   if (plan.topology !== "single") return 2;
-  if (plan.trials) return 4;
+  if (plan.trials) return plan.arms.some(({ lock }) => isBridged(lock)) ? 8 : 4;
   return plan.arms.filter(({ role }) => role === "control").length > 1 ? 3 : 2;
 }
 
@@ -134,6 +138,7 @@ export async function playTurns(options: PlayTurnsOptions): Promise<void> {
     await player.beginAll();
     if (moreTrials && !signal.aborted) player.add(turnsOfTrials(await unlessAborted(signal, moreTrials())));
     await player.beginAll();
+    await player.repeatMissedTrials();
   } catch (error) {
     breakOff(error);
   } finally {
@@ -222,23 +227,37 @@ class TurnPlayer {
     }
   }
 
-  /** Delays a lock's round until the search is over. A round without faults only measures, so it also waits for all draining. */
+  async repeatMissedTrials(): Promise<void> {
+    const { repeatTrials, signal } = this.options;
+    while (repeatTrials) {
+      await this.waitForAll();
+      const repeats = signal.aborted ? [] : await repeatTrials(this.turns.flatMap(({ trial }) => trial ?? []));
+      if (repeats.length === 0) return;
+      this.add(turnsOfTrials(repeats));
+      await this.beginAll();
+    }
+  }
+
+  private async waitForAll(): Promise<void> {
+    await Promise.all(this.serverSets.map(({ idle }) => idle));
+  }
+
+  /** Delays a lock's round until the search and all other load are over. A round without faults only measures, so it also waits for all draining. */
   private async waitForQuiet({ arm, round, trial }: Turn): Promise<void> {
     const { signal, searchEnded } = this.options;
     if (trial) return;
     // More than two concurrent baselines could overload the machine at a high rate.
-    await this.loadsEnded.at(-2);
-    if (arm.role !== "lock") return;
+    if (arm.role === "control") return await this.loadsEnded.filter((_, index) => !this.turns[index]?.trial).at(-2);
+    await Promise.all(this.loadsEnded);
     await unlessAborted(signal, searchEnded);
-    if (round.faults.length === 0) await Promise.all(this.serverSets.map(({ idle }) => idle));
+    if (round.faults.length === 0) await this.waitForAll();
   }
 
   /** Waits for the turns that have begun. */
   async close(): Promise<void> {
-    const sets = this.serverSets;
-    await Promise.all(sets.map(({ idle }) => idle));
+    await this.waitForAll();
     for (const workers of this.waiting) workers.kill();
-    for (const { witness } of sets) witness.close();
+    for (const { witness } of this.serverSets) witness.close();
   }
 
   private serverSetOf(index: number): ServerSet {
@@ -247,11 +266,11 @@ class TurnPlayer {
 
   /**
    * Whether other work may run beside a turn. No lock is measured in a baseline or a trial, and their workers mostly wait. The replay of
-   * a defect runs alone, because it must meet the times of its schedule.
+   * a defect and a repeated trial run alone, because their timing matters.
    */
   private hasRoom(index: number): boolean {
     const turn = this.turns[index];
-    if (turn?.trial) return this.serverSets.length > 2 && !turn.trial.defect;
+    if (turn?.trial) return this.serverSets.length > 2 && !turn.trial.defect && !turn.trial.isRepeat;
     return this.serverSets.length > 1 && turn?.arm.role === "control";
   }
 

@@ -1,7 +1,9 @@
 // The turns of a lock run, and the workers and queue that each turn gets.
+
 import { join } from "node:path";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
@@ -39,8 +41,17 @@ export function turnsOf(plan: LockPlan): Turn[] {
  * If benchmarks measure the speed instead, all baselines go first: they can overlap with each other and with the search.
  */
 export function turnsInOrder(plan: LockPlan, hasBenchmarks: boolean): Turn[] {
-  const rank = ({ arm }: Turn): number => Number(hasBenchmarks && arm.role === "lock");
-  return turnsOf(plan).sort((a, b) => rank(a) - rank(b));
+  const turns = turnsOf(plan);
+  if (!hasBenchmarks) return turns;
+  const baselines = turns.filter(({ arm }) => arm.role === "control");
+  // A lock in another language has no search. Its many trials use that time instead, spread among the baselines.
+  const early = turns.filter(({ arm, trial }) => trial && isBridged(arm.lock));
+  const trialsEach = Math.ceil(early.length / baselines.length);
+  const first = baselines.flatMap((turn, index) => [
+    turn,
+    ...early.slice(index * trialsEach, (index + 1) * trialsEach),
+  ]);
+  return [...new Set([...first, ...turns])];
 }
 
 export const turnsOfTrials = (trials: readonly PlannedTrial[] = []): Turn[] =>

@@ -325,6 +325,8 @@ const MAX_CRASHES = 5;
  */
 const IN_TURN_MS = 50;
 
+type TriggersFor = (worker: number, isReplacement?: boolean) => ArmedTrigger[];
+
 /** The workers of one round of one arm. Each worker is one process. When it ends, a new process takes its place. */
 export interface RoundWorkers {
   /** The workers as faults see them. A fault acts on the current process of the worker. */
@@ -338,7 +340,7 @@ export interface RoundWorkers {
   connect(journal?: Journal, limitMs?: number): Promise<readonly KeyTemplate[] | null>;
   /** Has each worker acquire and release once. Rejects with a WorkerRefusal when the lock cannot reach its server or log in. */
   tryLock(): Promise<void>;
-  takeJobs(triggersFor: (worker: number) => ArmedTrigger[]): Promise<void>;
+  takeJobs(triggersFor: TriggersFor): Promise<void>;
   /** Runs a phase of the latency benchmark on all workers. */
   timeCalls(schedule: CallSchedule): Promise<TimedCycle[]>;
   /** Runs a phase of the throughput benchmark, with one result for each worker. */
@@ -366,6 +368,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
   let processes: WorkerProcess[] = [];
   let journal: Journal | undefined;
   let triggerListener: (line: TriggerLine) => boolean = () => false;
+  let triggersOf: TriggersFor = () => [];
   let ending = false;
   let crashes = 0;
   /** Processes that a fault has ended. */
@@ -431,7 +434,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       await next.connect();
       if (ending) return;
       // A fault may hold up the queue already. So nobody waits for the answer.
-      void next.takeJobs([]);
+      void next.takeJobs(triggersOf(next.assignment.worker, true));
       record(next, "ready");
     } catch (error) {
       // If a fault has ended the new process meanwhile, `endAndReplace` starts the next one.
@@ -486,6 +489,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       await Promise.all(processes.map((process) => process.tryLock()));
     },
     async takeJobs(triggersFor) {
+      triggersOf = triggersFor;
       for (const process of processes) {
         const begun = process.takeJobs(triggersFor(process.assignment.worker));
         // With `--rate max` there is no queue.

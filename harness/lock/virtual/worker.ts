@@ -169,8 +169,8 @@ function stoppingTriggers(process: VirtualProcess, tell: (line: TriggerLine) => 
   );
   return {
     arm: triggers.arm,
-    happened(event, atNs) {
-      triggers.happened(event, atNs);
+    happened(event, atNs, key) {
+      triggers.happened(event, atNs, key);
       return process.state === "stopped" ? process.resumed() : undefined;
     },
   };

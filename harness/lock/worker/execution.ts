@@ -130,7 +130,7 @@ async function acquire(delivery: Delivery, tools: ExecutionTools, record: Record
     tools.holds.set(token, lost);
     const hold: HeldLock = { token, fencingToken, invokedAtNs, lost };
     renew(hold, delivery, tools, record);
-    await triggers.happened("grant", atNs);
+    await triggers.happened("grant", atNs, delivery.key);
     return hold;
   }
   if (outcome.outcome === "refused") {

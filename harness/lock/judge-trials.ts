@@ -1,0 +1,105 @@
+import type { ArmRound, Check } from "../contracts/check.ts";
+import type { LockPlan, PlannedTrial } from "../contracts/lock-plan.ts";
+import { isBridged } from "../contracts/module-ref.ts";
+import type { Scenario } from "../contracts/scenario.ts";
+import { loadStartNs } from "../history/fault-windows.ts";
+import type { FaultRecord, TrialResult } from "../results/lock-schema.ts";
+import { sum } from "../statistics/sums.ts";
+import { unreached } from "./checks/as-planned.ts";
+import { lockRoundOf } from "./checks/round.ts";
+import { type Doubt, judgeLock, type LockCheckResults } from "./judge.ts";
+import { faultRecordsOf } from "./result/fault-records.ts";
+
+interface JudgedTrial extends LockCheckResults {
+  trial: PlannedTrial;
+  result: TrialResult;
+}
+
+/** The trial of a defect needs nothing but its faults. */
+const SCENARIO_OF_DEFECT = { reach: [] };
+
+/** Judges each trial that ran. Of several attempts at one trial, only the last can leave it untested, and only if all did. */
+export function judgeTrials(
+  trials: readonly PlannedTrial[],
+  armRounds: readonly ArmRound[],
+  { scenarios, checks = [] }: { scenarios: readonly Scenario[]; checks?: readonly Check[] },
+): JudgedTrial[] {
+  const judged = trials.flatMap((trial) => {
+    const scenario = trial.defect ? SCENARIO_OF_DEFECT : scenarios.find(({ name }) => name === trial.scenario);
+    const [round] = roundsOfPlan(armRounds, trial.plan);
+    return scenario && round ? [{ ...judgeTrial(trial, round, { scenario, checks }), trial }] : [];
+  });
+  return judged.map((one) => {
+    const attempts = judged.filter(({ trial }) => isSameTrial(trial, one.trial));
+    const isUntested = one === attempts.at(-1) && attempts.every(({ doubts }) => doubts.length > 0);
+    return isUntested ? one : { ...one, doubts: [] };
+  });
+}
+
+export const isSameTrial = (one: PlannedTrial, other: PlannedTrial): boolean =>
+  one.scenario === other.scenario && one.plan.arms[0]?.name === other.plan.arms[0]?.name;
+
+/** Judges one trial: a scenario, or a `defect` that the search in virtual time found and real processes are to show. */
+function judgeTrial(
+  { scenario: name, plan: planned, defect }: PlannedTrial,
+  armRound: ArmRound,
+  options: { scenario: Pick<Scenario, "reach" | "premises">; checks: readonly Check[] },
+): LockCheckResults & { result: TrialResult } {
+  const plan = { ...planned, excusesLimits: true };
+  const isSearched = !plan.arms.some(({ lock }) => isBridged(lock));
+  const reach = options.scenario.reach.filter(({ isCoveredBySearch }) => !(isCoveredBySearch && isSearched));
+  const judgement = judgeLock(
+    { plan, armRounds: [armRound] },
+    { ...options, scenario: { ...options.scenario, reach }, defect: defect?.tag },
+  );
+  const { findings, limits, doubts } = judgement;
+  const round = lockRoundOf(armRound, plan);
+  const faults = faultRecordsOf([armRound], plan);
+  const doubt =
+    findings.length > 0
+      ? undefined
+      : (doubts[0]?.message ?? (defect ? missingFault(faults) : unreached(options.scenario, [armRound], plan)));
+  const seen = defect ? "Found in virtual time, and then seen on real processes." : `Seen in the trial ${name}.`;
+  const countLimits = (check: string) => sum(limits, (one) => (one.check === check ? one.count : 0));
+  const { arm } = armRound;
+  const ofTrial = ({ property = "mutual exclusion", message }: Doubt) => ({
+    arm,
+    property,
+    message: `The trial ${name} of ${arm} has no verdict: ${message}`,
+  });
+  return {
+    ...judgement,
+    findings: findings.map((finding) => ({ ...finding, message: `${finding.message} ${seen}` })),
+    // The search has judged a defect already. Its trial only shows it.
+    doubts: defect ? [] : doubts.map(ofTrial),
+    result: {
+      scenario: name,
+      defect,
+      arm,
+      round: armRound.round,
+      ttlMs: plan.ttlMs,
+      givenTtlMs: round.ttlMs === plan.ttlMs ? undefined : round.ttlMs,
+      roundMs: plan.roundMs,
+      loadStartNs: loadStartNs(round.index),
+      verdict: findings.length > 0 ? "broke" : doubt === undefined ? "held" : "unknown",
+      doubt,
+      takeOvers: round.holds.length - new Set(round.holds.map(({ key }) => key)).size,
+      outlivedLeases: countLimits("exclusion"),
+      ranTwice: countLimits("duplicates"),
+      fenced: round.isFenced,
+      renewed: round.renewal === "auto",
+      faults,
+    },
+  };
+}
+
+/** A sentence about a planned fault that did not happen. */
+function missingFault(faults: readonly FaultRecord[]): string | undefined {
+  const missing = faults.find(({ injectedAtMs, error }) => injectedAtMs === null || error !== undefined);
+  return missing && `The fault ${missing.name} did not happen.`;
+}
+
+/** The rounds that belong to this plan. Each trial has a plan of its own. */
+export function roundsOfPlan(armRounds: readonly ArmRound[], { rounds }: LockPlan): ArmRound[] {
+  return armRounds.filter((each) => rounds.some(({ round }) => round === each.round));
+}

@@ -1,0 +1,33 @@
+import { basename } from "node:path";
+import type { PlannedTrial } from "../../contracts/lock-plan.ts";
+import type { Scenario } from "../../contracts/scenario.ts";
+import { journalsOf } from "../../history/journal.ts";
+import { readHistoryFiles } from "../../history/read.ts";
+import { isSameTrial, judgeTrials } from "../judge-trials.ts";
+
+const MAX_ATTEMPTS = 3;
+
+/**
+ * Plans another attempt at each trial whose situation did not occur. A lock that has already failed needs none.
+ * @param trials all trials that have run, with repeats after their first attempts
+ * @param folder the run folder, which still has their journals
+ */
+export async function planRepeats(
+  trials: readonly PlannedTrial[],
+  folder: string,
+  scenarios: readonly Scenario[],
+): Promise<PlannedTrial[]> {
+  const rounds = trials.flatMap(({ plan }) => plan.rounds.map(({ round }) => round));
+  const files = journalsOf(folder).filter((file) =>
+    rounds.some((round) => basename(file).startsWith(`round${round}-`)),
+  );
+  const judged = judgeTrials(trials, (await readHistoryFiles(files, false)).armRounds, { scenarios });
+  const failedLocks = new Set(judged.flatMap(({ result }) => (result.verdict === "broke" ? result.arm : [])));
+  return judged
+    .filter(({ doubts, result }) => doubts.length > 0 && !failedLocks.has(result.arm))
+    .filter(({ trial }) => trials.filter((other) => isSameTrial(trial, other)).length < MAX_ATTEMPTS)
+    .map(({ trial: { scenario, plan } }, index) => {
+      const round = Math.max(...rounds) + index + 1;
+      return { scenario, plan: { ...plan, rounds: plan.rounds.map((each) => ({ ...each, round })) }, isRepeat: true };
+    });
+}

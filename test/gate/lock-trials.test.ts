@@ -1,0 +1,47 @@
+import { expect, test } from "vitest";
+import { judgeTrials } from "../../harness/lock/judge-trials.ts";
+import { readStoredRun } from "../../harness/lock/result/recheck.ts";
+import { holdWindowsOf, windowsOf } from "../../workloads/scenarios/reach.ts";
+import { knownScenarios } from "../../workloads/scenarios/registry.ts";
+import { runLock } from "../e2e/run-harness.ts";
+
+test("a trial waits for the takeover, keeps to --concurrency, and counts only if one attempt reached its situation", async () => {
+  const { folder } = await runLock([
+    "--virtual",
+    "--seed",
+    "1",
+    "--rounds",
+    "1",
+    "--duration",
+    "4s",
+    "--concurrency",
+    "1",
+  ]);
+  const { plan, armRounds } = await readStoredRun(folder);
+  expect(plan.trials.map((trial) => trial.plan.concurrency)).toEqual([1, 1, 1]);
+
+  const trial = plan.trials.find(({ scenario }) => scenario === "short-lease");
+  const reached = armRounds.find(({ round }) => round === trial.plan.rounds[0].round);
+  const holds = holdWindowsOf(reached);
+  const { key } = holds.find(({ worker }) => worker === 2);
+  const rival = holds.find((hold) => hold.key === key && hold.worker !== 2);
+  expect((windowsOf(reached, "worker-stop")[0].endNs - rival.startNs) / 1e6).toBeCloseTo(0, 0);
+
+  const withoutRival = reached.events.filter(
+    (event) => event.op !== "acquire" || event.key !== key || event.worker === 2,
+  );
+  function isUntested(path, ...attempts) {
+    const arms = [{ ...trial.plan.arms[0], lock: { name: "set-nx", path, options: {} } }];
+    const trials = attempts.map((_, at) => ({
+      ...trial,
+      plan: { ...trial.plan, arms, rounds: [{ ...trial.plan.rounds[0], round: at + 1 }] },
+    }));
+    const rounds = attempts.map((events, at) => ({ ...reached, round: at + 1, events }));
+    const judged = judgeTrials(trials, rounds, { scenarios: knownScenarios });
+    return judged.map(({ doubts }) => doubts.some(({ message }) => message.includes("released its expired lock")));
+  }
+  expect(isUntested("lock.py", withoutRival, withoutRival)).toEqual([false, true]);
+  expect(isUntested("lock.py", withoutRival, reached.events)).toEqual([false, false]);
+  // The search in virtual time creates this situation for a JavaScript lock.
+  expect(isUntested("lock.js", withoutRival)).toEqual([false]);
+});

@@ -1,0 +1,57 @@
+// Runs built-in locks through the bridge protocol, with a slow start. It shows what a lock in another language gets without the search.
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { execa } from "execa";
+import { brokenLocks, lockRegistry } from "../../workloads/locks/registry.ts";
+
+const SOUND = ["set-nx", "set-nx-fenced", "set-nx-renewing"];
+const RENEWING = /renew|never-tells/;
+/** The protocol cannot show these mistakes. A pass must then name what it did not test. */
+const UNTESTED = {
+  "broken-fence-after-set": "fencing tokens",
+  "broken-redlock-without-validity": "multiple Redis servers",
+  "broken-wall-clock": "clock offsets",
+  "broken-never-tells": "lost-lock signals",
+};
+
+export async function soakBridged(names: string[]): Promise<number> {
+  const all = [...brokenLocks, ...lockRegistry.filter(({ name }) => SOUND.includes(name))];
+  let wrong = 0;
+  for (const { name, module, caughtBy } of all.filter((lock) => names.length === 0 || names.includes(lock.name))) {
+    const { status, statusReason, leftOut } = await runBridged(module, RENEWING.test(name));
+    const isExcused = caughtBy?.isHarmless || (name in UNTESTED && leftOut.join().includes(UNTESTED[name]));
+    const isRight = caughtBy ? status === "failed" || isExcused : status !== "failed";
+    if (!isRight) wrong += 1;
+    console.log(`${isRight ? "ok   " : "WRONG"} ${name}: ${status}. ${statusReason}`);
+  }
+  return wrong === 0 ? 0 : 1;
+}
+
+async function runBridged(module, renews) {
+  const out = mkdtempSync(join(tmpdir(), "holdfast-soak-"));
+  const lock = `./test/fixtures/locks/bridged/built-in-bridge.mjs(bridge=true, interpreter=node, renews=${renews})`;
+  const args = [
+    "lock",
+    "--lock",
+    lock,
+    "--duration",
+    "5s",
+    "--rounds",
+    "1",
+    "--seed",
+    "1",
+    "--json",
+    "--quiet",
+    "--out",
+    out,
+  ];
+  const env = { LOCK_MODULE: module, START_DELAY_MS: "3000" };
+  const { stdout, stderr } = await execa(process.execPath, ["dist/harness/cli/bin.js", ...args], {
+    env,
+    reject: false,
+  });
+  rmSync(out, { recursive: true });
+  if (stdout === "") throw new Error(stderr);
+  return JSON.parse(stdout);
+}

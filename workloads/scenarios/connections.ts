@@ -1,0 +1,101 @@
+// Connection faults for locks that cannot be searched in virtual time. Each trial hits an acquire, a held lock and a release.
+import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
+import { callsOf, holdWindowsOf, overlap, windowsOf } from "./reach.ts";
+import { jobsOfOneKey } from "./timing.ts";
+
+interface Durations {
+  faultMs: number;
+  ttlMs: number;
+  holdMs: number;
+}
+
+/** The fault hits the first renewal. The job outlasts the TTL, so a lock that then stops renewing loses its key. */
+const BRIEF: Durations = { faultMs: 1_700, ttlMs: 3_000, holdMs: 3_700 };
+
+/** The fault outlasts client timeouts and retries of up to 10 s, while the first holder's lease is still valid. */
+const LONG: Durations = { faultMs: 11_000, ttlMs: 13_000, holdMs: 11_500 };
+
+const RIVALS_EVERY_MS = 400;
+
+function connectionTrial(
+  name: string,
+  summary: string,
+  durations: Durations,
+  fault: string,
+  ...parameters: string[]
+): Scenario {
+  const { faultMs, ttlMs, holdMs } = durations;
+  const rivals = Array.from({ length: 9 }, (_, index) => ({ atMs: (index + 1) * RIVALS_EVERY_MS, forMs: 50 }));
+  return {
+    name,
+    summary,
+    correctLock: "No job runs without the lock, no worker frees another worker's lock, and work resumes afterwards",
+    plan: () => ({
+      workers: 4,
+      ttlMs,
+      visibilityMs: 1_500,
+      onSkip: "drop",
+      // A client without a timeout may wait for the whole fault.
+      ownTimerMs: faultMs,
+      load: {
+        jobs: [
+          ...jobsOfOneKey([{ atMs: 0, forMs: holdMs }, ...rivals]),
+          { key: "released", atMs: 0, forMs: 700 },
+          { key: "free", atMs: 1.5 * RIVALS_EVERY_MS, forMs: 50 },
+          { key: "afterwards", atMs: holdMs, forMs: 50 },
+        ],
+      },
+      faults: `${fault}(${["on=grant", "nth=2", `for=${faultMs}ms`, ...parameters].join(", ")})`,
+      roundMs: holdMs + 100,
+    }),
+    reach: [hitContestedAcquire(fault), hitRelease(fault)],
+  };
+}
+
+const hitContestedAcquire = (fault: string): ReachCondition => ({
+  name: `${fault} hit an acquire of a key that another worker held`,
+  reached(round) {
+    const [calls, holds] = [callsOf(round, "acquire"), holdWindowsOf(round)];
+    return windowsOf(round, fault).some((window) =>
+      holds.some(
+        (hold) =>
+          hold.startNs <= window.startNs &&
+          calls.some(
+            (call) =>
+              call.key === hold.key && call.worker !== hold.worker && overlap(call, hold) && overlap(call, window),
+          ),
+      ),
+    );
+  },
+});
+
+const hitRelease = (fault: string): ReachCondition => ({
+  name: `${fault} hit a release`,
+  reached: (round) =>
+    windowsOf(round, fault).some(({ startNs, endNs }) =>
+      callsOf(round, "release").some((call) => startNs <= call.startNs && call.startNs < endNs),
+    ),
+});
+
+/** Selects every command that has a key. A new connection's handshake passes, so that a retry reaches the fault too. */
+const LOCK_COMMANDS = "key='*'";
+
+/** The long trials come first, so that the others run while they wait. */
+export const connectionTrials: readonly Scenario[] = [
+  connectionTrial("connection-refused", "Redis refuses connections for 11 s", LONG, "refuse", "target=node:1"),
+  connectionTrial(
+    "reply-timeout",
+    "Redis runs commands, but does not reply for 11 s",
+    LONG,
+    "lose-reply",
+    LOCK_COMMANDS,
+  ),
+  connectionTrial("connection-reset", "Connections are reset before commands reach Redis", BRIEF, "reset"),
+  connectionTrial(
+    "lost-reply",
+    "Connections are reset between a command and its reply",
+    BRIEF,
+    "reset-after-apply",
+    LOCK_COMMANDS,
+  ),
+];
