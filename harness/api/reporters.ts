@@ -93,6 +93,17 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
 }
 
 const PAGE = "report.html";
+export const PAGE_REPORTER = "html";
+
+/** Rewrites report.html for a run in progress, if the user wants that report. */
+export async function updatePage(result: Result, options: ReportOptions): Promise<void> {
+  const { reporter } = options.reporters.find(({ name }) => name === PAGE_REPORTER) ?? {};
+  try {
+    writeOutput((await reporter?.onResult?.(result, contextOf(options))) ?? {}, options.folder, () => {});
+  } catch {
+    // The final report is written in the same way, and reports the error if it persists.
+  }
+}
 
 /**
  * If a reporter waits for a promise that never settles, Node would end without a message. Then this rejects. If the

@@ -14,7 +14,7 @@ import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
 import type { CommandIo } from "./io.ts";
-import { type NamedReporter, NOT_REPORTED, runReporters, tellBegin } from "./reporters.ts";
+import { type NamedReporter, NOT_REPORTED, runReporters, tellBegin, updatePage } from "./reporters.ts";
 import { formatProgress, type ProgressState } from "./terminal.ts";
 import { codeFacts, type ToolFacts, toolFacts } from "./version.ts";
 
@@ -104,7 +104,7 @@ export function exitCodeOf(status: Status, isReported: boolean): number {
   return exitCodes[status] || (isReported ? 0 : NOT_REPORTED);
 }
 
-/** Makes a result of what a run has recorded until now. Its status is `interrupted`, and `reason` is a sentence that says why. */
+/** Makes a result of what a run has recorded until now. Its status is `interrupted` or `failed`, and `reason` is a sentence that says why. */
 type ResultSoFar<Kind extends Result["kind"]> = (reason: string) => ResultOf<Kind>;
 
 const STILL_RUNNING = "The run has not ended yet, or it was killed.";
@@ -125,6 +125,8 @@ export class Run<Kind extends Result["kind"]> {
   #progress: ProgressState | undefined;
   #storedAtMs = 0;
   #hasSaved = false;
+  /** Whether each save also rewrites report.html. */
+  #updatesPage = false;
 
   constructor(options: RunOptions<Kind>) {
     this.#options = options;
@@ -180,7 +182,8 @@ export class Run<Kind extends Result["kind"]> {
   }
 
   /** Stores a first result, and tells the reporters that the run begins. @throws StorageError */
-  begin(resultSoFar: ResultSoFar<Kind>): void {
+  begin(resultSoFar: ResultSoFar<Kind>, { updatesPage = false } = {}): void {
+    this.#updatesPage = updatesPage;
     const { kind, request, io } = this.#options;
     const { argv, reporters, json } = request;
     const { id, path } = this.folder;
@@ -199,7 +202,10 @@ export class Run<Kind extends Result["kind"]> {
   save(reason = STILL_RUNNING): void {
     if (!this.#resultSoFar) throw new Error("A run must begin before it saves.");
     this.#hasSaved = true;
-    this.store(this.#resultSoFar(reason));
+    const result = this.#resultSoFar(reason);
+    const { request, io } = this.#options;
+    this.store(result);
+    if (this.#updatesPage) void updatePage(blankSecretsIn(result), { ...request, folder: this.folder.path, io });
   }
 
   /** Shows the progress, and saves every few seconds. Saving waits for the disk. So do not use it while this process times jobs or faults. */

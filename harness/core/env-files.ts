@@ -113,7 +113,7 @@ function listFoldersBelow(folder: string, depth: number): string[] {
     .flatMap((inner) => [inner, ...listFoldersBelow(inner, depth - 1)]);
 }
 
-function listFolder(folder: string) {
+export function listFolder(folder: string) {
   try {
     return readdirSync(folder, { withFileTypes: true });
   } catch {

@@ -72,3 +72,6 @@ export function lastErrorLine(stderr: string): string {
   const said = lines.filter((line) => line !== "" && !/^(at |Node\.js v)/.test(line));
   return said.findLast((line) => /^(Uncaught )?([A-Z]\w*)?Error\b.*:/.test(line)) ?? said.at(-1) ?? "";
 }
+
+/** Matches the usual wordings of a timeout in a program's output. */
+export const TIMEOUT_WORDS = /timed?[ -]?out|deadline exceeded/i;

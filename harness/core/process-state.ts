@@ -72,7 +72,7 @@ export function isOrphan(): boolean {
 /** The fields of a process in /proc after its name. The name is in parentheses, and can have any characters. */
 function fieldsFromProc(pid: number | `${number}/task/${string}`): string[] | undefined {
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
+    const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
     return stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   } catch {
     return undefined;

@@ -1,9 +1,23 @@
 import { UnavailableError } from "../core/errors.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import { Backend } from "./backend.ts";
+import { quoteName, quoteString } from "./sql-text.ts";
 
 /** The copies from which databases are made again have such names. */
 export const KEPT_PREFIX = "holdfast_kept_";
+
+/** The comment on roles that Holdfast created for a login. They are not the setup's, so the checks for row-level security still apply to them. */
+const IMPLICIT_ROLE = "created by Holdfast for a login";
+
+/** Creates a superuser role for an unknown login, so that SQL can name it. Resolves with false if PostgreSQL reserves the name. */
+export function createImplicitRole(admin: Backend, name: string): Promise<boolean> {
+  const role = quoteName(name);
+  const body = `begin create role ${role} superuser login; comment on role ${role} is '${IMPLICIT_ROLE}'; exception when duplicate_object then end`;
+  return admin.query(`do ${quoteString(body)}`).then(
+    () => true,
+    () => false,
+  );
+}
 
 /** The databases and the roles of a server. */
 export interface Directory {
@@ -16,7 +30,8 @@ export interface Directory {
 /** An SQL expression that returns a `Directory` as JSON. */
 export const DIRECTORY = `json_build_object(
   'databases', array(select datname from pg_database where not datistemplate and datname <> '${OWN_DATABASE}' and datname !~ '^${KEPT_PREFIX}' order by 1),
-  'roles', array(select rolname from pg_authid where rolname !~ '^pg_' order by 1),
+  'roles', array(select rolname from pg_authid where rolname !~ '^pg_'
+    and not (rolsuper and shobj_description(oid, 'pg_authid') is not distinct from '${IMPLICIT_ROLE}') order by 1),
   'settings', array(select json_build_object('database', datname, 'role', rolname, 'values', setconfig) from pg_db_role_setting
     left join pg_database d on d.oid = setdatabase left join pg_authid a on a.oid = setrole order by setrole <> 0, setdatabase <> 0, datname, rolname))`;
 

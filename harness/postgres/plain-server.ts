@@ -5,7 +5,14 @@ import { OWN_DATABASE, socketIn } from "./address.ts";
 import { Backend } from "./backend.ts";
 import { type Batch, Batcher, ReplyCutter } from "./batches.ts";
 import { isWaiting } from "./locks.ts";
-import { describeHiddenPolicies, hasPolicies, type LoginResolver, Logins, readDirectory } from "./logins.ts";
+import {
+  createImplicitRole,
+  describeHiddenPolicies,
+  hasPolicies,
+  type LoginResolver,
+  Logins,
+  readDirectory,
+} from "./logins.ts";
 import * as wire from "./protocol.ts";
 import { real } from "./real.ts";
 
@@ -173,6 +180,9 @@ export class PlainServer {
         this.substitutedRoles.set(login.database, user);
         await this.refuseSubstitutedRole(login.database);
       }
+      // A simulation logs in as the superuser, so its setup and its replays must do the same.
+      if (user !== login.user && (await createImplicitRole(this.observer, user)) && this.options.isParallel)
+        login.user = user;
       first = wire.encodeStartup(new Map([...startup, ...Object.entries(login)]), message.readInt32BE(4));
     }
     connection.socket = real

@@ -76,6 +76,8 @@ interface BalancerOptions {
   onAnswer(answer: Answer): void;
   /** A request goes on when this resolves. */
   admit?(request: IncomingMessage, response: ServerResponse): Promise<void> | undefined;
+  /** Changes the path of a request before it is forwarded. */
+  rewritePath?(path: string): string;
 }
 
 export interface Balancer extends LocalServer {
@@ -87,7 +89,13 @@ export interface Balancer extends LocalServer {
 }
 
 /** One address for all workers. It takes them in turn, skips those that do not listen, and never sends a request twice. */
-export async function startBalancer({ workers, connect, onAnswer, admit }: BalancerOptions): Promise<Balancer> {
+export async function startBalancer({
+  workers,
+  connect,
+  onAnswer,
+  admit,
+  rewritePath = String,
+}: BalancerOptions): Promise<Balancer> {
   let turn = 0;
   async function pick(): Promise<{ worker: number; socket: Socket } | undefined> {
     const first = turn++;
@@ -125,7 +133,8 @@ export async function startBalancer({ workers, connect, onAnswer, admit }: Balan
   }
 
   async function pass(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { method, url: path, headers } = request;
+    const { method, url = "/", headers } = request;
+    const path = rewritePath(url);
     const gone = new AbortController();
     response.once("close", () => gone.abort());
     if (admit) await admit(request, response);

@@ -89,7 +89,13 @@ const shareSchema = z.object({
 /** The gravest comes first. */
 const ROUTE_GRADES = ["wrong data", "wrong answers", "only an error", "left out", "held"] as const;
 
-const routeRowSchema = z.object({ route: z.string(), grade: z.enum(ROUTE_GRADES), detail: z.string().optional() });
+const routeRowSchema = z.object({
+  route: z.string(),
+  grade: z.enum(ROUTE_GRADES),
+  detail: z.string().optional(),
+  /** True if the route is "left out" only because the search ended before its schedules had run. */
+  isPending: z.boolean().optional(),
+});
 
 export const sortRoutes = (routes: readonly RouteRow[]): RouteRow[] =>
   routes.toSorted((a, b) => ROUTE_GRADES.indexOf(a.grade) - ROUTE_GRADES.indexOf(b.grade));

@@ -78,6 +78,8 @@ export interface ScenarioOutline {
 export interface Recorded {
   status: number;
   hasWritten: boolean;
+  /** Decides the order of the search: whether the request read and then wrote the same data without a lock, and how many kinds of commands it sent. */
+  priority?: { isLikelyToRace: boolean; commands: number } | undefined;
   /** For a numbered name such as `POST /orders (2)`, a sentence that identifies the test request. */
   origin?: string | undefined;
 }

@@ -20,6 +20,8 @@ export interface SearchProgress {
   budget: Budget;
   /** The schedules of the first pass that have still to run, if the search knows them all. */
   left?: number | undefined;
+  /** The estimated wall-clock time until the first pass is complete. */
+  remainingMs?: number | undefined;
 }
 
 export interface Campaign<Schedule, Outcome> {

@@ -56,6 +56,8 @@ export interface SeenCommand extends Moment {
   words?: readonly string[] | undefined;
   /** Whether a transaction is still open after this command. Known on real processes only. */
   isInTransaction?: boolean | undefined;
+  /** Whether its transaction was explicitly made serializable. Known on real processes only. */
+  isSerializable?: boolean | undefined;
   /** For a scenario's statement outside a transaction: whether it can be paused before it commits. */
   autocommit?: Autocommit | undefined;
 }

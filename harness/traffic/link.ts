@@ -150,6 +150,11 @@ export class Link<From extends Sender = Sender> implements Wire {
     return this.host === undefined;
   }
 
+  /** Whether a Redis command or HTTP request is unanswered. Known only while a timeline is recorded. */
+  get awaitsReply(): boolean {
+    return this.unanswered.length > 0;
+  }
+
   get isToPostgres(): boolean {
     return this.batcher !== undefined;
   }

@@ -36,6 +36,13 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
 const isOfScenario = (finding: SimulationCounterexample | undefined, isApp = false): boolean =>
   isApp && [SERIALIZABLE, ATOMIC, IDEMPOTENT].includes(finding?.property ?? "");
 
+const GRADE_LABELS: Partial<Record<RouteRow["grade"], string>> = {
+  "wrong answers": "wrong responses",
+  "only an error": "5xx, data correct",
+  "left out": "not tested",
+  held: "passed",
+};
+
 const GRADE_TONES: Record<RouteRow["grade"], Tone> = {
   "wrong data": "bad",
   "wrong answers": "bad",
@@ -47,11 +54,11 @@ const GRADE_TONES: Record<RouteRow["grade"], Tone> = {
 /** A route stays on one line where there is room. So the second route of a pair stands in the reason. */
 function showRoutes(routes: readonly RouteRow[]): Table {
   const head = ["route", "result", "why"];
-  const rows = routes.map(({ route, grade, detail = "" }) => {
+  const rows = routes.map(({ route, grade, detail = "", isPending }) => {
     const [first, second] = route.split(" + ");
     return [
       visible(second ? `${first} (pair)` : route, 200),
-      { text: grade, tone: GRADE_TONES[grade] },
+      { text: isPending ? "not yet tested" : (GRADE_LABELS[grade] ?? grade), tone: GRADE_TONES[grade] },
       visible(second ? `It met ${second}. ${detail}` : detail, 400),
     ];
   });

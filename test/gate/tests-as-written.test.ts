@@ -157,3 +157,27 @@ assert [(answer.status_code, answer.text) for answer in answers] == [(201, "serv
   const { received } = await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }));
   expect(received).toEqual(["POST /flask/%C3%A4?q=1 x", "POST /httpx x", "POST /starlette?q=1 x"]);
 });
+
+test.runIf(hasClients)("a WebSocket of Starlette's TestClient stays in the tests' process", async () => {
+const tests = `from starlette.testclient import TestClient
+
+async def app(scope, receive, send):
+    await receive()
+    await send({"type": "websocket.accept"})
+    await send({"type": "websocket.send", "text": "local"})
+
+with TestClient(app).websocket_connect("/feed") as socket:
+    assert socket.receive_text() == "local"
+`;
+expect((await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }))).received).toEqual([]);
+});
+
+test.runIf(hasClients)("the ASGITransport of a package named httpx2 reaches the service", async () => {
+const tests = `import asyncio, shutil, importlib, httpx
+shutil.copytree(httpx.__path__[0], "httpx2")
+importlib.invalidate_caches()
+import httpx2
+asyncio.run(httpx2.AsyncClient(transport=httpx2.ASGITransport(app=None)).post("http://test/two", content="x"))
+`;
+expect((await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }))).received).toEqual(["POST /two x"]);
+});

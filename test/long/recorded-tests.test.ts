@@ -106,7 +106,7 @@ test("failed tests are counted, and the setup runs in the current folder", async
 });
 
 test("a setup of the package's folder still works, and tests with other paths are told so", async () => {
-  const { exitCode, stderr } = await runInPackage({ "migrate.mjs": MIGRATION }, "/tags");
+  const { exitCode, stderr } = await runInPackage({ "migrate.mjs": MIGRATION }, "/labels");
   expect([exitCode, stderr.replaceAll(/\s+/g, " ")]).toEqual([
     64,
     expect.stringContaining("other paths than the started one"),

@@ -10,7 +10,17 @@ const FILES = {
   ...Object.fromEntries(["depot.mjs", "schema.sql"].map(read)),
   "post.mjs": 'export default { services: { "post.example": () => Response.json({}) } };',
   "order.mjs": 'export default { actions: { order: ({ client }) => client()("/orders", { method: "POST" }) } };',
-  "tests.mjs": 'await fetch(process.env.BASE_URL + "/orders", { method: "POST" });',
+  "pipelined.mjs": `import { Redis } from "ioredis";
+const { REDIS_URL, READS = 1, TIMEOUT_MS } = process.env;
+const [queue, data] = [new Redis(REDIS_URL), new Redis(REDIS_URL)];
+async function work() {
+  for (;;) if (await queue.brpop("visits", 5)) await data.incr("total");
+}
+if (process.argv[2]) await queue.lpush("visits", "1").then(() => setTimeout(process.exit, 3 * (TIMEOUT_MS ?? 0)));
+else for (let read = 0; read < READS; read++) work();
+const health = TIMEOUT_MS && !process.argv[2] && new Redis(REDIS_URL, { commandTimeout: Number(TIMEOUT_MS) });
+if (health) setInterval(() => health.ping(), 200);`,
+"tests.mjs": 'await fetch(process.env.BASE_URL + "/orders", { method: "POST" });',
 };
 const ONLY = ["--only-faults", "redeliver"];
 const WORKER = ["--start", "node depot.mjs add {id}", "--", "node", "depot.mjs"];
@@ -65,7 +75,21 @@ describe("a job of --start", () => {
     expect([exitCode, limits], said).toEqual([0, expected]);
   });
 
-  test("a limit is a violation if its fault is named, and a repeat is none if the guarantee allows it", async () => {
+  const PIPELINED = [...ONLY, "--start", "node pipelined.mjs {id}", "--", "node", "pipelined.mjs"];
+
+test.each([2, 60])("fails with %i blocking reads on one connection, and shows both workers' commands", async (reads) => {
+const { counterexample, said } = await run(`READS=${reads}`, PIPELINED);
+expect(counterexample?.message ?? said).toContain("left Redis total at 2 instead of 1");
+const writers = counterexample.timeline.filter(({ text }) => /^INCR/i.test(text)).map(({ process }) => process);
+expect(writers).toEqual(["worker-1", "worker-2"]);
+});
+
+test("a worker that times out during Holdfast's pause is not reported as crashed", async () => {
+const { exitCode, said } = await run("TIMEOUT_MS=2000", PIPELINED);
+expect([exitCode, said]).toEqual([2, expect.stringContaining("the pause made it time out")]);
+});
+
+test("a limit is a violation if its fault is named, and a repeat is none if the guarantee allows it", async () => {
     const named = await run("STYLE=lock-and-check", ["--only-faults", "redeliver,worker-stop", ...WORKER]);
     expect([named.exitCode, named.counterexample?.message]).toEqual([1, expect.stringContaining("had expired")]);
     const allowed = await run("STYLE=check", [...ONLY, "--guarantee", "at-least-once", ...WORKER]);

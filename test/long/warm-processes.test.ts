@@ -52,8 +52,9 @@ test("a race that ends the server behind a slow wrapper is a finding, and the se
     [counterexample, ...further].map((finding) => finding?.message),
     said,
   ).toEqual([
-    expect.stringMatching(/^When fragile and fragile overlapped, server ended .*TypeError/),
     expect.stringContaining("left accounts.cents at 101"),
+expect.stringMatching(/^When fragile and fragile overlapped, server ended .*TypeError/),
+    
   ]);
 });
 
@@ -74,7 +75,7 @@ test("a service with the addresses of a laptop is tested, and SIGTERM loses no f
   await vi.waitUntil(() => existsSync(stored), { timeout: 200_000 });
   run.kill("SIGTERM");
   expect(JSON.parse((await run).stdout)).toMatchObject({
-    status: "interrupted",
+    status: "failed",
     counterexample: { property: "serializable" },
   });
   expect(() => process.kill(Number(readFileSync(join(cwd, "pid"), "utf8")), 0)).toThrow("ESRCH");

@@ -91,7 +91,9 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
   const supervisor = await run.supervisor();
   const guard = openGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
   const hooks = { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) };
-  const redis: PrivateServer = { ...REDIS_PLACES, password: externalServer?.password };
+  // A cluster has only database 0, an external server only the given one, and `--bullmq` adds its jobs to the default one.
+  const keepsDatabase = wanted.topology !== "cluster" && !externalServer && plan.work.from !== "bullmq";
+  const redis: PrivateServer = { ...REDIS_PLACES, password: externalServer?.password, keepsDatabase };
   async function openForLane(owner: Supervisor, shown: CommandIo) {
     const clock = wanted.movesClock
       ? await openMovedClock(plan, owner, (line) => shown.progress.note(line))

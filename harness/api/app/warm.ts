@@ -9,6 +9,7 @@ import { JobSource, UntestableJob } from "../../scenario/jobs/source.ts";
 import { TestsSource } from "../../scenario/recorded/source.ts";
 import type { JobOptions } from "../../scenario/search/job-search.ts";
 import { replayScenario } from "../../scenario/search/replay.ts";
+import { makePendingRow } from "../../scenario/search/routes.ts";
 import { ScenarioSearch } from "../../scenario/search/search.ts";
 import { type ActionSource, WarmRunner } from "../../scenario/warm/runner.ts";
 import { openScenarioFile } from "../../scenario/warm/scenario-source.ts";
@@ -43,19 +44,30 @@ export interface WarmContext extends WarmRequest {
   io: CommandIo;
 }
 
-export async function searchWarm(context: WarmContext, options: SimulationSearchOptions): Promise<Explored> {
+/** @param live gets the function that lists the routes while the search is in progress */
+export async function searchWarm(
+  context: WarmContext,
+  options: SimulationSearchOptions,
+  live: { listRoutes?(): Explored["routes"] },
+): Promise<Explored> {
   const { namedFaults = [], redelivers } = context;
   const own = {
     seed: options.seed,
-    findsPlaces: false,
+
     killsSlowStarters: namedFaults.length > 0 || options.isTimeGiven,
+    onTestsOpened(tests: TestsSource) {
+      tests.knownNames = (options.known ?? []).flatMap(({ kind }) => kind ?? []);
+      live.listRoutes = () => tests.listRecordedRoutes().map(makePendingRow);
+    },
   };
   return await withRunner(context, own, async (runner, source) => {
     const unrecorded = source instanceof TestsSource ? source.unrecorded : undefined;
     const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, unrecorded });
+    live.listRoutes = () => search.listRoutes();
     await search.run();
     const { result } = search;
     result.leftOut.push(...(source.leftOut ?? []));
+    if (source instanceof TestsSource) result.warnings.push(...source.adaptations.assumptions);
     return result;
   }).catch((error: unknown): Explored => {
     if (!(error instanceof UntestableJob)) throw error;
@@ -65,13 +77,17 @@ export async function searchWarm(context: WarmContext, options: SimulationSearch
 }
 
 export function replayWarm(context: WarmContext, schedule: FaultSchedule): Promise<Observed> {
-  const own = { seed: schedule.seed, findsPlaces: true, killsSlowStarters: true, replayed: schedule };
+  const own = { seed: schedule.seed, killsSlowStarters: true, replayed: schedule };
   return withRunner(context, own, async (runner) => (await replayScenario(runner, schedule)).run);
 }
 
 async function withRunner<Result>(
   { simulation, run, io, redisBin, showOutput, network, isBeforeTrials }: WarmContext,
-  { replayed, ...own }: { seed: number; findsPlaces: boolean; killsSlowStarters: boolean; replayed?: FaultSchedule },
+  {
+    replayed,
+    onTestsOpened,
+    ...own
+  }: { seed: number; onTestsOpened?(tests: TestsSource): void; killsSlowStarters: boolean; replayed?: FaultSchedule },
   work: (runner: WarmRunner, source: ActionSource) => Promise<Result>,
 ): Promise<Result> {
   const { cwd, signal, progress } = io;
@@ -91,6 +107,7 @@ async function withRunner<Result>(
   };
   const tell = (sentence: string) => progress.note(sentence);
   const tests = plan.tests === undefined ? undefined : await TestsSource.open(plan.tests, plan.scenario, cwd, tell);
+  if (tests) onTestsOpened?.(tests);
   if (replayed) tests?.stopAt(replayed);
   const job = plan.redelivery && (await JobSource.open(plan, cwd));
   if (job?.hosts.length && isBeforeTrials) throw impossible(STUBS_IN_TRIALS_MESSAGE);
@@ -113,12 +130,12 @@ async function withRunner<Result>(
       elapsedMs: 0,
     });
     if (tests ?? job) await runner.prepare();
-    if (tests?.mustRunAgain) {
-      tell("The tests drop their tables at the end. They run again, and are ended before that.");
-      await runner.restart(own.findsPlaces);
+    while (tests?.reasonToRunAgain) {
+      tell(`${tests.reasonToRunAgain} Running the tests again.`);
+      await runner.stop();
       await runner.prepare();
     }
-    return await work(runner, source).finally(() => runner.restart());
+    return await work(runner, source).finally(() => runner.stop());
   } catch (error) {
     if (runner.spentMs === 0 && !signal.aborted && !(error instanceof UntestableJob) && !isBeforeTrials)
       keepOutput(error, run.folder, cwd);

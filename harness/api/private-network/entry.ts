@@ -3,7 +3,7 @@ import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { notePrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { adoptSecrets, blankSecrets, shareSecrets } from "../../core/secrets.ts";
 import type { CommandIo } from "../io.ts";
-import type { NamedReporter } from "../reporters.ts";
+import { loadReporters, type NamedReporter } from "../reporters.ts";
 import type { Inside, Order, Outside } from "./messages.ts";
 import { recorders } from "./recorders.ts";
 
@@ -20,7 +20,7 @@ for (const stream of [process.stdout, process.stderr])
   stream.on("error", () => {}).write = ((chunk: Uint8Array | string, ...rest: []) =>
     write(typeof chunk === "string" ? blankSecrets(chunk) : chunk, ...rest)) as typeof write;
 
-async function record({ name, request, io: facts, secrets }: Order): Promise<void> {
+async function record({ name, request, io: facts, secrets, liveReporters }: Order): Promise<void> {
   adoptSecrets(secrets);
   const passText = (to: "stdout" | "stderr" | "note" | "announce") => (text: string) =>
     channel.notify(to, blankSecrets(text));
@@ -41,7 +41,10 @@ async function record({ name, request, io: facts, secrets }: Order): Promise<voi
     name: "outside",
     reporter: { onBegin: (begin) => void channel.notify("begin", begin), onResult: () => ({}) },
   };
-  const { result, error } = await recorders[name]({ ...request, reporters: [outside] } as never, io);
+  const { result, error } = await recorders[name](
+    { ...request, reporters: [outside, ...(await loadReporters(liveReporters, io.cwd))] } as never,
+    io,
+  );
   channel.notify("recorded", result, shareSecrets());
   if (error !== undefined) throw error;
 }

@@ -9,6 +9,8 @@ import type { Recorders } from "./recorders.ts";
 export interface Order {
   name: keyof Recorders;
   request: RunRequest;
+  /** The reporters that also run inside, to keep their files current. */
+  liveReporters: string[];
   io: Pick<CommandIo, "environment" | "cwd" | "argv" | "colour" | "width">;
   secrets: KnownSecrets;
 }

@@ -8,7 +8,7 @@ import { type FindRedisOptions, findRedis } from "../../redis/find.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { openRunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
-import { tellBegin } from "../reporters.ts";
+import { PAGE_REPORTER, tellBegin } from "../reporters.ts";
 import type { RecordedRun, RunRequest } from "../run.ts";
 import type { Inside, Outside } from "./messages.ts";
 import { type Recorders, recorders } from "./recorders.ts";
@@ -90,7 +90,8 @@ async function recordPrivately(
   if (signal.aborted) abort();
   signal.addEventListener("abort", abort);
   const facts = { environment: { ...io.environment }, cwd, argv, colour, width };
-  const order = { name, request: { ...request, reporters: [] }, io: facts, secrets: shareSecrets() };
+  const liveReporters = request.reporters.map(({ name }) => name).filter((name) => name === PAGE_REPORTER);
+  const order = { name, liveReporters, request: { ...request, reporters: [] }, io: facts, secrets: shareSecrets() };
   const error = await channel.call("record", order).catch((thrown: unknown) => thrown);
   signal.removeEventListener("abort", abort);
   if (child.connected) child.disconnect();

@@ -26,6 +26,7 @@ import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { searchLine } from "../search-progress.ts";
 import { COUNTEREXAMPLE_FILE, counterexampleText, makeSimulationTest, TIMELINE_FILE } from "./counterexample.ts";
 import type { NamedSimulation } from "./find.ts";
+import { LiveFindings } from "./live-findings.ts";
 import type { SimulationRequest } from "./request.ts";
 import { replayVirtually, searchVirtually } from "./search.ts";
 
@@ -56,6 +57,7 @@ export function recordSimulationRun(
       `Try it without --virtual. Real processes run any code, and start only once: ${request.warmCommand}`;
     let [violations, hasAdvised] = [0, false];
     let shownMs = startedMs;
+    const live = warm && new LiveFindings(io);
     const options: SimulationSearchOptions = {
       ...search,
       ...owner,
@@ -76,6 +78,7 @@ export function recordSimulationRun(
       onConfirmed(findings) {
         violations = findings.length;
         soFar.save(findings);
+        live?.printNew(findings);
       },
       onProgress(progress) {
         shownMs = performance.now();
@@ -84,14 +87,18 @@ export function recordSimulationRun(
           hasAdvised = true;
           io.progress.note(`This search may take minutes. ${advice}`);
         }
+        const { remainingMs, cpuMs } = progress;
+        if (remainingMs && !search.isTimeGiven) live?.suggestTimeLimit(remainingMs);
+        const budgetLeftMs = search.isTimeGiven ? search.timeMs - cpuMs : Number.POSITIVE_INFINITY;
         run.showAndSave({
+          totalMs: remainingMs && shownMs - startedMs + Math.min(remainingMs, budgetLeftMs),
           ...searchLine(progress, performance.now() - startedMs),
           schedules: progress.schedules,
           violations,
         });
       },
     };
-    if (warm) return await warm.searchWarm(context, options);
+    if (warm) return await warm.searchWarm(context, options, soFar);
     const searched = searchVirtually(simulation, options);
     const tell = (text: string) => io.progress.note(text);
     const explored = await askRealityBeforeAccusing(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
@@ -119,6 +126,7 @@ interface Recording extends ResolvedRequest {
 interface SoFar {
   schedules: number;
   found?: string;
+  listRoutes?(): Explored["routes"];
   /** Stores the findings at once, so that a signal loses none. */
   save(findings: readonly Confirmed[]): void;
 }
@@ -181,7 +189,14 @@ export function recordExplored(
       schedules: soFar.schedules,
       warnings: soFar.found ? [`The search saw "${soFar.found}" violated, and had not yet confirmed it.`] : [],
     });
-    run.begin(unfinished);
+    const cutShort = (reason: string): SimulationResult => {
+      const routes = soFar.listRoutes?.();
+      const result = { ...unfinished(reason), ...(routes?.length && { routes }) };
+      if (!result.isWarm || !stored.counterexample) return result;
+      const warning = `The search is incomplete, and its findings have not yet been repeated on fresh processes. ${reason}`;
+      return { ...result, status: "failed", warnings: [warning], replay: stored.counterexample.replay };
+    };
+    run.begin(cutShort, { updatesPage: Boolean(request.simulation.app?.warm) });
     const owner = { supervisor: await run.supervisor(), signal: io.signal };
     const { confirmed, further = [], timeline, ...explored } = await work(owner, run, soFar);
     stored = storeFindings(confirmed ? [confirmed, ...further] : [], stored, request, run, io.cwd);

@@ -13,6 +13,8 @@ export interface PrivateServer {
   /** What replaces a list of servers. Default: `host:port`. */
   nodes?: string;
   sentinels?: string;
+  /** Whether a Redis URL keeps its database number. `url` must then have none. */
+  keepsDatabase?: boolean;
 }
 
 /** A variable that says where a server is. */
@@ -100,12 +102,17 @@ function readUrls(variable: string, value: string): Address[] {
     );
     if (endpoints.length === 0) return [];
     const rewrite = (to: PrivateServer) =>
-      value.replace(URLS[kind], (_, scheme: string, login = "", _host, path = "") =>
-        kind === "redis" ? to.url : makePostgresUrl(scheme, login, path, to),
+      value.replace(URLS[kind], (_, scheme: string, login = "", _host, path = "", query = "") =>
+        kind === "redis" ? makeRedisUrl(path, query, to) : makePostgresUrl(scheme, login, path, to),
       );
     const scheme = /^([\w+]+):\/\//.exec(value)?.[1];
     return { variable, kind, isUrl: true, scheme, endpoints, redirect: (to) => ({ [variable]: rewrite(to) }) };
   });
+}
+
+function makeRedisUrl(path: string, query: string, { url, keepsDatabase }: PrivateServer): string {
+  const database = /[?&]db=(\d+)/.exec(query)?.[1] ?? /^\/(\d+)\/?$/.exec(path)?.[1];
+  return keepsDatabase && database ? `${url}/${database}` : url;
 }
 
 /** The user and the database stay, because the setup may make them. The query goes, because it can name a host or ask for TLS. */

@@ -73,6 +73,7 @@ export class JobSource implements ActionSource {
     const readAdded = await deliveries.beginAdding();
     await addJob(deployment);
     const added = await readAdded();
+if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (added.names.length === 0)
       throw new UntestableJob(
         "The command of --start stored nothing in the Redis or PostgreSQL of this run. Let it use REDIS_URL or DATABASE_URL.",
@@ -90,7 +91,8 @@ export class JobSource implements ActionSource {
       options.plan.startWithinMs ?? FIRST_TAKE_WITHIN_MS * measureSlowdown(),
     );
     const waitedMs = performance.now() - offeredMs;
-    if (sources.length === 0)
+    if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
+if (sources.length === 0)
       throw new UntestableJob(
         `No worker took the job, which is in ${added.names.slice(0, 5).join(", ")}. Check the name of the queue. For a slow worker, add --start-within.${processes.quoteOutput()}`,
       );

@@ -2,6 +2,7 @@
 
 import { type Answer, isAccepted, isServerError, type Outcome, showStatus } from "../outcome.ts";
 import { type Difference, describeValue, findDifferences, type Masks, subtract } from "./compare.ts";
+import { isHarmlessDoubleSuccess } from "./double-success.ts";
 import { findClockFields, learnNoise, toResponseField } from "./noise.ts";
 import type { Order } from "./orders.ts";
 import { findDuplicatedUniqueValues } from "./repeats.ts";
@@ -94,7 +95,7 @@ function gradeAnswers(answers: readonly Answer[], right: readonly Comparison[]):
   if (answers.some((answer) => isServerError(answer) && !answer.isBusy)) return "only an error";
   const isHarmless = (answer: Answer) => isAccepted(answer) || answer.action.startsWith("DELETE ");
   const isRefusedSerially = right.every(({ baseline }) => !baseline.answers.every(isHarmless));
-  return answers.every(isAccepted) && isRefusedSerially ? "wrong answers" : "held";
+  return answers.every(isAccepted) && isRefusedSerially && !isHarmlessDoubleSuccess(answers) ? "wrong answers" : "held";
 }
 
 export const describeStatus = (answer: Answer): string => `${answer.action} → ${showStatus(answer)}`;

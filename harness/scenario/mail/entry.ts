@@ -12,6 +12,15 @@ const IDLE_TIMEOUT_MS = 2 ** 31 - 1;
 
 /** Skips smtp-server's fixed 100 ms greeting delay. A waiting service would look idle, and the delay would shift the timing of stored counterexamples. */
 class NoDelayConnection extends SMTPConnection {
+  /** Leaves AUTH out of the reply to EHLO. A login is still accepted. */
+  hidesAuth = false;
+
+  override send(...[code, lines, context]: Parameters<SMTPConnection["send"]>): void {
+    const shown =
+      this.hidesAuth && Array.isArray(lines) ? lines.filter((line) => !String(line).startsWith("AUTH ")) : lines;
+    super.send(code, shown, context);
+  }
+
   override init(): void {
     this._setListeners(() => this.connectionReady());
   }
@@ -33,13 +42,15 @@ class SimulatedConnection extends NoDelayConnection {
 }
 
 /** Returns the function that takes a client's connection. @param certificate undefined: the clients run in a simulation */
-export function serveMail(mailbox: Mailbox, certificate?: Certificate): (socket: Socket) => void {
+export function serveMail(mailbox: Mailbox, certificate?: Certificate, hidesAuth = false): (socket: Socket) => void {
   const Connection = certificate ? NoDelayConnection : SimulatedConnection;
   let server: SMTPServer | undefined;
   return (socket) => {
     server ??= new SMTPServer({ ...makeOptions(mailbox), ...certificate });
     // Without an id, the library would draw one from the random numbers of the simulation. A fault may break the connection.
-    new Connection(server, socket, { id: "stand-in" }).on("error", () => {}).init();
+    Object.assign(new Connection(server, socket, { id: "stand-in" }), { hidesAuth })
+      .on("error", () => {})
+      .init();
   };
 }
 

@@ -37,6 +37,10 @@ export interface TestFacts {
   statuses: ReadonlySet<number>;
   requests: number;
   hasFailed: boolean;
+  /** Whether the output of the tests has a word such as "timeout". */
+  mentionsTimeout: boolean;
+  /** The longest time for which a test waited while Holdfast restarted the service. */
+  restartMs: number;
 }
 
 const ROLLBACK_ADVICE =
@@ -96,7 +100,7 @@ export const describeAssumptions = ({ notes: { forwarded, mock }, followed, dead
         `Holdfast cancelled ${count(deadlocks, "statement")} of the service that seemed to wait for an open transaction of a test.`,
       ]
     : []),
-  ...(followed.length > 0 ? [`The service was started again on the tests' own database (${list(followed)}).`] : []),
+  ...(followed.length > 0 ? [`The service was switched to the tests' own database (${list(followed)}).`] : []),
   ...(forwarded.length > 0 ? [`Requests within the tests' own process went to the service (${list(forwarded)}).`] : []),
   ...(mock.length > 0 ? [`A server of the tests was taken for a mock, and kept its requests (${list(mock)}).`] : []),
 ];

@@ -1,10 +1,11 @@
-// Names the route of each request, without knowing the framework, and keeps one request of each kind.
+// Keeps one recorded request of each kind: by route, result and statements.
 import { remembered } from "../../core/remembered.ts";
 import { blankSecrets, cut } from "../../core/secrets.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import { parseBody } from "../outcome.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Footprint } from "./changes.ts";
+import { LOOKS_LIKE_ID } from "./route-names.ts";
 
 /** A completed request, with a checkpoint of the data just before it. */
 export interface Exchange {
@@ -29,6 +30,8 @@ export interface Exchange {
   wroteElsewhere: boolean;
   /** The Redis keys that the request read and then wrote, as `key:` resources. */
   rewrittenKeys: string[];
+  /** Whether the request read a table or key without a lock, and then wrote it. */
+  hasUnguardedWrite: boolean;
 }
 
 export interface RecordedRequest extends Exchange, Footprint {
@@ -41,8 +44,6 @@ export interface RecordedRequest extends Exchange, Footprint {
 export const LIMITS = { requests: 500, overlapped: 2_000, bodyBytes: 10e6, allBodiesBytes: 200e6, variants: 12 };
 /** How many overlapping requests per route and status are replayed alone. More are kept only if they have a new kind of statement. */
 const MAX_OVERLAPPED_PER_KIND = 3;
-/** Heuristic for path segments that are ids. A false match merges two routes, whose requests are then distinguished only by their statements. */
-const LOOKS_LIKE_ID = /^\d+$|\d.*\d.*\d|^[^-_]{21,}$|^.{41,}$|[@%]/;
 
 export const isRead = (method: string): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
 export const isRefused = ({ status }: Exchange): boolean => status === 0 || status >= 400;
@@ -62,31 +63,12 @@ export class DistinctRequests {
   private readonly writeSignatures = new Set<string>();
   /** The statement lists seen so far, by route and by success or failure. */
   private readonly shapes = new Map<string, string[][]>();
-  /** Paths whose last segment is known to be a parameter. Longer paths reuse this, even if their own queries do not contain the value. */
-  private readonly valuePaths = new Set<string>();
+
   private readonly bodies = new Set<Buffer>();
   private keptBytes = 0;
 
   constructor(wanted: readonly string[] = []) {
     this.wanted = wanted;
-  }
-
-  /**
-   * Example: `POST /repos/ann/issues/7?x=1`, whose statements had the value `ann`. Returns `POST /repos/{}/issues/{}`.
-   * @param isValue true for a part of the path that the service has sent to its database
-   */
-  nameRoute(method: string, url: string, isValue?: (part: string) => boolean): string {
-    const parts = url.split("?", 1)[0]!.split("/").slice(1);
-    let route = "";
-    for (const [index, part] of parts.entries()) {
-      const path = `${route}/${part}`;
-      const isKnown = LOOKS_LIKE_ID.test(part) || this.valuePaths.has(path);
-      // The first segment is never a parameter, even if the same word appears as a value in a query.
-      const isUsed = !isKnown && index > 0 && part !== "" && isValue?.(part);
-      if (isUsed && index === parts.length - 1) this.valuePaths.add(path);
-      route = isKnown || isUsed ? `${route}/{}` : path;
-    }
-    return `${method} ${route}`;
   }
 
   /** True if an earlier request of its route has sent the same statements, reads included. */

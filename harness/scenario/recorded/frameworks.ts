@@ -1,7 +1,5 @@
 // The frameworks whose in-process test clients the preload hooks into. A new release of one can break its hook.
-import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
-import { join } from "node:path";
+import { isInstalled } from "../../core/installed.ts";
 
 const PIPE =
   'req.pipe(process.getBuiltinModule("http").request(process.env.BASE_URL + req.url, { method: req.method, headers: req.headers }, (r) => r.pipe(res.writeHead(r.statusCode, r.headers))))';
@@ -15,7 +13,5 @@ export const SETUP_LINES = {
 export type Framework = keyof typeof SETUP_LINES;
 
 export function listInstalledFrameworks(folder: string): Framework[] {
-  const { paths } = createRequire(join(folder, "package.json")).resolve;
-  const names = Object.keys(SETUP_LINES) as Framework[];
-  return names.filter((name) => paths(name)?.some((modules) => existsSync(join(modules, name))));
+  return (Object.keys(SETUP_LINES) as Framework[]).filter((name) => isInstalled(name, folder));
 }

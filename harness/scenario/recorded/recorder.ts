@@ -7,6 +7,7 @@ import { withinTime } from "../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
 import { ANSWER_WITHIN_MS } from "../play/testbed.ts";
 import { listRewrittenKeys, readAccess, writesRows } from "../search/access.ts";
+import { listUnguardedWrites } from "../search/likely-races.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { WarmCommand } from "../warm/traffic.ts";
@@ -21,6 +22,7 @@ import {
   readGraphQlOperation,
 } from "./distinct.ts";
 import { LastSuccesses, MAX_BODY_BYTES } from "./last-successes.ts";
+import type { RouteNames } from "./route-names.ts";
 
 interface InFlightRequest {
   method: string;
@@ -33,13 +35,14 @@ interface InFlightRequest {
 /** The fields of a recorded request that are derived from its database commands. */
 type CommandSummary = Pick<
   Exchange,
-  "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys"
+  "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys" | "hasUnguardedWrite"
 >;
 
 /** A request that stays idle this long is treated as a long poll or stream. Writes get longer, since they may wait for a slow provider. */
 const MAX_IDLE_MS = { read: 250, write: 3_000 };
 /** How long to wait for work that a new route does after its response, before the next request is admitted. */
 const AFTER_ANSWER_MS = 100;
+const MAX_NOT_FOUND = 8;
 /** `fetch` sets these itself, or refuses them. */
 const CONNECTION_HEADERS =
   /^(host|connection|keep-alive|content-length|transfer-encoding|accept-encoding|upgrade|http2-settings|expect)$/;
@@ -56,8 +59,11 @@ export class Recorder {
   requestCount = 0;
   /** The statuses of the requests whose method may write. */
   readonly writingStatuses = new Set<number>();
+  /** The first requests of different routes that got 404 without causing a write. */
+  readonly notFound: Exchange[] = [];
   private readonly lastSuccesses = new LastSuccesses();
   private readonly deployment: Deployment;
+  private readonly routes: RouteNames;
   private readonly hooks: RecorderHooks;
   private readonly knownReads = new Set<string>();
   private readonly isWriteByKind = new Map<string, boolean>();
@@ -80,7 +86,8 @@ export class Recorder {
   private error: unknown;
 
   /** @param wanted the names of the requests that an earlier run has chosen */
-  constructor(deployment: Deployment, wanted: readonly string[], hooks: RecorderHooks) {
+  constructor(deployment: Deployment, wanted: readonly string[], routes: RouteNames, hooks: RecorderHooks) {
+    this.routes = routes;
     this.requests = new DistinctRequests(wanted);
     this.deployment = deployment;
     this.hooks = hooks;
@@ -90,8 +97,7 @@ export class Recorder {
   admit(request: IncomingMessage, response: ServerResponse): Promise<void> {
     this.requestCount += 1;
     learnHeaders(listHeaders(request));
-    if (this.knownReads.has(this.requests.nameRoute(request.method!, request.url!)))
-      return this.passUnrecorded(response);
+    if (this.knownReads.has(this.routes.name(request.method!, request.url!))) return this.passUnrecorded(response);
     return new Promise((go) => {
       const recording = this.recordRequest(request, response, go)
         .catch((error: unknown) => {
@@ -177,13 +183,15 @@ export class Recorder {
     const inRoute = (this.countByRoute.get(sent.route) ?? 0) + 1;
     this.countByRoute.set(sent.route, inRoute);
     const exchange = { ...sent, place: { inRoute, inTests } };
-    if (isRead(method) && !(hasEnded && isRefused(exchange))) this.knownReads.add(requests.nameRoute(method, url));
+    if (isRead(method) && !(hasEnded && isRefused(exchange))) this.knownReads.add(this.routes.name(method, url));
     if (!hasEnded && !isRead(method))
       requests.leaveOut(
         exchange.route,
         `It had not ended after ${MAX_IDLE_MS.write / 1_000} s in which the service rested.`,
       );
     if (!hasEnded) return;
+    if (status === 404 && inRoute === 1 && sent.writes.length === 0 && this.notFound.length < MAX_NOT_FOUND)
+      this.notFound.push(exchange);
     this.lastSuccesses.note(exchange, parseBody(String(readAnswer?.() ?? "")));
     if (!this.isNew(exchange, commands)) return this.hooks.onAdded();
     if (tracked.isOverlapped) requests.addOverlapped(exchange);
@@ -247,7 +255,7 @@ export class Recorder {
   }
 
   /** Resolves with the status, or with 0 if the answer does not end. */
-  private async sendAgain(exchange: Exchange): Promise<number> {
+  async sendAgain(exchange: Exchange): Promise<number> {
     const giveUp = new AbortController();
     const send = async () => {
       const response = await this.deployment.testbed.send(exchange.url, {
@@ -268,7 +276,7 @@ export class Recorder {
     commands: WarmCommand[],
   ): Sent & CommandSummary {
     const { method, url, body } = sent;
-    const route = this.requests.nameRoute(method, url, (part) => hasValue(commands, part));
+    const route = this.routes.name(method, url, (part) => hasValue(commands, part));
     const operation = body && readGraphQlOperation(body);
     const writes = commands.filter((command) => this.isWrite(command));
     return {
@@ -279,6 +287,7 @@ export class Recorder {
       mayHideWrites: commands.some((command) => this.mayWrite(command)),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
       rewrittenKeys: listRewrittenKeys(commands),
+      hasUnguardedWrite: writes.length > 0 && listUnguardedWrites(commands).length > 0,
     };
   }
 

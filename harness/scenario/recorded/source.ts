@@ -2,11 +2,12 @@
 
 import { join } from "node:path";
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
-import { UsageError } from "../../core/errors.ts";
+import { TIMEOUT_WORDS, UsageError } from "../../core/errors.ts";
 import { isTelemetry } from "../../core/host-names.ts";
 import { importTypeScript } from "../../core/load-module.ts";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
+import { MovableSessions } from "../../postgres/movable-sessions.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { connectTo, startBalancer } from "../../program/http.ts";
 import { outputFile, quotedLines, runCommand } from "../../program/shell.ts";
@@ -19,6 +20,7 @@ import type { ScenarioOutline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
+import { Adaptations } from "./adaptations.ts";
 import { findBookkeeping } from "./changes.ts";
 import {
   describeAssumptions,
@@ -26,12 +28,16 @@ import {
   explainUselessTests,
   guessWhyTestsFail,
   readFailedTests,
+  type TestFacts,
   TestStatements,
 } from "./diagnosis.ts";
 import { describeOrigin, isRead } from "./distinct.ts";
 import { listInstalledFrameworks } from "./frameworks.ts";
 import { prepareForwarding } from "./own-process.ts";
+import { addPrefix, findPathPrefix } from "./path-prefix.ts";
 import { makeInit, Recorder } from "./recorder.ts";
+import { RouteNames } from "./route-names.ts";
+import { readSourcePaths, type SourcePaths } from "./source-paths.ts";
 import { TestsDatabase } from "./tests-database.ts";
 
 /** Joins two request names into the name of the scenario in which they race. */
@@ -54,8 +60,13 @@ export class TestsSource implements ActionSource {
   outlines: ScenarioOutline[] = [];
   unrecorded: RouteRow[] = [];
   bookkeeping: string[] | undefined;
-  /** Whether the tests' teardown dropped tables. If so, they are run again and stopped before the teardown. */
-  mustRunAgain = false;
+  /** If set, the last recording is unusable, and the tests must run again for this reason. */
+  reasonToRunAgain: string | undefined;
+  readonly adaptations = new Adaptations();
+  /** The request names in the file of known findings. */
+  knownNames: readonly string[] = [];
+  private sourcePaths: SourcePaths | undefined;
+  private recorder: Recorder | undefined;
   /** If set, the tests are stopped at the first DROP after this many requests. */
   private teardownAfter: number | undefined;
   private refused: string[] = [];
@@ -115,13 +126,20 @@ export class TestsSource implements ActionSource {
     ];
   }
 
+  /** The writing routes that have been recorded so far. */
+  listRecordedRoutes(): string[] {
+    return (this.recorder?.listChosen() ?? []).filter(({ method }) => !isRead(method)).map(({ name }) => name);
+  }
+
   async load(): Promise<Scenario> {
     this.actions = {};
     return { ...this.additions, actions: this.actions };
   }
 
   async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
+    this.reasonToRunAgain = undefined;
     const recorder = await this.record(deployment);
+    if (this.reasonToRunAgain) return new Map();
     const isFirst = this.outlines.length === 0;
     const { kept, reads, leftOut } = recorder.requests;
     this.bookkeeping ??= findBookkeeping([...reads.values()]);
@@ -136,7 +154,12 @@ export class TestsSource implements ActionSource {
     const checkpoints = new Map<string, Checkpoint>();
     for (const [index, request] of requests.entries()) {
       const { name, status, checkpoint, fields, wroteElsewhere } = request;
-      const recorded = { status, origin: describeOrigin(request), hasWritten: wroteElsewhere || fields.some(counts) };
+      const recorded = {
+        status,
+        origin: describeOrigin(request),
+        hasWritten: wroteElsewhere || fields.some(counts),
+        priority: { isLikelyToRace: request.hasUnguardedWrite, commands: request.statements.length },
+      };
       const later = requests.slice(index + 1).filter((other) => kept.includes(other));
       // If a request writes rows, compare only the Redis keys that it reads and rewrites. Others usually belong to queues or sessions.
       const comparedKeys = wroteElsewhere && !fields.some(counts) ? [ANY_KEY] : request.rewrittenKeys;
@@ -159,8 +182,10 @@ export class TestsSource implements ActionSource {
     }
     if (!isFirst) return checkpoints;
     const last = requests.at(-1);
-    this.mustRunAgain = last !== undefined && (await deployment.testbed.reset(last.checkpoint)).tables.length > 0;
-    if (this.mustRunAgain) this.teardownAfter = recorder.requestCount;
+    if (last && (await deployment.testbed.reset(last.checkpoint)).tables.length > 0) {
+      this.reasonToRunAgain = "The tests drop their tables at the end, so Holdfast will stop them before that.";
+      this.teardownAfter = recorder.requestCount;
+    }
     this.outlines = outlines;
     this.refused = recorder.requests.listRefused();
     const ignoredTables = this.bookkeeping.map((field) => field.split(".", 1)[0]!).concat(ignore);
@@ -182,7 +207,10 @@ export class TestsSource implements ActionSource {
     const { processes, data, player, testbed, signal } = deployment;
     const enough = new AbortController();
     const statements = new TestStatements();
-    const recorder = new Recorder(deployment, [...this.replayed, ...this.outlines.map(({ name }) => name)], {
+    this.sourcePaths ??= readSourcePaths(deployment.options.cwd);
+    const { fixedWords, prefixes } = this.sourcePaths;
+    const routes = new RouteNames(fixedWords, [...this.replayed, ...this.knownNames]);
+    const recorder = new Recorder(deployment, [...this.replayed, ...this.outlines.map(({ name }) => name)], routes, {
       beforeRequest: (): Promise<void> => database.follow(),
       onAdded: () => {
         if (this.lastActions?.every((action) => recorder.listChosen().some(({ name }) => name === action)))
@@ -197,6 +225,8 @@ export class TestsSource implements ActionSource {
         return !enough.signal.aborted;
       },
     });
+    this.recorder = recorder;
+    if (this.adaptations.movesSessions) testbed.movableSessions = new MovableSessions();
     let isRecording = false;
     const proxy = await startBalancer({
       workers: 1,
@@ -205,6 +235,7 @@ export class TestsSource implements ActionSource {
         const server = testbed.frontUrl ? processes.nextServer() : processes.servers[0];
         return server && connectTo(server.port, [server.host!]);
       },
+      rewritePath: (path) => addPrefix(path, this.adaptations.pathPrefix),
       admit: (request, response) => (isRecording ? recorder.admit(request, response) : undefined),
       onAnswer: () => void (isRecording && player.stubs.callBack()),
     });
@@ -214,11 +245,18 @@ export class TestsSource implements ActionSource {
     await data.followDatabases();
     await player.setUp();
     isRecording = true;
-    await database.breakDeadlocksDuring(
+    const { facts, summary } = await database.breakDeadlocksDuring(
       this.runTests(deployment, proxy.url, { recorder, database, statements, enough: enough.signal }),
     );
     isRecording = false;
-    await recorder.finish();
+    if (this.outlines.length === 0) {
+      const findPrefix = () => findPathPrefix(recorder.notFound, prefixes, (request) => recorder.sendAgain(request));
+      if (!enough.signal.aborted) this.reasonToRunAgain = await this.adaptations.adaptTo(facts, findPrefix);
+      if (this.reasonToRunAgain) return recorder;
+      for (const sentence of describeAssumptions(facts)) this.tell(sentence);
+    }
+    if (recorder.requestCount === 0) throw this.refuseRun("sent no request to the service");
+    this.tell(summary);
     await testbed.observe("idle");
     await data.makeCheckpoint();
     // Replay through the same proxy, so that the Host header matches the recorded Origin and cookies.
@@ -232,13 +270,20 @@ export class TestsSource implements ActionSource {
     deployment: Deployment,
     baseUrl: string,
     { recorder, database, statements, enough }: Recording,
-  ): Promise<void> {
+  ): Promise<{ facts: TestFacts; summary: string }> {
     const { supervisor, cwd, onLine, outputFolder } = deployment.options;
-    const plain = await deployment.makeTestEnvironment({ BASE_URL: baseUrl }, database.accept);
-    const { env, readNotes } = prepareForwarding(plain, baseUrl, cwd, supervisor);
+    const PORT = new URL(baseUrl).port;
+    const plain = await deployment.makeTestEnvironment({ BASE_URL: baseUrl, PORT }, database.accept);
+    const { env, readNotes } = prepareForwarding(
+      this.adaptations.sharesPort ? { ...plain, PORT } : plain,
+      baseUrl,
+      cwd,
+      supervisor,
+    );
     const startMs = performance.now();
     const output = outputFile(join(outputFolder, "tests.log"));
     let counted: string | undefined;
+    let mentionsTimeout = false;
     const { failure, lastLines } = await runCommand(
       this.command,
       { supervisor, cwd, env },
@@ -246,12 +291,16 @@ export class TestsSource implements ActionSource {
         signal: AbortSignal.any([deployment.signal, enough]),
         onLine(line) {
           counted = readFailedTests(line) ?? counted;
+          mentionsTimeout ||= TIMEOUT_WORDS.test(line);
           output.write(line);
           onLine?.("tests", line);
         },
       },
     );
+    const seconds = ((performance.now() - startMs) / 1_000).toFixed(2);
     await output.close();
+    // A test that timed out may have left a request waiting for the service.
+    await recorder.finish();
     const [notes, sent] = [readNotes(), count(recorder.requestCount, "request")];
     const followed = [...new Set(database.followed.values())];
     const facts = {
@@ -262,6 +311,8 @@ export class TestsSource implements ActionSource {
       statuses: recorder.writingStatuses,
       requests: recorder.requestCount,
       hasFailed: failure !== undefined,
+      mentionsTimeout,
+      restartMs: deployment.testbed.longestSwitchMs,
     };
     const hooks = recorder.requestCount === 0 ? listInstalledFrameworks(cwd).map(describeMissedHook) : [];
     this.refuseRun = (problem) =>
@@ -269,16 +320,16 @@ export class TestsSource implements ActionSource {
         `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}${problem}. ${explainUselessTests(facts)}\n${hooks.join("")}${quotedLines(lastLines).trimStart()}`,
       );
     if (enough.aborted)
-      return this.tell(`The tests ran up to ${this.lastActions?.at(-1) ?? "their teardown"}, and sent ${sent}.`);
+      return {
+        facts,
+        summary: `The tests ran up to ${this.lastActions?.at(-1) ?? "their teardown"}, and sent ${sent}.`,
+      };
     deployment.signal.throwIfAborted();
-    if (recorder.requestCount === 0) throw this.refuseRun("sent no request to the service");
-    const seconds = ((performance.now() - startMs) / 1_000).toFixed(2);
+
     this.failedTests = failure && (counted ?? "tests");
-    if (this.outlines.length === 0) for (const sentence of describeAssumptions(facts)) this.tell(sentence);
-    this.tell(
-      failure
-        ? `The tests ${failure} after ${seconds} s, and sent ${sent}. ${counted ?? "Some"} failed. ${guessWhyTestsFail(facts)} output/tests.log in the run's folder has their lines.`
-        : `The tests passed in ${seconds} s, and sent ${sent}.`,
-    );
+    const summary = failure
+      ? `The tests ${failure} after ${seconds} s, and sent ${sent}. ${counted ?? "Some"} failed. ${guessWhyTestsFail(facts)} output/tests.log in the run's folder has their lines.`
+      : `The tests passed in ${seconds} s, and sent ${sent}.`;
+    return { facts, summary };
   }
 }

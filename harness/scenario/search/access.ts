@@ -112,7 +112,7 @@ export const joinAccesses = (accesses: readonly Access[]): Access => ({
   isWrite: accesses.some(({ isWrite }) => isWrite),
 });
 
-const LOCKING_READ = /\bFOR\s+(NO\s+KEY\s+UPDATE|UPDATE|(KEY\s+)?SHARE)\b/i;
+export const LOCKING_READ = /\bFOR\s+(NO\s+KEY\s+UPDATE|UPDATE|(KEY\s+)?SHARE)\b/i;
 
 /** The resources that a command locks, guessed from its text. A wrong guess only adds a schedule. */
 export const listLocked = ({ reads, writes, sql = "" }: Access & Pick<SeenCommand, "sql">): string[] =>

@@ -116,3 +116,10 @@ function describeRacePattern(entries: readonly RecordedEntry[]): string | undefi
 }
 
 const showLine = ({ place }: RecordedEntry): string => (place ? ` (${basename(place)})` : "");
+
+/** 0 is the worst: wrong data without any fault, then damage after a fault, then a crash, and last wrong responses with correct data. */
+export function rankHarm({ property, rank }: Violation): number {
+  if (rank) return 3;
+  if (property === SERIALIZABLE || property === IDEMPOTENT) return 0;
+  return property === ATOMIC ? 1 : 2;
+}

@@ -8,7 +8,14 @@ import type { Violation } from "../../search/properties.ts";
 import { covers, type FindingKey, nameFaults, pickKey } from "../../verdict/finding-key.ts";
 import { listChangedFields } from "../judge/harm.ts";
 import { nameTrial, PAUSE, type Schedule } from "../trial.ts";
-import { affectsOtherTables, comeFromDifferentLines, findTestedProperty, findViolation, isSameBug } from "./finding.ts";
+import {
+  affectsOtherTables,
+  comeFromDifferentLines,
+  findTestedProperty,
+  findViolation,
+  isSameBug,
+  rankHarm,
+} from "./finding.ts";
 import { type JudgedRun, judgeAfterRecovery, mayBeRepaired, playAndJudge, prepareBaselines } from "./judge-run.ts";
 import { BaselineFailedError, DriftError, type Profiler } from "./profiler.ts";
 
@@ -53,19 +60,22 @@ export class Findings {
 
   /** The confirmed findings, most severe first. */
   get confirmed(): Confirmed[] {
-    const described = this.found.map(({ confirmed, alike }) => {
-      const { violation } = confirmed;
-      const kinds = [...new Set(alike.map((other) => other.violation.kind))].filter((kind) => kind !== violation.kind);
-      if (kinds.length === 0) return confirmed;
-      const more = kinds.length > MAX_LISTED_DUPLICATES ? `; and ${kinds.length - MAX_LISTED_DUPLICATES} more` : "";
-      const also = `The same statements also fail for: ${kinds.slice(0, MAX_LISTED_DUPLICATES).join("; ")}${more}.`;
-      return {
-        ...confirmed,
-        alike: kinds.map(String),
-        violation: { ...violation, message: `${violation.message}\n${also}` },
-      };
-    });
-    return described.sort((a, b) => (a.violation.rank ?? 0) - (b.violation.rank ?? 0));
+    return this.found
+      .toSorted((a, b) => rankHarm(a.confirmed.violation) - rankHarm(b.confirmed.violation))
+      .map(({ confirmed, alike }) => {
+        const { violation } = confirmed;
+        const kinds = [...new Set(alike.map((other) => other.violation.kind))].filter(
+          (kind) => kind !== violation.kind,
+        );
+        if (kinds.length === 0) return confirmed;
+        const more = kinds.length > MAX_LISTED_DUPLICATES ? `; and ${kinds.length - MAX_LISTED_DUPLICATES} more` : "";
+        const also = `The same statements also fail for: ${kinds.slice(0, MAX_LISTED_DUPLICATES).join("; ")}${more}.`;
+        return {
+          ...confirmed,
+          alike: kinds.map(String),
+          violation: { ...violation, message: `${violation.message}\n${also}` },
+        };
+      });
   }
 
   /** All violations, including those merged into another finding. */
@@ -152,10 +162,10 @@ export class Findings {
     else this.seenOnce.push(violation);
   }
 
-  /** Reproduces each finding on fresh processes, to rule out state left by earlier schedules and to capture source lines. */
+  /** Reproduces each finding on fresh processes, to rule out state left by earlier schedules. */
   async confirmOnFreshProcesses(): Promise<void> {
     const warm = this.found[0]?.profiler.runner.warm;
-    await warm?.restart(true);
+    await warm?.restart();
     const occurrences = this.found.flatMap((finding) => [finding, ...finding.alike]);
     try {
       await prepareBaselines(occurrences.map(({ profiler, schedule }) => ({ profiler, trial: schedule.trial })));
@@ -192,18 +202,19 @@ export class Findings {
   }
 
   /** Runs an occurrence's schedule again. Resolves with undefined if its baselines could not be established. @throws HarnessError */
-  private async reproduce({
-    profiler,
-    schedule,
-    violation,
-    foundAfter,
-  }: Occurrence): Promise<Confirmed | "not again" | undefined> {
+  private async reproduce(occurrence: Occurrence): Promise<Confirmed | "not again" | undefined> {
+    const { profiler, schedule, violation, foundAfter } = occurrence;
     try {
       // Warm up each process: it reports source lines only after its first database connection.
       for (const action of new Set(schedule.trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, profiler.runner.warm?.servers ?? 0);
       const shown = await repeat(profiler, schedule, violation, 1);
       if (shown) return { ...shown, foundAfter };
+      if (profiler.runner.warm?.hasSkippedSetup) {
+        // The race may need something that the tests left in the service's memory.
+        await profiler.runner.warm.stop();
+        return await this.reproduce(occurrence);
+      }
       this.seenOnce.push(violation);
       return "not again";
     } catch (error) {

@@ -10,6 +10,7 @@ import { canBeRedelivered, findToleratedFailure } from "./job-findings.ts";
 import { listEarlyJobTasks, listKillsAfterSkip, listRedeliveries } from "./job-schedules.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
+import { makePendingRow } from "./routes.ts";
 import type { Task } from "./schedules.ts";
 
 export interface JobOptions {
@@ -131,7 +132,7 @@ export class JobSearch {
   }
 
   /** @param found the violations of the search, the known ones included */
-  listRoutes(found: readonly Pick<Violation, "kind" | "message">[]): RouteRow[] {
+  listRoutes(found: readonly Pick<Violation, "kind" | "message">[], pending: readonly Task[]): RouteRow[] {
     const tried = this.coverage.listTried(IDEMPOTENT);
     return this.jobs.flatMap(({ profiler, action, target }): RouteRow | [] => {
       const route = blankSecrets(nameJob(action, profiler.outline));
@@ -139,6 +140,7 @@ export class JobSearch {
       if (harm) return { route, grade: "wrong data", detail: harm.replace(route, "it") };
       const reason = this.coverage.findReason(profiler) ?? this.coverage.untestedJobs.get(target);
       if (reason) return { route, grade: "left out", detail: reason };
+      if (pending.some((task) => task.profiler === profiler && isRedelivered(task.trial))) return makePendingRow(route);
       // Without an entry, the job belongs to another shard.
       if (!tried[target])
         return target in tried ? { route, grade: "left out", detail: "It was not delivered twice." } : [];

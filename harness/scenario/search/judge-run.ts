@@ -99,7 +99,7 @@ async function playUnpausedPairs(profiler: Profiler, first: JudgedRun, options?:
 /** Runs baselines in advance. Confirming a violation needs baselines from different seconds, so this avoids a wait per finding. Errors resurface later. */
 export async function prepareBaselines(trials: readonly { profiler: Profiler; trial: Trial }[]): Promise<void> {
   for (const { profiler, trial } of trials) {
-    if (!profiler.outline.sharesStart || trial.actions.length < 2) continue;
+    if (!(profiler.outline.sharesStart || profiler.outline.recorded) || trial.actions.length < 2) continue;
     for (const actions of [trial.actions, trial.actions.toReversed()])
       await profiler.findBaselines({ mode: "serial", actions }, 2).catch((error: unknown) => {
         if (!(error instanceof DriftError || error instanceof BaselineFailedError)) throw error;

@@ -113,6 +113,7 @@ export class Profiler {
   private readonly commandsOf = new WeakMap<Outcome, readonly SeenCommand[]>();
   /** The resources that the scenario's actions write. */
   private readonly writes: string[] = [];
+  private wasRateLimited = false;
   private readonly driftingTables = new Set<string>();
 
   constructor(runner: ScenarioRunner, outline: ScenarioOutline, idle: IdleProfile) {
@@ -174,6 +175,7 @@ export class Profiler {
     const { comparedKeys } = this.outline;
     const run = await this.runner.play(schedule, { timings, idleKinds: idle.kinds, comparedKeys, ...hints }, options);
     this.checkRestore(run);
+    this.wasRateLimited ||= run.outcome?.answers[0]?.status === 429 && this.outline.recorded?.status !== 429;
     for (const kind of run.routineKinds ?? []) this.backgroundKinds.add(kind);
     for (const name of Object.keys(run.outcome?.tables ?? {})) this.seenNames.add(name);
     return { ...run, outcome: run.outcome && dropIdleCalls(run.outcome, idle.activity) };
@@ -213,6 +215,18 @@ export class Profiler {
 
   /** @throws BaselineFailedError, DriftError, NoResponseError */
   async profileAction(action: string): Promise<Profile> {
+    const { warm } = this.runner;
+    this.wasRateLimited = false;
+    const attempt = this.measureAction(action);
+    await attempt.catch(() => {});
+    if (!warm || !this.outline.recorded || !this.wasRateLimited) return await attempt;
+    // The schedules of other routes may have exhausted a rate limiter in the service's memory.
+    this.profiles.delete(action);
+    await warm.restart();
+    return await this.measureAction(action);
+  }
+
+  private async measureAction(action: string): Promise<Profile> {
     const { warm } = this.runner;
     let profiled = await this.runProfilingTrial(action);
     // Background work appeared within the shortened wait. More may follow, so profile again with the full wait.

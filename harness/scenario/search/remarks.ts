@@ -7,7 +7,7 @@ import { describeDifferences, describeOrder } from "../judge/harm.ts";
 import { compareBodies } from "../judge/judge.ts";
 import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
 import { formatDuration } from "../judge/times.ts";
-import { isSuccess } from "../outcome.ts";
+import { isAccepted, isSuccess, showStatus } from "../outcome.ts";
 import { isRetried, type ScenarioOutline } from "../trial.ts";
 import { ANY_KEY, overlap, writesRows } from "./access.ts";
 import { describeRefusal, listRefusedReads } from "./coverage.ts";
@@ -65,6 +65,12 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
     warn(
       `repeats ${field}`,
       `${played} left the same value twice in ${field}, and no serial run does. If it must be unique, as an invoice number must, that is a race.`,
+    );
+  const rejected = nearest.baseline.answers.find((answer) => !isAccepted(answer));
+  if (outline.recorded && rejected && nearest.statuses.length > 0 && answers.every(isAccepted))
+    warn(
+      `${played} twice`,
+      `${outline.name}: two concurrent requests both succeeded, although sequentially one gets ${showStatus(rejected)}. This is only a warning, because the data is correct and the route appears to just set a state.`,
     );
   const bodies = compareBodies(ruling);
   if (bodies.length > 0)

@@ -2,12 +2,14 @@
 
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { blankSecrets } from "../../core/secrets.ts";
+import { count } from "../../core/words.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
-import type { ScenarioOutline } from "../trial.ts";
+import { isRedelivered, type ScenarioOutline } from "../trial.ts";
 import { writesUnignoredData } from "./access.ts";
 import type { Coverage } from "./coverage.ts";
 import type { Findings } from "./findings.ts";
 import type { Profiler } from "./profiler.ts";
+import type { Task } from "./schedules.ts";
 
 /** Whether the action queries a server but never writes. An action without any command is excluded, since it may change in-memory state. */
 export const onlyReads = ({ profiles, ignoredTables }: Profiler): boolean =>
@@ -25,6 +27,7 @@ export function listRoutes(
   coverage: Coverage,
   findings: Findings,
   errors: ReadonlyMap<Profiler, string>,
+  pending: readonly Task[],
 ): RouteRow[] {
   const tried = coverage.listTried(SERIALIZABLE);
   const gradeRoute = (profiler: Profiler): RouteRow | undefined => {
@@ -45,6 +48,10 @@ export function listRoutes(
     if (reason) return { route, grade: "left out", detail: reason };
     if (errors.has(profiler))
       return { route, grade: "only an error", detail: `Two calls at once got ${errors.get(profiler)}.` };
+    const left = pending.filter((task) => task.profiler === profiler && !isRedelivered(task.trial));
+    if (left.some(({ phase }) => phase === "itself")) return makePendingRow(route);
+    if (left.length > 0 && tried[profiler.outline.name])
+      return { route, grade: "held", detail: `No race found. Not yet tested: ${count(left.length, "fault")}.` };
     if (tried[profiler.outline.name]) return { route, grade: "held" };
     // Without an entry, the route belongs to another shard.
     return profiler.outline.name in tried ? { route, grade: "left out", detail: "No pause was tried." } : undefined;
@@ -55,10 +62,16 @@ export function listRoutes(
   });
 }
 
+export const makePendingRow = (route: string): RouteRow => ({
+  route: blankSecrets(route),
+  grade: "left out",
+  isPending: true,
+});
+
 export const listUnprofiled = (outlines: Iterable<ScenarioOutline>): RouteRow[] =>
   [...outlines]
     .filter(({ isPairOnly, recorded }) => !isPairOnly && recorded?.hasWritten)
-    .map(({ name }) => ({ route: blankSecrets(name), grade: "left out", detail: "The search ended before its turn." }));
+    .map(({ name }) => makePendingRow(name));
 
 /** Explains why too few routes were tested for a pass. Returns undefined if at least three quarters were. */
 export function describeTooFewRoutes(routes: readonly RouteRow[]): string | undefined {

@@ -57,8 +57,12 @@ export interface ProcessControl {
   readonly faultsLeftOut: readonly string[];
   /** Starts servers and processes for this scenario, unless they run. */
   prepare(scenario: string): Promise<void>;
-  /** Ends the servers and processes. @param findsPlaces true: the next ones note the line of code of each command */
-  restart(findsPlaces?: boolean): Promise<void>;
+  /** Clears the service's memory. The servers and the recording of the tests are kept where that is enough. */
+  restart(): Promise<void>;
+  /** Stops the service and its servers. The next schedule starts them, and runs the setup or the tests again. */
+  stop(): Promise<void>;
+  /** Whether the running processes have never seen the setup or the tests, because they were restarted afterwards. */
+  readonly hasSkippedSetup: boolean;
   /** Resolves once a full second has passed since `sinceMs`. */
   awaitNextSecond(sinceMs: number): Promise<void>;
 }

@@ -23,6 +23,7 @@ import { findTestedProperty, findViolation } from "./finding.ts";
 import { Findings } from "./findings.ts";
 import { type JobOptions, JobSearch } from "./job-search.ts";
 import { type JudgedRun, playAndJudge, playSchedule, prepareBaselines } from "./judge-run.ts";
+import { isLikelyRace, sortByLikelihood } from "./likely-races.ts";
 import { BaselineFailedError, DriftError, NoResponseError, Profiler, profileIdleService } from "./profiler.ts";
 import { collectRemarks, listUncompared, warnOfScenario } from "./remarks.ts";
 import { describeTooFewRoutes, listRoutes, listUnprofiled, warnOfErrors } from "./routes.ts";
@@ -36,6 +37,7 @@ const MAX_FIRST_PASS_MS = 300_000;
 const FURTHER_WARM_SCHEDULES = 50;
 /** How often the service is restarted for one pair or action whose baselines have become inconsistent. */
 const MAX_RESTARTS = 3;
+const MIN_SCHEDULES_FOR_ESTIMATE = 10;
 
 export interface ScenarioSearchOptions extends SearchOptions, JobOptions {
   /** The routes of the user's tests that could not be recorded. */
@@ -60,6 +62,7 @@ export class ScenarioSearch {
   private readonly pending = { firstPass: new Set<Task>(), further: new Set<Task>() };
   private readonly unprofiled: Set<ScenarioOutline>;
   private readonly timesMs: number[] = [];
+  private profilingMs = 0;
   private isEnded = false;
   private crash: Confirmed | undefined;
 
@@ -92,16 +95,25 @@ export class ScenarioSearch {
 
   private async search(outlines: readonly ScenarioOutline[]): Promise<void> {
     const { pending, coverage, tally, options, runner } = this;
-    const profilers = await this.profileActions(outlines);
-    const listAll = (profiler: Profiler) => [
-      ...this.jobs.listTasks(profiler),
-      ...(profiler.outline.isJob ? [] : listTasks(profiler, this.faults)),
-    ];
-    const tasks = selectShardTasks(sortTasks(profilers.flatMap(listAll)), options.shard);
-    coverage.plan(tasks);
-    for (const task of tasks) pending[task.phase === "further" ? "further" : "firstPass"].add(task);
-    if (!options.isTimeGiven) await prepareBaselines(tasks);
-    await this.playAll([...pending.firstPass], () => this.isBudgetSpent());
+    const profilers: Profiler[] = [];
+    const listed: Task[] = [];
+    // Recorded requests are many, so each one's likeliest races run as soon as it is profiled. A shard first needs the whole list to pick its part.
+    const startsEarly = outlines[0]?.recorded !== undefined && !options.shard;
+    for await (const profiler of this.profileActions(startsEarly ? sortByLikelihood(outlines) : outlines)) {
+      const own = [
+        ...this.jobs.listTasks(profiler),
+        ...(profiler.outline.isJob ? [] : listTasks(profiler, this.faults)),
+      ];
+      profilers.push(profiler);
+      listed.push(...own);
+      if (!startsEarly) continue;
+      this.plan(own);
+      await this.playAll(own.filter(isLikelyRace), () => this.isBudgetSpent());
+    }
+    if (!startsEarly) this.plan(selectShardTasks(sortTasks(listed), options.shard));
+    const tasks = sortTasks([...pending.firstPass]);
+    if (!options.isTimeGiven) await prepareBaselines(tasks.filter(({ profiler }) => profiler.outline.sharesStart));
+    await this.playAll(tasks, () => this.isBudgetSpent());
     if (pending.firstPass.size > 0) return;
     // A shard cannot tell that an action never succeeds, because the pair in which it does may belong to another shard.
     for (const profiler of profilers)
@@ -115,11 +127,15 @@ export class ScenarioSearch {
     await this.playAll(sortTasks(further), () => (isBounded ? this.isBudgetSpent() : isDefaultSpent()));
   }
 
-  private async profileActions(outlines: readonly ScenarioOutline[]): Promise<Profiler[]> {
-    const from = this.profilers.length;
+  private plan(tasks: readonly Task[]): void {
+    this.coverage.plan(tasks);
+    for (const task of tasks) this.pending[task.phase === "further" ? "further" : "firstPass"].add(task);
+  }
+
+  private async *profileActions(outlines: readonly ScenarioOutline[]): AsyncIterable<Profiler> {
     const isOver = () => this.isEnded || this.isBudgetSpent();
     const { runner } = this;
-    if (isOver()) return [];
+    if (isOver()) return;
     // Scenarios that share processes also share one profile of the idle service.
     const idle = runner.warm && (await profileIdleService(runner, outlines[0]!.name));
     const shared = idle ? outlines.map((outline) => new Profiler(runner, outline, idle)) : [];
@@ -128,8 +144,9 @@ export class ScenarioSearch {
       if (isOver()) break;
       const profiler = shared[index] ?? new Profiler(runner, outline, await profileIdleService(runner, outline.name));
       this.profilers.push(profiler);
+      const spentBeforeMs = runner.spentMs;
       for (const action of outline.actions) {
-        if (this.isBudgetSpent()) return this.profilers.slice(from);
+        if (this.isBudgetSpent()) return;
         this.showProgress("running each action alone");
         await profiler.profileAction(action).catch((error: unknown) => {
           if (error instanceof NoResponseError) this.coverage.leaveOut(profiler, action, error.message);
@@ -137,10 +154,11 @@ export class ScenarioSearch {
           else throw error;
         });
       }
+      this.profilingMs += runner.spentMs - spentBeforeMs;
       this.coverage.checkProfiles(profiler);
       this.unprofiled.delete(outline);
+      yield profiler;
     }
-    return this.profilers.slice(from);
   }
 
   private get maxSchedules(): number {
@@ -277,8 +295,16 @@ export class ScenarioSearch {
 
   private showProgress(phase: "running each action alone" | "searching" | "confirming"): void {
     const { onProgress, timeMs } = this.options;
-    const left = this.pending.firstPass.size;
-    onProgress?.({ phase, schedules: this.tally.schedules, cpuMs: this.runner.spentMs, budget: { timeMs }, left });
+    const { tally, pending, profilers, unprofiled, runner } = this;
+    // An action that is not profiled yet is expected to need as many schedules as the others.
+    const perAction = (tally.schedules + pending.firstPass.size) / Math.max(1, profilers.length);
+    const left = pending.firstPass.size + Math.round(perAction * unprofiled.size);
+    const remainingMs =
+      runner.warm && this.timesMs.length >= MIN_SCHEDULES_FOR_ESTIMATE
+        ? (left * (runner.spentMs - this.profilingMs)) / tally.schedules +
+          (unprofiled.size * this.profilingMs) / profilers.length
+        : undefined;
+    onProgress?.({ phase, schedules: tally.schedules, cpuMs: runner.spentMs, budget: { timeMs }, left, remainingMs });
   }
 
   /** Records in the tally what the search has and has not covered. */
@@ -303,13 +329,20 @@ export class ScenarioSearch {
       tally.markUntested(violation.property, describeUnconfirmed(violation));
   }
 
-  private listRoutes(): RouteRow[] | undefined {
+  /** The table of routes at this moment. Only recorded tests have one. */
+  listRoutes(): RouteRow[] | undefined {
     const { unrecorded } = this.options;
+    const { outlines } = this.runner.subject;
+    const profilers = this.profilers
+      .filter(({ outline }) => !this.unprofiled.has(outline))
+      .sort((a, b) => outlines.indexOf(a.outline) - outlines.indexOf(b.outline));
+    // With `--schedules`, the user has chosen how much is enough.
+    const pending = this.tally.schedules >= this.maxSchedules ? [] : [...this.pending.firstPass];
     return (
       unrecorded &&
       sortRoutes([
-        ...listRoutes(this.profilers, this.coverage, this.findings, this.errors),
-        ...this.jobs.listRoutes([...this.findings.violations, ...this.findings.passedOver.values()]),
+        ...listRoutes(profilers, this.coverage, this.findings, this.errors, pending),
+        ...this.jobs.listRoutes([...this.findings.violations, ...this.findings.passedOver.values()], pending),
         ...listUnprofiled(this.unprofiled),
         ...unrecorded,
       ])
@@ -327,7 +360,9 @@ export class ScenarioSearch {
     // The fingerprint omits request positions, because parallel tests send their requests in a different order on each machine.
     const fingerprint = createHash("sha256")
       .update(
-        JSON.stringify([this.runner.subject, this.faults], (name, value) => (name === "origin" ? undefined : value)),
+        JSON.stringify([this.runner.subject, this.faults], (name, value) =>
+          name === "origin" || name === "priority" ? undefined : value,
+        ),
       )
       .digest("hex");
     return {

@@ -5,8 +5,10 @@ import { setMaxListeners } from "node:events";
 import { chmodSync } from "node:fs";
 import type { Socket } from "node:net";
 import { builtFile } from "../../core/folders.ts";
+import { isInstalled } from "../../core/installed.ts";
 import type { Guard } from "../../core/own-servers/guard.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { listUnguarded } from "../../core/own-servers/unguarded.ts";
 import { freePort } from "../../core/ports.ts";
 import { makeOwnedFolder } from "../../core/supervisor/parent.ts";
 import type { Accept, Wire } from "../../core/wire.ts";
@@ -16,7 +18,7 @@ import type { Gateway } from "../../postgres/gateway.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
 import type { Database } from "../../program/effect-lists.ts";
 import { makeEnvironment } from "../../program/environment.ts";
-import { type AppPlan, roleOf } from "../../program/plan.ts";
+import { type AppPlan, listRoles, roleOf } from "../../program/plan.ts";
 import type { Environment } from "../../program/shell.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
@@ -48,7 +50,7 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   /** A further port for Redis. Default: 6379 in a private network. */
   listen: number | undefined;
   backgroundWindowMs: number;
-  findsPlaces: boolean;
+
   openSurroundings(): Promise<PrivateServers>;
   onUnstubbedHost(host: string): void;
 }
@@ -137,7 +139,9 @@ export class Deployment {
     this.player = new Player(scenario, this.testbed, cwd);
     const folder = makeOwnedFolder(supervisor);
     chmodSync(folder, 0o755);
+    const commands = listRoles(plan).map(({ command }) => command.join(" "));
     this.outside = new StubRouter({
+      usesNodemailer: isInstalled("nodemailer", cwd) && listUnguarded({ commands, cwd }).length === 0,
       ...{ stubs: this.player.stubs, traffic, ports, folder, onUnstubbedHost },
       fail: (error) => fail(toScenarioError("A stand-in failed", error, cwd)),
     });
@@ -171,12 +175,10 @@ export class Deployment {
   private async prepare(member: ServiceProcess, variables: Environment) {
     const { plan, environment } = this.surroundings;
     const { variables: stubVariables, redirects } = await this.outside.open(member, { ...environment, ...plan.env });
-    const placesPort = this.options.findsPlaces
-      ? await this.ports.listen((socket) => this.places.add(member.name, socket))
-      : undefined;
+    const placesPort = await this.ports.listen((socket) => this.places.add(member.name, socket));
     const own = { ...variables, ...stubVariables, ...(await this.openServers(member)), PORT: String(await freePort()) };
     const { env, fill } = makeEnvironment(plan, member.worker, own, environment);
-    const preload = (redirects.length > 0 || placesPort) && {
+    const preload = {
       [SETTINGS_VARIABLE]: JSON.stringify({ redirects, placesPort } satisfies PreloadSettings),
       NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(builtFile("harness/scenario/warm/preload/entry.js"))}`,
       // The stubs' CA file includes PostgreSQL's certificate, so it can replace the original file.
@@ -189,7 +191,7 @@ export class Deployment {
   async makeTestEnvironment(variables: Environment = {}, accept = this.acceptFromTests): Promise<Environment> {
     const { plan, environment } = this.surroundings;
     this.acceptFromTests = accept;
-    const own = { ...(await this.openServers(undefined)), ...variables, PORT: String(await freePort()) };
+    const own = { ...(await this.openServers(undefined)), PORT: String(await freePort()), ...variables };
     const { env } = makeEnvironment(plan, 0, own, environment);
     // The tests load the application's settings, so `{http}` needs a number there, too. Their own PORT stays, because they may send to its default.
     return "PORT" in plan.env ? env : { ...env, PORT: environment.PORT };
@@ -232,7 +234,8 @@ export class Deployment {
       this.namedDatabases.add(database);
       return { user, database: database === MAIN_DATABASE ? (this.data.served?.name ?? database) : database };
     };
-    return this.traffic.intercept(member, (client) => connect(client, { resolve }), {
+    const server: Accept = (client) => connect(client, { resolve });
+    return this.traffic.intercept(member, this.testbed.movableSessions?.wrap(server) ?? server, {
       host: "postgres",
       isToPostgres: true,
     });

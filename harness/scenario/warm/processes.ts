@@ -4,7 +4,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../core/collections.ts";
-import { UsageError } from "../../core/errors.ts";
+import { TIMEOUT_WORDS, UsageError } from "../../core/errors.ts";
 import { hasProc, hasRunnableThread, isTreeRunnable, processorTimeMs } from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { descendantsOf, identify } from "../../core/supervisor/process-identity.ts";
@@ -59,6 +59,8 @@ export class Processes {
   readonly members: ServiceProcess[];
   /** The unexpected exits during the current schedule. */
   crashes: string[] = [];
+  /** Set if a worker has exited with a timeout during this schedule, after Holdfast had paused it. That is not a bug of the worker. */
+  pauseTimeout: string | undefined;
   /** The processor time that the slowest process took to start. */
   startCpuMs = 0;
   private readonly options: ProcessOptions;
@@ -146,7 +148,9 @@ export class Processes {
           member.ends += 1;
           const error = findLastError(lastLines) ?? quotable(lastLines.at(-1) ?? "");
           const how = `ended with ${endedBy ?? `code ${code}`}${error ? `, after it printed: ${error}` : ""}`;
-          this.crashes.push(`${member.group} ${how}`);
+          if (traffic.wasPaused(name) && this.workers.includes(member) && TIMEOUT_WORDS.test(error))
+            this.pauseTimeout = `Holdfast paused ${name} to control which worker gets the job, and the pause made it time out (${error}). Raise that timeout for this run.`;
+          else this.crashes.push(`${member.group} ${how}`);
           traffic.addTimelineEntry(name, "life", how);
         },
       },
@@ -191,6 +195,12 @@ export class Processes {
     } while (!(await this.isIdle()) && performance.now() < endMs);
   }
 
+  /** @throws CannotRestart */
+  async restartAll(): Promise<void> {
+    for (const member of this.members) member.kill();
+    await this.awaitAllUp();
+  }
+
   /** Waits for the processes that have ended to start again. @throws CannotRestart */
   async awaitAllUp(): Promise<void> {
     // Check the pids too: a server's exit is reported only after its wrapper (such as npm) exits, which may be too late.
@@ -201,6 +211,7 @@ export class Processes {
   /** Begins a schedule. @param turn which process gets its first request */
   beginSchedule(turn = 0): void {
     this.crashes = [];
+    this.pauseTimeout = undefined;
     this.printedCharacters = 0;
     this.turn = turn;
   }

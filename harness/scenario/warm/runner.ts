@@ -1,13 +1,15 @@
 // Plays schedules on real processes, restoring the data between schedules instead of restarting the service.
 import { setTimeout as sleep } from "node:timers/promises";
+import { UsageError } from "../../core/errors.ts";
+import { remembered } from "../../core/remembered.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import { NO_CRASH } from "../../search/properties.ts";
 import { withTitles } from "../../traffic/timeline.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { Scenario } from "../load.ts";
-import type { Outcome } from "../outcome.ts";
+import { type Outcome, showStatus } from "../outcome.ts";
 import { playTrial } from "../play/play.ts";
-import type { PlayHints } from "../play/testbed.ts";
+import { NO_HINTS, type PlayHints } from "../play/testbed.ts";
 import { DriftError } from "../search/profiler.ts";
 import type { PlayOptions, ProcessControl, Run, ScenarioRunner, Subject } from "../search/runner.ts";
 import { PAUSE, type ScenarioOutline, type Schedule, storeTrial } from "../trial.ts";
@@ -45,6 +47,8 @@ interface Running {
   deployment: Deployment;
   checkpoints: Map<string, Checkpoint>;
   restoreCookies(): void;
+  /** Set if only the processes were restarted: the scenarios that are known to work on the new ones. */
+  verified?: Set<string>;
 }
 
 export class WarmRunner implements ScenarioRunner, ProcessControl {
@@ -58,13 +62,16 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
   private readonly backgroundWindowMs: number;
   private readonly unstubbedHosts = new Set<string>();
   private running: Running | undefined;
-  private findsPlaces: boolean;
+  /** For each recorded scenario, the status that its first request got before any restart. */
+  private readonly usualStatuses = new Map<string, string>();
+  /** False once the service has shown that it needs state in memory from the tests, such as sessions. */
+  private canSkipSetup = true;
   private whyNoKills: string | undefined;
 
   constructor(source: ActionSource, options: WarmOptions) {
     this.source = source;
     this.options = options;
-    this.findsPlaces = options.findsPlaces;
+
     this.backgroundWindowMs = options.plan.backgroundWithinMs ?? source.backgroundWindowMs;
   }
 
@@ -97,12 +104,13 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
 
   /** @param scenario default: the first */
   async prepare(scenario?: string): Promise<void> {
+    if (scenario !== undefined) await this.verifyAfterRestart(scenario);
     if (this.running && (scenario === undefined || this.running.checkpoints.has(scenario))) return;
-    await this.restart(this.findsPlaces);
-    const { source, options, backgroundWindowMs, findsPlaces } = this;
+    await this.stop();
+    const { source, options, backgroundWindowMs } = this;
     const onUnstubbedHost = (host: string) => this.unstubbedHosts.add(host);
     const deployment = await Deployment.open(
-      { ...options, backgroundWindowMs, findsPlaces, onUnstubbedHost },
+      { ...options, backgroundWindowMs, onUnstubbedHost },
       await source.load(scenario),
     );
     try {
@@ -120,13 +128,51 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       throw new DriftError("did not come again when the tests ran a second time");
     const { servers, startCpuMs } = deployment.processes;
     this.servers = servers.length;
-    if (this.generation === 0 && startCpuMs > QUICK_START_MS && !options.killsSlowStarters)
+    if (this.spentMs === 0 && startCpuMs > QUICK_START_MS && !options.killsSlowStarters)
       this.whyNoKills = `a start takes ${formatDuration(startCpuMs)} of processor time (--time allows them)`;
   }
 
-  async restart(findsPlaces = false): Promise<void> {
+  get hasSkippedSetup(): boolean {
+    return this.running?.verified !== undefined;
+  }
+
+  async restart(): Promise<void> {
     const { running } = this;
-    this.findsPlaces = findsPlaces;
+    if (!running || !this.canSkipSetup || !this.source.outlines[0]?.recorded) return await this.stop();
+    const { deployment } = running;
+    const startMs = performance.now();
+    try {
+      await deployment.runUntilAborted(() => deployment.processes.restartAll());
+      running.verified = new Set();
+      this.generation += 1;
+    } catch (error) {
+      // The start command may fail on the data that the tests have left.
+      if (!(error instanceof UsageError) || error.code === "OWN_SERVER") throw error;
+      this.canSkipSetup = false;
+      await this.stop();
+    }
+    this.spentMs += performance.now() - startMs;
+  }
+
+  /** Sends a recorded request to restarted processes. If they answer differently, they are stopped, so that the tests run again. */
+  private async verifyAfterRestart(scenario: string): Promise<void> {
+    const { verified, checkpoints } = this.running ?? {};
+    const outline = this.source.outlines.find(({ name }) => name === scenario);
+    if (!outline || !verified || verified.has(scenario) || !checkpoints?.has(scenario)) return;
+    verified.add(scenario);
+    const { outcome } = await this.play(
+      { trial: { scenario, mode: "profiling", actions: outline.actions.slice(0, 1) }, faults: [] },
+      NO_HINTS,
+    );
+    const [answer] = outcome?.answers ?? [];
+    const usual = this.usualStatuses.get(scenario);
+    if (answer && (answer.status === 429 || showStatus(answer) === (usual ?? String(outline.recorded?.status)))) return;
+    if (usual !== undefined) this.canSkipSetup = false;
+    await this.stop();
+  }
+
+  async stop(): Promise<void> {
+    const { running } = this;
     this.running = undefined;
     if (running) this.generation += 1;
     await running?.deployment.close();
@@ -146,11 +192,14 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       );
     try {
       const run = await running.deployment.runUntilAborted(() => this.playOn(running, schedule, hints, options));
+      const [answer] = run.outcome?.answers ?? [];
+      if (answer && answer.status !== 429 && !running.verified)
+        remembered(this.usualStatuses, schedule.trial.scenario, () => showStatus(answer));
       return { ...run, spentMs: performance.now() - startMs };
     } catch (error) {
       if (!(error instanceof CannotRestart) || schedule.faults.length === 0) throw error;
       this.whyNoKills = "the command does not start the service a second time";
-      await this.restart(this.findsPlaces);
+      await this.stop();
       // Rerun without the fault. The coverage record then counts this schedule as not tested.
       return await this.play({ ...schedule, faults: [] }, hints, options);
     } finally {
@@ -210,11 +259,16 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
     // A crash is a violation if only pauses were injected, because the same interleaving can occur without any fault.
     const hasCrashed =
       crashes.length > 0 && struck.every(({ name }) => name === PAUSE) && !outcome.hasStubFault && !outcome.redelivery;
+    const gap = processes.pauseTimeout;
     const isRace = trial.mode === "interleaved" || trial.mode === "together";
     const message = `${isRace ? `When ${trial.actions.join(" and ")} overlapped, ` : ""}${crashes[0]}`;
     return {
       ...{ struck, endMs, situations: {}, shape: 0, checked: [NO_CRASH] },
-      ...(hasCrashed ? { violation: blankSecretsIn({ property: NO_CRASH, message, atMs: endMs }) } : { outcome }),
+      ...(gap
+        ? { gap }
+        : hasCrashed
+          ? { violation: blankSecretsIn({ property: NO_CRASH, message, atMs: endMs }) }
+          : { outcome }),
       crashes: hasCrashed ? [] : crashes,
       commands: testbed.duringPause ?? [...commands],
       stored: {

@@ -19,6 +19,8 @@ export interface StubRouterOptions {
   ports: Ports;
   /** A world-readable folder for certificate files. */
   folder: string;
+  /** Nodemailer refuses to send with empty credentials if the server offers AUTH. Other clients refuse to log in if it does not. */
+  usesNodemailer: boolean;
   /** Is notified of a host without a stub. */
   onUnstubbedHost(host: string): void;
   /** Receives errors thrown by the user's stub code. */
@@ -67,7 +69,7 @@ export class StubRouter {
     const { stubs, fail } = this.options;
     if (stubs.isMailHost(place)) {
       const { serveMail } = await import("../mail/entry.ts");
-      return serveMail(stubs.openMailbox(place), this.tls.certificate);
+      return serveMail(stubs.openMailbox(place), this.tls.certificate, this.options.usesNodemailer);
     }
     const http = createServer(answerWith((request) => stubs.answer(place, request), fail));
     return (socket) => http.emit("connection", socket);

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import type { MovableSessions } from "../../postgres/movable-sessions.ts";
 import type { Answer, Catalog, Tables, TakenJob } from "../outcome.ts";
 import type { Send } from "../play/client.ts";
 import { RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
@@ -33,6 +34,10 @@ export class WarmTestbed implements Testbed {
   comparedKeys: readonly string[] = [];
   /** If set, shortens the wait for an action's background work. */
   shortWindowMs: number | undefined;
+  /** If set before the service starts, it changes databases without a restart. */
+  movableSessions: MovableSessions | undefined;
+  /** The longest time that a restart for a change of database has taken. */
+  longestSwitchMs = 0;
   readonly deliveries: Deliveries;
   private readonly parts: TestbedParts;
   private checkpoint: Checkpoint | undefined;
@@ -62,14 +67,16 @@ export class WarmTestbed implements Testbed {
     return unrestored;
   }
 
-  /** Moves the service to another database. It starts again, because an open connection cannot change its database. */
+  /** Switches the service to another database. By default it is restarted, because it may read or migrate the schema at start-up. */
   async serve(oid: number | undefined): Promise<void> {
     const { processes, data } = this.parts;
     const before = data.served?.oid;
     if (oid !== before) await data.serve(oid);
     if (data.served?.oid === before) return;
-    for (const member of processes.members) member.kill();
-    await processes.awaitAllUp();
+    if (this.movableSessions) return this.movableSessions.reconnect();
+    const startMs = performance.now();
+    await processes.restartAll();
+    this.longestSwitchMs = Math.max(this.longestSwitchMs, performance.now() - startMs);
   }
 
   readonly send: Send = (path, init) => {

@@ -44,6 +44,9 @@ interface Connection {
   isBlocking: boolean;
   isPaused: boolean;
   isInTransaction: boolean;
+  isSerializable?: boolean;
+  /** Admits the command that is queued behind a blocking read, or the blocking read that is queued behind other commands. */
+  admitQueued?: (() => void) | undefined;
   isIdle?: boolean;
   /** True if nothing more reaches its server. */
   isDead?: boolean;
@@ -57,6 +60,7 @@ interface Connection {
 const MAX_COMMANDS = 20_000;
 /** A request whose command is refused this many times in a row is assumed to be polling for a lock. */
 const MIN_REFUSALS_FOR_POLLING = 3;
+const SERIALIZABLE = /\bISOLATION\s+LEVEL\s+SERIALIZABLE\b/i;
 const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const REFUSAL = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
@@ -126,6 +130,7 @@ export class WarmTraffic {
     this.faults = faults;
     this.lastReplies = [];
     this.lastReplyOf.clear();
+    this.gate.resetDelayed();
     this.describesStatements = false;
     this.idleKinds = idleKinds;
     this.polls = polls;
@@ -160,6 +165,11 @@ export class WarmTraffic {
     return [...this.connections].some(
       (one) => one.isBlocking && one.isWaiting && (sender ?? one.sender.name) === one.sender.name,
     );
+  }
+
+  /** Whether Holdfast has delayed a command of this process during the current schedule. */
+  wasPaused(sender: string): boolean {
+    return this.gate.delayed.has(sender);
   }
 
   hasOpenTransaction(senders: readonly string[]): boolean {
@@ -215,14 +225,14 @@ export class WarmTraffic {
         isInTransaction: false,
       } as Connection;
       const watcher: LinkWatcher = {
-        admit: (_link, _kind, pass) => this.gate.admit({ sender: sender.name, connection, pass }),
+        admit: (_link, kind, pass) => this.admit(connection, kind, pass),
         sending: (_link, kind) => this.onCommand(connection, kind),
         record: (_link, kind, text) => this.record(connection, kind, text),
         skipsStatements: () => !this.describesStatements,
         arriving() {},
-        replying() {},
+        replying: () => connection.admitQueued?.(),
         // Discard the held commands of a closed connection. They could dequeue a job that no worker would then process.
-        closed: (link) => void (this.gate.drop(connection) && link.cut()),
+        closed: (link) => void ((this.gate.drop(connection) || connection.admitQueued) && link.cut()),
       };
       this.connections.add(connection);
       connection.link = new Link(
@@ -233,6 +243,17 @@ export class WarmTraffic {
       );
       return connection.link;
     };
+  }
+
+  /**
+   * Keeps a blocking read alone on its connection, as if its client did not pipeline. Redis would run the commands in this order anyway, but
+   * one that waits inside Redis could no longer be held at the gate.
+   */
+  private admit(connection: Connection, kind: string, pass: () => void): void {
+    const { link, sender, isBlocking } = connection;
+    const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING.test(`${kind} `));
+    connection.admitQueued = mustWait ? () => this.admit(connection, kind, pass) : undefined;
+    if (!mustWait) this.gate.admit({ sender: sender.name, connection, pass });
   }
 
   private interceptPackets(connection: Connection, accept: Accept): Accept {
@@ -294,6 +315,8 @@ export class WarmTraffic {
     connection.lastKind = plainKind;
     connection.isIdle = isIdle;
     connection.isInTransaction = begins || (connection.isInTransaction && !commits && plainKind !== "ROLLBACK");
+    connection.isSerializable =
+      connection.isInTransaction && (connection.isSerializable || SERIALIZABLE.test(batch?.sql ?? ""));
     connection.isBlocking = link.isToRedis && BLOCKING.test(`${plainKind} `);
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
     // BEGIN does not count as work, because idle polling may send it too.
@@ -311,6 +334,7 @@ export class WarmTraffic {
       ...{ at, kind, plainKind, branch: kind, traits, words, sql: batch?.sql, atMs: this.nowMs() },
       sender: sender.name,
       isInTransaction: connection.isInTransaction,
+      isSerializable: connection.isSerializable,
       autocommit: link.askAutocommit()(),
       entries: [],
       listValues: () => words ?? (batch?.bind ? readBoundValues(batch.bind) : []),
@@ -346,6 +370,7 @@ export class WarmTraffic {
       this.onPause();
     };
     connection.isPaused = true;
+    this.gate.delayed.add(sender.name);
     const open = fault.isInside ? link.holdCommit(onHeld) : link.up.hold();
     if (!fault.isInside) onHeld();
     return fault;

@@ -8,13 +8,22 @@ interface Held {
 }
 
 export class WorkerGate {
+  /** The processes that have had a command held since this set was last cleared. */
+  readonly delayed = new Set<string>();
   private closed = new Set<string>();
   private held: Held[] = [];
 
   /** Passes the command at once, unless the gate is closed for its process. */
   admit(command: Held): void {
-    if (this.closed.has(command.sender)) this.held.push(command);
-    else command.pass();
+    if (!this.closed.has(command.sender)) return void command.pass();
+    this.held.push(command);
+    this.delayed.add(command.sender);
+  }
+
+  /** Resets `delayed` to the processes whose commands are still held. */
+  resetDelayed(): void {
+    this.delayed.clear();
+    for (const { sender } of this.held) this.delayed.add(sender);
   }
 
   close(senders: readonly string[]): void {

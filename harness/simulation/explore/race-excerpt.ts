@@ -40,6 +40,7 @@ export function chooseRaceEntries(
   const faultAt = entries.findIndex(isFault);
   // Of a read that a process repeats, the one nearest to the fault says the most.
   const seen = new Set<string>();
+  const counts = new Map<string, number>();
   const ranked = entries
     .map((entry, index) => ({ entry, rank: rank(entry), distance: Math.abs(index - faultAt) }))
     .filter((item) => item.rank !== undefined)
@@ -48,9 +49,13 @@ export function chooseRaceEntries(
       const name = `${entry.process} ${entry.text} ${entry.reply}`;
       const isRepeatedRead = seen.has(name) && /^(SELECT|H?GET|EVAL)/.test(entry.text);
       seen.add(name);
-      return { entry, rank: own! + (isRepeatedRead ? 3 : 0) };
+      const rank = own! + (isRepeatedRead ? 3 : 0);
+      const turn = (counts.get(`${rank} ${entry.process}`) ?? 0) + 1;
+      counts.set(`${rank} ${entry.process}`, turn);
+      return { entry, rank, turn };
     })
-    .sort((a, b) => a.rank - b.rank);
+    // Processes alternate, so that the first worker's statements do not push out those of the second.
+    .sort((a, b) => a.rank - b.rank || a.turn - b.turn);
   const chosen =
     ranked.length > 0 ? ranked.map(({ entry }) => entry) : entries.filter(({ kind }) => kind === "command");
   return new Set(chosen.slice(0, MOST_ROWS));

@@ -38,7 +38,15 @@ def send_for_httpx(client, request, body):
 
 def patch_starlette(module):
     if hasattr(module, "_TestClientTransport"):
-        module._TestClientTransport.handle_request = lambda _, request: send_for_httpx("Starlette's TestClient", request, request.read())
+        handle_locally = module._TestClientTransport.handle_request
+
+        def handle(transport, request):
+            # websocket_connect needs the session that only the original transport creates.
+            if request.url.scheme in ("ws", "wss"):
+                return handle_locally(transport, request)
+            return send_for_httpx("Starlette's TestClient", request, request.read())
+
+        module._TestClientTransport.handle_request = handle
 
 
 def patch_httpx(module):
@@ -68,7 +76,12 @@ def patch_werkzeug(module):
 class Patcher:
     """Patches each of these modules just after it is loaded. The other finders, such as pytest's, still find it."""
 
-    patches = {"starlette.testclient": patch_starlette, "httpx._transports.asgi": patch_httpx, "werkzeug.test": patch_werkzeug}
+    patches = {
+        "starlette.testclient": patch_starlette,
+        "httpx._transports.asgi": patch_httpx,
+        "httpx2._transports.asgi": patch_httpx,
+        "werkzeug.test": patch_werkzeug,
+    }
 
     def find_spec(self, name, path=None, target=None):
         patch = self.patches.get(name)

@@ -1,4 +1,4 @@
-// Each Node process of the service loads this first, if the scenario has stubs or the run needs lines of code.
+// Each Node process of the service loads this first. It routes external calls to the stubs, and finds the source line of each command.
 import { notePlaces } from "./note-places.ts";
 import { redirectHosts } from "./redirect-hosts.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./settings.ts";

@@ -27,7 +27,10 @@ export function notePlaces(port: number): void {
       request?.sent?.shownBy.push(command);
       return undefined;
     },
-    record: (_link, kind, text) => ({ atMs: 0, process: "", kind, text }),
+    // A link that records waits for replies, which it never gets here. So it records only while lines are wanted.
+    get record(): LinkWatcher["record"] {
+      return calls && ((_link, kind, text) => ({ atMs: 0, process: "", kind, text }));
+    },
     arriving() {},
     replying() {},
     closed() {},

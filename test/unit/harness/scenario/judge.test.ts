@@ -419,3 +419,17 @@ test("a success that has stored none of its rows says so", () => {
 test("wrong rows are a violation", () => {
   expect(isViolation(rule(outcome({ t: [{ n: 1 }] }), [outcome({ t: [{ n: 2 }] })]))).toBe(true);
 });
+
+test.each([
+["POST /posts/{}/like", ["ok", "ok"], "held"],
+["POST /graphql followUser (2)", [NOW, NOW + 5], "held"],
+["POST /posts/{}/likes", [{ id: 1 }, { id: 2 }], "wrong answers"],
+["POST /seats/{}/book", ["ok", "ok"], "wrong answers"],
+["POST /favorites/{}/coupon", ["ok", "ok"], "wrong answers"],
+])("two successes of %s with the bodies %j and the right data are graded %s", (action, bodies, grade) => {
+const answers = bodies.map((body) => ({ ...answer(action, 200), body }));
+const baseline = { ...outcome({ rows: [{ n: 1 }] }), answers: [answers[0], answer(action, 409)] };
+const baselines = [{ order: { actions: [action, action], answers }, outcomes: [baseline, baseline] }];
+const gradeRows = (rows) => judge({ ...outcome({ rows }), answers }, baselines, { ...RULES, isRecordedRequest: true }).grade;
+expect([gradeRows([{ n: 1 }]), gradeRows([{ n: 2 }])]).toEqual([grade, "wrong data"]);
+});

@@ -1,4 +1,5 @@
 import { beforeAll, expect, test } from "vitest";
+import { RouteNames } from "../../../../harness/scenario/recorded/route-names.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 import { parseExactly } from "../../../../harness/scenario/exact-json.ts";
 import { createClient } from "../../../../harness/scenario/play/client.ts";
@@ -61,15 +62,15 @@ test.each([
 });
 
 test("a route has no ids and no values, and GraphQL has one for each operation", () => {
-  const requests = new DistinctRequests();
-  expect(requests.nameRoute("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
+  const routes = new RouteNames();
+expect(routes.name("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
     "PUT /api/v1/posts/{}/likes/{}",
   );
-  requests.nameRoute("POST", "/auth/email/register", (part) => part === "email");
-  expect(requests.nameRoute("POST", "/auth/email/login")).toBe("POST /auth/email/login");
-  requests.nameRoute("GET", "/api/v1/posts/my-title", (part) => part === "my-title");
-  expect(requests.nameRoute("DELETE", "/api/v1/posts/my-title/comments/7")).toBe("DELETE /api/v1/posts/{}/comments/{}");
-  expect(requests.nameRoute("POST", "/api/v1/posts/import")).toBe("POST /api/v1/posts/import");
+  routes.name("POST", "/auth/email/register", (part) => part === "email");
+  expect(routes.name("POST", "/auth/email/login")).toBe("POST /auth/email/login");
+  routes.name("GET", "/api/v1/posts/my-title", (part) => part === "my-title");
+  expect(routes.name("DELETE", "/api/v1/posts/my-title/comments/7")).toBe("DELETE /api/v1/posts/{}/comments/{}");
+  expect(routes.name("POST", "/api/v1/posts/import")).toBe("POST /api/v1/posts/import");
   expect(
     readGraphQlOperation(Buffer.from(JSON.stringify({ query: "mutation M($id: ID) { x: like(id: $id) { id } }" }))),
   ).toBe("like");

@@ -1,0 +1,42 @@
+// What a search on real processes prints while it runs, because it can take many minutes.
+import { relative } from "node:path";
+import { visible } from "../../../reports/format.ts";
+import type { Confirmed } from "../../search/explored.ts";
+import { skipHelperFrames } from "../../traffic/helper-lines.ts";
+import type { CommandIo } from "../io.ts";
+
+const LONG_SEARCH_MS = 120_000;
+
+export class LiveFindings {
+  private readonly io: CommandIo;
+  private readonly printed = new Set<string>();
+  private hasSuggestedTime = false;
+
+  constructor(io: CommandIo) {
+    this.io = io;
+  }
+
+  printNew(findings: readonly Confirmed[]): void {
+    for (const { violation, timeline } of findings) {
+      const [summary = ""] = violation.message.split("\n", 1);
+      if (this.printed.has(summary)) continue;
+      this.printed.add(summary);
+      const commands = skipHelperFrames(timeline.entries).filter(({ kind, place }) => kind === "command" && place);
+      const { place } =
+        commands.find(({ fault }) => fault) ??
+        commands.findLast(({ touches }) => touches?.some((name) => violation.subjects?.written.includes(name))) ??
+        {};
+      this.io.progress.announce(
+        visible(`Found${place ? ` at ${relative(this.io.cwd, place)}` : ""}: ${summary}`, 1_000),
+      );
+    }
+  }
+
+  suggestTimeLimit(remainingMs: number): void {
+    if (this.hasSuggestedTime || remainingMs < LONG_SEARCH_MS) return;
+    this.hasSuggestedTime = true;
+    this.io.progress.announce(
+      `This search needs roughly ${Math.round(remainingMs / 60_000)} more minutes. Limit it with --time 2m, or press Ctrl-C: both end with the results so far.`,
+    );
+  }
+}

@@ -1,0 +1,49 @@
+// If a run of the tests shows that they do not fit the started service, Holdfast adapts to them and runs them again.
+import { formatDuration } from "../judge/times.ts";
+import type { TestFacts } from "./diagnosis.ts";
+
+/** A shorter restart cannot explain a timeout. Mocha's default limit of 2 s is the lowest of the common runners. */
+const SLOW_RESTART_MS = 1_000;
+
+export class Adaptations {
+  /** Prepended to the path of each request. */
+  pathPrefix: string | undefined;
+  /** Whether the tests get the service's port in PORT. By default they do not, because they may listen on PORT and send to its default value. */
+  sharesPort = false;
+  /** Whether the service changes databases by moving its connections instead of restarting. */
+  movesSessions = false;
+  /** One sentence for each adaptation, for the report. */
+  readonly assumptions: string[] = [];
+
+  /** Makes the next adaptation that the facts call for. Resolves with its explanation, or with undefined if there is none. */
+  async adaptTo(facts: TestFacts, findPrefix: () => Promise<string | undefined>): Promise<string | undefined> {
+    const sentence = this.avoidRestart(facts) ?? this.sharePort(facts) ?? (await this.addPrefix(facts, findPrefix));
+    if (sentence) this.assumptions.push(sentence);
+    return sentence;
+  }
+
+  private avoidRestart({ hasFailed, mentionsTimeout, restartMs }: TestFacts): string | undefined {
+    if (this.movesSessions || !hasFailed || !mentionsTimeout || restartMs < SLOW_RESTART_MS) return undefined;
+    this.movesSessions = true;
+    return `Holdfast's restart of the service on the tests' database delayed a test by ${formatDuration(restartMs)}, so it moves the service's connections there instead.`;
+  }
+
+  private sharePort({ hasFailed, requests }: TestFacts): string | undefined {
+    if (this.sharesPort || !hasFailed || requests > 0) return undefined;
+    this.sharesPort = true;
+    return "The tests did not reach the service, so Holdfast assumes that they read its port from PORT.";
+  }
+
+  private async addPrefix(
+    { statuses }: TestFacts,
+    findPrefix: () => Promise<string | undefined>,
+  ): Promise<string | undefined> {
+    if (this.pathPrefix || !statuses.has(404) || [...statuses].some((status) => status > 0 && status < 400))
+      return undefined;
+    this.pathPrefix = await findPrefix();
+    return (
+      this.pathPrefix &&
+      `The service knows the tests' paths only under ${this.pathPrefix}, so Holdfast assumes that prefix for every request.`
+    );
+  }
+}

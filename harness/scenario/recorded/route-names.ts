@@ -1,0 +1,45 @@
+// Derives the route of a request from its path and its queries, without knowing the framework.
+
+/** Heuristic for path segments that are ids. A false match merges two routes, whose requests are then distinguished only by their statements. */
+export const LOOKS_LIKE_ID = /^\d+$|\d.*\d.*\d|^[^-_]{21,}$|^.{41,}$|[@%]/;
+
+export class RouteNames {
+  private readonly fixedWords: ReadonlySet<string>;
+  private readonly storedNames: readonly string[];
+  /** Paths whose last segment is known to be a parameter. Longer paths reuse this, even if their own queries do not contain the value. */
+  private readonly valuePaths = new Set<string>();
+  /** Names routes without `fixedWords`, as releases before 0.6.0 did. */
+  private readonly legacy: RouteNames | undefined;
+
+  /**
+   * @param fixedWords segments that are never parameters
+   * @param storedNames the request names in known findings or a counterexample. Their routes keep their names
+   */
+  constructor(fixedWords: ReadonlySet<string> = new Set(), storedNames: readonly string[] = []) {
+    this.fixedWords = fixedWords;
+    this.storedNames = storedNames;
+    this.legacy = storedNames.length > 0 ? new RouteNames() : undefined;
+  }
+
+  /**
+   * Example: `POST /repos/ann/issues/7?x=1`, whose statements had the value `ann`. Returns `POST /repos/{}/issues/{}`.
+   * @param isValue whether the service sent a path segment to its database
+   */
+  name(method: string, url: string, isValue?: (part: string) => boolean): string {
+    const parts = url.split("?", 1)[0]!.split("/").slice(1);
+    let route = "";
+    for (const [index, part] of parts.entries()) {
+      const path = `${route}/${part}`;
+      const isWord = this.fixedWords.has(part) && !/\d/.test(part);
+      const isKnown = (LOOKS_LIKE_ID.test(part) && !isWord) || this.valuePaths.has(path);
+      const isFixed = index === 0 || part === "" || this.fixedWords.has(part);
+      const isUsed = !isKnown && !isFixed && isValue?.(part);
+      if (isUsed && index === parts.length - 1) this.valuePaths.add(path);
+      route = isKnown || isUsed ? `${route}/{}` : path;
+    }
+    const names = [`${method} ${route}`, this.legacy?.name(method, url, isValue)];
+    return (
+      names.find((name) => this.storedNames.some((stored) => `${stored} `.includes(`${name} `))) ?? `${method} ${route}`
+    );
+  }
+}

@@ -1,0 +1,55 @@
+// Guesses where a race condition is most likely. The guess only decides the order of schedules, never a verdict.
+
+import type { SeenCommand } from "../../search/strategy.ts";
+import { NO_CATALOG } from "../outcome.ts";
+import { PAUSE, type ScenarioOutline } from "../trial.ts";
+import { LOCKING_READ, overlap, readAccess } from "./access.ts";
+import { findLock } from "./job.ts";
+import type { Task } from "./schedules.ts";
+
+/** The writes to a table or key that the same request has read before, outside a lock or a serializable transaction. */
+export function listUnguardedWrites<Command extends SeenCommand>(commands: readonly Command[]): Command[] {
+  const lock = findLock(commands);
+  const unguardedReads: string[] = [];
+  const found: Command[] = [];
+  let holdsRowLock = false;
+  for (const [index, command] of commands.entries()) {
+    const { reads, writes, isWrite } = readAccess(command, NO_CATALOG);
+    if (command.sql !== undefined)
+      holdsRowLock = command.isInTransaction === true && (holdsRowLock || LOCKING_READ.test(command.sql));
+    const isLocked = holdsRowLock || (lock !== undefined && index >= lock.takenAt && index <= lock.releasedAt);
+    // Deleting a key that was read is cache invalidation.
+    const isInvalidation = /^(del|unlink)$/i.test(command.words?.[0] ?? "");
+    if (overlap(writes, unguardedReads) && !isInvalidation) found.push(command);
+    if (!isWrite && !isLocked && !command.isSerializable) unguardedReads.push(...reads);
+  }
+  return found;
+}
+
+/** Likely races come first, and single requests before pairs. Routes then get equal shares of work, so a costly one does not delay the others. */
+export function sortByLikelihood(outlines: readonly ScenarioOutline[]): ScenarioOutline[] {
+  const workByRoute = new Map<string, number>();
+  const ranked = outlines.map((outline) => {
+    const { isLikelyToRace = false, commands = 0 } = outline.recorded?.priority ?? {};
+    const rank = (isLikelyToRace ? 0 : 2) + (outline.isPairOnly ? 1 : 0);
+    const route = `${rank} ${outline.name.replace(/ \(.*/, "")}`;
+    const work = (workByRoute.get(route) ?? 0) + commands;
+    workByRoute.set(route, work);
+    return { outline, rank, work };
+  });
+  return ranked.sort((a, b) => a.rank - b.rank || a.work - b.work).map(({ outline }) => outline);
+}
+
+/** Whether a schedule pauses the first request between an unguarded read and the write that depends on it. */
+export function isLikelyRace({ profiler, trial, faults: [pause, ...others], phase }: Task): boolean {
+  if (
+    trial.mode !== "interleaved" ||
+    phase === "further" ||
+    pause?.name !== PAUSE ||
+    pause.isInside ||
+    others.length > 0
+  )
+    return false;
+  const { commands = [] } = profiler.profiles.get(trial.actions[0] ?? "") ?? {};
+  return listUnguardedWrites(commands).some(({ at }) => at === pause.at);
+}

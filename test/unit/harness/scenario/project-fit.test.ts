@@ -1,0 +1,99 @@
+import { beforeAll, expect, test } from "vitest";
+import { findAddresses } from "../../../../harness/core/own-servers/addresses.ts";
+import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
+import { Adaptations } from "../../../../harness/scenario/recorded/adaptations.ts";
+import { addPrefix, findPathPrefix } from "../../../../harness/scenario/recorded/path-prefix.ts";
+import { RouteNames } from "../../../../harness/scenario/recorded/route-names.ts";
+import { readSourcePaths } from "../../../../harness/scenario/recorded/source-paths.ts";
+import { listUnguardedWrites, sortByLikelihood } from "../../../../harness/scenario/search/likely-races.ts";
+import { chooseRaceEntries } from "../../../../harness/simulation/explore/race-excerpt.ts";
+import { project } from "../../../e2e/simulations/project.ts";
+
+beforeAll(loadSqlParser);
+
+test.each([
+  ["src/main.ts", 'app.setGlobalPrefix("shop"); app.enableVersioning();', "/shop/v1"],
+  ["src/config.ts", "apiPrefix: process.env.API_PREFIX || 'shop',", "/shop"],
+  ["main.py", 'root.mount("/shop/v3/", api)', "/shop/v3"],
+  [".env", "API_PREFIX=/shop\n", "/shop"],
+])("the prefix in %s is a candidate", (file, text, prefix) => {
+  expect(readSourcePaths(project({ [file]: text })).prefixes).toContain(prefix);
+});
+
+test("a prefix counts only if the service treats an unknown path differently", async () => {
+  const send = async ({ url }) => (url.startsWith("/admin/") ? 401 : url === "/shop/likes" ? 201 : 404);
+  const requests = [{ url: "/likes" }, { url: "/really-missing" }];
+  expect(await findPathPrefix(requests, ["/admin", "/api", "/shop"], send)).toBe("/shop");
+  expect(await findPathPrefix(requests, ["/admin", "/api"], send)).toBeUndefined();
+  expect(["/shops", "/shop/1"].map((url) => addPrefix(url, "/shop"))).toEqual(["/shop/shops", "/shop/1"]);
+});
+
+test("a word that the application spells out stays in the route, unless a stored finding has the old name", () => {
+  const { fixedWords } = readSourcePaths(
+    project({ "app.js": 'app.post("/users/:name/admin")', "app.test.js": 'post("/users/ann/admin")' }),
+  );
+  const name = (...stored) => new RouteNames(fixedWords, stored).name("POST", "/users/ann/admin", () => true);
+  expect([name(), name("POST /users/{}"), name("POST /users/{}/{} (2)")]).toEqual([
+    "POST /users/{}/admin",
+    "POST /users/{}/admin",
+    "POST /users/{}/{}",
+  ]);
+});
+
+test.each([
+  [{ restartMs: 10_000, mentionsTimeout: true }, "restart"],
+  [{ restartMs: 100, mentionsTimeout: true }, undefined],
+  [{ restartMs: 10_000 }, undefined],
+  [{ requests: 0 }, "PORT"],
+  [{ requests: 0, hasFailed: false }, undefined],
+  [{ statuses: new Set([404]) }, "/shop"],
+  [{ statuses: new Set([404, 201]) }, undefined],
+])("tests run again at most once for each mismatch (%#)", async (more, word) => {
+  const adaptations = new Adaptations();
+  const adapt = () =>
+    adaptations.adaptTo(
+      { hasFailed: true, requests: 1, restartMs: 0, statuses: new Set(), ...more },
+      async () => "/shop",
+    );
+  expect([await adapt(), await adapt()]).toEqual([word && expect.stringContaining(word), undefined]);
+});
+
+test.each([
+  ["/2", true, "/2"],
+  ["?db=3", true, "/3"],
+  ["", true, ""],
+  ["/2", false, ""],
+])("a Redis URL that ends in '%s' keeps its database: %s", (end, keepsDatabase, kept) => {
+  const [{ redirect }] = findAddresses({ QUEUE: `redis://cache.example${end}` });
+  expect(redirect({ url: "redis://private", keepsDatabase })).toEqual({ QUEUE: `redis://private${kept}` });
+});
+
+const [READ, WRITE] = ["SELECT n FROM a", "UPDATE a SET n = 2"];
+test.each([
+  [[READ, WRITE], {}, 1],
+  [[READ, WRITE], { isInTransaction: true }, 1],
+  [[`${READ} FOR UPDATE`, WRITE], {}, 1],
+  [[READ, "SELECT pg_advisory_lock(1)", WRITE], {}, 1],
+  [[WRITE, READ], {}, 0],
+  [["SELECT n FROM b", WRITE], {}, 0],
+  [[`${READ} FOR UPDATE`, WRITE], { isInTransaction: true }, 0],
+  [["SELECT pg_advisory_lock(1)", READ, WRITE], {}, 0],
+  [[READ, WRITE], { isInTransaction: true, isSerializable: true }, 0],
+])("%j with %j has %i unguarded writes", (statements, more, expected) => {
+  expect(listUnguardedWrites(statements.map((sql) => ({ sql, ...more })))).toHaveLength(expected);
+});
+
+test("likely races come first, and neither variants nor a costly route delay other routes", () => {
+  const outlines = ["safe", "costly", "a", "a (2)", "b"].map((name) => ({
+    name,
+    recorded: { priority: { isLikelyToRace: name !== "safe", commands: name === "costly" ? 50 : 5 } },
+  }));
+  expect(sortByLikelihood(outlines).map(({ name }) => name)).toEqual(["a", "b", "a (2)", "costly", "safe"]);
+});
+
+test.each([2, 140])("the excerpt of a job with %i statements shows both workers equally", (length) => {
+  const send = (process) =>
+    Array.from({ length }, (_, n) => ({ kind: "command", process, text: `UPDATE a ${n}`, touches: ["a"] }));
+  const shown = [...chooseRaceEntries([...send("first"), ...send("second")], { harmed: ["a"], written: ["a"] })];
+  expect(shown.filter(({ process }) => process === "second")).toHaveLength(Math.min(length, 7));
+});
