@@ -37,15 +37,17 @@ test.skipIf(python === undefined)("with python3 and redis-py, a stop and a kill 
 });
 
 test.skipIf(python === undefined).each([
-  [{ MISTAKE: "plain-del", START_SECONDS: "3" }, "ownership"],
-  [{ MISTAKE: "open-on-error" }, "mutual exclusion"],
-  [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion"],
-  [{ TIMEOUT_SECONDS: "0.9" }, undefined],
-])("the trials of a Python lock with %o find: %s", async (env, property) => {
+  [{ MISTAKE: "plain-del", START_SECONDS: "3" }, "ownership", ["two-step-release"]],
+  [{ MISTAKE: "open-on-error" }, "mutual exclusion", ["connection-refused", "connection-reset", "lost-reply"]],
+  [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion", ["reply-timeout"]],
+  [{ TIMEOUT_SECONDS: "0.9" }, undefined, []],
+])("the trials of a Python lock with %o find: %s", async (env, property, trials) => {
   for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
   onTestFinished(() => void vi.unstubAllEnvs());
   const lock = `${resolve("test/fixtures/locks/bridged/mistakes.py")}(interpreter=${python})`;
   const { result } = await runLock(["--lock", lock, "--duration", "5s", "--rounds", "1", "--seed", "1"]);
   const violated = result.properties.filter(({ state }) => state === "violated").map(({ name }) => name);
   expect(violated).toEqual(property ? expect.arrayContaining([property]) : []);
+  const broken = result.trials.filter(({ verdict }) => verdict === "broke").map(({ scenario }) => scenario);
+  expect(broken).toEqual(expect.arrayContaining(trials));
 });

@@ -30,7 +30,7 @@ export async function soakBridged(names: string[]): Promise<number> {
 
 async function runBridged(module, renews) {
   const out = mkdtempSync(join(tmpdir(), "holdfast-soak-"));
-  const lock = `./test/fixtures/locks/bridged/built-in-bridge.mjs(bridge=true, interpreter=node, renews=${renews})`;
+  const lock = `./test/fixtures/locks/bridged/built-in-bridge.sh(bridge=true, interpreter=sh, renews=${renews})`;
   const args = [
     "lock",
     "--lock",

@@ -10,7 +10,7 @@ interface Durations {
 }
 
 /** The fault hits the first renewal. The job outlasts the TTL, so a lock that then stops renewing loses its key. */
-const BRIEF: Durations = { faultMs: 1_700, ttlMs: 3_000, holdMs: 3_700 };
+const BRIEF: Durations = { faultMs: 1_500, ttlMs: 3_000, holdMs: 3_700 };
 
 /** The fault outlasts client timeouts and retries of up to 10 s, while the first holder's lease is still valid. */
 const LONG: Durations = { faultMs: 11_000, ttlMs: 13_000, holdMs: 11_500 };
@@ -45,7 +45,7 @@ function connectionTrial(
           { key: "afterwards", atMs: holdMs, forMs: 50 },
         ],
       },
-      faults: `${fault}(${["on=grant", "nth=2", `for=${faultMs}ms`, ...parameters].join(", ")})`,
+      faults: `${fault}(${["on=grant", "after=150ms", `for=${faultMs}ms`, ...parameters].join(", ")})`,
       roundMs: holdMs + 100,
     }),
     reach: [hitContestedAcquire(fault), hitRelease(fault)],

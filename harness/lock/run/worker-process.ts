@@ -1,3 +1,4 @@
+import { isBridged } from "../../contracts/module-ref.ts";
 import { Channel, type Port } from "../../core/channel.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
@@ -90,6 +91,8 @@ const ANSWER_LIMIT_MS = 20_000;
  * before in another process, so only a busy machine needs this long.
  */
 const BUSY_LIMIT_MS = 180_000;
+/** How long a lock in another language may take to start, ms. It may import a whole application. */
+const BRIDGE_START_LIMIT_MS = 120_000;
 const STDERR_TAIL = 4_000;
 /** How long a worker may take to stop after it said that it stops itself, ms. */
 const SELF_STOP_LIMIT_MS = 20_000;
@@ -134,7 +137,8 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     exited,
     loaded,
     name: `worker:${assignment.worker}`,
-    connect(limitMs = ANSWER_LIMIT_MS) {
+    connect(creationLimitMs = ANSWER_LIMIT_MS) {
+      const limitMs = isBridged(assignment.arm.lock) ? BRIDGE_START_LIMIT_MS : creationLimitMs;
       const connecting = loaded.then(() =>
         answered(channel.call("connect", limitMs), BUSY_LIMIT_MS).catch(
           asRefusal("runs createLock of", ({ message }) => `${path}: the worker that runs its createLock ${message}`),
