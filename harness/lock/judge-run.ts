@@ -172,12 +172,12 @@ function preventedDuplicates(arms: readonly ArmResult[], plan: LockPlan): LockRe
     const planned = plan.arms.find(accept);
     return arms.find(({ name }) => name === planned?.name)?.jobs.duplicated;
   };
-  const looking = duplicated((arm) => isControl(arm) && arm.look);
+  const withRecheck = duplicated((arm) => isControl(arm) && arm.look);
   const literal = duplicated((arm) => isControl(arm) && !arm.look);
-  const base = looking ?? literal;
+  const base = withRecheck ?? literal;
   const locks = arms.filter(({ role }) => role === "lock");
   return {
-    byLook: looking === undefined || literal === undefined ? null : literal - looking,
+    byLook: withRecheck === undefined || literal === undefined ? null : literal - withRecheck,
     byLock: base === undefined ? [] : locks.map(({ name, jobs }) => ({ arm: name, jobs: base - jobs.duplicated })),
   };
 }

@@ -7,7 +7,7 @@ import type { FaultRecord, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { unreached } from "./checks/as-planned.ts";
 import { lockRoundOf } from "./checks/round.ts";
-import { type Doubt, judgeLock, type LockCheckResults } from "./judge.ts";
+import { type InconclusiveReason, judgeLock, type LockCheckResults } from "./judge.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
 
 interface JudgedTrial extends LockCheckResults {
@@ -62,7 +62,7 @@ function judgeTrial(
   const seen = defect ? "Found in virtual time, and then seen on real processes." : `Seen in the trial ${name}.`;
   const countLimits = (check: string) => sum(limits, (one) => (one.check === check ? one.count : 0));
   const { arm } = armRound;
-  const ofTrial = ({ property = "mutual exclusion", message }: Doubt) => ({
+  const ofTrial = ({ property = "mutual exclusion", message }: InconclusiveReason) => ({
     arm,
     property,
     message: `The trial ${name} of ${arm} has no verdict: ${message}`,

@@ -26,13 +26,13 @@ export interface LockCheckResults {
   /** True: something broke, if only by a limit. */
   broke: boolean;
   /** The table has these already. They also hold against other rounds that tested the same property. */
-  doubts: Doubt[];
+  doubts: InconclusiveReason[];
   /** A sentence for each check that threw. */
   checkErrors: string[];
 }
 
 /** Why a property cannot count as held. Without `arm` or `property`: of all. */
-export interface Doubt {
+export interface InconclusiveReason {
   arm?: string | undefined;
   property?: string | undefined;
   message: string;
@@ -48,7 +48,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
   const { plan, armRounds } = run;
   const { scenario, checks = [] } = options;
   const rounds = armRounds.map((armRound) => lockRoundOf(armRound, plan));
-  const doubts: Doubt[] = [];
+  const doubts: InconclusiveReason[] = [];
   const checkErrors: string[] = [];
   /** If a check throws, the others still count. */
   const guarded = <Found>(property: string, find: () => Found[]): Found[] => {
@@ -75,9 +75,10 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
   if (scenario) {
     // On a machine that was too busy, what depends on times does not count.
     const late = whyTooLate(armRounds, plan);
-    const isInDoubt = (one: SortedCase) => late !== undefined && one.kind === "violation" && one.text.timed === true;
-    doubts.push(...judged.filter(isInDoubt).map(({ property }) => ({ property, message: late! })));
-    judged = judged.filter((one) => !isInDoubt(one));
+    const isInconclusive = (one: SortedCase) =>
+      late !== undefined && one.kind === "violation" && one.text.timed === true;
+    doubts.push(...judged.filter(isInconclusive).map(({ property }) => ({ property, message: late! })));
+    judged = judged.filter((one) => !isInconclusive(one));
     const missed = whyNotAsPlanned(armRounds) ?? unreached(scenario, armRounds, plan);
     if (missed !== undefined) doubts.unshift({ message: missed });
   }
@@ -90,7 +91,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
   }
   const { rows, leftOut } = tableOf(locks, checks, scenario !== undefined);
   return {
-    properties: withDoubts(withViolations(rows, findings), doubts),
+    properties: markInconclusive(withViolations(rows, findings), doubts),
     leftOut,
     findings: gravestFirst(findings),
     warnings,
@@ -104,7 +105,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
 /** The beginning of the sentence about a check that threw. */
 export const CHECK_ERROR = "There was an error in a check:";
 
-function ownFindings(check: Check, run: CheckedRun, doubts: Doubt[]): Finding[] {
+function ownFindings(check: Check, run: CheckedRun, doubts: InconclusiveReason[]): Finding[] {
   const { name: property } = check;
   if (
     check.needsTrace &&
@@ -176,7 +177,7 @@ function withViolations(rows: readonly Property[], findings: readonly Finding[])
 }
 
 /** A violation stands. Any other row that a doubt concerns is not tested. */
-export function withDoubts(properties: readonly Property[], doubts: readonly Doubt[]): Property[] {
+export function markInconclusive(properties: readonly Property[], doubts: readonly InconclusiveReason[]): Property[] {
   return properties.map((row) => {
     const { arm, name, state } = row;
     const doubt = doubts.find((one) => (one.arm ?? arm) === arm && (one.property ?? name) === name);

@@ -78,7 +78,7 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
   return await recordRun({ kind: "lock", request, io }, async (run) => {
     const result = sweep ? await recordInPieces(sweep, request, run, io) : amend(await record(request, run, io));
     if (result.status !== "passed" || uncontestedLocks.length === 0) return result;
-    return await (await import("./search.ts")).doubtOpenLocks(result, uncontestedLocks, run, io);
+    return await (await import("./search.ts")).markLocksThatDoNotExclude(result, uncontestedLocks, run, io);
   });
 }
 

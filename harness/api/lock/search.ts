@@ -118,7 +118,7 @@ const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo): strin
   `npx harness explore --lock ${shellQuote(lockTextIn(lock, cwd))} --seed ${seed}`;
 
 /** Where no two workers want one key, a lock that locks nothing is the fastest of all. Its figures must not pass. */
-export async function doubtOpenLocks(
+export async function markLocksThatDoNotExclude(
   result: LockResult,
   locks: readonly MatrixLock[],
   run: Run<"lock">,

@@ -114,7 +114,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const next = round
     .renewalsOf(hold)
     .find((event) => round.timeOf(event) > last.atNs + 1e6 && event.detail.node === key.node);
-  const isCalm = (sinceNs = last.atNs - ttlNs) =>
+  const isFaultFree = (sinceNs = last.atNs - ttlNs) =>
     !isDisturbed(round, hold, sinceNs, Math.min(hold.endNs, expiryNsOf(last)));
   const afterNs = hold.endNs - key.endNs;
   const found = { tag: "renewal: ran out", atNs: key.endNs, weight: afterNs };
@@ -124,7 +124,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     idle &&
     key.end?.how === "expired" &&
     afterNs >= (hold.endedBy === "lost" ? 0 : 2 * round.errorNs) &&
-    isCalm(last.atNs)
+    isFaultFree(last.atNs)
   ) {
     const message = () => `${expired} while ${who} held it, although its renewals reached the server in time.`;
     const diagnosis = () =>
@@ -140,7 +140,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   }
   if (hold.endedBy === "lost" && hold.endNs <= key.endNs + NOTICES_WITHIN_NS) {
     const isUnderWay = key.changes.some(({ setsTtl, atNs }) => setsTtl && atNs > last.atNs);
-    if (next || idle || isUnderWay || hold.endNs - last.atNs <= DUE_PART * ttlNs || !isCalm()) return undefined;
+    if (next || idle || isUnderWay || hold.endNs - last.atNs <= DUE_PART * ttlNs || !isFaultFree()) return undefined;
     const message = () =>
       `${who} was told that it had lost ${hold.key}. The lock had sent no renewal for ${duration(hold.endNs - last.atNs)}, although node ${key.node} answered all the time.`;
     return caseOf(hold, { tag: "renewal: given up", atNs: hold.endNs, message }, ...notes);
@@ -156,7 +156,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   // If the lock sends the time of the call, its lease begins before Redis runs the command.
   const begunNs = Math.min(last.atNs, key.endNs - ttlNs);
   if (
-    isCalm(next || mayWait ? undefined : begunNs + 5e6) &&
+    isFaultFree(next || mayWait ? undefined : begunNs + 5e6) &&
     lateNs > (round.capabilities.isSimulated ? 0 : ttlNs / 2)
   ) {
     const message = () => `${expired} while ${who} held it, although the server answered all the time.`;

@@ -14,7 +14,7 @@ import type { Subject } from "./play.ts";
 import type { ScheduleRunner } from "./runner.ts";
 import { type KnownDefect, type Schedule, stepsOf } from "./schedule.ts";
 import { type Searched, type SearchOptions, search, searchAgain } from "./search.ts";
-import { unfinishedTable, withDoubt } from "./table.ts";
+import { markIfInconclusive, unfinishedTable } from "./table.ts";
 
 export interface ExploreOptions
   extends ProcessOwner,
@@ -100,7 +100,7 @@ async function searchAndMeasure(
     const doubt = searched.doubt ?? observed.doubt;
     // An emitted test asks for one defect, and not whether everything was tested.
     const tested = searched.properties.filter(({ state }) => state !== "not tested");
-    const properties = withDoubt(known && tested.length > 0 ? tested : searched.properties, doubt);
+    const properties = markIfInconclusive(known && tested.length > 0 ? tested : searched.properties, doubt);
     const explored = { ...searched, properties, doubt, warnings, margins: [] };
     if (known || isBrief || !holder) return explored;
 

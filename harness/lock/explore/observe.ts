@@ -71,7 +71,7 @@ export async function observe(lock: ScenarioLock, play: Player): Promise<Observe
     ownLeaseMs: round.chosenTtlMs ?? 0,
     ownTimes: await observeOwnTimes(round, play),
     warnings,
-    doubt: doubtOf(round),
+    doubt: whyInconclusive(round),
   };
 }
 
@@ -81,7 +81,7 @@ export const withRenewal = (lock: ScenarioLock, renewal: Observed["renewal"]): S
 });
 
 /** A search finds little in a lock that never frees its key. */
-export function doubtOf({ index }: LockRound): string | undefined {
+export function whyInconclusive({ index }: LockRound): string | undefined {
   const releases = index.armRound.events.filter(({ op, phase }) => op === "release" && phase !== "invoke");
   if (releases.length === 0 || releases.some(({ error }) => error === undefined)) return undefined;
   return `Without any fault, each release of the lock ended with an error: ${releases[0]!.error}`;

@@ -35,7 +35,7 @@ const NOT_THE_LOCK = /^node:|node_modules[/\\](holdfast|@redis|ioredis|iovalkey|
 const OF_HOLDFAST = [builtFile(""), fileURLToPath(import.meta.url)];
 
 /** Notes the long timers that the lock sets in one schedule. */
-export class TimerWatch {
+export class TimerMonitor {
   private readonly seen: (Omit<OwnTimer, "atMs"> & { atNs: number })[] = [];
   private left = MAX_TRACED;
 

@@ -19,7 +19,7 @@ import { simulateRounds } from "../virtual/simulate.ts";
 import type { StartProcess } from "../virtual/worker.ts";
 import { type Fault, written } from "./faults.ts";
 import type { FaultCall, LockCalls } from "./lock-calls.ts";
-import { type OwnTimer, TimerWatch } from "./own-timers.ts";
+import { type OwnTimer, TimerMonitor } from "./own-timers.ts";
 import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
 
 /** What a search must know of the lock and of what surrounds it. */
@@ -123,7 +123,7 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     await checks;
     const { areTimersExact } = schedule;
     // The code of a shipped lock is bundled with that of the workers, so its timers cannot be told from theirs.
-    const timers = subject.lock.family === "own" ? new TimerWatch() : undefined;
+    const timers = subject.lock.family === "own" ? new TimerMonitor() : undefined;
     const onWorld = (world: World) => {
       calls?.watch(world);
       timers?.watch(world);

@@ -64,9 +64,9 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
   const { lock, holder, ownTimes, seed, budget } = options;
   const run = new Search(options, { accepts });
   const { tried, defects, kept, commands } = run;
-  const calm = contention(lock);
-  const long = holder && ownTimes ? withOwnTimes(ownTimes, holder.worker, calm) : [];
-  const aimed = [calm, ...(holder ? aimedAt(holder, calm, lock) : []), ...long].filter(({ faults }) =>
+  const faultFree = contention(lock);
+  const long = holder && ownTimes ? withOwnTimes(ownTimes, holder.worker, faultFree) : [];
+  const aimed = [faultFree, ...(holder ? aimedAt(holder, faultFree, lock) : []), ...long].filter(({ faults }) =>
     faults.every(run.isWanted),
   );
   const ofWarning = () => run.provocation("aimed") ?? run.provocation("warnings");

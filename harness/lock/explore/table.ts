@@ -74,7 +74,7 @@ const isViolation = ({ inherent, kind }: Finding): boolean => !inherent && kind 
 const propertyOf = ({ property, check }: Finding): string => property ?? check;
 
 /** If a search cannot be trusted, it has not tested what seemed to hold. */
-export const withDoubt = (properties: readonly Property[], doubt: string | undefined): Property[] =>
+export const markIfInconclusive = (properties: readonly Property[], doubt: string | undefined): Property[] =>
   properties.map((row) =>
     doubt === undefined || row.state !== "held"
       ? row

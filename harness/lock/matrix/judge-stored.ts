@@ -57,7 +57,7 @@ export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): 
   return {
     outcome,
     late: outcome.verdict === "unknown" ? late : undefined,
-    sound: !leftInDoubt(armRounds),
+    sound: !mayHaveDamagedServers(armRounds),
   };
 }
 
@@ -69,7 +69,7 @@ export async function scenarioNamed(name: string, path: string): Promise<Scenari
 }
 
 /** True if a fault could not be healed, or a server does not answer. */
-function leftInDoubt(armRounds: readonly ArmRound[]): boolean {
+function mayHaveDamagedServers(armRounds: readonly ArmRound[]): boolean {
   return armRounds.some(({ events }) =>
     events.some(
       ({ op, outcome, error, detail }) =>

@@ -134,7 +134,7 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     await runSideBySide(orderOfCells(cells.filter(({ id }) => !outcomes.has(id))), {
       capacity: adaptive.capacity,
       weightOf: (cell) => weightOf(cell, tries.get(cell) ?? 0, adaptive.capacity()),
-      waitsFor: () => (timers.areLate() ? sleepUnlessAborted(LOOK_AGAIN_MS, signal) : undefined),
+      waitsFor: () => (timers.areLate() ? sleepUnlessAborted(POLL_MS, signal) : undefined),
       signal,
       run: take,
     });
@@ -147,7 +147,7 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
 }
 
 /** While the machine is too busy, no cell begins. The load is checked at this interval, ms. */
-const LOOK_AGAIN_MS = 100;
+const POLL_MS = 100;
 /** If the machine was too busy for a cell this many times, its outcome counts, but without the findings that depend on times. */
 const MAX_TRIES = 3;
 

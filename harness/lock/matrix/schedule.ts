@@ -205,7 +205,7 @@ export function createCapacity(most: number, nowMs: () => number = () => perform
 }
 
 /** Measures how late the timers of this process are. Late timers mean that the machine is too busy. */
-interface TimerWatch {
+interface TimerMonitor {
   /** Was a timer too late a short while ago? Then no further cell should begin. */
   areLate(): boolean;
   close(): void;
@@ -217,13 +217,16 @@ const LATE_MS = 60;
 /** The machine counts as too busy until this long after the last late timer, ms. */
 const LATE_FOR_MS = 400;
 
-interface TimerWatchOptions {
+interface TimerMonitorOptions {
   nowMs?: () => number;
   /** Calls `tick` again and again. Returns the function that ends this. */
   repeat?: (tick: () => void, everyMs: number) => () => void;
 }
 
-export function watchTimers({ nowMs = () => performance.now(), repeat = byTimer }: TimerWatchOptions = {}): TimerWatch {
+export function watchTimers({
+  nowMs = () => performance.now(),
+  repeat = byTimer,
+}: TimerMonitorOptions = {}): TimerMonitor {
   let lastMs = nowMs();
   let lateMs = Number.NEGATIVE_INFINITY;
   const end = repeat(() => {

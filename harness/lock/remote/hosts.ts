@@ -6,6 +6,7 @@ import { type Alignment, align, boundOver, type RoundTrip } from "../../statisti
 import { exitWithoutJournal, type WorkerAssignment, type WorkerExit } from "../messages.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { connectProcess, type ProcessHandle, type WorkerProcessOptions } from "../run/worker-process.ts";
+import { type EffectLogClock, trackEffectLogClock } from "./effect-log-clock.ts";
 import { passOn, targetOf } from "./tunnel.ts";
 import {
   type FromHost,
@@ -19,7 +20,6 @@ import {
   sendLine,
   type ToHost,
 } from "./wire.ts";
-import { type WitnessClock, watchWitnessClock } from "./witness-clock.ts";
 
 interface HostsOptions {
   host: string;
@@ -87,7 +87,7 @@ class Hosts implements RemoteHosts {
   private readonly ownTrips: RoundTrip[] = [];
   private servers: RunServers | undefined;
   private startNs = 0n;
-  private clock: WitnessClock | undefined;
+  private clock: EffectLogClock | undefined;
   private over = false;
   private children = 0;
   private lose: (error: Error) => void = () => {};
@@ -215,7 +215,7 @@ class Hosts implements RemoteHosts {
     this.servers = servers;
     this.startNs = BigInt(startedAtMonotonicNs);
     const baseSeconds = Math.floor(Date.now() / 1_000);
-    this.clock = watchWitnessClock(servers.witnessNode, {
+    this.clock = trackEffectLogClock(servers.witnessNode, {
       now: this.now,
       baseSeconds,
       onTrip: (trip) => this.ownTrips.push(trip),

@@ -8,6 +8,7 @@ import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { type ProcessHandle, startLocalProcess } from "../run/worker-process.ts";
+import { clockFromNow, type EffectLogClock, trackEffectLogClock } from "./effect-log-clock.ts";
 import { openTunnel, type Tunnel } from "./tunnel.ts";
 import {
   challengeSchema,
@@ -19,7 +20,6 @@ import {
   type ToHost,
   toHostSchema,
 } from "./wire.ts";
-import { clockFromNow, type WitnessClock, watchWitnessClock } from "./witness-clock.ts";
 
 interface JoinOptions {
   host: string;
@@ -84,7 +84,7 @@ class JoinedRun {
   private readonly children = new Map<string, ProcessHandle>();
   private readonly starts = new Map<string, Promise<void>>();
   private readonly tunnels = new Map<string, Promise<Tunnel>>();
-  private witnessClock: WitnessClock | undefined;
+  private witnessClock: EffectLogClock | undefined;
   private end: () => void = () => {};
   private fail: (error: Error) => void = () => {};
 
@@ -147,7 +147,7 @@ class JoinedRun {
 
   private async alignClock(baseSeconds: number): Promise<void> {
     const { port } = await this.tunnel(0, "witness");
-    this.witnessClock = watchWitnessClock(
+    this.witnessClock = trackEffectLogClock(
       { host: "127.0.0.1", port, db: 0 },
       { now: this.clock.now, baseSeconds, onTrip: (trip) => this.send({ type: "clock", ...trip }) },
     );
@@ -232,7 +232,7 @@ class JoinedRun {
   }
 }
 
-const LOOK_EVERY_MS = 50;
+const POLL_MS = 50;
 const CHUNK = 1 << 18;
 
 interface JournalTail {
@@ -246,7 +246,7 @@ function followJournal(file: string, onText: (text: string) => void): JournalTai
   let position = 0;
   let kept = Buffer.alloc(0);
   const buffer = Buffer.allocUnsafe(CHUNK);
-  const look = () => {
+  const poll = () => {
     if (descriptor === undefined && existsSync(file)) descriptor = openSync(file, "r");
     if (descriptor === undefined) return;
     for (;;) {
@@ -259,11 +259,11 @@ function followJournal(file: string, onText: (text: string) => void): JournalTai
       kept = text.subarray(end);
     }
   };
-  const timer = setInterval(look, LOOK_EVERY_MS);
+  const timer = setInterval(poll, POLL_MS);
   return {
     end() {
       clearInterval(timer);
-      look();
+      poll();
       if (kept.length > 0) onText(`${kept.toString("utf8")}\n`);
       if (descriptor !== undefined) closeSync(descriptor);
     },

@@ -14,7 +14,7 @@ import { verdictOf } from "../../verdict/verdict.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
 import { classOf } from "../checks/registry.ts";
-import { type Doubt, withDoubts } from "../judge.ts";
+import { type InconclusiveReason, markInconclusive } from "../judge.ts";
 
 interface Concluding {
   plan: LockPlan;
@@ -22,7 +22,7 @@ interface Concluding {
   findings: readonly ShownFinding[];
   properties: readonly Property[];
   /** What holds against properties that were tested, such as a server that did not answer after the faults. */
-  doubts: readonly Doubt[];
+  doubts: readonly InconclusiveReason[];
   power: Power | null;
   bounds: readonly Bounds[];
   /** Why the run was interrupted. Undefined: it was not. */
@@ -33,7 +33,7 @@ interface Concluding {
 export function conclude(input: Concluding): { properties: Property[]; status: Status; statusReason: string } {
   const weak = whyWithoutPower(input);
   const doubts = [...input.doubts, ...(weak ? [{ property: "jobs", message: weak }] : [])];
-  const properties = withDoubts(
+  const properties = markInconclusive(
     input.properties,
     doubts.map((doubt) => ({ ...doubt, message: sentence(doubt.message) })),
   );

@@ -12,9 +12,9 @@ import { roleOf } from "../../redis/admin-client.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import type { KeyTemplate } from "../trace/key-templates.ts";
+import type { EffectLogReader } from "./effect-log.ts";
 import { produce, warmUpProducer } from "./load-generator.ts";
 import { type ServerCounters, usageBetween } from "./server-counters.ts";
-import type { WitnessReader } from "./witness.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
 /** What one round of one arm needs. The servers run, and are empty. */
@@ -30,7 +30,7 @@ interface ArmRoundOptions {
   startNs: bigint;
   workers: RoundWorkers;
   queue: QueueProducer | undefined;
-  witness: WitnessReader;
+  witness: EffectLogReader;
   /** Present where the commands of the lock's nodes are traced. */
   trace: ArmRoundTrace | undefined;
   /** Present where the counters of the lock's servers tell what the lock costs them. */
@@ -106,7 +106,7 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
     isControl: options.arm.role === "control",
   });
   workers.onTrigger(driver.triggered);
-  const endWatch = await recordFailovers(system.topology, journal, startNs);
+  const stopRecordingFailovers = await recordFailovers(system.topology, journal, startNs);
   let before: ServerCounters | undefined;
   try {
     if (waitUntil) await waitUntil(journal.now() + CONNECTING_NS);
@@ -139,7 +139,7 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
     if (!signal.aborted) throw error;
   } finally {
     await driver.healAll();
-    endWatch();
+    stopRecordingFailovers();
   }
   return before;
 }
@@ -196,7 +196,7 @@ interface DrainResult {
   pending: number;
 }
 
-const DRAIN_LOOK_EVERY_MS = 40;
+const DRAIN_POLL_MS = 40;
 
 /** Waits until nothing is waiting or pending in the queue, at the latest until `limitMs` have passed. */
 async function drainQueue(queue: QueueProducer, limitMs: number, signal: AbortSignal): Promise<DrainResult> {
@@ -205,11 +205,11 @@ async function drainQueue(queue: QueueProducer, limitMs: number, signal: AbortSi
     const { waiting, pending } = await queue.depth();
     if (waiting === 0 && pending === 0) return { drained: true, waiting, pending };
     if (signal.aborted || performance.now() > deadline) return { drained: false, waiting, pending };
-    await sleepUnlessAborted(DRAIN_LOOK_EVERY_MS, signal);
+    await sleepUnlessAborted(DRAIN_POLL_MS, signal);
   }
 }
 
-const LOOK_EVERY_MS = 100;
+const POLL_MS = 100;
 
 /**
  * Records every failover of the sentinels as a fault. Nobody injected the failover, but it explains many later events.
@@ -253,6 +253,6 @@ async function untilDemoted(node: RedisNodeHandle | undefined, signal: AbortSign
   while (node?.server?.alive && !signal.aborted) {
     const role = await roleOf(node.admin).catch(() => "gone");
     if (role !== "master") return;
-    await sleep(LOOK_EVERY_MS);
+    await sleep(POLL_MS);
   }
 }

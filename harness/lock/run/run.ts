@@ -12,11 +12,11 @@ import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import { type BenchmarkName, BenchmarkRunner, type Benchmarks } from "../benchmark/run-benchmarks.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
+import { type EffectLogReader, readEffectLog } from "./effect-log.ts";
 import { watchProcessors } from "./processors.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
 import { loadProducer, type Turn, turnsInOrder, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
-import { readWitness, type WitnessReader } from "./witness.ts";
 import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
 
 /** The progress of a run. It is reported at each change of phase. */
@@ -117,7 +117,7 @@ interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServe
 /** A set of servers. It runs one round at a time. */
 interface ServerSet {
   servers: RunServers;
-  witness: WitnessReader;
+  witness: EffectLogReader;
   /** Resolves when its latest round is over. */
   idle: Promise<void>;
 }
@@ -192,7 +192,7 @@ class TurnPlayer {
     this.options = options;
     const open = (servers: RunServers) => ({
       servers,
-      witness: readWitness(servers.witnessNode),
+      witness: readEffectLog(servers.witnessNode),
       idle: Promise.resolve(),
     });
     this.serverSets = [options.servers, ...(options.spareServers ?? [])].map(open);
@@ -343,7 +343,7 @@ async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Prom
 }
 
 interface TurnOptions extends PlayTurnsOptions, EarlyEnd {
-  witness: WitnessReader;
+  witness: EffectLogReader;
   workers: RoundWorkers;
 }
 
@@ -420,7 +420,7 @@ function armRoundTrace({ topology, workerAt, proxyTraces }: RunServers, startNs:
   };
 }
 
-function progressOf(turn: Turn, done: number, phase: ArmRoundPhase, witness: WitnessReader): LockProgress {
+function progressOf(turn: Turn, done: number, phase: ArmRoundPhase, witness: EffectLogReader): LockProgress {
   return {
     phase: phase.phase,
     turn,

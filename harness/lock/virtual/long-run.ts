@@ -7,7 +7,7 @@ import type { ProcessOwner } from "../../simulation/process/simulation-process.t
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
-import type { Doubt } from "../judge.ts";
+import type { InconclusiveReason } from "../judge.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import { conclude, whyWithoutPower } from "../result/status.ts";
 import { onAllCores } from "./process.ts";
@@ -92,7 +92,7 @@ export function uniteParts(parts: readonly LockResult[], { plan, planned, interr
     }),
   };
   // One part alone may have too few duplicates in its control. All other doubts about a part are doubts about the whole run.
-  const doubts: Doubt[] = [];
+  const doubts: InconclusiveReason[] = [];
   const rows = parts.flatMap(({ properties = [], power, arms }, index) =>
     properties.map((row): Property => {
       if (row.state !== "not tested") return row;

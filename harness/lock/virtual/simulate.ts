@@ -20,9 +20,9 @@ import { sentinelAddress } from "../run/run-servers.ts";
 import { hasOnlyOwnCommands, type ServerCounters } from "../run/server-counters.ts";
 import { type ConnectProducer, loadProducer, turnsOf } from "../run/turns.ts";
 import { createRoundWorkers } from "../run/worker-process.ts";
+import { SimulatedEffectLog } from "./effect-log.ts";
 import { hasModel, SimulatedQueue } from "./queue.ts";
 import { traceServers } from "./trace.ts";
-import { SimulatedWitness } from "./witness.ts";
 import { type StartProcess, startSimulatedWorker } from "./worker.ts";
 
 export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "onWorld"> {
@@ -100,7 +100,7 @@ async function runRound(
   );
   const outside = new VirtualProcess("outside of all faults", time);
   const enforceFencing = plan.fencing === "on";
-  const witness = new SimulatedWitness(outside, network, { enforceFencing });
+  const witness = new SimulatedEffectLog(outside, network, { enforceFencing });
   const model = new SimulatedQueue(outside, network, plan.visibilityMs);
   const ownQueueNode = connectProducer && plan.queueOn === "own" ? startQueueServer(time, network) : undefined;
   const producer = connectProducer?.(ownQueueNode ?? topology.nodes[0]!.direct, KEY_PREFIX) ?? model.producer;

@@ -12,9 +12,9 @@ import { type KeyTemplate, templatesOf } from "../trace/key-templates.ts";
 import { runSaturation } from "../worker/closed-loop.ts";
 import { type ConnectedWorker, connectWorker, type Workloads } from "../worker/connected-worker.ts";
 import { lockFactsOf, tryLock } from "../worker/lock-worker.ts";
+import type { SimulatedEffectLog } from "./effect-log.ts";
 import { HostedProcess } from "./hosted-process.ts";
 import type { SimulatedQueue } from "./queue.ts";
-import type { SimulatedWitness } from "./witness.ts";
 
 /** Loads the modules for a new process of a worker, and runs inside that process. Use the same function for all rounds of one lock. */
 export type StartProcess = (worker: number) => Workloads | Promise<Workloads>;
@@ -26,7 +26,7 @@ export interface WorkerWorld {
   redirected: RedirectedProcesses;
   /** Undefined: workers use the queue that they have loaded. */
   queue: SimulatedQueue | undefined;
-  witness: SimulatedWitness;
+  witness: SimulatedEffectLog;
   startProcess: StartProcess;
   journalOf(process: VirtualProcess, worker: number, incarnation: number): Journal;
   /** The address by which the fault proxy knows the worker's connections. */
@@ -94,7 +94,7 @@ export function startSimulatedWorker(
         clock: { now: () => process.wallMs(), change: (change) => process.changeClock(change), uninstall() {} },
         journal,
         triggers: stoppingTriggers(process, (line) => time.at(time.nowNs, () => onTrigger(line), orchestrator)),
-        connectWitness: () => witness.connect(),
+        connectEffectLog: () => witness.connect(),
         startSampling: () => () => {},
         breach: ({ message }) => breach(message),
       },

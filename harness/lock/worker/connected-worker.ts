@@ -10,7 +10,7 @@ import type { ArmedTrigger, Triggers } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
-import type { WitnessClient } from "../run/witness.ts";
+import type { EffectLogClient } from "../run/effect-log.ts";
 import { ContractBreach, lostNotice, promised } from "./contract-answers.ts";
 import { type ExecutionTools, execute } from "./execution.ts";
 import type { ReferenceProbe } from "./reference.ts";
@@ -57,7 +57,7 @@ interface WorkerEnvironment {
   clock: WallClock;
   journal: Journal;
   triggers: Triggers;
-  connectWitness(): WitnessClient;
+  connectEffectLog(): EffectLogClient;
   /** Absent in virtual time, where no machine is faster than another. */
   connectReference?(): ReferenceProbe;
   /** Records memory, event loop delay and open handles from now on; gives the function that ends it. */
@@ -69,7 +69,7 @@ interface WorkerEnvironment {
 export async function connectWorker(
   assignment: WorkerAssignment,
   { createLock, createConsumer, job }: Workloads,
-  { clock, journal, triggers, connectWitness, connectReference, startSampling, breach }: WorkerEnvironment,
+  { clock, journal, triggers, connectEffectLog, connectReference, startSampling, breach }: WorkerEnvironment,
 ): Promise<ConnectedWorker> {
   const leftovers = watchLeftovers();
   const { plan, keyPrefix } = assignment;
@@ -112,7 +112,7 @@ export async function connectWorker(
   const stopSampling = startSampling(journal);
   const running = new Set<Promise<void>>();
   const endings: (() => Promise<void>)[] = [];
-  const witness = connectWitness();
+  const witness = connectEffectLog();
   const consumer =
     load.kind === "max"
       ? undefined
@@ -197,7 +197,7 @@ const LEFTOVER_KINDS = new Set([
   "MessagePort",
   "Worker",
 ]);
-const LEFTOVER_LOOK_EVERY_MS = 10;
+const LEFTOVER_POLL_MS = 10;
 
 /**
  * Remembers what is open now. Gives a function that waits until nothing more than that is open, for at most this many ms, and
@@ -209,11 +209,11 @@ export function watchLeftovers(
   const before = openNow();
   return async (limitMs) => {
     // The loop counts polls and not real time, so that a busy machine gets more time.
-    for (let waitedMs = 0; ; waitedMs += LEFTOVER_LOOK_EVERY_MS) {
+    for (let waitedMs = 0; ; waitedMs += LEFTOVER_POLL_MS) {
       const left = beyond(openNow(), before);
       if (left.length === 0 || waitedMs >= limitMs) return left;
       // The timer of this wait has ended by the next poll.
-      await sleep(LEFTOVER_LOOK_EVERY_MS, undefined, { ref: true });
+      await sleep(LEFTOVER_POLL_MS, undefined, { ref: true });
     }
   };
 }
@@ -235,8 +235,8 @@ function beyond(now: readonly string[], before: readonly string[]): string[] {
 
 /** Resources that a closed lock may have left open, and that would disturb the next worker of this process. */
 const DISTURBING_KINDS = new Set(["Timeout", "TCPSocketWrap", "TCPServerWrap", "TLSWrap", "MessagePort", "Worker"]);
-const LOOKS = 20;
-const LOOK_EVERY_MS = 5;
+const MAX_POLLS = 20;
+const POLL_MS = 5;
 
 /**
  * Counts the open timers and connections. The returned function says whether their number is back at this count, and
@@ -247,10 +247,10 @@ export function watchOpenResources(
 ): () => Promise<boolean> {
   const before = count(openNow());
   return async () => {
-    for (let look = 0; look < LOOKS; look += 1) {
+    for (let poll = 0; poll < MAX_POLLS; poll += 1) {
       if (count(openNow()) <= before) return true;
       // At the next turn of the event loop, the timer of this wait is no longer among the open resources.
-      await new Promise((resolve) => setTimeout(() => setImmediate(resolve), LOOK_EVERY_MS));
+      await new Promise((resolve) => setTimeout(() => setImmediate(resolve), POLL_MS));
     }
     return false;
   };

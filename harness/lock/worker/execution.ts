@@ -14,7 +14,7 @@ import type { Triggers } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal, JournalEntry, OfDelivery } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
-import type { WitnessClient } from "../run/witness.ts";
+import type { EffectLogClient } from "../run/effect-log.ts";
 import {
   acquireAnswer,
   ContractBreach,
@@ -31,7 +31,7 @@ export interface ExecutionTools {
   assignment: WorkerAssignment;
   lock: Lock;
   job: Job;
-  witness: WitnessClient;
+  witness: EffectLogClient;
   reference?: ReferenceProbe | undefined;
   journal: Journal;
   clock: WallClock;
@@ -62,7 +62,7 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
   const hold = await acquire(delivery, tools, record);
   if (!hold) return;
   const leaseEndsAtNs = hold.invokedAtNs + assignment.plan.ttlMs * 1e6;
-  if (assignment.arm.look && !(await look(delivery, record))) {
+  if (assignment.arm.look && !(await isLatestDelivery(delivery, record))) {
     // A lock that remembers finished jobs must not treat this job as done.
     const error = new Error("the job was not done");
     await release(hold, delivery, tools, record, { error });
@@ -211,7 +211,7 @@ async function skip(
   });
 }
 
-async function look(delivery: Delivery, record: RecordStep): Promise<boolean> {
+async function isLatestDelivery(delivery: Delivery, record: RecordStep): Promise<boolean> {
   record({ op: "look", phase: "invoke" });
   try {
     const latest = await delivery.look();

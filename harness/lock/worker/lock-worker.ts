@@ -26,7 +26,7 @@ import { type CallSchedule, type TimedCycle, timeCalls } from "../benchmark/time
 import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-jobs.ts";
 import { createBridgedLock } from "../bridge/bridged-lock.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
-import { connectWitness } from "../run/witness.ts";
+import { connectEffectLog } from "../run/effect-log.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
 import { batchWrites } from "./batch-writes.ts";
 import { runSaturation } from "./closed-loop.ts";
@@ -119,8 +119,8 @@ export class LockWorker {
         journal.flush();
         reportToOrchestrator(line);
       }, stopOwnGroup),
-      connectWitness: () =>
-        connectWitness(assignment.witnessNode, { enforceFencing: assignment.plan.fencing === "on" }),
+      connectEffectLog: () =>
+        connectEffectLog(assignment.witnessNode, { enforceFencing: assignment.plan.fencing === "on" }),
       connectReference: () => connectReference(assignment.lockNodes[0]!, journal),
       breach: ({ message }) => this.reportBreach(message),
     });

@@ -1,20 +1,20 @@
 import { afterAll, afterEach, beforeAll, beforeEach, expect } from "vitest";
 import {
-  connectWitness,
-  readWitness,
-  type WitnessClient,
-  type WitnessReader,
-} from "../../../../../harness/lock/run/witness.ts";
+  connectEffectLog,
+  type EffectLogClient,
+  type EffectLogReader,
+  readEffectLog,
+} from "../../../../../harness/lock/run/effect-log.ts";
 import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../../needs-redis.ts";
 
 let redis: TestRedis;
-let reader: WitnessReader;
+let reader: EffectLogReader;
 const open: { close(): void }[] = [];
 
 beforeAll(async () => {
   redis = await startTestRedis();
-  reader = readWitness({ host: "127.0.0.1", port: redis.port });
+  reader = readEffectLog({ host: "127.0.0.1", port: redis.port });
 });
 beforeEach(() => reader.empty());
 afterEach(() => {
@@ -25,13 +25,13 @@ afterAll(async () => {
   await redis.stop();
 });
 
-function witness({ enforceFencing = true } = {}): WitnessClient {
-  const client = connectWitness({ host: "127.0.0.1", port: redis.port, db: 0 }, { enforceFencing });
+function witness({ enforceFencing = true } = {}): EffectLogClient {
+  const client = connectEffectLog({ host: "127.0.0.1", port: redis.port, db: 0 }, { enforceFencing });
   open.push(client);
   return client;
 }
 
-const execution = (client: WitnessClient, name: string, fencingToken?: number) =>
+const execution = (client: EffectLogClient, name: string, fencingToken?: number) =>
   client.forExecution({
     job: name,
     key: "k",

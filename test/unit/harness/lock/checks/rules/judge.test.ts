@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { limitLines, withDoubts } from "../../../../../../harness/lock/judge.ts";
+import { limitLines, markInconclusive } from "../../../../../../harness/lock/judge.ts";
 import {
   answered,
   arrival,
@@ -241,7 +241,8 @@ describe("the table", () => {
   rule(
     "a doubt concerns its own lock and property, and no violation",
     ([doubt, state]) =>
-      withDoubts([{ arm: "a", name: "p", state, tested: {}, message: "" }], [{ ...doubt, message: "why" }])[0]!.state,
+      markInconclusive([{ arm: "a", name: "p", state, tested: {}, message: "" }], [{ ...doubt, message: "why" }])[0]!
+        .state,
     [[{}, "held"], "not tested"],
     [[{ arm: "a", property: "p" }, "held"], "not tested"],
     [[{ arm: "b" }, "held"], "held"],

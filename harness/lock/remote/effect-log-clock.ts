@@ -6,7 +6,7 @@ const EVERY_MS = 200;
 /** Only the quickest of this many round trips counts: the others were delayed somewhere. */
 const BURST = 5;
 
-export interface WitnessClock {
+export interface EffectLogClock {
   close(): void;
 }
 
@@ -15,10 +15,10 @@ export interface WitnessClock {
  * @param now this side's monotonic clock, ns, from any zero
  * @param baseSeconds seconds since the epoch that the effect log's answers are counted from
  */
-export function watchWitnessClock(
+export function trackEffectLogClock(
   node: LockNode,
   { now, baseSeconds, onTrip }: { now(): number; baseSeconds: number; onTrip(trip: RoundTrip): void },
-): WitnessClock {
+): EffectLogClock {
   const client = new Redis({
     host: node.host,
     port: node.port,

@@ -1,7 +1,7 @@
 import type { EffectOutcome } from "../../contracts/job.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
 import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
-import type { WitnessClient, WitnessEntry, WitnessReader } from "../run/witness.ts";
+import type { EffectLogClient, EffectLogEntry, EffectLogReader } from "../run/effect-log.ts";
 
 interface Document {
   value: number;
@@ -10,9 +10,9 @@ interface Document {
 }
 
 /** The effect log of a simulation: it does what the script `EFFECT` of the real one does, without a server. */
-export class SimulatedWitness {
-  private readonly log: WitnessEntry[] = [];
-  private readonly seen = new Map<string, WitnessEntry["outcome"]>();
+export class SimulatedEffectLog {
+  private readonly log: EffectLogEntry[] = [];
+  private readonly seen = new Map<string, EffectLogEntry["outcome"]>();
   private readonly documents = new Map<string, Document>();
   private readonly process: VirtualProcess;
   private readonly network: VirtualNetwork;
@@ -24,14 +24,14 @@ export class SimulatedWitness {
     this.enforcesFencing = enforceFencing;
   }
 
-  readonly reader: WitnessReader = {
+  readonly reader: EffectLogReader = {
     async empty() {},
     entries: async () => this.log,
     surplus: async () => this.log.length - new Set(this.log.map(({ job }) => job)).size,
     close() {},
   };
 
-  connect(): WitnessClient {
+  connect(): EffectLogClient {
     return {
       forExecution: (owner) => {
         /** The version of each document that this execution last read. */
@@ -59,7 +59,7 @@ export class SimulatedWitness {
   }
 
   /** Records an effect. If it is sent again, the answer has the outcome of the first time. */
-  private take(entry: Omit<WitnessEntry, "outcome" | "version">, isFenced: boolean): EffectOutcome {
+  private take(entry: Omit<EffectLogEntry, "outcome" | "version">, isFenced: boolean): EffectOutcome {
     const id = `${entry.execution}\n${entry.effect}`;
     const before = this.seen.get(id);
     if (before) return { first: false, accepted: before !== "fenced" };
@@ -75,7 +75,7 @@ export class SimulatedWitness {
     return { first: true, accepted: outcome !== "fenced" };
   }
 
-  private fence(document: Document, token: number): WitnessEntry["outcome"] {
+  private fence(document: Document, token: number): EffectLogEntry["outcome"] {
     if (token >= document.highestToken) {
       document.highestToken = token;
       return "accepted";

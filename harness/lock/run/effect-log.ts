@@ -3,7 +3,7 @@ import type { EffectOutcome, Witness } from "../../contracts/job.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 
 /** An entry of the effect log: one effect that happened. */
-export interface WitnessEntry {
+export interface EffectLogEntry {
   execution: string;
   effect: string;
   job: string;
@@ -20,11 +20,11 @@ export interface WitnessEntry {
 }
 
 /** The orchestrator's view of the effect log. */
-export interface WitnessReader {
+export interface EffectLogReader {
   /** Forgets everything: before each round. */
   empty(): Promise<void>;
   /** The whole log, in its order. */
-  entries(): Promise<WitnessEntry[]>;
+  entries(): Promise<EffectLogEntry[]>;
   /** Effects beyond the first one of each job, so far. */
   surplus(): Promise<number>;
   close(): void;
@@ -33,7 +33,7 @@ export interface WitnessReader {
 /** How many entries one read asks for. */
 const PAGE = 5_000;
 
-export function readWitness({ host, port }: { host: string; port: number }): WitnessReader {
+export function readEffectLog({ host, port }: { host: string; port: number }): EffectLogReader {
   const client = new Redis({ host, port, maxRetriesPerRequest: null });
   client.on("error", () => {});
   return {
@@ -41,16 +41,16 @@ export function readWitness({ host, port }: { host: string; port: number }): Wit
       await client.flushall();
     },
     async entries() {
-      const entries: WitnessEntry[] = [];
+      const entries: EffectLogEntry[] = [];
       for (let after = "-"; ; ) {
-        const page = await client.xrange(witnessKeys.log, after, "+", "COUNT", PAGE);
+        const page = await client.xrange(effectLogKeys.log, after, "+", "COUNT", PAGE);
         for (const [, fields] of page) entries.push(parseEntry(fields));
         if (page.length < PAGE) return entries;
         after = `(${page.at(-1)?.[0]}`;
       }
     },
     async surplus() {
-      const [effects, jobs] = await Promise.all([client.xlen(witnessKeys.log), client.scard(witnessKeys.jobs)]);
+      const [effects, jobs] = await Promise.all([client.xlen(effectLogKeys.log), client.scard(effectLogKeys.jobs)]);
       // The two numbers are read one after the other, while effects come in.
       return Math.max(0, effects - jobs);
     },
@@ -60,7 +60,7 @@ export function readWitness({ host, port }: { host: string; port: number }): Wit
   };
 }
 
-function parseEntry(fields: readonly string[]): WitnessEntry {
+function parseEntry(fields: readonly string[]): EffectLogEntry {
   const values: Record<string, string> = {};
   for (let index = 0; index + 1 < fields.length; index += 2) values[fields[index]!] = fields[index + 1]!;
   const { execution = "", effect = "", job = "", key = "", document = "", outcome } = values;
@@ -71,7 +71,7 @@ function parseEntry(fields: readonly string[]): WitnessEntry {
     job,
     key,
     fencingToken: number("fencingToken"),
-    outcome: outcome as WitnessEntry["outcome"],
+    outcome: outcome as EffectLogEntry["outcome"],
   };
   if (document === "") return entry;
   return { ...entry, document, value: number("value"), version: number("version"), readVersion: number("readVersion") };
@@ -85,7 +85,7 @@ interface EffectOwner {
   fencingToken?: number | undefined;
 }
 
-export interface WitnessClient {
+export interface EffectLogClient {
   /** The effect log as one execution of a job sees it. */
   forExecution(owner: EffectOwner): Witness;
   close(): void;
@@ -127,7 +127,7 @@ interface EffectClient extends Redis {
 }
 
 /** Connects to the effect log directly, so that no fault affects the connection. */
-export function connectWitness(node: LockNode, { enforceFencing }: { enforceFencing: boolean }): WitnessClient {
+export function connectEffectLog(node: LockNode, { enforceFencing }: { enforceFencing: boolean }): EffectLogClient {
   const client = new Redis({
     host: node.host,
     port: node.port,
@@ -149,7 +149,7 @@ export function connectWitness(node: LockNode, { enforceFencing }: { enforceFenc
           token = owner.fencingToken,
         }: { document?: string; value?: number; token?: number | undefined } = {},
       ): Promise<EffectOutcome> => {
-        const keys = [witnessKeys.log, witnessKeys.seen, witnessKeys.document(document), witnessKeys.jobs];
+        const keys = [effectLogKeys.log, effectLogKeys.seen, effectLogKeys.document(document), effectLogKeys.jobs];
         const [first, accepted] = await client.effect(
           ...keys,
           owner.execution,
@@ -167,7 +167,7 @@ export function connectWitness(node: LockNode, { enforceFencing }: { enforceFenc
       return {
         record: (effect) => apply(effect, "record"),
         async read(document) {
-          const [value, version] = await client.hmget(witnessKeys.document(document), "value", "version");
+          const [value, version] = await client.hmget(effectLogKeys.document(document), "value", "version");
           readVersions.set(document, Number(version ?? 0));
           return { value: Number(value ?? 0), version: Number(version ?? 0) };
         },
@@ -183,7 +183,7 @@ export function connectWitness(node: LockNode, { enforceFencing }: { enforceFenc
 }
 
 /** The effect log's keys. It holds nothing else, and is emptied before each round. */
-const witnessKeys = {
+const effectLogKeys = {
   /** Stream: one entry per effect, in the order in which they reached the effect log. */
   log: "witness:log",
   /** Set: the jobs with at least one effect. */
