@@ -43,7 +43,8 @@ export interface RunOrder {
 export interface Remarks {
   /** Warnings by subject. A search keeps the first for each subject. */
   warnings: Record<string, string>;
-  limits: Limit[];
+  /** With `needsExample`, the report adds the faults of the shortest schedule that showed the limit. */
+  limits: (Limit & { needsExample?: boolean })[];
   assumptions: Assumption[];
   /** The fields that a comparison has left out as noise. */
   masked: string[];

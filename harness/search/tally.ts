@@ -1,4 +1,4 @@
-import { NO_BUSY_LOOP } from "../contracts/command-fault.ts";
+import { type CommandFault, describeFault, NO_BUSY_LOOP } from "../contracts/command-fault.ts";
 import { addEvidence, type Support, weighEvidence } from "../verdict/evidence.ts";
 import { nameFaults } from "../verdict/finding-key.ts";
 import { NEEDS } from "../verdict/needs.ts";
@@ -16,8 +16,7 @@ export class Tally {
   schedules = 0;
   /** At each index, the schedules in which so many faults struck. */
   readonly schedulesByFaults: number[] = [];
-  /** Tolerated failures, without duplicates. */
-  readonly limits: Limit[] = [];
+  private readonly seenLimits: { limit: Limit; example: readonly CommandFault[] }[] = [];
   readonly assumptions: Assumption[] = [];
   private readonly held = new Map<string, number>();
   private readonly support = new Map<string, Support>();
@@ -37,10 +36,25 @@ export class Tally {
     return [...this.faultCombinations.values()];
   }
 
+  /** Each limit once, with its example if it has one. */
+  get limits(): Limit[] {
+    return this.seenLimits.map(({ limit, example }) => {
+      const faults = example.map((fault) => describeFault(fault)).join(" ");
+      return faults ? { ...limit, message: `${limit.message} Shortest example: ${faults}` } : limit;
+    });
+  }
+
+  private noteLimit(limit: Limit, example: readonly CommandFault[]): void {
+    const known = this.seenLimits.find((one) => isSameLimit(one.limit, limit));
+    const sumMs = (faults: readonly CommandFault[]) => faults.reduce((sum, { ms = 0 }) => sum + ms, 0);
+    if (!known) this.seenLimits.push({ limit, example });
+    else if ((example.length - known.example.length || sumMs(example) - sumMs(known.example)) < 0)
+      Object.assign(known, { limit, example });
+  }
+
   add(run: Observed): void {
     const { checked, situations, violation, gap, crashes, struck, passedOver = [], isCutShort, remarks } = run;
-    for (const limit of remarks?.limits ?? [])
-      if (!this.limits.some((known) => isSameLimit(known, limit))) this.limits.push(limit);
+    for (const { needsExample, ...limit } of remarks?.limits ?? []) this.noteLimit(limit, needsExample ? struck : []);
     for (const assumption of remarks?.assumptions ?? [])
       if (!this.assumptions.some(({ name }) => name === assumption.name)) this.assumptions.push(assumption);
     this.schedules += 1;

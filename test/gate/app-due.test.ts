@@ -23,6 +23,9 @@ describe("harness app --virtual --due", { timeout: 300_000 }, () => {
     expect(exitCode).toBe(0);
     expect(held).toEqual(expect.arrayContaining(["at most once", "recovery"]));
     expect(JSON.stringify(result.limits)).toContain("no server could run");
+    expect(JSON.stringify(result.limits)).toMatch(/missed after a worker crash[^}]*Shortest example: [^}]*was killed/);
+    expect(JSON.stringify(result.limits)).toContain("although no worker had crashed");
+    expect(result.statusReason).toContain("not guaranteed");
   });
 
   test("a lock that is released does not survive clocks that differ, also in a replay", async () => {

@@ -20,6 +20,7 @@ import type { ProcessOwner } from "../../simulation/process/simulation-process.t
 import { pickKey } from "../../verdict/finding-key.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
+import type { Limit } from "../library.ts";
 import { findTestRunner, formatTestFile, nameTestFile } from "../regression-test.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
@@ -238,7 +239,11 @@ function storeTimeline(timeline: RecordedTimeline, run: Run<"simulation">, folde
 }
 
 export function reasonOf(
-  { properties, schedules }: Pick<Explored, "properties" | "schedules">,
+  {
+    properties,
+    schedules,
+    limits = [],
+  }: Pick<Explored, "properties" | "schedules"> & { limits?: readonly Limit[] | undefined },
   mode: SimulationResult["mode"],
 ): string {
   const violated = properties.find(isNewViolation);
@@ -251,7 +256,7 @@ export function reasonOf(
     return mode === "real" ? "It did not happen on real processes and a real Redis." : `"${open.name}" was not tested.`;
   if (properties.some(isKnownViolation)) return explainKnownOnly({ properties });
   return mode === "search"
-    ? `Every property held in ${plural(schedules, "schedule")}.`
+    ? `All checks passed in ${plural(schedules, "schedule")}${limits.length > 0 ? ", apart from the failures listed as not guaranteed" : ""}.`
     : "This schedule no longer violates a property.";
 }
 

@@ -23,6 +23,7 @@ import { describeSharedKey } from "../result/diagnosis.ts";
 import { describeLongWait, NOBODY_COULD_RUN, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
 import { listStruckServers } from "./causes.ts";
 import { findStopBeforeRepeat } from "./deploys.ts";
+import { describeExpiredLease } from "./expired-lease.ts";
 import { hasQuietHour } from "./loads.ts";
 import { describeSilences } from "./residue.ts";
 
@@ -89,17 +90,29 @@ function describeLateness({ units }: Harm): string {
 }
 
 /** The sentence of a harm that is a limit. Undefined: the report has none. */
-export function describeLimit({ recorder, ticker }: Service, { guarantee }: AppRecord, harm: Harm): string | undefined {
+export function describeLimit(
+  { recorder, ticker, place }: Service,
+  { guarantee }: AppRecord,
+  harm: Harm,
+): string | undefined {
   const { excuse, kind, trial } = harm;
   if (excuse === "long timeout") {
     if (isLate(harm)) return `${describeLateness(harm)} To set a bound, use --recover-within.`;
     return describeLongWait(listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs, recorder.events);
   }
-  if (!ticker) return undefined;
-  if (excuse === "unavoidable") return NOBODY_COULD_RUN;
-  const what = kind === "lost" ? "was missed" : "ran twice";
-  const cause = trial.graceful ? "SIGTERM" : "a failure";
-  return excuse === "guarantee" ? `A tick ${what} after ${cause}, as ${guarantee} allows.` : undefined;
+  if (excuse === "unavoidable")
+    return kind === "lost" ? NOBODY_COULD_RUN : "A request waited for a worker that the test had paused or killed.";
+  if (excuse !== "guarantee") return undefined;
+  const what = kind === "twice" ? "ran twice" : ticker ? "was missed" : "was lost";
+  const hasCrashed =
+    place.scene.exits.some(({ signal }) => signal === "SIGKILL") ||
+    listWorkerEvents(recorder.events, "crashed").length > 0;
+  const cause = trial.graceful
+    ? "after SIGTERM"
+    : hasCrashed
+      ? "after a worker crash"
+      : "although no worker had crashed";
+  return `A ${ticker ? "tick" : "job"} ${what} ${cause}. --guarantee ${guarantee} allows that.`;
 }
 
 function describeOrigin(crash: Crash | undefined): string[] {
@@ -209,6 +222,7 @@ function describeRepeat(service: Service, record: AppRecord, harm: Harm): string
   const { nameWorker } = service;
   const effects = realEffects(harm.units[0]!);
   const stop = findStopBeforeRepeat(service, harm.units[0]!);
+  const cause = describeExpiredLease(service, effects) ?? (wasPausedAtTick(service) && LATE_TIMER_HINT);
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
     `${nameJob(service, harm)} was done ${times}.${describeOtherJobsAndGuarantee(record, harm)}`,
@@ -219,7 +233,7 @@ function describeRepeat(service: Service, record: AppRecord, harm: Harm): string
           `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? duration(atNs)}: ${text}`,
       ),
     ...(stop ? [`Before the repeat, ${describeStop(stop, nameWorker(stop.worker))}.`] : []),
-    ...(wasPausedAtTick(service) ? [LATE_TIMER_HINT] : []),
+    ...(cause ? [cause] : []),
   ];
 }
 

@@ -20,6 +20,7 @@ import { RECONNECT_MS } from "../trial/recovery-bound.ts";
 import { findsOwnWork, msToNs, nsToMs } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
 import { watchDeploys } from "./deploys.ts";
+import { keepExecutedCommands } from "./expired-lease.ts";
 import { waitForLateJobs } from "./late-work.ts";
 import { listLoads, offerLoad } from "./loads.ts";
 import { describeResidue, findResidue, type Leftover } from "./residue.ts";
@@ -37,6 +38,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   const stored = openStoredWork(service);
   const findUntaken = watchUntakenJobs(service, stored);
   const warnOfDeploys = watchDeploys(service);
+  keepExecutedCommands(service);
   await service.start();
   place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {

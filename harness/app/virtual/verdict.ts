@@ -177,7 +177,8 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   scene.remarks.assumptions.push(...findAssumptions(plan, record, readRecord));
   for (const harm of harms) {
     const message = describeLimit(service, record, harm);
-    if (message) scene.remarks.limits.push({ property: harm.property, message });
+    if (message)
+      scene.remarks.limits.push({ property: harm.property, message, needsExample: harm.excuse === "guarantee" });
   }
   if (service.wasStartStruck && harms.some(({ property }) => property === "no crash"))
     scene.remarks.warnings.start =

@@ -6,6 +6,7 @@ import { UsageError } from "../../core/errors.ts";
 import { findOwnAddresses, redirectAddresses } from "../../core/own-servers/own-servers.ts";
 import { remembered } from "../../core/remembered.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../postgres/address.ts";
+import type { CommandLine } from "../../simulation/redis/model.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { Loader } from "../../simulation/scene/loader.ts";
@@ -44,6 +45,8 @@ const commands = new Map<string, NodeCommand>();
 
 /** The user's program in a simulation, with all that gives it work and writes down what it does. */
 export class Service {
+  /** The first commands that Redis has executed, kept to explain a duplicate. */
+  readonly executed: { command: CommandLine; worker: number; atNs: number }[] = [];
   readonly plan: AppPlan;
   readonly place: AppPlace;
   readonly sim: Sim;

@@ -1,0 +1,47 @@
+// Explains a duplicate in virtual time by a lease that expired during the job.
+import { cut } from "../../core/secrets.ts";
+import { duration } from "../../core/words.ts";
+import { hasRole } from "../../program/queues.ts";
+import { listEffects } from "../../program/record/events.ts";
+import type { Service } from "../../program/virtual/service.ts";
+import { createLockReader } from "../infer/lock-traffic.ts";
+import type { Effect } from "../judge/record.ts";
+
+const MAX_COMMANDS = 10_000;
+
+/** Only stores the commands. Finding the locks in them would slow down every schedule. */
+export function keepExecutedCommands({ place, workers, recorder, executed }: Service): void {
+  const { traffic } = place.scene;
+  const { onExecuted } = traffic;
+  traffic.onExecuted = (command, sender) => {
+    onExecuted?.(command, sender);
+    if (executed.length < MAX_COMMANDS)
+      executed.push({ command, worker: sender ? workers.indexOf(sender) + 1 : 0, atNs: recorder.now() });
+  };
+}
+
+/** Undefined unless the worker of one effect got a lock that had expired while the worker of the other was still working. */
+export function describeExpiredLease(
+  { executed, recorder, nameWorker }: Service,
+  effects: readonly Effect[],
+): string | undefined {
+  const readLocks = createLockReader();
+  const leases = new Map<string, { worker: number; leaseMs: number; atNs: number }>();
+  let description: string | undefined;
+  for (const { command, worker, atNs } of executed) {
+    const hasLaterEffect = (one: number) => effects.some((effect) => effect.worker === one && effect.atNs > atNs);
+    for (const { step, key, leaseMs = Infinity } of readLocks({ ...command, serverMs: command.atMs, worker })) {
+      const old = leases.get(key);
+      if (step === "released") leases.delete(key);
+      if (step === "granted" || step === "extended") leases.set(key, { worker, leaseMs, atNs });
+      if (step !== "granted" || !old || old.worker === worker || atNs < old.atNs + old.leaseMs * 1e6) continue;
+      // A key that is meant to expire, such as the claim of an earlier tick, was followed by another effect of its holder.
+      const hasFinished = listEffects(recorder.events).some(
+        (one) => one.worker === old.worker && one.atNs > old.atNs && one.atNs < atNs,
+      );
+      if (!hasFinished && !hasRole("recheck", key) && hasLaterEffect(old.worker) && hasLaterEffect(worker))
+        description = `The lock ${cut(key, 80)} expired after ${duration(old.leaseMs * 1e6)}, while ${nameWorker(old.worker)} was still working, and ${nameWorker(worker)} acquired it.`;
+    }
+  }
+  return description;
+}
