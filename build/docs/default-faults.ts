@@ -60,7 +60,7 @@ const explanations: Record<DefaultFaultName, Explanation> = {
     source: `[process pauses](${LOCKING})`,
   },
   "worker-kill": {
-    effect: "SIGKILL when a job is claimed, around the effect, and before an `EXPIRE`",
+    effect: "a crash at [every step of one job](app.md#worker-crashes), or SIGKILL at chosen moments",
     source: `[the end of the grace period](${PODS})`,
   },
   reset: {

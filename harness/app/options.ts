@@ -154,7 +154,7 @@ export const appOptions = {
     split: false,
     examples: ["job-lock=lock:*", "no-job-names"],
     summary:
-      "State what the run would guess: job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls or separate-trials. With no- in front, the opposite",
+      "State what the run would guess: job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials. With no- in front, the opposite",
   }),
 
   start: option({

@@ -1,6 +1,7 @@
 // Tells the programs whose clock libfaketime cannot move: it replaces functions of glibc, which these do not call.
-import { closeSync, openSync, readSync } from "node:fs";
+import { closeSync, openSync, readlinkSync, readSync } from "node:fs";
 import { basename } from "node:path";
+import { listOpenFiles, listTcpSockets } from "../core/open-files.ts";
 
 /** The loader's name and Go's note come right after the headers of an ELF file. */
 const HEAD_BYTES = 8_192;
@@ -15,6 +16,29 @@ export function explainFixedClock(file: string): string | undefined {
   if (head.includes(GO_NOTE)) return `${name} is a Go program, which asks the kernel for the time`;
   if (head.includes("/ld-musl")) return `${name} uses musl in place of glibc`;
   return isStatic(Buffer.from(head, "latin1")) ? `${name} is a static binary, which loads no library` : undefined;
+}
+
+/** Like `explainFixedClock`, for a running program. Only processes with a TCP socket count, so a helper such as esbuild does not. */
+export function explainFixedProcesses(pids: readonly number[]): string | undefined {
+  const sockets = new Set([...listTcpSockets("tcp"), ...listTcpSockets("tcp6")].map(({ name }) => name));
+  const explain = (some: readonly number[]) =>
+    some
+      .flatMap(findExecutable)
+      .filter((file) => !/\/((ba|da|z)?sh|make)$/.test(file))
+      .map(explainFixedClock);
+  const clients = pids.filter((pid) => listOpenFiles(pid).some(({ name }) => sockets.has(name)));
+  if (clients.length > 0) return explain(clients).find((reason) => reason !== undefined);
+  const reasons = explain(pids);
+  return reasons.includes(undefined) ? undefined : reasons[0];
+}
+
+function findExecutable(pid: number): string[] {
+  try {
+    return [readlinkSync(`/proc/${pid}/exe`)];
+  } catch {
+    // The process has ended.
+    return [];
+  }
 }
 
 const PT_INTERP = 3;

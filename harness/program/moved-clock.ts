@@ -1,7 +1,8 @@
 // The wall clock of one set of servers and of its workers, which libfaketime sets.
 import { chmodSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { CLOCK_FILE, followClockFile, WALL_CLOCK_ONLY } from "../redis/faketime.ts";
+import { CLOCK_FILE, followClockFile, preloadInRedis, WALL_CLOCK_ONLY } from "../redis/faketime.ts";
+import type { RedisInstallation } from "../redis/find-system.ts";
 import type { Environment } from "./shell.ts";
 
 /** Servers follow each move at once. A program keeps the clock with which it has started, because its timers would not notice a move. */
@@ -40,6 +41,11 @@ export class MovedClock {
     this.offsetS += stepS;
     publish(this.file, `${formatOffset(this.offsetS)}\n`);
     return stepS * 1000;
+  }
+
+  /** The environment in which a Redis server follows this clock. @throws Error with the reason if it cannot */
+  async makeRedisEnvironment(redis: RedisInstallation): Promise<Record<string, string>> {
+    return followClockFile((await preloadInRedis(redis))(this.library), this.file);
   }
 
   /** The environment of a program that starts now. @param behindS by how much its clock is wrong */

@@ -56,8 +56,10 @@ export type EffectSource = z.infer<typeof effectSourceSchema>;
 
 export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as const;
 
-/** The number of the job that is delivered twice. The jobs of the trials follow it. */
+/** Job numbers are never reused in a run, because the program may remember a job in a place that the run cannot reset. */
 export const REDELIVERED_ID = 1;
+/** The job whose worker is killed at each step, and the job that then checks whether the queue still works. */
+export const CRASH_IDS = { job: 2, probe: 3 };
 
 /** The name of the step that has the faults of `--faults`. */
 export const GIVEN_STEP = "trouble";
@@ -92,6 +94,8 @@ export const appPlanSchema = z.object({
   backgroundWithinMs: z.number().optional(),
   /** A job is delivered twice on warm processes: before the trials, or in place of them. Absent: never, as in the plans of 0.4. */
   redelivery: z.enum(["first", "alone"]).optional(),
+  /** Whether `worker-kill` tries every step of one job. Absent in plans before 0.6, which have only timed kills. */
+  killsAtEachStep: z.boolean().optional(),
   /** Patterns that no line of the output may match. */
   never: z.array(z.string()).optional(),
   /** True: each worker serves HTTP, behind a balancer. */

@@ -31,8 +31,7 @@ interface KnownQueue {
   owns?: RegExp;
   /** Only a library whose docs say that a job can run again has it: a key or a table that shows that the library is in use. */
   deliversAgain?: RegExp;
-  /** For a queue in tables: after how long it gives the job of a dead worker to another by default, in ms. */
-  rowTimeoutMs?: number;
+
   /** Where the npm package has its Lua scripts, by the name of the package. */
   scripts?: Readonly<Record<string, string>>;
   reconnectDefect?: ReconnectDefect;
@@ -62,23 +61,33 @@ export const QUEUES: readonly KnownQueue[] = [
     deliversAgain: /^bq:/,
   },
   { name: "Resque", locks: /^resque:/, givenUp: /^resque:failed$/, owns: /^resque:/ },
-  { name: "RQ", locks: /^rq:/, timed: /^rq:wip:[^:]+$/, givenUp: /^rq:failed:[^:]+$/, owns: /^rq:/ },
+  {
+    name: "RQ",
+    locks: /(^|:)rq:/,
+    timed: /(^|:)rq:(wip|scheduled):[^:]+$/,
+    givenUp: /(^|:)rq:failed:[^:]+$/,
+    owns: /(^|:)rq:/,
+    noJobs: /(^|:)rq:(queues$|workers?(:|$)|finished:)/,
+  },
   {
     name: "Sidekiq",
     open: /(^|:)(retry|schedule)$/,
-    timed: /^retry$/,
+    timed: /(^|:)retry$/,
+    // Sidekiq 7 and 8 keep execution metrics in `j|TIME`, and Sidekiq 8 keeps histograms in `h|CLASS-TIME`.
+    noJobs: /(^|:)(stat:(processed|failed)|(queues|processes)$|[jh]\|)/,
     givenUp: /(^|:)dead$/,
-    owns: /^(stat:(processed|failed)|(queues|processes|retry|schedule|dead)$)|:[\da-f]{12}(:workers|:work|-signals)?$/,
+    owns: /^([jh]\||stat:(processed|failed)|(queues|processes|retry|schedule|dead)$)|:[\da-f]{12}(:workers|:work|-signals)?$/,
     deliversAgain: /^processes$/,
   },
   {
     name: "Celery",
-    open: /(^|:)unacked$/,
+    // `global_keyprefix` puts any text before these names, with or without a separator.
+    open: /unacked$/,
     timed: /unacked_index$/,
-    noJobs: /^_kombu\.binding\./,
-    running: /^unacked$/,
-    owns: /^(unacked|_kombu\.|celery-task)/,
-    deliversAgain: /^_kombu\.binding\./,
+    noJobs: /_kombu\.binding\./,
+    running: /unacked$/,
+    owns: /unacked(_index|_mutex)?$|_kombu\.|celery-task/,
+    deliversAgain: /_kombu\.binding\./,
     reconnectDefect: {
       connects: /^PUBLISH .*celeryev\/worker\.online$/,
       heartbeat: /^PUBLISH .*celeryev\/worker\.heartbeat$/,
@@ -92,17 +101,25 @@ export const QUEUES: readonly KnownQueue[] = [
     name: "graphile-worker",
     owns: /^graphile_worker\./,
     deliversAgain: /^graphile_worker\./,
-    rowTimeoutMs: 4 * 3_600_000,
   },
   { name: "Dramatiq", owns: /^dramatiq(:|$)/, deliversAgain: /^dramatiq:/ },
-  { name: "pg-boss", owns: /^pgboss\./, deliversAgain: /^pgboss\./, rowTimeoutMs: 15 * 60_000 },
+  { name: "pg-boss", owns: /^pgboss\./, deliversAgain: /^pgboss\./ },
   { name: "a queue with the usual names", open: /(^|:)(delayed|wip:[^:]+)$/, givenUp: /(^|:)failed(:[^:]+)?$/ },
 ];
 
-type Role = Exclude<keyof KnownQueue, "name" | "rowTimeoutMs" | "scripts" | "reconnectDefect">;
+type Role = Exclude<keyof KnownQueue, "name" | "scripts" | "reconnectDefect">;
 
 /** The queue that uses this key in this role. */
 export const queueWith = (role: Role, key: string): string | undefined =>
   QUEUES.find((queue) => queue[role]?.test(key))?.name;
 
 export const hasRole = (role: Role, key: string): boolean => queueWith(role, key) !== undefined;
+
+/** Finds the queue library that these keys and tables show to be in use, and tells which names belong to it. */
+export function findLibrary(names: readonly string[]): { name: string; owns(name: string): boolean } | undefined {
+  const queue = QUEUES.find(({ owns, deliversAgain = owns }) => names.some((name) => deliversAgain?.test(name)));
+  if (!queue) return undefined;
+  // The key of the stalled-job check shows a custom prefix, such as `{mail}:outbox:`.
+  const prefixes = names.flatMap((name) => (queue.recheck?.test(name) ? name.replace(queue.recheck, ":") : []));
+  return { name: queue.name, owns: (name) => queue.owns?.test(name) || prefixes.some((one) => name.startsWith(one)) };
+}

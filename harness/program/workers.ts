@@ -32,6 +32,8 @@ export interface Workers {
   lastLines(): readonly string[];
   /** Ends all workers, and starts them again. `meanwhile` runs in between, while no worker has a job. */
   restart(meanwhile?: () => Promise<void>): Promise<void>;
+  /** Like `restart`, but with SIGKILL. */
+  crash(meanwhile: () => Promise<void>): Promise<void>;
   /** Stops all workers for good, as a deployment does. Resolves with false if one outlasted its grace. */
   stop(): Promise<boolean>;
   /** Clears the workers away when nothing is judged any more. One that needs longer than this is killed, and not blamed. */
@@ -137,6 +139,13 @@ export function startWorkers(options: WorkersOptions): Workers {
     return atNs;
   }
 
+  async function replaceAll(end: (one: Process) => Promise<unknown>, meanwhile?: () => Promise<void>): Promise<void> {
+    const all = [...processes.values()];
+    await Promise.all(all.map(end));
+    await meanwhile?.();
+    for (const one of all) startAfter(one);
+  }
+
   for (let worker = 1; worker <= count; worker++) start(worker, 1);
   return {
     broken,
@@ -154,12 +163,8 @@ export function startWorkers(options: WorkersOptions): Workers {
     pidOf: (worker) => processOf(worker).program.pid,
     isEnding: (worker) => processOf(worker).isMeantToEnd,
     lastLines: () => linesOf.get(lastWriter) ?? [],
-    async restart(meanwhile) {
-      const all = [...processes.values()];
-      await Promise.all(all.map((one) => terminate(one, STOP_GRACE_MS)));
-      await meanwhile?.();
-      for (const one of all) startAfter(one);
-    },
+    restart: (meanwhile) => replaceAll((one) => terminate(one, STOP_GRACE_MS), meanwhile),
+    crash: (meanwhile) => replaceAll(kill, meanwhile),
     async stop() {
       isOver = true;
       const ends = await Promise.all([...processes.values()].map((one) => terminate(one, STOP_GRACE_MS)));

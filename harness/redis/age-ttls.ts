@@ -48,7 +48,8 @@ export async function ageTtls(admin: Redis, elapsedMs: number, isShared = false)
   for (const db of isShared ? [""] : await listDatabases(admin)) await admin.eval(AGE_KEYS, 0, elapsedMs, "delete", db);
 }
 
-const listDatabases = async (client: Redis): Promise<string[]> =>
+/** The numbers of the databases that have keys. */
+export const listDatabases = async (client: Redis): Promise<string[]> =>
   (await client.info("keyspace")).match(/(?<=^db)\d+(?=:)/gm) ?? [];
 
 /** Like `ageTtls`, but on each primary and for hash fields too. Keys expire with their keyspace event, which takes a few ms. */

@@ -43,6 +43,38 @@ const trialRowSchema = z.object({
 
 export type TrialRow = z.infer<typeof trialRowSchema>;
 
+/** What happens to a job if its worker is killed at one step. */
+const crashStepSchema = z.object({
+  /** The last command or effect before the kill. */
+  after: z.string(),
+  /** The keys and tables that the command changed. */
+  changed: z.array(z.string()),
+  /** `late`: done only after `--recover-within`. `unknown`: still stored, and the clocks could not be moved. */
+  outcome: z.enum(["safe", "lost", "half-done", "repeated", "late", "blocks the queue", "unknown"]),
+  /** An upper bound of the time until a new worker did the job, by the moved clock. */
+  backAfterMs: z.number().optional(),
+  /** The effects and writes that are missing or repeated. */
+  affected: z.array(z.string()).optional(),
+  /** The keys and tables that still hold data of the job. */
+  storedIn: z.array(z.string()).optional(),
+  /** Why the outcome does not fail the run: `--guarantee` allows it, or the gap is inside the queue library. */
+  excuse: z.enum(["guarantee", "library"]).optional(),
+});
+export type CrashStep = z.infer<typeof crashStepSchema>;
+
+export const isCrashFailure = ({ outcome, excuse }: CrashStep): boolean =>
+  outcome !== "safe" && outcome !== "unknown" && !excuse;
+
+const crashStepsSchema = z.object({
+  steps: z.array(crashStepSchema),
+  library: z.string().optional(),
+  /** Why the clocks could not be moved. Absent: they were. */
+  fixedClockReason: z.string().optional(),
+  /** The commands of a loop, of which only the first iterations were tested. */
+  sampledCommands: z.array(z.string()),
+});
+export type CrashSteps = z.infer<typeof crashStepsSchema>;
+
 /** The result of `harness app`: what the program of a user did during the faults. */
 export const appResultSchema = z.object({
   ...envelopeShape,
@@ -82,6 +114,8 @@ export const appResultSchema = z.object({
   }),
   /** The search in which one job came twice, before the trials. Its files are in the folder `redeliver`. Its property and limits also stand in this result. */
   redelivery: oneSimulationSchema.optional(),
+  /** `worker-kill` at every step of one job. Its findings, and its row in `trials`, are part of this result. */
+  crashSteps: crashStepsSchema.optional(),
   /** What helps against the worst finding. */
   help: z.string().nullable(),
   /** The locks of the program, recognised by its Redis commands. */

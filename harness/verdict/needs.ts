@@ -42,6 +42,7 @@ export const NEEDS = {
   // Services.
   "app: guarantee": { jobs: "No job had an effect." },
   "app: recovery": { probes: "No work came after a fault. Give the jobs new names each time that they are added." },
+  "app: crash steps": { "crash points": "No step of a job was tested." },
   "app: check": { checks: "The command of --check never ran." },
   "app: answers": { requests: "No request came to APP_URL." },
   "app: ownership": { locks: "No worker took a lock." },

@@ -1,5 +1,11 @@
 import { groupBy } from "../../harness/core/collections.ts";
-import type { AppResult, FaultOutcome, TrialRow } from "../../harness/results/app-schema.ts";
+import {
+  type AppResult,
+  type CrashSteps,
+  type FaultOutcome,
+  isCrashFailure,
+  type TrialRow,
+} from "../../harness/results/app-schema.ts";
 import { capital, tagOf } from "../../harness/results/causes.ts";
 import type { Block, Cell, ReportDocument, ShownCause } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
@@ -34,6 +40,9 @@ export function appDocument(result: AppResult): ReportDocument {
     evidence: [...worst, ...showRedelivery(result)],
     causes,
     sections: [
+      ...(result.crashSteps
+        ? [{ id: "steps", title: "A worker crash at each step of one job", blocks: [stepTable(result.crashSteps)] }]
+        : []),
       {
         id: "faults",
         title: trials ? "Trials" : "Faults",
@@ -82,7 +91,20 @@ function causesWithTrials({ findings, trials = [] }: AppResult): ShownCause[] {
   });
 }
 
-const MARKS = { violation: { text: "✗ violation", tone: "bad" }, limit: { text: "limit", tone: "plain" } } as const;
+const MARKS = {
+  violation: { text: "✗ violation", tone: "bad" },
+  limit: { text: "not guaranteed", tone: "plain" },
+} as const;
+
+function stepTable({ steps }: CrashSteps): Block {
+  const rows = steps.map((step): Cell[] => [
+    visible(step.after, 60),
+    step.outcome,
+    step.backAfterMs === undefined ? "" : formatDuration(step.backAfterMs),
+    isCrashFailure(step) ? MARKS.violation : step.excuse ? MARKS.limit : "",
+  ]);
+  return { table: { head: ["Killed after", "Job", "Back within", "Failure"], align: "tlrl", rows } };
+}
 
 function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): Block[] {
   if (trials.length === 0) return [];
@@ -161,7 +183,8 @@ export function appHeadline(result: AppResult): string {
   if (status === "unknown") return `Not tested: ${namesIn("not tested", properties)}.`;
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
-    const under = faults.length === 0 ? "without faults" : `through ${plural(faults.length, "fault", "faults")}`;
+    const injected = faults.length + (result.crashSteps?.steps.length ?? 0);
+    const under = injected === 0 ? "without faults" : `through ${plural(injected, "fault", "faults")}`;
     const isPerfect = done > 0 && twice + lost === 0 && !result.limits?.length;
     if (isPerfect)
       return `No job was done twice${expected === null ? "" : ", and none was lost"}: ${all} jobs, ${under}.`;
@@ -177,6 +200,13 @@ export function appHeadline(result: AppResult): string {
   const [undone, repeated] = [share("lost work", lost), share("duplicates", twice)];
   const isStuck = findings.some((one) => one.check === "recovery" && !(undone && one.class === "keeps losing"));
   const ofLocks = findings.flatMap((finding) => (finding.check === "locks" ? finding.class : []));
+  const crashes = (result.crashSteps?.steps ?? []).filter(isCrashFailure);
+  if (
+    crashes.length > 0 &&
+    !result.redelivery?.counterexample &&
+    findings.every(({ trial }) => trial === result.trials?.at(-1)?.id)
+  )
+    return `A worker crash is unsafe at ${crashes.length} of the job's ${result.crashSteps?.steps.length} steps.`;
   const wrong = [
     (isStuck || (has("lost work") && !undone)) && "work did not resume",
     undone && `${undone} never done`,

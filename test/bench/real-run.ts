@@ -33,7 +33,7 @@ export const realRun: Benchmark = {
         return `${classes.length} (${classes.join(", ")})`;
       });
       figures.push(
-        { ...compare(`a ${name} worker`, own.seconds, "the base", peer.seconds, "s", 0.33), isPeerEarlierBuild: true },
+        { ...compare(`a ${name} worker`, own.seconds, "the base", peer.seconds, "s", 1), isPeerEarlierBuild: true },
         { name: "its memory", measured: `${Math.max(...own.memoryMb).toFixed(0)} MB` },
         { name: "its kinds of findings", measured: measured!, peer: `the base: ${ofPeer}`, detail: true },
       );

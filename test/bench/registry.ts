@@ -25,6 +25,7 @@ import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
 import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
+import { workerKill } from "./worker-kill.ts";
 
 /** Every benchmark, in the order of the table: the main results come first. */
 export const benchmarks: readonly Benchmark[] = [
@@ -36,6 +37,7 @@ export const benchmarks: readonly Benchmark[] = [
   loadGenerator,
   app,
   realRun,
+  workerKill,
   redelivery,
   convergeRunner,
   startup,

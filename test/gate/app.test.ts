@@ -27,11 +27,11 @@ test
 test
   .runIf(hasRedis)
   .concurrent(
-    "a producer of which nothing arrives is run for one job to deliver twice, and one of the trials",
+    "a producer of which nothing arrives is run for one job to deliver twice, one to crash, and one of the trials",
     async ({ expect }) => {
       const file = join(home, "elsewhere");
       const { exitCode, stderr } = await runApp([...sent, "--workers", "1", "--start", `echo {id} >> ${file}`], worker);
-      expect({ exitCode, added: readFileSync(file, "utf8") }).toEqual({ exitCode: 64, added: "1\n2\n" });
+      expect({ exitCode, added: readFileSync(file, "utf8") }).toEqual({ exitCode: 64, added: "1\n2\n4\n" });
       expect(stderr).toContain("Neither the Redis of this run nor a worker received anything");
     },
   );

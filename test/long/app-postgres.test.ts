@@ -120,13 +120,13 @@ describe.skipIf(bin === undefined)("faults of a worker that claims rows", { time
     const { result, states, why } = await run(...atLeastOnce, "--env", `CLAIM=${claim}`);
     expect(states["at least once"], why).toBe("violated");
     expect(JSON.stringify(result?.findings)).toContain("'taken'");
-    expect(JSON.stringify(result)).toContain("abandoned-row");
+    expect(why).toContain("may still be in PostgreSQL");
   });
 
-  test("leave it open whether a job with a long timeout is lost", async ({ expect }) => {
-    const { states, why } = await run(...atLeastOnce, "--env", "TIMEOUT=15 minutes");
-    expect(states["at least once"], why).toBe("not tested");
-    expect(why).toContain("--recover-within");
+  test("lose no job that has a long timeout", async ({ expect }) => {
+    const { result, states, why } = await run(...atLeastOnce, "--env", "TIMEOUT=15 minutes");
+    expect(states["at least once"], why).toBe("held");
+    expect(result?.jobs.lost).toBe(0);
   });
 
   test("repeat a job whose row comes back after its effect", async ({ expect }) => {

@@ -42,6 +42,11 @@ export const areas: Area[] = [
     ),
     tests: [`${unit}/scenario/judge.test.ts`],
   },
+  { sources: ["harness/app/infer"], tests: [`${unit}/app/*.test.ts`] },
+  {
+    sources: ["harness/scenario/jobs/crash/judge.ts", "harness/program/clock-jumps.ts"],
+    tests: [`${unit}/scenario/crash-judge.test.ts`],
+  },
   { sources: ["harness/app/judge"], tests: [`${unit}/app/judge.test.ts`] },
   {
     sources: ["harness/program/effects.ts", "harness/program/effect-lists.ts"],

@@ -73,11 +73,14 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
       `--guarantee counts the effects of jobs. ${advise(EFFECT_OPTIONS, "guarantee")}`,
     ],
     [
-      mode.work === "jobs" && values.scenario !== undefined && plan.redelivery === undefined,
+      mode.work === "jobs" && values.scenario !== undefined && plan.redelivery === undefined && !plan.killsAtEachStep,
       "Beside jobs, --scenario serves only the fault redeliver, which this run does not have. Leave out --scenario.",
     ],
     [
-      mode.work === "jobs" && values.backgroundWithin !== undefined && plan.redelivery === undefined,
+      mode.work === "jobs" &&
+        values.backgroundWithin !== undefined &&
+        plan.redelivery === undefined &&
+        !plan.killsAtEachStep,
       "Beside jobs, --background-within serves only the fault redeliver, which this run does not have. Leave out --background-within.",
     ],
   ];

@@ -5,7 +5,7 @@ import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../program
 import { parseTimetable } from "../../program/timetable.ts";
 import { type AppValues, listAddable } from "./contradictions.ts";
 import type { Mode } from "./modes.ts";
-import { planRedelivery } from "./redelivery-plan.ts";
+import { planRedelivery, planSteppedKills } from "./redelivery-plan.ts";
 
 /**
  * Reads each value. `refuseContradictions` checks whether they make sense together.
@@ -32,6 +32,7 @@ export function readPlan(values: AppValues, command: readonly string[], mode: Mo
     backgroundWithinMs: values.backgroundWithin,
     http: values.http || values.request !== undefined || mode.work === "actions",
     redelivery: planRedelivery(values, mode),
+    killsAtEachStep: mode.runner === "trials" ? planSteppedKills(values) : undefined,
     answerWithinMs: values.answerWithin,
     recoverWithinMs: values.recoverWithin,
     startWithinMs: values.startWithin,
@@ -81,7 +82,7 @@ function readStatement(written: string): [string, boolean] {
   throw badValue(
     "assume",
     written,
-    "write job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls or separate-trials, or one of them after no-",
+    "write job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials, or one of them after no-",
   );
 }
 

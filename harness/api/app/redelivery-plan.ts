@@ -1,4 +1,5 @@
-// Decides whether a real run of jobs delivers one of them twice, and whether trials follow.
+// Decides which faults a real run tests on a single job, before its timed trials.
+import type { DefaultFaultName } from "../../app/default-faults.ts";
 import { impossible } from "../../core/errors.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { AppValues } from "./contradictions.ts";
@@ -9,16 +10,15 @@ export const REDELIVER = "redeliver";
 /** Named beside `redeliver`, these turn its two limits into violations. */
 const STRICT_REDELIVERY_FAULTS = ["worker-stop", "worker-kill"];
 
-export function wantsRedelivery({ faults, onlyFaults, skipFaults }: AppValues): boolean {
-  return (
-    faults.length === 0 &&
-    !skipFaults.includes(REDELIVER) &&
-    (onlyFaults.length === 0 || onlyFaults.includes(REDELIVER))
-  );
+export function wantsRedelivery(values: AppValues): boolean {
+  return wantsFault(values, REDELIVER);
 }
 
-/** Why the jobs of these options cannot be delivered twice. Undefined: they can. */
-export function findRedeliveryObstacle(values: AppValues): string | undefined {
+export const wantsFault = ({ faults, onlyFaults, skipFaults }: AppValues, fault: DefaultFaultName): boolean =>
+  faults.length === 0 && !skipFaults.includes(fault) && (onlyFaults.length === 0 || onlyFaults.includes(fault));
+
+/** Why these options allow no fault that steps through one job. Undefined: they do. */
+export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName): string | undefined {
   const { start, bullmq, http, topology, redis, effectCommand, onlyFaults } = values;
   if ((start ?? bullmq) === undefined) return "it needs the jobs of --start or --bullmq";
   if (http) return "with --http, the command of --start sends requests, and adds no job itself";
@@ -26,7 +26,7 @@ export function findRedeliveryObstacle(values: AppValues): string | undefined {
   if (effectCommand !== undefined) return "it cannot put back what --effect-command reads";
   // A command that adds all jobs may have none left for the trials.
   const isBatch = start !== undefined && !start.includes("{id}");
-  return isBatch && !onlyFaults.includes(REDELIVER) ? "--start has no {id}, so it runs only if you name it" : undefined;
+  return isBatch && !onlyFaults.includes(fault) ? "--start has no {id}, so it runs only if you name it" : undefined;
 }
 
 /** @throws UsageError if the user has named the fault, and it cannot be injected */
@@ -34,7 +34,7 @@ export function planRedelivery(values: AppValues, mode: Mode): AppPlan["redelive
   if (mode.runner !== "trials" || !wantsRedelivery(values)) return undefined;
   const { onlyFaults, effect, effectFile, effectSql, effectHttp, check, never, recoverWithin } = values;
   const isNamed = onlyFaults.includes(REDELIVER);
-  const obstacle = findRedeliveryObstacle(values);
+  const obstacle = findSteppingObstacle(values, REDELIVER);
   if (obstacle && isNamed)
     throw impossible(`--only-faults ${REDELIVER}: ${obstacle}. Change that, or name another fault.`);
   if (obstacle) return undefined;
@@ -44,4 +44,12 @@ export function planRedelivery(values: AppValues, mode: Mode): AppPlan["redelive
   const needsTrial = (fault: string) =>
     fault !== REDELIVER && (hasProperty || !STRICT_REDELIVERY_FAULTS.includes(fault));
   return isNamed && !onlyFaults.some(needsTrial) ? "alone" : "first";
+}
+
+export const NO_STEPPED_KILLS = "no-restorable-state";
+
+export function planSteppedKills(values: AppValues): boolean {
+  const hasEffects = (values.effect ?? values.effectFile ?? values.effectSql ?? values.effectHttp) !== undefined;
+  const isWanted = wantsFault(values, "worker-kill") && !values.assume.includes(NO_STEPPED_KILLS);
+  return hasEffects && isWanted && !findSteppingObstacle(values, "worker-kill");
 }

@@ -1,3 +1,4 @@
+import type { DefaultFaultName } from "../../app/default-faults.ts";
 import { appOptions } from "../../app/options.ts";
 import { expandAppFaults, makeFaultContext } from "../../app/real/fault-language.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
@@ -10,7 +11,7 @@ import { baseFolder, pathOf } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";
 import { type RequestContext, replayCommand, resolveRequest } from "../request.ts";
 import type { Mode } from "./modes.ts";
-import { findRedeliveryObstacle, REDELIVER, wantsRedelivery } from "./redelivery-plan.ts";
+import { findSteppingObstacle, REDELIVER, wantsFault } from "./redelivery-plan.ts";
 import type { AppRequest } from "./run.ts";
 import type { GivenToApp } from "./stored-options.ts";
 
@@ -55,7 +56,10 @@ export async function makeAppRequest({ options, command, context, plan }: Checke
   const request = await resolveRequest("app", appTable, options, context, { seed });
   const program = formatProgram(command);
   const hasQueue = (values.start ?? values.bullmq) !== undefined && !values.http;
-  const obstacle = hasQueue && wantsRedelivery(values) && findRedeliveryObstacle(values);
+  const describeSkipped = (fault: DefaultFaultName, name: string = fault) => {
+    const obstacle = hasQueue && wantsFault(values, fault) && findSteppingObstacle(values, fault);
+    return obstacle ? [`${name} (${obstacle})`] : [];
+  };
   const { skipFaults: _, onlyFaults: __, bail: ___, ...ofAllFaults } = appTable;
   return {
     ...request,
@@ -71,7 +75,7 @@ export async function makeAppRequest({ options, command, context, plan }: Checke
       : undefined,
     skipped: values.skipFaults,
     only: values.onlyFaults.filter((name) => name !== REDELIVER),
-    leftOut: obstacle ? [`${REDELIVER} (${obstacle})`] : [],
+    leftOut: [...describeSkipped(REDELIVER), ...describeSkipped("worker-kill", "worker-kill at every step")],
     bail: values.bail,
     topology,
     primaryName: values.sentinelName,

@@ -9,7 +9,7 @@ import { count } from "../../core/words.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
-import { REDELIVERED_ID, roleOf } from "../../program/plan.ts";
+import { CRASH_IDS, REDELIVERED_ID, roleOf } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { isCoveredBy, selectAccepted } from "../../results/known.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
@@ -45,7 +45,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const { folder } = run;
     let decided: Pick<AppResult, "faultsReason" | "leftOut"> = { faultsReason: null };
-    let first: Pick<AppResult, "redelivery" | "leftOut"> = { leftOut: request.leftOut };
+    let first: Pick<AppResult, "redelivery" | "crashSteps" | "leftOut"> = {};
     const resultOf = (armRounds: readonly ArmRound[], interrupted: string | undefined) =>
       assembleAppResult({
         plan,
@@ -58,7 +58,8 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
           faults: faultRecords(armRounds, request.given?.faults ?? []),
           ...decided,
           redelivery: first.redelivery,
-          leftOut: [...(first.leftOut ?? []), ...(decided.leftOut ?? [])],
+          crashSteps: first.crashSteps,
+          leftOut: [...request.leftOut, ...(first.leftOut ?? []), ...(decided.leftOut ?? [])],
           interrupted,
         },
       });
@@ -72,10 +73,15 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         first = await (await import("./redeliver-first.ts")).redeliverFirst(request.redelivery, folder, io);
       io.signal.throwIfAborted();
       const known = selectAccepted(request.accepted ?? [], "app", [nameProgram(plan.command, config.role)]);
-      if (
+      const shouldBail = () =>
         request.bail &&
-        readFindingsAndCoverage(resultOf([], undefined))!.found.some((found) => !isCoveredBy(known, found))
-      ) {
+        readFindingsAndCoverage(resultOf([], undefined))!.found.some((found) => !isCoveredBy(known, found));
+      if (plan.killsAtEachStep && redis && !shouldBail()) {
+        const stepped = await (await import("./crash-steps.ts")).runCrashSteps(request, redis, run, io);
+        first = { ...first, ...stepped, leftOut: [...(first.leftOut ?? []), ...stepped.leftOut] };
+        run.save(NOT_JUDGED);
+      }
+      if (shouldBail()) {
         decided.leftOut = ["all trials (--bail)"];
         return resultOf([], undefined);
       }
@@ -84,8 +90,9 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       decided = await runAppExperiment({
         ...request,
         known,
-        // The program may remember that job in a place that the run does not reset.
-        usedIds: request.redelivery ? REDELIVERED_ID : 0,
+        usedIds: plan.killsAtEachStep ? CRASH_IDS.probe : request.redelivery ? REDELIVERED_ID : 0,
+        // Only timed trials evaluate --check and --never.
+        hasTestedKills: first.crashSteps !== undefined && plan.check === undefined && !plan.never?.length,
         redis,
         startedAtMonotonicNs,
         cwd: io.cwd,

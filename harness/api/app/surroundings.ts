@@ -31,7 +31,7 @@ import { setUpDatabase } from "./set-up-database.ts";
 
 type Owner = Pick<Run<"app">, "supervisor" | "breakOff">;
 
-interface SurroundingsOptions {
+export interface SurroundingsOptions {
   plan: AppPlan;
   postgres?: string | undefined;
   topology: string;

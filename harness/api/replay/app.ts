@@ -10,7 +10,7 @@ import { readStoredPlan } from "../../results/stored-document.ts";
 import { EFFECTS_PLACEHOLDER } from "../app/contradictions.ts";
 import { chooseMode } from "../app/modes.ts";
 import { prepareApp } from "../app/prepare.ts";
-import { REDELIVER } from "../app/redelivery-plan.ts";
+import { NO_STEPPED_KILLS, REDELIVER } from "../app/redelivery-plan.ts";
 import { appTable } from "../app/request.ts";
 import type { GivenToApp } from "../app/stored-options.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -39,12 +39,20 @@ export async function appReplay(
     network,
     known: ["none"],
     ...skipNewerFaults(stored, given),
+    ...keepTimedKills(stored, given),
   };
   const pick = <Value>(all: Record<string, Value>) =>
     Object.fromEntries(Object.entries(all).filter(([key]) => key in commonOptions));
   const known = { values: pick(options.values), texts: pick(options.texts), origins: pick(options.origins) };
   const resolved = resolveOptions(appTable, [{ kind: "flag", nameOf: (key) => `${key} in ${path}`, texts }], known);
   return await prepareApp(resolved, given.command, context);
+}
+
+/** Plans before 0.6 had only timed kills. */
+function keepTimedKills({ killsAtEachStep, effects, work }: AppPlan, { options }: GivenToApp): Texts {
+  const hasJobs = effects && (work.from === "bullmq" || "command" in work);
+  const mayBeStepped = hasJobs && !options.faults?.length && chooseMode(options).runner === "trials";
+  return mayBeStepped && killsAtEachStep === undefined ? { assume: [...(options.assume ?? []), NO_STEPPED_KILLS] } : {};
 }
 
 /** A plan of 0.4 had no second delivery, and its jobs had other numbers. */

@@ -2,7 +2,6 @@
 import { kindOf, onlyReads } from "../record/redis-commands.ts";
 import { matchesRows, type SentStatement, tablesOf } from "../record/statements.ts";
 import { listStageWords, type Write } from "./early-writes.ts";
-import { RowTimeouts } from "./row-timeouts.ts";
 
 /** What the jobs of a program do in PostgreSQL before their effects. */
 export interface Claims {
@@ -11,8 +10,6 @@ export interface Claims {
   tables: readonly string[];
   /** True: workers get their jobs from these tables. */
   isQueue: boolean;
-  /** The longest timeout that is known of these tables, in ms. 0: none. */
-  timeoutMs: number;
 }
 
 const MAX_WRITES = 10_000;
@@ -20,17 +17,17 @@ const MAX_WRITES = 10_000;
 export class StatementProfiler {
   /** The writes that outlast their worker. */
   readonly writes: Write[] = [];
-  private readonly timeouts = new RowTimeouts();
+
   private readonly tables = new Map<string, readonly string[]>();
   /** The kinds that met no row, and those that met one, before there was work. */
   private readonly polls = new Set<string>();
   private readonly housekeepingKinds = new Set<string>();
   private readonly answeredPolls = new Map<string, boolean>();
 
-  note(statement: SentStatement, hasWorkBegun: boolean, nowMs?: number): void {
+  note(statement: SentStatement, hasWorkBegun: boolean): void {
     const { worker, atNs, isCommitted, parts } = statement;
     const [kind, keys] = [kindOf(statement), tablesOf(statement)];
-    this.timeouts.note(statement, nowMs);
+
     this.tables.set(kind, keys);
     if (!hasWorkBegun) (matchesRows(statement) ? this.housekeepingKinds : this.polls).add(kind);
     if (!matchesRows(statement) || this.housekeepingKinds.has(kind)) return;
@@ -57,6 +54,6 @@ export class StatementProfiler {
     if (kinds.length === 0) return undefined;
     const tables = [...new Set(kinds.flatMap((kind) => this.tables.get(kind) ?? []))];
     const isQueue = kinds.some((kind) => takes.get(kind) || this.answeredPolls.has(kind));
-    return { kinds: new Set(kinds), tables, isQueue, timeoutMs: this.timeouts.findLongestMs(tables) };
+    return { kinds: new Set(kinds), tables, isQueue };
   }
 }

@@ -15,6 +15,7 @@ export const GUESS_NAMES = [
   "idle-waits",
   "machine-stalls",
   "separate-trials",
+  "restorable-state",
 ] as const;
 
 /** What the user has stated with `--assume`, by the name of the guess. */

@@ -1,9 +1,7 @@
 import { groupBy } from "../../core/collections.ts";
-import { duration } from "../../core/words.ts";
 import { type AppPlan, listRoles, servesHttp } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import {
-  type Allowance,
   type AppEvent,
   type CommandEvent,
   type EffectEvent,
@@ -20,7 +18,6 @@ import { beforeSecondBatch, type JobNames, learnJobNames } from "./job-names.ts"
 import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
 import type { TickProfile } from "./tick-profile.ts";
-import { guessHeartbeat, readTimeoutMs } from "./timeouts.ts";
 
 /** What the baseline shows about a program. The default faults, and the time that the run waits, follow from it. */
 export interface Profile extends BaselineFacts {
@@ -37,12 +34,9 @@ export interface Profile extends BaselineFacts {
   jobLocks: readonly SeenLock[];
   /** The longest lease of these locks that a run can wait for, in ms. null: there is none. */
   leaseMs: number | null;
-  /** How long the program may wait until it gives the job of a dead worker to another, in ms: its lease or timeout, and two searches. */
+  /** How long the program may wait until it gives the job of a dead worker to another, in ms: the TTL of its lock, plus two checks for stalled jobs. */
   timeoutsMs: number;
-  /** The part of `timeoutsMs` that rests on a guess. */
-  guessedTimeout: Allowance | undefined;
-  /** A timeout of the program that is too long to wait for, in ms. */
-  longTimeoutMs: number | undefined;
+
   /** The usual time from taking a job to its effect, in ms. */
   jobMs: number;
   /** The longest job, or the longest time between two effects, in ms. */
@@ -92,15 +86,15 @@ export interface BaselineFacts {
 }
 
 /** The run does not wait for a timeout that is longer than this, in ms. */
-export const MAX_WAIT_MS = 120_000;
+const MAX_WAIT_MS = 120_000;
 /** What happens less often than this in the baseline may be chance. */
 const MIN_OCCURRENCES = 3;
 
 /** Counts what the history does not keep of the baseline's commands. */
 export interface Profiler {
   statements: StatementProfiler;
-  /** @param nowMs the wall clock of the program, if it is not the true one */
-  noteRequest(request: Request, hasLock: boolean, nowMs?: number): void;
+
+  noteRequest(request: Request, hasLock: boolean): void;
   noteEffect(worker: number): void;
   profileOf(plan: AppPlan, events: readonly AppEvent[], facts: BaselineFacts): Profile;
 }
@@ -118,9 +112,7 @@ interface BaselineCommands {
   /** Each write that followed a read of its key by the same worker. */
   changes: readonly { read: SentRequest; write: Command }[];
   writes: readonly Write[];
-  /** The timeouts that commands have named. */
-  timeoutsMs: ReadonlySet<number>;
-  heartbeat: Allowance | undefined;
+
   withoutTtl: ReadonlySet<string>;
   usesKeys: boolean;
 }
@@ -131,20 +123,15 @@ export function createProfiler(): Profiler {
   const readsBeforeEffects: SentRequest[] = [];
   const changes: { read: SentRequest; write: Command }[] = [];
   const writes: Write[] = [];
-  const timeoutsMs = new Set<number>();
-  let heartbeat: Allowance | undefined;
+
   const withoutTtl = new Set<string>();
   const statements = new StatementProfiler();
   return {
     statements,
-    noteRequest(request, hasLock, nowMs) {
+    noteRequest(request, hasLock) {
       const { worker, commands, value } = request;
       if (value === "error") return;
-      for (const command of commands) {
-        timeoutsMs.add(Math.ceil(readTimeoutMs(command, nowMs) / 1000) * 1000);
-        const guessed = guessHeartbeat(command, nowMs);
-        if (guessed && guessed.ms > (heartbeat?.ms ?? 0)) heartbeat = guessed;
-      }
+
       const places = commands.flatMap(({ keys }) => keys.map((key) => `${worker} ${key}`));
       const before = places.flatMap((place) => latest.get(place) ?? []).sort((a, b) => b.atNs - a.atNs);
       const [read, write] = [
@@ -174,7 +161,7 @@ export function createProfiler(): Profiler {
     },
     profileOf(plan, events, facts) {
       const usesKeys = latest.size > 0;
-      const notes = { statements, readsBeforeEffects, changes, writes, timeoutsMs, heartbeat, withoutTtl, usesKeys };
+      const notes = { statements, readsBeforeEffects, changes, writes, withoutTtl, usesKeys };
       return makeProfile(plan, events, facts, notes);
     },
   };
@@ -222,7 +209,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   return {
     ...facts,
     ...readSecondBatch(plan, effects, listEffects(all).slice(effects.length), facts),
-    ...addRowTimeout(readTimeouts(jobLocks, allHolds, notes), claims),
+    ...readLeases(jobLocks, allHolds),
     ...measurePace(events, holds, taken),
     periodicCommands: dropLockCommands(facts.periodicCommands, jobLocks),
     // With moved clocks, the time between two effects or two commands is that of the run's own restart.
@@ -250,37 +237,17 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
  * How long the job of a dead worker may wait.
  * Example: BullMQ has a lease of 30 s, and looks for stalled jobs every 30 s. It needs two looks, so `timeoutsMs` is 90,000.
  */
-function readTimeouts(
+function readLeases(
   jobLocks: readonly SeenLock[],
   holds: readonly SeenHold[],
-  { timeoutsMs, heartbeat }: BaselineCommands,
-): Timeouts {
+): Pick<Profile, "leaseMs" | "timeoutsMs"> {
   const findLongestWait = (timesMs: number[]) => largest(timesMs.filter((ms) => ms <= MAX_WAIT_MS));
   const leasesMs = jobLocks.flatMap(({ leaseMs }) => leaseMs ?? []);
   const rechecksMs = holds
     .filter(({ key }) => hasRole("recheck", key))
     .map(({ grant }) => grant.detail.leaseMs ?? Number.POSITIVE_INFINITY);
-  const knownMs = [...leasesMs, ...timeoutsMs];
-  const allMs = [...knownMs, heartbeat?.ms ?? 0];
-  const waitMs = findLongestWait(allMs);
-  const guessedMs = waitMs - findLongestWait(knownMs);
-  return {
-    leaseMs: findLongestWait(leasesMs) || null,
-    timeoutsMs: waitMs + 2 * findLongestWait(rechecksMs),
-    guessedTimeout: heartbeat && guessedMs > 0 ? { ...heartbeat, ms: guessedMs } : undefined,
-    longTimeoutMs: largest(allMs.filter((ms) => ms > MAX_WAIT_MS)) || undefined,
-  };
-}
-
-type Timeouts = Pick<Profile, "leaseMs" | "timeoutsMs" | "guessedTimeout" | "longTimeoutMs">;
-
-/** A program may look for abandoned rows only once in their timeout, so a row may wait for twice as long. */
-function addRowTimeout(ofRedis: Timeouts, claims: Claims | undefined): Timeouts {
-  if (!claims || claims.timeoutMs > MAX_WAIT_MS || 2 * claims.timeoutMs <= ofRedis.timeoutsMs) return ofRedis;
-  const timeoutsMs = 2 * claims.timeoutMs;
-  const ms = timeoutsMs - ofRedis.timeoutsMs + (ofRedis.guessedTimeout?.ms ?? 0);
-  const evidence = `A time of ${duration(claims.timeoutMs * 1e6)} in a statement on ${claims.tables.join(", ")} was taken for a timeout, for which a job may wait.`;
-  return { ...ofRedis, timeoutsMs, guessedTimeout: { name: "row-timeout", ms, evidence } };
+  const leaseMs = findLongestWait(leasesMs);
+  return { leaseMs: leaseMs || null, timeoutsMs: leaseMs + 2 * findLongestWait(rechecksMs) };
 }
 
 /** A job lasts from its grant to its release, from its take to its effect, or from its request to its answer. */

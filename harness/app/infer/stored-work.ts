@@ -1,7 +1,8 @@
 import type { Redis } from "ioredis";
 import { hasRole } from "../../program/queues.ts";
-import { ageTtls } from "../../redis/age-ttls.ts";
+import { ageTtls, listDatabases } from "../../redis/age-ttls.ts";
 import { keyPattern } from "../../redis/commands.ts";
+import { partsOf } from "./locks.ts";
 
 /** The jobs that Redis has. A server of the user has data of others, too, so nothing is read there. */
 export interface StoredWork {
@@ -17,6 +18,8 @@ export interface StoredWork {
    * Returns those of them in which a known queue keeps jobs for later.
    */
   noteAllDone(): Promise<string[]>;
+  /** The keys of any type that may hold one of these jobs: they contain its name, or the baseline left no such key. */
+  listTraces(jobs: readonly string[]): Promise<string[]>;
   /** Those of these keys that exist, and have no TTL. */
   withoutTtl(keys: readonly string[]): Promise<string[]>;
   /** The keys where queues put jobs that they have given up. */
@@ -29,26 +32,40 @@ export interface StoredWork {
 
 const HOUR_S = 3_600;
 
+/** The patterns of the keys that were left when all jobs of the baseline were done. All lanes of a run share them. */
+export interface BaselineKeys {
+  withEntries?: ReadonlySet<string>;
+  all?: ReadonlySet<string>;
+}
+
 /** @param primaries the servers of the run that take writes now */
-export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWork {
-  let usual: ReadonlySet<string> | undefined;
-  const onEach = async <FoundIncident>(read: (admin: Redis) => Promise<FoundIncident[]>) =>
+export function storedWork(primaries: () => Promise<readonly Redis[]>, baseline: BaselineKeys = {}): StoredWork {
+  const onEachServer = async <Item>(read: (admin: Redis) => Promise<Item[]>) =>
     (await Promise.all((await primaries()).map(read))).flat();
+  const onEach = <Item>(read: (admin: Redis) => Promise<Item[]>) =>
+    onEachServer((admin) => inEachDatabase(admin, read));
   return {
     async open({ areJobsMissing }) {
-      const found = await onEach((admin) => workIn(admin, areJobsMissing && usual !== undefined));
-      return new Map(found.filter(([key]) => !usual?.has(keyPattern(key))));
+      const found = await onEach((admin) => workIn(admin, areJobsMissing && baseline.withEntries !== undefined));
+      return new Map(found.filter(([key]) => !baseline.withEntries?.has(keyPattern(key))));
     },
     clients: () =>
-      onEach(async (admin) =>
+      onEachServer(async (admin) =>
         [...String(await admin.client("LIST")).matchAll(/ addr=(\S+) .* flags=(\w*)/g)].map(
           ([, address = "", flags = ""]) => ({ address, isBlocked: flags.includes("b") }),
         ),
       ),
     async noteAllDone() {
       const keys = (await onEach((admin) => workIn(admin, true))).map(([key]) => key);
-      usual = new Set(keys.map((key) => keyPattern(key)));
+      baseline.all = new Set((await onEach(keysIn)).map(keyPattern));
+      baseline.withEntries = new Set(keys.map((key) => keyPattern(key)));
       return keys.filter((key) => hasRole("open", key));
+    },
+    async listTraces(jobs) {
+      const keys = await onEach(keysIn);
+      const isTrace = (key: string) =>
+        !baseline.all?.has(keyPattern(key)) || partsOf(key).some((part) => jobs.includes(part));
+      return keys.filter((key) => isTrace(key) && !hasRole("noJobs", key));
     },
     withoutTtl: (keys) =>
       onEach(async (admin) => {
@@ -79,6 +96,16 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
       }
     },
   };
+}
+
+/** `admin` is shared, and stays on database 0. Other databases get a connection of their own. */
+async function inEachDatabase<Item>(admin: Redis, read: (client: Redis) => Promise<Item[]>): Promise<Item[]> {
+  const items = await read(admin);
+  for (const db of (await listDatabases(admin)).map(Number).filter((number) => number > 0)) {
+    const client = admin.duplicate({ db }).on("error", () => {});
+    items.push(...(await read(client).finally(() => client.disconnect())));
+  }
+  return items;
 }
 
 /** How many units of a score make a second: seconds, ms, and BullMQ's ms with twelve bits for a counter. */

@@ -30,13 +30,15 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFi
       for (const same of groupBy(wrong, (unit) => `${excuse(unit)}`).values())
         harms.push({ property: name, trial, kind, units: same, excuse: excuse(same[0]!) });
     };
+    const stored = healing?.stillStored ? undone.filter((unit) => !excuseLoss(unit, trial, guarantee)) : [];
+    if (stored.length > 0) inconclusiveReasons.push(healing!.stillStored!);
     const inRows = record.hasOwnBound
       ? []
       : undone.filter(
           (unit) => (unit.inRow?.longTimeoutMs || unit.inRow?.hasUnreadTimeout) && !excuseLoss(unit, trial, guarantee),
         );
     if (inRows.length > 0) inconclusiveReasons.push(describeWaitingRows(inRows));
-    add("lost", mayCome ? [] : undone.filter((unit) => !inRows.includes(unit)), (unit) =>
+    add("lost", mayCome ? [] : undone.filter((unit) => !inRows.includes(unit) && !stored.includes(unit)), (unit) =>
       excuseLoss(unit, trial, guarantee),
     );
     add(

@@ -56,7 +56,7 @@ export interface Probe {
 /** One look at whether the program works. The first is at the old processes. */
 export interface Attempt {
   /** What the run did before it. */
-  after: "healing" | "new workers" | "an hour";
+  after: "healing" | "new workers" | "an hour" | "a longer wait";
   /** Absent: there was no fresh work to offer. */
   probe?: Probe | undefined;
   /** Where undone work still waited when its time was over. */
@@ -67,7 +67,9 @@ export interface Healing {
   healedNs: number;
   boundMs: number;
   attempts: Attempt[];
-  /** A timeout of the program that is longer than a run waits. */
+  /** Set if missing jobs were still stored at the end, and the clocks could not be moved. It says so in sentences. */
+  stillStored?: string | undefined;
+  /** Only in histories before 0.6: a timeout of the program that the run did not wait for. */
   longTimeoutMs?: number | undefined;
 }
 
@@ -100,7 +102,7 @@ export interface Trial extends TrialKind {
   /** Trials whose faults overlap have one healing. This is the id of the trial that has it. */
   sharesWith?: number | undefined;
   healing?: Healing | undefined;
-  /** The work that was done, but long after the bound. Only virtual time waits for it. */
+  /** The work that was done, but long after the bound.  */
   late?: readonly WorkUnit[] | undefined;
   /** False: the run was interrupted in it. */
   isComplete: boolean;

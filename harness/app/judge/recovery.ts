@@ -99,9 +99,11 @@ function judgeHealing(record: AppRecord, trial: Trial, healing: Healing): Harm |
   const cures = failed.map((holds) => later.find(holds)?.after);
   // A worker that gets no work may be as healthy as a new one that gets none.
   const isOneStuck = works(first) && !reachesAll(first) && later.some(reachesAll);
-  if (!cures.includes("an hour") && keepsLosing(healing, ledger)) return harm("keeps losing");
+  if (!cures.includes("an hour") && !cures.includes("a longer wait") && keepsLosing(healing, ledger))
+    return harm("keeps losing");
   if (cures.includes("new workers") || isOneStuck) return harm("stuck process");
   if (cures.includes(undefined)) {
+    if (healing.stillStored && !failed.includes(works)) return healing.stillStored;
     if (healing.longTimeoutMs && !hasOwnBound && !failed.includes(works))
       return `Jobs were still waiting, and the program has a timeout of ${duration(healing.longTimeoutMs * 1e6)}. Use a shorter one for the test, or wait for it with --recover-within.`;
     return harm(later.some((one) => one.probe || !isDrained(one)) ? "stuck data" : "stuck");

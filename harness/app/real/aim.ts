@@ -176,7 +176,7 @@ export async function aimFaults(
 
   function isTake(request: Request): boolean {
     const bringsJob = profile.dequeueCommands.get(kindOf(request));
-    const isEmptyPoll = claims?.isQueue && isStatement(request) && request.value === "null";
+    const isEmptyPoll = request.value === "null" && (!isStatement(request) || claims?.isQueue);
     return bringsJob === undefined || isEmptyPoll ? false : !bringsJob || request.texts.length > 0;
   }
 
@@ -188,6 +188,11 @@ export async function aimFaults(
     const isPop = request.texts.length > 0 && !onlyReads(request);
     return isPop || (request.value !== "null" && !profile.idleKinds.has(kind));
   }
+
+  /** A request that only removes something may be the acknowledgement, after which the worker has no job. */
+  const provesJob = (request: Request) =>
+    isTake(request) ||
+    (belongsToJob(request) && (request.texts.length > 0 || request.commands.every(({ does }) => does !== "removes")));
 
   /** Whether a job that these replies name has had an effect since then. */
   const hasEffect = (held: readonly Request[], sinceNs: number) =>
@@ -289,12 +294,14 @@ export async function aimFaults(
       const isKill = fault.name === "worker-kill";
       let inJob =
         aim.at === "before the TTL" ||
+        typeof aim.at === "object" ||
         (aim.at !== "effect" && holdsMessage(heldSinceNs)) ||
         holdsOf(worker).length > 0 ||
-        held.some((one) => belongsToJob(one) || aim.isMoment?.(one) || kindOf(one) === profile.lastRead);
+        held.some((one) => provesJob(one) || aim.isMoment?.(one) || kindOf(one) === profile.lastRead);
       if (aim.at === "effect") {
-        // Without an effect to stop at, the statement that ends the job has passed, too.
-        if (!(await untilEffect()) && claims?.isQueue) inJob = false;
+        // Without an effect, nothing proves that the worker was still in a job.
+        if (!(await untilEffect()) && (claims?.isQueue || (plan.effects && holdsOf(worker).length === 0)))
+          inJob = false;
       } else if (aim.at === "in the job" && profile.jobMs > OUTPUT_MS) {
         // On a busy machine, a short job is over before the signal. The worker must not get the next one meanwhile.
         if (profile.jobMs < LONG_JOB_MS) await Promise.all([requests.close(), claims?.isQueue && statements?.close()]);
@@ -322,7 +329,8 @@ export async function aimFaults(
 
     const stopListening = observation.onRequest((request) => {
       if (isStatement(request) && !holdsStatements) return;
-      if (request.worker === worker && request.value !== "error") held.push(request);
+      // A report can arrive late. A reply from before the hold has reached the worker, whose job may be over.
+      if (request.worker === worker && request.value !== "error" && request.atNs > heldSinceNs) held.push(request);
     });
     try {
       const limitNs =

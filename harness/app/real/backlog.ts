@@ -5,12 +5,12 @@ import { gate } from "./aim.ts";
 import { type ProfiledTestbed, until } from "./testbed.ts";
 
 const MAX_JOBS = 4;
-/** One worker must be able to do the whole backlog in this time, which is far below its grace. */
+/** One worker must finish the backlog in this time, which is far below the grace period. */
 const WORK_MS = 5_000;
-const MAX_HOLD_MS = 2_000;
+const HOLD_MS = 2_000;
 
 /**
- * Neither the hold nor the work may use up the timeout of a row. A queue in Redis gets no backlog, because some of its clients give
+ *  A queue in Redis gets no backlog, because some of its clients give
  * a request up after a second, and a held pop would then lose its job.
  */
 export function sizeBacklog({
@@ -18,9 +18,9 @@ export function sizeBacklog({
   jobMs,
 }: Pick<Profile, "claims" | "jobMs">): { jobs: number; holdMs: number } | undefined {
   if (!claims?.isQueue) return undefined;
-  const spareMs = claims.timeoutMs / 3 || Number.POSITIVE_INFINITY;
-  const jobs = Math.min(MAX_JOBS, Math.floor(Math.min(WORK_MS, spareMs) / jobMs));
-  return jobs > 1 ? { jobs, holdMs: Math.min(MAX_HOLD_MS, spareMs) } : undefined;
+
+  const jobs = Math.min(MAX_JOBS, Math.floor(WORK_MS / jobMs));
+  return jobs > 1 ? { jobs, holdMs: HOLD_MS } : undefined;
 }
 
 /** Holds the statements of the workers back until a few jobs are added and `aim` has resolved. */

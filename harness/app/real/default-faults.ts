@@ -13,6 +13,7 @@ import { lookUpFault } from "../default-faults.ts";
 import { type EarlyWrite, nameWrite } from "../infer/early-writes.ts";
 import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
+import { findsOwnWork } from "../trial/testbed.ts";
 import type { Aim } from "./aim.ts";
 import { announcesAddresses } from "./servers.ts";
 import type { PlannedTrial } from "./steps.ts";
@@ -27,6 +28,7 @@ interface TrialContext {
   skipped: readonly string[];
   /** Empty: all. */
   only: readonly string[];
+  hasTestedKills: boolean;
   temporaryFolder: string;
   clock: MovedClock | undefined;
   environment: Readonly<Record<string, string | undefined>>;
@@ -63,7 +65,10 @@ export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial
       ];
   const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && lookUpFault(fault).isRedisOnly));
   const isWanted = (fault: string) =>
-    (only.length === 0 || only.includes(fault)) && !skipped.includes(fault) && !skipped.includes(fault.split("(")[0]!);
+    !(fault === "worker-kill" && context.hasTestedKills) &&
+    (only.length === 0 || only.includes(fault)) &&
+    !skipped.includes(fault) &&
+    !skipped.includes(fault.split("(")[0]!);
   const wanted = all
     .filter(({ fault }) => isWanted(fault))
     .map((trial) => (only.length === 0 && lookUpFault(trial.fault).isRare ? { ...trial, tolerated: true } : trial));
@@ -94,7 +99,14 @@ function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext)
   const { profile, topology } = context;
   // Sentinels answer a pause with a failover, whose lost writes would excuse the harm of the other faults.
   const endsLeases = ({ fault }: PlannedTrial) => fault === "redis-pause" && topology !== "sentinel";
-  const isWaitLong = profile.timeoutsMs > PAST_CLIENT_TIMEOUT_MS && trials.some(takesJob);
+  const canSkipWaits =
+    context.clock &&
+    topology === "single" &&
+    context.plan.check === undefined &&
+    !profile.reusesNames &&
+    profile.canRepeat &&
+    !findsOwnWork(context);
+  const isWaitLong = !canSkipWaits && profile.timeoutsMs > PAST_CLIENT_TIMEOUT_MS && trials.some(takesJob);
   const together = isWaitLong ? trials.filter((trial) => takesJob(trial) || endsLeases(trial)) : [];
   return trials.flatMap((trial) => {
     if (together.includes(trial)) return trial === together[0] ? [together] : [];

@@ -1,5 +1,5 @@
 import { type AppPlan, findTimetable } from "../../program/plan.ts";
-import { MAX_WAIT_MS, type Profile } from "../infer/profile.ts";
+import type { Profile } from "../infer/profile.ts";
 import type { Expectations } from "../trial/testbed.ts";
 import type { AppServers } from "./servers.ts";
 
@@ -19,23 +19,18 @@ export function makeExpectations(plan: AppPlan, profile: Profile | undefined, se
     paceMs,
     startupMs: 0,
     timeoutsMs,
-    guessedTimeout: profile?.guessedTimeout,
-    longTimeoutMs: profile?.longTimeoutMs,
+
     probeJobs: profile
       ? sizeProbes(plan, profile, servers.topology.cluster !== undefined)
       : { first: 0, confirming: 0 },
     locks: jobLocks.length > 0 ? heldLocks : "none",
     queue: servers.node.owned ? ownQueue : "hidden",
-    claimedRows: claims && { repeatMs: findRepeatMs(plan, claims.timeoutMs) },
+    claimsRows: claims !== undefined,
     regularWorkers,
     periodicLocks,
     reusesNames: profile?.reusesNames ?? false,
   };
 }
-
-/** A repeat that the guarantee allows is not worth the wait. */
-const findRepeatMs = ({ guarantee }: AppPlan, timeoutMs: number): number =>
-  guarantee === "at-least-once" || timeoutMs > MAX_WAIT_MS ? 0 : timeoutMs;
 
 /** The first probe reaches every worker and every shard. The one that confirms it also reaches every connection of a worker. */
 function sizeProbes({ work, workers }: AppPlan, profile: Profile, isCluster: boolean): Expectations["probeJobs"] {

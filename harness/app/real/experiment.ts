@@ -28,6 +28,8 @@ export interface ExperimentOptions
   skipped: readonly string[];
   /** The only default faults that run. Empty: all. */
   only: readonly string[];
+  /** Whether `worker-kill` has been tested step by step, and needs no timed trial. */
+  hasTestedKills: boolean;
   /** True: the first new violation ends the run. */
   bail: boolean;
   /** The numbers of the jobs begin after this one. Default: 0. */
@@ -103,8 +105,11 @@ async function playBaseline(
   lane: Lane,
 ): Promise<ProfiledBaseline | { leftOut: string[] }> {
   const { plan, given, signal } = options;
-  const isLastRound = given?.faults.length === 0;
-  const jobs = isLastRound ? jobsOf(plan.work) : Math.min(jobsOf(plan.work), BASELINE_JOBS);
+  const hasNoFaults = given?.faults.length === 0;
+  const isLastRound = hasNoFaults || (options.hasTestedKills && options.only.join() === "worker-kill");
+  const jobs = hasNoFaults
+    ? jobsOf(plan.work)
+    : Math.min(jobsOf(plan.work), isLastRound ? plan.workers : BASELINE_JOBS);
   const profiler = createProfiler();
   const onPhase = (phase: RoundPhase) =>
     options.onProgress(() => ({ phases: [phase], leftMs: undefined, violations: 0 }));
@@ -126,7 +131,8 @@ async function playBaseline(
     isLastRound ? step : { ...step, play: playWithFootprint },
   );
   if (!signal.aborted) options.afterBaseline?.();
-  if (isLastRound) return { leftOut: ["recovery (--faults none)"] };
+  if (isLastRound)
+    return { leftOut: [hasNoFaults ? "recovery (--faults none)" : "the other default faults (--only-faults)"] };
   if (signal.aborted) return { leftOut: [] };
   const { hasBaselineFailed, isBaselineInconclusive, violations, newViolations, baselineEvents } = await judgeRound(
     options,

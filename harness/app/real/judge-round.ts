@@ -52,8 +52,9 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
   const guessesLoad = listGuessesOfLoad(plan, rounds).some((guess) => !ofBaseline.includes(guess));
   return {
     showsSharing: showsSharing(record),
-    // A job that was lost or repeated stays a finding. It might not come again.
-    dependsOnLoad: violations.length > 0 ? violations.every((harm) => isLateness(harm, record)) : guessesLoad,
+    // An absence must repeat when the trial runs alone. An observed failure, such as a duplicate, needs no confirmation.
+    dependsOnLoad:
+      violations.length > 0 ? violations.every((harm) => isAbsence(harm) && own.includes(harm)) : guessesLoad,
     hasBaselineFailed,
     isBaselineInconclusive: ofBaseline.length > 0,
     violations: violations.length,
@@ -70,9 +71,9 @@ function listGuessesOfLoad(plan: AppPlan, rounds: readonly ParsedRound[]): strin
   return assumed.filter(({ name }) => GUESSES_OF_LOAD.includes(name)).map(({ message }) => message);
 }
 
-/** The default bound of recovery grows on a busy machine. The user's bounds do not, and may be tight. */
-const isLateness = ({ kind, property, incidents }: JudgedHarm<SeenIncident>, { hasOwnBound }: RunRecord): boolean =>
-  kind === "slow" || (property === "recovery" && hasOwnBound) || incidents?.[0]?.check === "answers";
+/** Whether something did not happen, or not in time. */
+const isAbsence = ({ kind, property, incidents }: JudgedHarm<SeenIncident>): boolean =>
+  kind === "lost" || property === "recovery" || incidents?.[0]?.check === "answers";
 
 /** Unlike in the baseline, work failed or a worker crashed before any fault, or a job was done that this round had not offered. */
 function showsSharing({ rounds: [, round], incidents, ledger }: RunRecord): boolean {

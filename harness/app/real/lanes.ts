@@ -2,6 +2,7 @@
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { reservePort } from "../../core/ports.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import type { BaselineKeys } from "../infer/stored-work.ts";
 import type { RoundOptions } from "./round.ts";
 import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
 
@@ -10,7 +11,9 @@ export type LaneSurroundings = Pick<RoundOptions, "plan" | "environment" | "data
   Pick<AppServerOptions, "gateway" | "clock">;
 
 /** Its surroundings and its supervisor are those of the first lane. */
-export interface LaneOptions extends Omit<AppServerOptions, "workers" | "seed" | "takePort">, LaneSurroundings {
+export interface LaneOptions
+  extends Omit<AppServerOptions, "workers" | "seed" | "takePort" | "baselineKeys">,
+    LaneSurroundings {
   /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
   listen: number | undefined;
   openForLane(supervisor: Supervisor): Promise<LaneSurroundings & { close(): Promise<void> }>;
@@ -21,6 +24,7 @@ export type Lane = LaneSurroundings & Pick<RoundOptions, "servers" | "supervisor
 export class Lanes {
   private readonly options: LaneOptions;
   private readonly all: Lane[] = [];
+  private readonly baselineKeys: BaselineKeys = {};
   private readonly busy = new Set<Lane>();
   /** For each lane, what closes its parts. */
   private readonly closers: (() => Promise<unknown>)[][] = [];
@@ -62,7 +66,13 @@ export class Lanes {
       closers.push(async () => release());
       return port;
     }
-    const servers = await openAppServers({ ...own, takePort, workers: plan.workers, seed: plan.seed });
+    const servers = await openAppServers({
+      ...own,
+      takePort,
+      baselineKeys: this.baselineKeys,
+      workers: plan.workers,
+      seed: plan.seed,
+    });
     closers.push(servers.close);
     if (number === 1) {
       if (listen) await servers.serveAt(listen);

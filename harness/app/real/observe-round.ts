@@ -9,7 +9,6 @@ import type { Activity, LockStep } from "../../program/record/activity.ts";
 import { listAnswers, listEffects, type WorkerDetail, type WorkerEventName } from "../../program/record/events.ts";
 import { ARM, type Recorder } from "../../program/record/recorder.ts";
 import { quotable, type Shell } from "../../program/shell.ts";
-import { crossSlot } from "../../redis/cluster-slots.ts";
 import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
 import { PersistentKeys } from "../infer/persistent-keys.ts";
 import type { Profile, Profiler } from "../infer/profile.ts";
@@ -111,7 +110,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
   let hadEffects = false;
   let hasReceived = false;
   let hasUsedKeys = false;
-  let hasWarned = false;
+
   let lastError: string | undefined;
   let otherTopology: NodeJS.Timeout | undefined;
   const { broken, breakWith } = createFailureChannel();
@@ -162,14 +161,9 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
       value,
     };
     hasUsedKeys = true;
-    const refusable = profiler && !hasWarned && !servers.topology.cluster ? crossSlot(requests) : undefined;
-    if (refusable)
-      recorder.noteWorker(0, "warning", {
-        text: `On a cluster, ${refusable.command} would fail with CROSSSLOT. Try --topology cluster.`,
-      });
-    hasWarned ||= refusable !== undefined;
+
     trail.note(request);
-    profiler?.noteRequest(request, activity.currentJobState(worker) !== "none", servers.clock?.nowMs());
+    profiler?.noteRequest(request, activity.currentJobState(worker) !== "none");
     for (const listener of listeners) listener(request);
     if (value === "error") return;
     noteAccepted(request);
@@ -203,7 +197,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
 
   const statements = observeStatements(observed, (statement) => {
     trail.note(statement);
-    if (statement.value !== "error") profiler?.statements.note(statement, isAdding, servers.clock?.nowMs());
+    if (statement.value !== "error") profiler?.statements.note(statement, isAdding);
     for (const listener of listeners) listener(statement);
   });
   const effects = await watchEffects(plan.effects, {

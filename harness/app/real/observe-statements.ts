@@ -2,8 +2,7 @@ import type { Journal } from "../../history/journal.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Activity } from "../../program/record/activity.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
-import { MAX_WAIT_MS, type Profile } from "../infer/profile.ts";
-import { RowTimeouts } from "../infer/row-timeouts.ts";
+import type { Profile } from "../infer/profile.ts";
 import { kindOf, wordsOf } from "../record/redis-commands.ts";
 import type { SentStatement } from "../record/statements.ts";
 import type { AppServers } from "./servers.ts";
@@ -12,7 +11,7 @@ import type { AppServers } from "./servers.ts";
 interface StatementObservation {
   /** Whether this effect is that of a row which an earlier round has left. */
   isLeftOver(effect: string): boolean;
-  /** Records what the verdict needs to know of the tables. @param jobs those whose rows may come back in a later round */
+  /** Remembers the jobs whose rows may come back in a later round. */
   finish(jobs: () => readonly string[]): void;
   close(): void;
 }
@@ -27,14 +26,13 @@ interface Round {
 }
 
 export function observeStatements(
-  { plan, profile, servers: { postgres, clock }, journal, recorder, activity }: Round,
+  { plan, profile, servers: { postgres }, journal, recorder, activity }: Round,
   onStatement: (statement: SentStatement) => void,
 ): StatementObservation {
-  const timeouts = new RowTimeouts();
   const stopListening = postgres?.onStatement((worker, statement) => {
     onStatement({ ...statement, worker, atNs: journal.now(), incarnation: recorder.incarnationOf(worker) });
     if (!profile?.claims || statement.value === "error") return;
-    timeouts.note(statement, clock?.nowMs());
+
     if (profile.claims.isQueue && profile.dequeueCommands.has(kindOf(statement))) activity.noteReady(worker);
   });
   return {
@@ -45,12 +43,7 @@ export function observeStatements(
     },
     finish(jobs) {
       if (!profile?.claims) return;
-      const { tables, isQueue, timeoutMs } = profile.claims;
-      // A timer that looks for abandoned rows may not have run in the short baseline.
-      const longestMs = Math.max(timeoutMs, timeouts.findLongestMs(tables));
-      const wasAwaited = longestMs <= Math.min(MAX_WAIT_MS, profile.timeoutsMs);
-      const hasUnreadTimeout = tables.some((table) => timeouts.unread.has(table));
-      recorder.mark("claims", { tables, isQueue, hasUnreadTimeout, longTimeoutMs: wasAwaited ? undefined : longestMs });
+
       const hasNewNames = plan.work.from !== "program" && profile.canRepeat && !profile.reusesNames;
       if (hasNewNames) for (const job of jobs()) postgres?.earlierJobs.add(job);
     },

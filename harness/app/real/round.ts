@@ -24,6 +24,7 @@ import type { BaselineFacts } from "../infer/profile.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
 import { readLedger } from "../record/ledger.ts";
 import { MAX_DIAGNOSED_JOBS } from "../record/read-record.ts";
+import { findsOwnWork } from "../trial/testbed.ts";
 import { makeExpectations } from "./expectations.ts";
 import { createFaultTriggers } from "./fault-triggers.ts";
 import { watchMachine } from "./machine.ts";
@@ -33,6 +34,7 @@ import type { ProducerTurns } from "./producer-turns.ts";
 import { hasConnected, rejectIfNeverConnected, untilStarted } from "./start.ts";
 import { makeRealTime, type RealTestbed, type Step } from "./testbed.ts";
 import { findStartDelayMs } from "./ticks.ts";
+import { makeTimeControl } from "./time-control.ts";
 
 export interface RoundOptions
   extends Pick<
@@ -95,6 +97,8 @@ function chooseRequestTimeoutMs({ plan, profile }: RoundOptions): number {
 export async function playRound(options: RoundOptions, step: Step): Promise<PlayedRound> {
   const { plan, round, profile, folder, servers, supervisor, cwd, startedAtMonotonicNs } = options;
   await servers.empty();
+  // Rows outlast a round, and must not lie in the future. Without them, a clock that has jumped can go back.
+  if (!servers.postgres && !findTimetable(plan)) servers.clock?.set(Date.now());
   const file = journalPath(folder, round, 0, "app");
   const journal = openJournal({ file, startedAtMonotonicNs, round, arm: ARM, worker: 0 });
   const over = new AbortController();
@@ -237,6 +241,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       signal,
     };
 
+    if (!findsOwnWork(testbed)) testbed.timeControl = makeTimeControl(testbed);
     testbed.show("starting the workers");
     const broken = Promise.race([
       workers.broken,

@@ -19,7 +19,7 @@ import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
-import { type StoredWork, storedWork } from "../infer/stored-work.ts";
+import { type BaselineKeys, type StoredWork, storedWork } from "../infer/stored-work.ts";
 import { type ProxiedPostgres, proxyPostgres } from "./postgres.ts";
 import { makeRedisFollow } from "./ticks.ts";
 
@@ -36,6 +36,7 @@ export interface AppServerOptions {
   gateway: Gateway | undefined;
   /** The wall clock of these servers and their workers. Undefined: the true one. */
   clock: MovedClock | undefined;
+  baselineKeys: BaselineKeys;
   /** Is told of each address at which the programs may reach Redis. */
   onListen(address: { host: string; port: number }): void;
   /** Gives a port that no other lane or run takes while an outage has closed it. */
@@ -58,6 +59,8 @@ export interface AppServers {
   postgres: ProxiedPostgres | undefined;
   /** The wall clock of these servers and their workers. Undefined: the true one. */
   clock: MovedClock | undefined;
+  /** Whether Redis follows that clock. */
+  followsClock: boolean;
   stored: StoredWork;
   /** The variables that lead a worker to the servers. Worker 0, the producer and the check, goes around the proxy if the topology allows it. */
   variablesOf(worker: number): Record<string, string>;
@@ -90,8 +93,9 @@ export const announcesAddresses = (topology: string): boolean => topology === "s
 
 export async function openAppServers(options: AppServerOptions): Promise<AppServers> {
   const { supervisor, runId, workers, seed } = options;
+  const env = await makeClockEnvironment(options);
   const proxy = await startFaultProxy({ supervisor, seed });
-  const topology = await openTopology(options, proxy).catch(async (error: unknown) => {
+  const topology = await openTopology(options, proxy, env).catch(async (error: unknown) => {
     await proxy.close();
     throw error;
   });
@@ -164,7 +168,8 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     postgres,
     connected,
     clock: options.clock,
-    stored: storedWork(() => primariesOf(monitoredNodes)),
+    followsClock: env !== undefined,
+    stored: storedWork(() => primariesOf(monitoredNodes), options.baselineKeys),
     variablesOf(worker) {
       // A process that starts after a failover in a cluster gets a node that is left.
       const left = topology.cluster && nodes.find(({ server }) => server?.alive);
@@ -233,14 +238,29 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   };
 }
 
-async function openTopology(options: AppServerOptions, proxy: FaultProxy): Promise<RunningTopology> {
+/** Sentinels and cluster nodes treat a clock jump as a failure, so they follow the clock only if `--due` needs that. */
+async function makeClockEnvironment({
+  redis,
+  clock,
+  topology,
+}: AppServerOptions): Promise<Record<string, string> | undefined> {
+  if (!redis || !clock) return undefined;
+  if (clock.isMoved) return await makeRedisFollow(clock, redis);
+  return announcesAddresses(topology) ? undefined : await clock.makeRedisEnvironment(redis).catch(() => undefined);
+}
+
+async function openTopology(
+  options: AppServerOptions,
+  proxy: FaultProxy,
+  env: Record<string, string> = {},
+): Promise<RunningTopology> {
   const { redis, externalServer, topology, primaryName, supervisor, temporaryFolder, runId } = options;
   const shared = announcesAddresses(topology) ? { sharedIn: runId, reportsCommands: true } : {};
   const network: NodeNetwork = {
     addNode: (node) => proxy.addNode({ ...node, ...shared }),
     ...(topology !== "single" && (await canComeFrom([sourceAddress("node:1")])) && { sourceAddress }),
   };
-  const env = redis && options.clock?.isMoved ? await makeRedisFollow(options.clock, redis) : {};
+
   if (redis && topology !== "external")
     return await startTopology[topology]({ redis, supervisor, folder: temporaryFolder, network, primaryName, env });
   return await connectExternal({

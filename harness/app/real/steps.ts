@@ -69,6 +69,10 @@ async function playTrials(
     // A batch that can be added only once is kept for the fault.
     usualMs: warms && !skipsTick && profile.canRepeat ? undefined : profile.paceMs + 1_000,
     isTolerated,
+    interruptsJob: trials.some(({ aimed, graceful, fault }) => (aimed || fault === "worker-kill") && !graceful),
+    allowsLoss: trials.every(
+      ({ graceful, losesWrites }) => losesWrites || (plan.guarantee === "at-most-once" && !graceful),
+    ),
     async inject() {
       before = await measureWorkers(testbed);
       recorder.mark("faults-begin", {});

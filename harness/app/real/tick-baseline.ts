@@ -1,8 +1,6 @@
-// The baseline of a run that moves its clocks. It finds out how early the workers must start, and then plays two ticks in a row.
-import { readlinkSync } from "node:fs";
 import { UsageError } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
-import { explainFixedClock } from "../../program/fixed-clock.ts";
+import { explainFixedProcesses } from "../../program/fixed-clock.ts";
 import { listRoles } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { formatTime } from "../../program/timetable.ts";
@@ -72,21 +70,11 @@ function hasUnstartedWorker({ plan, servers }: RealTestbed, { effects }: PlayedT
   return listRoles(plan).some(({ workers }) => workers.some(isThere) && !workers.every(isThere));
 }
 
-/** Behind a script, only the running processes show what the program is. One that has only a helper in Go, such as esbuild, is not refused. */
+/** Behind a script, only the running processes show what the program is.  */
 function refuseFixedClock(ticks: MovedTicks): void {
-  const files = ticks.listProcesses().flatMap((pid) => findExecutable(pid) ?? []);
-  const reasons = files.filter((file) => !/\/((ba|da|z)?sh|make)$/.test(file)).map(explainFixedClock);
-  if (reasons.length === 0 || reasons.includes(undefined)) return;
-  throw new UsageError(`${describeFixedClock(reasons[0]!)} ${capital(SHORT_TICKS_REMEDY)}.`, { code: "IMPOSSIBLE" });
-}
-
-function findExecutable(pid: number): string | undefined {
-  try {
-    return readlinkSync(`/proc/${pid}/exe`);
-  } catch {
-    // The process has ended.
-    return undefined;
-  }
+  const reason = explainFixedProcesses(ticks.listProcesses());
+  if (reason === undefined) return;
+  throw new UsageError(`${describeFixedClock(reason)} ${capital(SHORT_TICKS_REMEDY)}.`, { code: "IMPOSSIBLE" });
 }
 
 function describeSilence(

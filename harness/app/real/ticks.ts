@@ -4,7 +4,7 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { MovedClock } from "../../program/moved-clock.ts";
 import { type AppPlan, findTimetable, type Timetable } from "../../program/plan.ts";
 import { findNextTick, findPreviousTick, listGapsMs } from "../../program/timetable.ts";
-import { preloadInRedis, prepareFaketime } from "../../redis/faketime.ts";
+import { prepareFaketime } from "../../redis/faketime.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 
 const MAX_GAP_MS = 10_000;
@@ -56,10 +56,9 @@ export function chooseClockStartMs(timetable: Timetable, nowMs: number): number 
 
 /** The environment in which Redis follows the clock. @throws UnavailableError if it cannot */
 export async function makeRedisFollow(clock: MovedClock, redis: RedisInstallation): Promise<Record<string, string>> {
-  const preload = await preloadInRedis(redis).catch((error: unknown) => {
+  return await clock.makeRedisEnvironment(redis).catch((error: unknown) => {
     throw makeUnavailable(messageOf(error), "Name another Redis with --redis-bin");
   });
-  return { ...clock.serverEnvironment, LD_PRELOAD: preload(clock.library) };
 }
 
 const makeUnavailable = (why: string, remedy: string): UnavailableError =>

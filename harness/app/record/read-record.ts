@@ -130,6 +130,10 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
   if (undoneIn(round).length <= undone.length)
     for (const [index, name] of undoneIn(round).entries()) undone[index]!.name = name;
   noteRows(round, units);
+  const deadlineNs = round.marks("runs-on")[0]?.atNs ?? Infinity;
+  const late = units.filter(
+    ({ offeredNs, effects: [first] }) => offeredNs < deadlineNs && first && first.atNs > deadlineNs,
+  );
 
   const trials = planned.map((kind, index): RecordedTrial => {
     const strikes = round.marks("strike");
@@ -161,7 +165,7 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
         round.faults.some(({ injected }) => injected?.outcome === "observed" && !hasRequestedDataLoss(round)),
       startNs: round.faults.find(isOwn)?.startNs,
       missed: why === undefined ? undefined : capital(`the fault ${name} ${why}.`),
-      ...(index === lead ? { healing: readHealing(plan, round.events) } : { sharesWith: firstId + lead }),
+      ...(index === lead ? { healing: readHealing(plan, round.events), late } : { sharesWith: firstId + lead }),
     };
   });
   const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || isUndone(unit)) : [];
@@ -248,7 +252,7 @@ function hitsWork(
 }
 
 /** The healing of a trial. Undefined: it never began. */
-export function readHealing({ assume }: AppPlan, events: readonly AppEvent[]): Healing | undefined {
+export function readHealing({ assume, recoverWithinMs }: AppPlan, events: readonly AppEvent[]): Healing | undefined {
   const [healing] = listMarks(events, "healing");
   const attempts = listMarks(events, "attempt").map(({ detail: { after, probe, waiting } }): Attempt => {
     const silentLocks = probe?.silentLocks.filter((key) => !isDeniedPeriodic(key, assume)) ?? [];
@@ -256,5 +260,8 @@ export function readHealing({ assume }: AppPlan, events: readonly AppEvent[]): H
   });
   if (!healing) return undefined;
   const { healedNs, boundMs, longTimeoutMs } = healing.detail;
-  return { healedNs, boundMs, longTimeoutMs, attempts };
+  const { obstacle, storedIn = [] } = listMarks(events, "waited-longer")[0]?.detail ?? {};
+  const isOpen = obstacle !== undefined && storedIn.length > 0 && recoverWithinMs === undefined;
+  const stillStored = `A job may still be stored in ${storedIn.join(", ")}, and come back later. Time could not be moved forward, because ${obstacle}. Give a deadline with --recover-within.`;
+  return { healedNs, boundMs, longTimeoutMs, attempts, ...(isOpen && { stillStored }) };
 }

@@ -39,9 +39,9 @@ const FIRST_VALUE: readonly (readonly [RegExp, number])[] = [
 /** Commands that wait in Redis until there is a job. */
 export const isBlocking = ({ name }: Command): boolean => /^(B[LRZ].*(POP|MOVE)|XREAD)/.test(name);
 
-/** Reads the commands of a request, and leaves out those without keys. */
+/** Reads the commands of a request, except those without keys. A script may use keys that it does not declare. */
 export const readCommands = (requests: readonly (readonly string[])[], worker: number): Command[] =>
-  requests.map((words) => readCommand(words, worker)).filter(({ keys }) => keys.length > 0);
+  requests.map((words) => readCommand(words, worker)).filter(({ name, keys }) => keys.length > 0 || isScript(name));
 
 function readCommand([word = "", ...args]: readonly string[], worker: number): Command {
   const name = word.toUpperCase();

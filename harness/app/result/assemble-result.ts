@@ -6,16 +6,17 @@ import { count, duration } from "../../core/words.ts";
 import { describeAnswer } from "../../program/http.ts";
 import { type AppPlan, GIVEN_STEP } from "../../program/plan.ts";
 import { listAnswers, sentNs } from "../../program/record/events.ts";
-import type { AppResult } from "../../results/app-schema.ts";
+import type { AppResult, TrialRow } from "../../results/app-schema.ts";
 import { sentence, tagOf } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
-import { verdictOf } from "../../verdict/verdict.ts";
+import { mergeProperties, verdictOf } from "../../verdict/verdict.ts";
 import { isMissing, isRepeated, realEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { Harm } from "../judge/record.ts";
 import { type RecordedTrial, type RunRecord, readRecord } from "../record/read-record.ts";
 import { type IndexedRound, parseRounds, readLocks } from "../record/read-round.ts";
 import { findAssumptions } from "./assumptions.ts";
+import { reportCrashSteps } from "./crash-steps.ts";
 import { describeLimit, explain, findFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
@@ -27,7 +28,10 @@ interface AppRun {
   plan: AppPlan;
   armRounds: readonly ArmRound[];
   /** The parts of a result that are neither in the plan nor in the history. `interrupted` says why the run was. */
-  meta: Pick<AppResult, Envelope | "replayAll" | "faults" | "faultsReason" | "leftOut" | "redelivery"> & {
+  meta: Pick<
+    AppResult,
+    Envelope | "replayAll" | "faults" | "faultsReason" | "leftOut" | "redelivery" | "crashSteps"
+  > & {
     interrupted?: string | undefined;
   };
 }
@@ -46,7 +50,15 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   // What the user can mend in their own code comes first.
   const rank = (harm: Harm) => (findLibraryDefect(harm, record) ? 1 : 0);
   const violations = harms.filter(({ excuse }) => !excuse).sort((a, b) => rank(a) - rank(b));
-  const findings = violations.map((harm) => {
+  const crashes =
+    meta.crashSteps &&
+    reportCrashSteps(
+      plan,
+      meta.crashSteps,
+      record.trials.length,
+      commandOfTrials([{ fault: "worker-kill" }], record, meta),
+    );
+  const timedFindings = violations.map((harm) => {
     const { suspects, evidence, ...explained } = explain(harm, record);
     return {
       ...explained,
@@ -59,13 +71,16 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
       evidence: evidence.map((event) => ({ ...event })),
     };
   });
-  const ofTrials = judgement.properties.map((property): Property => {
-    if (property.state !== "violated") return property;
-    const own = findings.filter((finding) => finding.property === property.name);
-    const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];
-    const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(tagOf))] };
-    return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
-  });
+  const findings = [...(crashes?.findings ?? []), ...timedFindings];
+  const ofTrials = mergeProperties([...judgement.properties, ...(crashes?.properties ?? [])]).map(
+    (property): Property => {
+      if (property.state !== "violated") return property;
+      const own = findings.filter((finding) => finding.property === property.name);
+      const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];
+      const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(tagOf))] };
+      return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
+    },
+  );
   const ofRedelivery = meta.redelivery?.properties?.filter(({ name }) => name === IDEMPOTENT) ?? [];
   const properties = [...ofTrials, ...ofRedelivery];
   const excused = groupBy(
@@ -73,8 +88,9 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     ({ property, kind, excuse, trial }) => `${property} ${kind} ${excuse === "tolerated" ? trial.id : excuse}`,
   );
   const trials = record.trials.map((trial) => makeTrialRow(trial, record, harms));
+  if (crashes) trials.push(crashes.row);
   const locks = readLocks(plan, record.rounds);
-  const jobs = countJobs(record);
+  const jobs = countJobs(record, crashes?.row);
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
   const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
@@ -82,7 +98,10 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRefusals(record.rounds[0]!) : [])];
   const redeliveryHarm = ofRedelivery.flatMap((one) => (one.state === "violated" ? one.message : [])).join(" ");
   const reason =
-    joinFirstMessagePerCheck(findings) || redeliveryHarm || inconclusiveReasons.join(" ") || describePass(record, jobs);
+    joinFirstMessagePerCheck(findings) ||
+    redeliveryHarm ||
+    inconclusiveReasons.join(" ") ||
+    describePass(record, trials, jobs);
   return {
     schema: "harness.result/1",
     kind: "app",
@@ -100,6 +119,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     trials,
     assumptions: assumptions.length > 0 ? assumptions : undefined,
     limits: [
+      ...(crashes?.limits ?? []),
       ...[...excused.values()].map((same) => ({ property: same[0]!.property, message: describeLimit(same, record) })),
       ...(meta.redelivery?.limits ?? []),
     ],
@@ -135,7 +155,7 @@ function quoteRefusals({ events, nameWorker }: IndexedRound): string[] {
 
 /** The command that runs these trials alone. Faults that the user gave run as they were given. */
 function commandOfTrials(
-  trials: readonly RecordedTrial[],
+  trials: readonly Pick<RecordedTrial, "fault">[],
   { rounds }: RunRecord,
   { replay, replayAll }: AppRun["meta"],
 ): string {
@@ -146,8 +166,11 @@ function commandOfTrials(
   return replayAll.replace("harness app", () => `harness app ${flag}`);
 }
 
-/** The jobs of the rounds with faults, or of the baseline if there is no other. */
-function countJobs({ ledger, trials, guarantee }: RunRecord): AppResult["jobs"] {
+/** The jobs of the rounds with faults, or of the baseline if there is no other. Each crash point counts as one job. */
+function countJobs(
+  { ledger, trials, guarantee }: RunRecord,
+  crashes = { offered: 0, lost: 0, twice: 0 },
+): AppResult["jobs"] {
   const units = ledger.filter(({ trial }) => guarantee && (trial > 0 || trials.length === 1));
   const done = units.filter(({ effects }) => effects.length > 0);
   const undone = units.filter(isMissing);
@@ -156,17 +179,21 @@ function countJobs({ ledger, trials, guarantee }: RunRecord): AppResult["jobs"] 
     return !isComplete || healing?.attempts.at(-1)?.waiting.length;
   }).length;
   return {
-    expected: done.filter(({ owesEffect }) => owesEffect).length + undone.length || null,
-    done: done.length,
-    twice: done.filter(isRepeated).length,
-    most: done.reduce((most, unit) => Math.max(most, realEffects(unit).length), 0),
+    expected: done.filter(({ owesEffect }) => owesEffect).length + undone.length + crashes.offered || null,
+    done: done.length + crashes.offered - crashes.lost,
+    twice: done.filter(isRepeated).length + crashes.twice,
+    most: done.reduce((most, unit) => Math.max(most, realEffects(unit).length), crashes.twice > 0 ? 2 : 0),
     harmless: done.reduce((sum, unit) => sum + unit.effects.length - realEffects(unit).length, 0),
-    lost: undone.length - unfinished,
+    lost: undone.length - unfinished + crashes.lost,
     unfinished,
   };
 }
 
-function describePass({ trials, guarantee }: RunRecord, { harmless, expected }: AppResult["jobs"]): string {
+function describePass(
+  { guarantee }: RunRecord,
+  trials: readonly TrialRow[],
+  { harmless, expected }: AppResult["jobs"],
+): string {
   if (trials.length === 0) return "Nothing was recorded.";
   const faults = [...new Set(trials.flatMap(({ fault, missed }) => (!missed && fault) || []))];
   return [

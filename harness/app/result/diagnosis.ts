@@ -104,11 +104,27 @@ function diagnoseRepeat(round: IndexedRound, effects: readonly EffectEvent[]): J
   return {
     ...taken,
     class: causes[0]?.class ?? (isFaultFree ? "without any fault" : "unexplained"),
-    message: [twice, taken?.message, ...mistakes.map((cause) => cause?.message), isFaultFree && "There was no fault."]
+    message: [
+      twice,
+      taken?.message,
+      ...mistakes.map((cause) => cause?.message),
+      !taken && describeClaims(commands),
+      isFaultFree ? "There was no fault." : causes.length === 0 && "The recorded events show no cause.",
+    ]
       .filter(Boolean)
       .join(" "),
     evidence: buildJobTimeline(round, [...commands, ...noted], holds),
   };
+}
+
+/** Names the commands that gave the job to a worker, if there were two. */
+function describeClaims(commands: readonly CommandEvent[]): string | undefined {
+  const [first, second] = commands.filter(({ worker, detail }) => worker > 0 && detail.gets && detail.does !== "reads");
+  return (
+    first &&
+    second &&
+    `${capital(who(first))} claimed it with ${textOf(first)}, and ${who(second)} with ${textOf(second)}.`
+  );
 }
 
 /** How a lock came to another worker before its holder had released it. */
@@ -182,12 +198,14 @@ function takenFrom(
   return undefined;
 }
 
-/** Two commands of one kind that each add a job to a queue. A worker that pushes a job may also be giving it back, so only a script's name tells. */
+/** Two commands of one kind that each add a job to a queue. A worker that has had the job may only be giving it back, so its push does not count. */
 function addedTwice(commands: readonly CommandEvent[], holds: readonly SeenHold[]): Cause | undefined {
+  const consumers = new Set(commands.flatMap(({ worker, detail }) => (detail.gets && worker) || []));
   const adds = commands.filter((one) => {
     const { command, args, reply } = one.detail;
     return (
-      reply !== "error" && (/^add\w*Job$/.test(`${args[0]}`) || (one.worker === 0 && /^([LR]PUSH|XADD)$/.test(command)))
+      reply !== "error" &&
+      (/^add\w*Job$/.test(`${args[0]}`) || (!consumers.has(one.worker) && /^([LR]PUSH|XADD)$/.test(command)))
     );
   });
   const placeOf = (event: CommandEvent) => event.detail.keys[0];

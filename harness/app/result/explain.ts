@@ -43,6 +43,7 @@ export function explain(harm: Harm, record: RunRecord): Explanation {
     .map((unit) => diagnose(trial.events, unit))
     .sort((a, b) => Number(hasCause(b)) - Number(hasCause(a)) || length(a) - length(b)) as [JobDiagnosis];
   const names = units.flatMap(({ name }) => name ?? []);
+  const storedIn = trial.events.marks("waited-longer")[0]?.detail.storedIn ?? [];
   const givenUp = trial.events.marks("drained")[0]?.detail.givenUp ?? [];
   const keys = kind === "lost" ? findBlockingKeys(trial.events, record.rounds[0]!, units) : [];
   const process = best.process ?? best.fault?.process;
@@ -50,7 +51,8 @@ export function explain(harm: Harm, record: RunRecord): Explanation {
   const loss = [
     `${capital(whichJobs(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
     best.message,
-    keys.length === 0 && death !== undefined ? death : describeBlockers(trial.events, keys),
+    keys.length > 0 ? describeBlockers(trial.events, keys) : (death ?? describeUnknownCause(trial, best)),
+    storedIn.length > 0 && `Job data may still be in ${storedIn.join(", ")}.`,
     givenUp.length > 0 && `Jobs that the queue has given up are in ${givenUp.join(", ")}.`,
   ];
   return {
@@ -61,6 +63,14 @@ export function explain(harm: Harm, record: RunRecord): Explanation {
     evidence: best.evidence.length > 0 ? best.evidence : trial.faults.flatMap(eventsOfFault),
     suspects: best.fault && trial.faults.includes(best.fault) ? [trial] : together,
   };
+}
+
+/** A death is named only if it was the round's only fault, because no command ties the job to one of several. */
+function describeUnknownCause({ events }: RecordedTrial, diagnosis: JobDiagnosis): string {
+  if (diagnosis.class !== "no effect" || events.faults.length === 0) return "";
+  return events.faults.length === 1
+    ? describeDeaths(events)
+    : "The recorded events do not show which fault caused this.";
 }
 
 const inOrder = (events: readonly Evidence[]): Evidence[] =>
@@ -103,6 +113,10 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
   const after = stillHangs
     ? "The test let the primary hang for good, and the sentinels promoted a replica"
     : capital(whatHappenedIn(round.faults));
+  if (units === trial.late) {
+    const message = `${after}. ${count(units.length, "job")} came back only after the deadline of ${bound}.`;
+    return { class: "slow recovery", message, evidence: faults };
+  }
   if (kind === "slow") {
     const message = `${after}. Work resumed ${duration(measureRecovery(healing, ledger)! * 1e6)} after this, and not within ${bound}.`;
     const resumed = round.events.filter((event) => isWork(event) && event.atNs >= probe!.offeredNs).slice(0, 1);
@@ -223,6 +237,9 @@ export function describeLimit(harms: readonly Harm[], record: RunRecord): string
 
 /** The sentence for a job that came back only after the run had let an hour pass. */
 export function describeLongWait(waitedNs: number, events: readonly AppEvent[]): string {
+  const [later] = listMarks(events, "waited-longer");
+  if (later)
+    return `A fault can delay a job. It was done within ${duration(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " of moved time, by restarted workers"}. To set a deadline, use --recover-within.`;
   const kept = listMarks(events, "hour-passed")[0]?.detail.kept.join(", ");
   return `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was taken out when the run let an hour pass in Redis.`;
 }

@@ -118,6 +118,11 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "The queue forgets a job, or sets it aside, once a worker has taken or acknowledged it.",
     fix: "Keep a job in its queue until it is done, and give the job of a dead worker to another. If losses are fine: --guarantee at-most-once.",
   },
+  "half-done": {
+    title: "A crash left a job half-done",
+    why: "The job made some of its changes before the crash, and no worker made the others afterwards.",
+    fix: "Make the changes in one transaction, or mark the job as done only after the last of them.",
+  },
   "no effect": { title: "Jobs had no effect", why: SEE_EVENTS },
   "stuck process": {
     title: "Work did not resume until the workers were restarted",

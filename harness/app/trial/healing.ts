@@ -1,10 +1,12 @@
 // The last two parts of a trial: the program gets its time to finish older work, and then a probe.
 
+import { SWEEPER_WAIT_MS } from "../../program/clock-jumps.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { Attempt, Probe } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
+import { waitForLateJobs } from "./late-jobs.ts";
 import { canProbe, probeSilentWorkers, probeUntilServed } from "./probe.ts";
 import { awaitWork, isQuiet, SETTLE_MS, UNTRACED_JOB_WAIT_MS, untracedJobWaitMs, type WaitEnd } from "./progress.ts";
 import { findRecoveryBound } from "./recovery-bound.ts";
@@ -19,6 +21,10 @@ export interface HealingOptions {
   usualMs: number;
   /** True: the harm is only a limit, so the run does not wait for the program's timeouts to tell a lost job from a late one. */
   isTolerated?: boolean | undefined;
+  /** Whether the fault was aimed at a running job, whose claim may then stay until it times out. */
+  interruptsJob?: boolean | undefined;
+  /** Whether a lost job would not fail this trial. */
+  allowsLoss?: boolean | undefined;
   /** Runs when the old processes have served the probe, before any is ended. Only virtual time can afford it. */
   awaitLateWork?: (() => Promise<void>) | undefined;
   /** Runs after the first attempt, while the old processes are still there. */
@@ -34,7 +40,9 @@ interface Limits {
 interface Outcome {
   /** True: the probe was served, or there was none. */
   works: boolean;
-  /** True: besides, every worker is back, and no work is stuck. */
+  /** Whether, in addition, every worker took part. */
+  allWorkersServe: boolean;
+  /** Whether, in addition, no job is waiting. */
   isHealthy: boolean;
   /** The keys that still have entries, also of jobs that are done. */
   left: string[];
@@ -45,15 +53,18 @@ interface Outcome {
  *
  * 1. The old processes finish older work, and serve a probe.
  * 2. If they do not, new workers try. That tells stuck processes from stuck data.
- * 3. If jobs still wait for a time in Redis, an hour passes there. That tells stuck data from a long timeout.
+ * 3. If jobs are still missing, time moves forward. That tells lost jobs and stuck data from a long timeout.
  */
 export async function heal(testbed: Testbed, options: HealingOptions): Promise<boolean> {
-  const { expected, recorder } = testbed;
+  const { plan, expected, recorder, timeControl } = testbed;
   const { isTolerated = false } = options;
   const healedNs = recorder.now();
   const mayJobsWait = expected.locks === "none" || listLeftBehind(testbed, healedNs).length > 0;
   const bound = findRecoveryBound(testbed, mayJobsWait && !isTolerated);
-  recorder.mark("healing", { healedNs, ...bound, longTimeoutMs: expected.longTimeoutMs });
+  const mayHoldRow = options.interruptsJob === true && expected.claimsRows === true;
+  // In an ordered queue, a claimed row blocks later jobs until it times out.
+  if (mayHoldRow && plan.recoverWithinMs === undefined) bound.boundMs += SWEEPER_WAIT_MS;
+  recorder.mark("healing", { healedNs, ...bound });
 
   testbed.show("waiting for recovery");
   const limits = { firstMs: bound.boundMs, laterMs: findRecoveryBound(testbed, !isTolerated).boundMs };
@@ -61,7 +72,9 @@ export async function heal(testbed: Testbed, options: HealingOptions): Promise<b
   await options.afterFirstAttempt?.(healedNs, first.isHealthy);
 
   let last = first;
-  if (!first.isHealthy) {
+  // Without a deadline, an older job that still waits does not show that the workers are stuck.
+  const mayOnlyBeLate = timeControl && plan.recoverWithinMs === undefined && first.allWorkersServe && !isTolerated;
+  if (!first.isHealthy && !mayOnlyBeLate) {
     testbed.show("stuck: trying new workers");
     await testbed.restartWorkers();
     // The stuck processes may have left locks.
@@ -69,6 +82,18 @@ export async function heal(testbed: Testbed, options: HealingOptions): Promise<b
     last = await attempt(testbed, "new workers", limitNewWorkers(testbed, hasLeftLocks && !isTolerated), options);
   }
   const isDone = last.works && last.left.length === 0;
+  if (timeControl && !isTolerated) {
+    const hasHiddenClaim = mayHoldRow || (expected.queue !== "polled" && listLeftBehind(testbed, healedNs).length > 0);
+    const mayRepeat = hasHiddenClaim && plan.effects !== undefined && plan.guarantee !== "at-least-once";
+    if (isDone && !mayRepeat && (options.allowsLoss || !testbed.ledger().some(isUndone))) return first.isHealthy;
+    await waitForLateJobs(testbed, timeControl, {
+      healedNs,
+      mayRepeat,
+      ageRedisData: () => letAnHourPass(testbed, last.left),
+    });
+    if (!last.isHealthy) await attempt(testbed, "a longer wait", limitNewWorkers(testbed, false), options);
+    return false;
+  }
   if (isDone || isTolerated || !(await letAnHourPass(testbed, last.left))) return first.isHealthy;
   await attempt(testbed, "an hour", limitNewWorkers(testbed, false), options);
   return false;
@@ -113,8 +138,21 @@ async function attempt(
   const sinceNs = recorder.now();
   // Without an open request, a service has nothing by which to show that it is back.
   const hadRequests = testbed.load.isClient() && testbed.load.pending() > 0;
-  // The old processes have had their time for the jobs that the ledger still misses.
-  const older = await awaitOlderWork(testbed, after === "healing" ? 0 : sinceNs, limits, options);
+  // If time can move forward later, a job that waits for a timeout must neither delay the probe nor count as recovery time.
+  const defersLateJobs =
+    testbed.timeControl !== undefined &&
+    testbed.plan.recoverWithinMs === undefined &&
+    !hadRequests &&
+    !expected.reusesNames &&
+    canProbe(testbed);
+  const shortMs = untracedJobWaitMs(testbed) + expected.startupMs;
+  // Only the first attempt waits for the jobs that were offered before it.
+  const older = await awaitOlderWork(
+    testbed,
+    after === "healing" ? 0 : sinceNs,
+    defersLateJobs ? { firstMs: shortMs, laterMs: shortMs } : limits,
+    options,
+  );
   const probeNs = recorder.now();
   const firstJobNs = activity.firstWorkNs(sinceNs);
   const hadWorkWaiting = older.waiting.length > 0;
@@ -125,7 +163,7 @@ async function attempt(
       sinceNs,
       firstJobNs,
       probeNs,
-      hadWorkWaiting: hadWorkWaiting || hadRequests,
+      hadWorkWaiting: (hadWorkWaiting && !defersLateJobs) || hadRequests,
     });
     const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), unseenTimeoutMs(testbed));
     const excusedMs = Math.min(backlogMs + timeoutMs, nsToMs(probeNs - sinceNs)) + options.usualMs;
@@ -137,7 +175,14 @@ async function attempt(
   }
   let works = !probe || isServed(probe, testbed.ledger());
 
-  const left = await awaitLastWork(testbed, { sinceNs, probeNs }, works && !hadWorkWaiting ? limits.laterMs : 0, works);
+  // A jump lets keys expire on which --check may rely, so such a run first waits in real time.
+  const lastWaitMs = defersLateJobs && testbed.plan.check === undefined ? shortMs : limits.laterMs;
+  const left = await awaitLastWork(
+    testbed,
+    { sinceNs, probeNs },
+    works && (defersLateJobs || !hadWorkWaiting) ? lastWaitMs : 0,
+    works,
+  );
   if (after === "healing" && works) await options.awaitLateWork?.();
   const waiting = isAllDone(testbed) ? [] : left;
   if (after === "healing" && works && waiting.length === 0) {
@@ -146,7 +191,8 @@ async function attempt(
     if (!works) probe = alone;
   }
   recorder.mark("attempt", { after, probe, waiting, standstillMs: older.standstillMs });
-  return { works, isHealthy: works && !probe?.silentWorkers.length && waiting.length === 0, left };
+  const allWorkersServe = works && !probe?.silentWorkers.length;
+  return { works, allWorkersServe, isHealthy: allWorkersServe && waiting.length === 0, left };
 }
 
 /** How long a job may wait for a timeout that the run does not see. The user's bound leaves no time for that. */
@@ -156,7 +202,8 @@ const unseenTimeoutMs = ({ plan, expected }: Testbed): number =>
 /** How long a job of which there is no trace may take. If the guarantee allows its loss, no unseen timeout is awaited. */
 function limitGoneMs(testbed: Testbed, knownMs: number): number {
   const { plan, expected } = testbed;
-  if (expected.claimedRows && plan.guarantee !== "at-most-once") return Number.POSITIVE_INFINITY;
+  if (testbed.timeControl && plan.guarantee !== "at-most-once")
+    return Math.max(knownMs, Math.min(plan.recoverWithinMs ?? 0, SWEEPER_WAIT_MS));
   if (!expected.unseen || plan.guarantee === "at-most-once") return knownMs;
   return Math.max(knownMs, plan.recoverWithinMs ?? expected.unseen.timeoutMs);
 }
@@ -215,7 +262,7 @@ async function awaitLastWork(
   function mayJobReturn(): boolean {
     const leaseEndsNs = listLeftBehind(testbed, sinceNs).map(({ untilNs }) => untilNs);
     if (expected.unseen?.leaseMs) leaseEndsNs.push(sinceNs + msToNs(expected.unseen.leaseMs));
-    if (expected.claimedRows?.repeatMs) leaseEndsNs.push(sinceNs + msToNs(expected.claimedRows.repeatMs));
+
     const isDue = (leaseEndNs: number) =>
       leaseEndNs + msToNs(UNTRACED_JOB_WAIT_MS) > recorder.now() && leaseEndNs < endNs;
     return !seesQueue && leaseEndsNs.some(isDue);

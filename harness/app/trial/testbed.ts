@@ -20,12 +20,11 @@ export interface Expectations {
   timeoutsMs: number;
   /** The part of `timeoutsMs` that rests on a guess. */
   guessedTimeout?: Allowance | undefined;
-  /** A timeout of the program that is too long to wait for. */
-  longTimeoutMs?: number | undefined;
+
   /** What the program may have although the run does not see it: the lease of a lock, and a timeout that brings a job back. */
   unseen?: { leaseMs: number; timeoutMs: number } | undefined;
-  /** Jobs claim rows, where they wait unseen. A job that is done may come again after `repeatMs`. */
-  claimedRows?: { repeatMs: number } | undefined;
+  /** Whether workers claim rows in PostgreSQL, where the run cannot see waiting jobs. */
+  claimsRows?: boolean;
   /** The jobs of a probe, and of the probe that confirms it. 0: none does. */
   probeJobs: { first: number; confirming: number };
   /** `leader`: one worker keeps a lock, and does all jobs. */
@@ -40,7 +39,20 @@ export interface Expectations {
   reusesNames: boolean;
 }
 
+/** How a real run finds out whether a missing job is only late. */
+export interface TimeControl {
+  /** Why the clocks cannot be moved, as part of a sentence. Undefined: they can. */
+  findObstacle(): string | undefined;
+  /** Moves the clocks of the servers, and of workers that start afterwards. */
+  advance(ms: number): void;
+  listTtlsMs(): Promise<number[]>;
+  /** The keys and databases that may still hold a missing job. */
+  listStoredPlaces(): Promise<string[]>;
+}
+
 export interface Testbed {
+  /** Absent in virtual time, and for programs that find their own work. */
+  timeControl?: TimeControl | undefined;
   readonly plan: AppPlan;
   readonly expected: Expectations;
   readonly clock: Clock;

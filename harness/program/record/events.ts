@@ -70,7 +70,7 @@ const MARKS = {
     keys: texts,
     inJob: z.boolean().optional(),
   }),
-  /** Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
+  /** Only in histories before 0.6. Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
   claims: z.object({
     tables: texts,
     isQueue: z.boolean(),
@@ -105,13 +105,15 @@ const MARKS = {
   }),
   /** One look at whether the program works. `standstillMs`: for so long older work stood still, and then went on. */
   attempt: z.object({
-    after: z.enum(["healing", "new workers", "an hour"]),
+    after: z.enum(["healing", "new workers", "an hour", "a longer wait"]),
     probe: probeSchema.optional(),
     waiting: z.array(z.string()),
     standstillMs: z.number().optional(),
   }),
   /** Workers are ended, so that silent ones must serve a probe alone. */
   retired: z.object({ workers: z.array(z.number()) }),
+  /** The wait for late jobs has ended, `elapsedMs` after the faults by the moved clock. `obstacle` says why the clock was not moved. */
+  "waited-longer": z.object({ elapsedMs: z.number(), obstacle: z.string().optional(), storedIn: texts }),
   /** The run lets an hour pass in these keys. */
   "hour-passed": z.object({ kept: texts }),
   /** Periodic commands that have not come since the healing. */

@@ -10,11 +10,11 @@ import { quotedLines, runCommand } from "../../program/shell.ts";
 import type { Deployment } from "../warm/deployment.ts";
 
 /** @throws UsageError if the command fails */
-export async function addJob(deployment: Deployment): Promise<void> {
+export async function addJob(deployment: Deployment, number = REDELIVERED_ID): Promise<void> {
   const { plan, cwd, supervisor, onLine } = deployment.options;
   const { work, seed } = plan;
   const env = await deployment.makeTestEnvironment();
-  const id = String(REDELIVERED_ID);
+  const id = String(number);
   if (work.from === "bullmq") {
     const connect: QueueAccess["connect"] = (ioredis) => new ioredis.default(env.REDIS_URL!, SENDS_ONCE);
     const queue = openQueue(

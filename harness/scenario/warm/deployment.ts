@@ -50,7 +50,8 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   /** A further port for Redis. Default: 6379 in a private network. */
   listen: number | undefined;
   backgroundWindowMs: number;
-
+  /** Extra environment variables for the Redis server. */
+  redisEnv?: Record<string, string> | undefined;
   openSurroundings(): Promise<PrivateServers>;
   onUnstubbedHost(host: string): void;
 }
@@ -88,7 +89,13 @@ export class Deployment {
   /** Starts the servers, but not yet the service. */
   static async open(options: DeploymentOptions, scenario: Scenario): Promise<Deployment> {
     const { redis, supervisor } = options;
-    const server = await startRedisServer({ redis, supervisor, folder: makeOwnedFolder(supervisor), name: "redis" });
+    const server = await startRedisServer({
+      redis,
+      supervisor,
+      folder: makeOwnedFolder(supervisor),
+      name: "redis",
+      env: options.redisEnv ?? {},
+    });
     try {
       return new Deployment(options, scenario, server, await options.openSurroundings());
     } catch (error) {

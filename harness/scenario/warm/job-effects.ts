@@ -1,5 +1,5 @@
 // The effects of `--effect`, `--effect-file` and `--effect-http`, as a table that the judge can compare.
-import { type EffectObserver, watchEffects } from "../../program/effects.ts";
+import { type EffectObserver, type SeenEffect, watchEffects } from "../../program/effects.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Tables } from "../outcome.ts";
 import type { ServiceProcess } from "./processes.ts";
@@ -34,6 +34,11 @@ export class JobEffects {
 
   readLine(worker: number, line: string): void {
     this.watch?.read(worker, line);
+  }
+
+  async list(): Promise<Pick<SeenEffect, "identity" | "key">[]> {
+    await this.watch?.caughtUp();
+    return [...this.seen];
   }
 
   async readTables(): Promise<Tables> {

@@ -10,6 +10,7 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { descendantsOf, identify } from "../../core/supervisor/process-identity.ts";
 import { measureSlowdown } from "../../program/clock.ts";
 import { connectTo } from "../../program/http.ts";
+import type { MovedClock } from "../../program/moved-clock.ts";
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import type { ProgramOptions } from "../../program/program.ts";
 import { findLastError, quotable, quotedLines } from "../../program/shell.ts";
@@ -37,6 +38,8 @@ export interface ProcessOptions {
   /** Gets a file with the output of each process. */
   outputFolder: string;
   traffic: WarmTraffic;
+  /** The wall clock that each process gets when it starts. Absent: the true one. */
+  clock?: MovedClock | undefined;
   signal: AbortSignal;
   onLine?: ((name: string, line: string) => void) | undefined;
   fail(error: unknown): void;
@@ -129,7 +132,7 @@ export class Processes {
       throw new UsageError(`Two processes cannot listen at port ${member.port}. With a fixed PORT, add --workers 1.`);
     member.runner = startWorkers({
       ...{ supervisor, cwd, workers: 1 },
-      programOf: () => launch,
+      programOf: () => ({ ...launch, env: this.options.clock?.applyTo(launch.env) ?? launch.env }),
       logOf: () => join(outputFolder, `${name}.log`),
       hasWorked: () => this.hasStarted,
       onLine: (_, line) => {
@@ -228,7 +231,7 @@ export class Processes {
     return servers[this.turn++ % servers.length]!;
   }
 
-  private listPids(members: readonly ServiceProcess[] = this.members): number[] {
+  listPids(members: readonly ServiceProcess[] = this.members): number[] {
     const firsts = members.flatMap(({ runner }) => identify(runner?.pidOf(1) ?? -1) ?? []);
     return [...firsts, ...descendantsOf(firsts)].map(({ pid }) => pid);
   }
@@ -256,6 +259,11 @@ export class Processes {
     const startMs = performance.now();
     for (let waitedMs = 0; !(await this.isIdle()) && waitedMs < maxMs; waitedMs = performance.now() - startMs)
       await sleep(Math.min(50, 1 + waitedMs / 5), undefined, { signal: this.options.signal });
+  }
+
+  /** Kills every process, runs `meanwhile`, and starts new processes without waiting for them. */
+  async crashAll(meanwhile: () => Promise<void>, [first, ...others] = this.members): Promise<void> {
+    await (first ? first.runner!.crash(() => this.crashAll(meanwhile, others)) : meanwhile());
   }
 
   async close(): Promise<void> {

@@ -204,6 +204,10 @@ export class WarmTraffic {
     }
   }
 
+  get connectionCount(): number {
+    return this.connections.size;
+  }
+
   get redisConnections(): number {
     return [...this.connections].filter(({ link }) => link.isToRedis).length;
   }

@@ -16,7 +16,7 @@ const JOB_MS = 10;
  * Plays a trial on a fake clock. Two workers take jobs from one queue. The fault comes with two jobs, and `harm` does to the world what it leaves behind:
  * `awayMs` for each worker, `dueMs` for a job of the queue, `isDataStuck`, a worker that `quits` after one more job, or a pool that `refusesEvery` nth job.
  */
-async function play(harm, { plan: stated = {}, expected = {}, canRetire = false } = {}) {
+async function play(harm, { plan: stated = {}, expected = {}, canRetire = false, time = undefined } = {}) {
   const plan = { ...basePlan, workers: 2, work: { from: "bullmq", jobs: 2 }, ...stated };
   const world = { awayMs: [0, 0], queue: [], isDataStuck: false, nowMs: 1 };
   const now = () => world.nowMs * 1e6;
@@ -92,6 +92,12 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
     },
     retireWorkers: canRetire && (async (workers) => workers.map((worker) => (world.awayMs[worker - 1] = NEVER))),
     show() {},
+    timeControl: time && {
+      findObstacle: () => time.obstacle,
+      advance: (ms) => world.queue.map((job) => (job.dueMs -= ms)),
+      listTtlsMs: async () => [],
+      listStoredPlaces: async () => [],
+    },
   };
   let startNs: number | undefined;
   await playTrial(testbed, {
@@ -104,7 +110,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
   });
   const healing = readHealing(plan, recorder.events);
   const common = { isComplete: true, stalls: [] };
-  const { harms } = judgeApp({
+  const { harms, properties } = judgeApp({
     guarantee: "exactly-once",
     hasOwnBound: plan.recoverWithinMs !== undefined,
     ledger: testbed.ledger(),
@@ -117,6 +123,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false 
   });
   return {
     harms: harms.map(({ kind, excuse }) => (excuse ? `${kind} (${excuse})` : kind)),
+    states: properties.map(({ state }) => state),
     attempts: healing.attempts.map(({ after }) => after),
     recoveryMs: measureRecovery(healing, testbed.ledger()),
     standstillMs: listMarks(recorder.events, "attempt")[0].detail.standstillMs,
@@ -197,4 +204,25 @@ test("a job that comes back within an hour is a limit, and a later one is stuck"
 
 test("a job that runs again and again does not keep the trial from ending", async () => {
   expect((await play((world) => (world.queue[0].againAfterMs = 10_000))).harms).toEqual(["twice"]);
+});
+
+test.each([40_000, 600_000, 21_600_000])(
+  "with moved clocks, a job that returns after %i ms is late, and the wait is not charged",
+  async (dueMs) => {
+    const { harms, recoveryMs } = await play(due(dueMs), { time: {} });
+    expect(harms).toEqual(["stuck data (long timeout)"]);
+    expect(recoveryMs).toBeLessThan(1_000);
+  },
+);
+
+test("moved clocks hide neither a job that never returns nor stuck workers", async () => {
+  expect((await play(due(NEVER), { time: {} })).harms).toEqual(["stuck data", "lost"]);
+  expect((await play(away(NEVER, NEVER), { time: {} })).harms).toEqual(["stuck process"]);
+});
+
+test("without moved clocks, a stored job is lost only after the user's deadline", async () => {
+  const time = { obstacle: "it is Go" };
+  expect((await play(due(NEVER), { time })).states).toEqual(["not tested", "not tested"]);
+  expect((await play(due(NEVER), { time, plan: { recoverWithinMs: 5_000 } })).harms).toContain("lost");
+  expect((await play((world) => world.queue.pop(), { time })).harms).toEqual(["lost"]);
 });

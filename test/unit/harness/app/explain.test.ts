@@ -100,7 +100,7 @@ describe("a job that ran twice", () => {
     const { first } = judge("1 0 adds 7;; 100 1 does 7;; 150 0 fault worker-kill worker:3;; 200 2 does 7");
     expect(first).toMatchObject({
       class: "unexplained",
-      message: "Worker 1 did job 7, and worker 2 did it again 100 ms later.",
+      message: "Worker 1 did job 7, and worker 2 did it again 100 ms later. The recorded events show no cause.",
     });
   });
 

@@ -45,17 +45,15 @@ test("the bound of recovery follows from the lease and the search for stalled jo
   expect(recoveryBoundMs({ ...plan, recoverWithinMs: 5_000 }, profile)).toBe(5_000);
 });
 
-test("the idle time of a claim is a timeout, and one that is too long is not waited for", () => {
+test("a stream is known by the read that delivers its jobs, and no timeout is guessed from a claim", () => {
   const claiming = (idleMs: number) =>
     profileOf(
       `0 XAUTOCLAIM jobs g a ${idleMs} 0 -> 0-0;; 1 XREADGROUP GROUP g a STREAMS jobs > -> jobs 1-0 id J;; 5 does J`,
     );
   expect(claiming(45_000)).toMatchObject({
-    timeoutsMs: 45_000,
-    longTimeoutMs: undefined,
+    timeoutsMs: 0,
     dequeueCommands: new Map([["XREADGROUP jobs", true]]),
   });
-  expect(claiming(600_000)).toMatchObject({ timeoutsMs: 0, longTimeoutMs: 600_000 });
 });
 
 test("the last read is that of the key which the worker then writes, whatever comes between", () => {
@@ -101,11 +99,11 @@ test("writes that differ only in a time are one stage", () => {
 });
 
 test.each([
-  [100, 0, { jobs: 4, holdMs: 2_000 }],
-  [400, 3_000, { jobs: 2, holdMs: 1_000 }],
-  [20_000, 0, undefined],
-])("a deploy amid jobs of %d ms with a timeout of %d ms meets the backlog %j", (jobMs, timeoutMs, backlog) => {
-  expect(sizeBacklog({ jobMs, claims: { isQueue: true, timeoutMs } })).toEqual(backlog);
+  [100, { jobs: 4, holdMs: 2_000 }],
+  [2_000, { jobs: 2, holdMs: 2_000 }],
+  [20_000, undefined],
+])("a deploy amid jobs of %d ms gets the backlog %j", (jobMs, backlog) => {
+  expect(sizeBacklog({ jobMs, claims: { isQueue: true } })).toEqual(backlog);
 });
 
 test("a counter that gets its TTL in a second command is known with the reply after which it does", () => {

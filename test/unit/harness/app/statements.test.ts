@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { hidesTimeout, RowTimeouts, readRowTimeoutMs } from "../../../../harness/app/infer/row-timeouts.ts";
 import { createJobTrail } from "../../../../harness/app/real/job-trail.ts";
 import { createStatementReader } from "../../../../harness/app/record/statements.ts";
 import { encode, encodeStartup, int32 } from "../../../../harness/postgres/protocol.ts";
@@ -8,25 +7,6 @@ import { watchStatements } from "../../../../harness/postgres/statement-watch.ts
 const batch = (sql: string, tag: string, { values = [], ...more } = {}) => ({
   ...{ statements: [{ sql, values }], tags: [tag], rows: [], hasFailed: false, isInTransaction: false },
   ...more,
-});
-
-test.each([
-  ["at < now() - interval '10 seconds'", 10_000],
-  ["at < now() - '100s'::interval", 100_000],
-  ["now() - at > INTERVAL '15' MINUTE", 900_000],
-  ["at < now() - '30' * interval '1 second'", 30_000],
-  ["at < now() - interval '1 ms' * '5000'", 5_000],
-  ["at < now() - ('20' || ' seconds')::interval", 20_000],
-  ["at < now() - '0 days 45.000000 seconds'::interval", 45_000],
-  ["at < now() - '00:05:00'", 300_000],
-  ["SET until = now() + make_interval(secs => '40')", 40_000],
-  ["at < '2030-01-01 11:59:00+00'", 60_000],
-  ["SET until = '2030-01-01T12:02:00.000Z'", 120_000],
-  ["SET created_at = '2030-01-01 11:59:00+00'", 0],
-  ["at < now() - interval '48 hours'", 0],
-  ["SET tries = tries + 1 LIMIT 5", 0],
-])("%s names a timeout of %d ms", (sql, ms) => {
-  expect(readRowTimeoutMs(sql, Date.UTC(2030, 0, 1, 12))).toBe(ms);
 });
 
 test.each([
@@ -45,31 +25,6 @@ test.each([
   ["SELECT * FROM claim_job($1)", "claim_job", "moves"],
 ])("%s is about %s, and %s", (sql, table, does) => {
   expect(createStatementReader()(batch(sql, "SELECT 0")).commands).toMatchObject([{ keys: [table], does }]);
-});
-
-test("a poll that a fault has held back names no longer timeout", () => {
-  const timeouts = new RowTimeouts();
-  for (const heldMs of [0, 3_600_000]) {
-    const values = [new Date(Date.now() - heldMs).toISOString()];
-    timeouts.note(createStatementReader()(batch("SELECT * FROM jobs WHERE run_at <= $1", "SELECT 0", { values })));
-  }
-  expect(timeouts.findLongestMs(["jobs"])).toBeLessThan(3_600_000);
-  expect(timeouts.findLongestMs(["pgboss.job"])).toBe(900_000);
-});
-
-test.each([
-  ["extract(epoch from now()-locked_at) > 70", 70_000, false],
-  ["EXTRACT(EPOCH FROM (now() - j.locked_at))::int >= '700'", 700_000, false],
-  ["date_part('epoch', age(now(), locked_at)) > 5 * 60", 300_000, false],
-  ["locked_s < extract(epoch from now()) - 70", 70_000, false],
-  ["extract(epoch from now() - locked_at) / 60 > 5", 0, true],
-  ["locked_at + lease < now()", 0, true],
-  ["locked_at < now() - interval '10 seconds'", 10_000, false],
-  ["created_at > now() - interval '7 days'", 0, false],
-  ["run_at <= now() AND tries + 1 < 5 AND state <> 'done'", 0, false],
-])("the condition %s has a timeout of %d ms, and hides one: %s", (condition, ms, hides) => {
-  const sql = `UPDATE jobs SET waited = now() - created_at WHERE ${condition}`;
-  expect([readRowTimeoutMs(sql, 0), hidesTimeout(sql)]).toEqual([ms, hides]);
 });
 
 test("a job is followed by the id of its row, although that is the number of another job", () => {

@@ -1,0 +1,36 @@
+import { explainFixedProcesses } from "../../program/fixed-clock.ts";
+import { listWorkers } from "../../program/plan.ts";
+import { hasRole } from "../../program/queues.ts";
+import { listKeyCopies } from "../../redis/key-copies.ts";
+import { isUndone } from "../judge/guarantee.ts";
+import type { TimeControl } from "../trial/testbed.ts";
+import { listFamily } from "./machine.ts";
+import type { RealTestbed } from "./testbed.ts";
+
+export function makeTimeControl({ plan, servers, workers, ledger }: RealTestbed): TimeControl {
+  return {
+    findObstacle: () =>
+      servers.followsClock
+        ? explainFixedProcesses(
+            listWorkers(plan)
+              .flatMap((worker) => workers.pidOf(worker) ?? [])
+              .flatMap(listFamily),
+          )
+        : "that needs libfaketime, and a Redis of this run without Sentinel or Cluster",
+    advance: (ms) => servers.clock?.advance(ms),
+    async listTtlsMs() {
+      const keys = await listKeyCopies(servers.node.admin).then(
+        (all) => [...all.values()],
+        () => [],
+      );
+      return keys.flatMap(({ key, ttlMs }) => (hasRole("owns", String(key)) ? [] : ttlMs));
+    },
+    async listStoredPlaces() {
+      const jobs = ledger()
+        .filter(isUndone)
+        .flatMap(({ name }) => name ?? []);
+      const keys = servers.node.owned ? await servers.stored.listTraces(jobs).catch(() => ["Redis"]) : ["Redis"];
+      return servers.isPostgresUsed ? [...keys, "PostgreSQL"] : keys;
+    },
+  };
+}

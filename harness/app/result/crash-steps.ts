@@ -1,0 +1,104 @@
+// Turns the steps of `worker-kill` into findings, properties and a row of the table of trials.
+import { groupBy } from "../../core/collections.ts";
+import { duration } from "../../core/words.ts";
+import type { AppPlan } from "../../program/plan.ts";
+import type { AppResult, CrashStep, CrashSteps, TrialRow } from "../../results/app-schema.ts";
+import { weighEvidence } from "../../verdict/evidence.ts";
+import type { Limit, Property } from "../../verdict/property.ts";
+
+const FAULT = "worker-kill";
+const FINDINGS = {
+  lost: { check: "lost work", class: "never done", text: "is lost" },
+  "half-done": { check: "lost work", class: "half-done", text: "is left half-done" },
+  repeated: { check: "duplicates", class: "worker ended", text: "runs twice" },
+  late: { check: "recovery", class: "slow recovery", text: "misses the deadline of --recover-within" },
+  "blocks the queue": { check: "recovery", class: "stuck data", text: "blocks all later jobs" },
+};
+
+export interface CrashReport {
+  findings: (AppResult["findings"][number] & { property: string })[];
+  properties: Property[];
+  limits: Limit[];
+  row: TrialRow;
+}
+
+/** @param trial the id of its row */
+export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: number, replay: string): CrashReport {
+  const { steps, library, fixedClockReason } = crashes;
+  const guarantee = (plan.guarantee ?? "exactly-once").replaceAll("-", " ");
+  const findings: CrashReport["findings"] = [];
+  const limits: Limit[] = [];
+  for (const same of groupBy(steps, ({ outcome, excuse }) => `${outcome} ${excuse}`).values()) {
+    const first = same[0]!;
+    if (first.outcome === "safe" || first.outcome === "unknown") continue;
+    const { text, ...kind } = FINDINGS[first.outcome];
+    const property = kind.check === "recovery" ? "recovery" : guarantee;
+    const what = `A job ${text} if its worker is killed ${describeWindow(steps, same)}.`;
+    if (first.excuse) {
+      const why =
+        first.excuse === "library"
+          ? `That gap is inside ${library}, not in your code.`
+          : `--guarantee ${plan.guarantee} allows that.`;
+      limits.push({ property, message: `${what} ${why}` });
+    } else {
+      const message = [what, ...listDetails(plan, first, crashes)].join(" ");
+      findings.push({ ...kind, arm: "app", count: 1, property, message, trial, fault: FAULT, replay, evidence: [] });
+    }
+  }
+  const open = steps.find(({ outcome }) => outcome === "unknown");
+  const properties = [guarantee, "recovery"].map((name): Property => {
+    const failure = findings.find(({ property }) => property === name);
+    if (failure) return { name, state: "violated", message: failure.message };
+    if (!open)
+      return weighEvidence({ name }, { claim: "app: crash steps", evidence: { "crash points": steps.length } });
+    const message = `After a kill that followed ${open.after}, the job was still stored, and may come back later. Time could not be moved forward, because ${fixedClockReason}. Give a deadline with --recover-within.`;
+    return { name, state: "not tested", message };
+  });
+  const countSteps = (...outcomes: string[]) => steps.filter(({ outcome }) => outcomes.includes(outcome)).length;
+  const row: TrialRow = {
+    ...{ id: trial, round: 0, fault: FAULT, struck: true, offered: steps.length, refused: 0 },
+    lost: countSteps("lost", "half-done"),
+    twice: countSteps("repeated"),
+    harm: findings.length > 0 ? "violation" : limits.length > 0 ? "limit" : undefined,
+  };
+  return { findings, properties, limits, row };
+}
+
+/** Example: `between BLPOP jobs and ZADD reserved`. */
+function describeWindow(steps: readonly CrashStep[], same: readonly CrashStep[]): string {
+  const first = same[0]!;
+  const end = steps.slice(steps.indexOf(first)).find((step) => !same.includes(step));
+  return end ? `between ${first.after} and ${end.after}` : `after ${first.after}`;
+}
+
+function listDetails(
+  plan: AppPlan,
+  { outcome, affected = [], storedIn = [], backAfterMs }: CrashStep,
+  { fixedClockReason }: CrashSteps,
+): string[] {
+  const places = storedIn.slice(0, 3).join(", ");
+  const back = backAfterMs === undefined ? [] : [`A new worker ran it within ${duration(backAfterMs * 1e6)}.`];
+  if (outcome === "late") return back;
+  if (outcome === "repeated") return [...back, `That repeated ${affected.join(" and ")}.`];
+  if (outcome === "blocks the queue")
+    return [`The dead worker left data in ${places}, and a new job then had no effect.`];
+  const when = fixedClockReason ? "With a new worker" : "With new workers and the clocks a day ahead";
+  return [
+    `${when}, ${affected.join(" and ")} never happened.`,
+    places ? `The job's data is still in ${places}.` : "The job is no longer stored anywhere.",
+    ...(places && plan.recoverWithinMs === undefined
+      ? ["If a sweeper runs less often than every two minutes, set --recover-within."]
+      : []),
+  ];
+}
+
+const SEVERITY = { held: 0, "not tested": 1, violated: 2 };
+
+/** Of two properties with one name, the worse state counts. If both passed, their evidence is combined. */
+export function mergeProperties(properties: readonly Property[]): Property[] {
+  return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
+    const worst = same.toSorted((a, b) => SEVERITY[b.state] - SEVERITY[a.state])[0]!;
+    const evidence = same.map((one) => one.state === "held" && one.tested);
+    return worst.state === "held" ? { ...worst, tested: Object.assign({}, ...evidence) } : worst;
+  });
+}

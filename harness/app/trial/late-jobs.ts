@@ -1,0 +1,68 @@
+// A late job is not a lost job. Before a real trial reports a loss, new workers run at later and later times.
+
+import { waitUntil } from "../../program/clock.ts";
+import { JUMPS_MS, MAX_REAL_WAIT_MS, planRecovery, RETRY_JUMP_MS, SWEEPER_WAIT_MS } from "../../program/clock-jumps.ts";
+import { isRepeated, isUndone } from "../judge/guarantee.ts";
+import { readOpenWork, untracedJobWaitMs } from "./progress.ts";
+import { msToNs, nsToMs, type Testbed, type TimeControl } from "./testbed.ts";
+
+interface LateJobOptions {
+  healedNs: number;
+  /** Whether a finished job may be delivered again from a place that the run cannot see. */
+  mayRepeat: boolean;
+  /** The best substitute for a jump if the clocks cannot be moved. */
+  ageRedisData(): Promise<unknown>;
+}
+
+export async function waitForLateJobs(testbed: Testbed, time: TimeControl, options: LateJobOptions): Promise<void> {
+  const { plan, expected, clock, recorder, activity } = testbed;
+  const obstacle = time.findObstacle();
+  const periodMs = expected.startupMs + untracedJobWaitMs(testbed);
+  let skippedMs = 0;
+  const elapsedMs = () => nsToMs(recorder.now() - options.healedNs) + skippedMs;
+  const isMissing = () => testbed.ledger().some(isUndone);
+  const isDrained = async () => !isMissing() && (await readOpenWork(testbed, false)).size === 0;
+  const isSettled = async () => (!options.mayRepeat || testbed.ledger().some(isRepeated)) && (await isDrained());
+  const listStored = async () => [
+    ...new Set([
+      ...(await readOpenWork(testbed, isMissing())).keys(),
+      ...(isMissing() ? await time.listStoredPlaces() : []),
+    ]),
+  ];
+
+  async function jumpTo(fromMs: number): Promise<void> {
+    testbed.show("moving the clocks forward");
+    await testbed.restartWorkers(async () => {
+      const stepMs = Math.max(0, fromMs - elapsedMs());
+      time.advance(stepMs);
+      skippedMs += stepMs;
+      if (elapsedMs() > (plan.recoverWithinMs ?? Infinity)) recorder.mark("runs-on", {});
+    });
+    const startNs = recorder.now();
+    const isIdle = () => recorder.now() - Math.max(startNs, activity.workedNs()) > msToNs(periodMs);
+    // A worker that is still starting has no SIGTERM handler yet, and cannot serve a probe.
+    await clock.sleep(expected.startupMs);
+    await waitUntil(clock, async () => isIdle() || (await isSettled()), periodMs + SWEEPER_WAIT_MS);
+  }
+
+  if (obstacle) await options.ageRedisData();
+  else {
+    const deadlinesMs = [
+      ...(await time.listTtlsMs()).map((ttlMs) => (ttlMs > 0 ? ttlMs + elapsedMs() : 0)),
+      plan.recoverWithinMs ?? 0,
+    ];
+    const isGone = !options.mayRepeat && (await listStored()).length === 0;
+    const periods = isGone
+      ? planRecovery(JUMPS_MS.slice(-1), [], 0)
+      : planRecovery(JUMPS_MS, deadlinesMs, 2 * periodMs);
+    for (const { fromMs, untilMs } of periods) if (untilMs > elapsedMs() && !(await isSettled())) await jumpTo(fromMs);
+  }
+  const mayReturn = (await listStored()).length > 0 && !(plan.guarantee === "at-least-once" && !isMissing());
+  if (mayReturn || (obstacle && options.mayRepeat)) {
+    testbed.show("waiting for a sweeper to give the job back");
+    const waitMs = Math.min(plan.recoverWithinMs ?? SWEEPER_WAIT_MS, obstacle ? Infinity : MAX_REAL_WAIT_MS);
+    if (!(await waitUntil(clock, isSettled, waitMs)) && !obstacle) await jumpTo(elapsedMs() + RETRY_JUMP_MS);
+  }
+  await testbed.catchUp();
+  recorder.mark("waited-longer", { elapsedMs: elapsedMs(), obstacle, storedIn: (await listStored()).slice(0, 3) });
+}

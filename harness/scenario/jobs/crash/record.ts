@@ -1,0 +1,172 @@
+// Runs one job a round trip at a time, and saves each state that a crash could leave behind.
+
+import { cut } from "../../../core/secrets.ts";
+import { CRASH_IDS } from "../../../program/plan.ts";
+import { findLibrary } from "../../../program/queues.ts";
+import { keyPattern } from "../../../redis/commands.ts";
+import { BLOCKING } from "../../../traffic/join-entries.ts";
+import type { Deployment } from "../../warm/deployment.ts";
+import { addJob } from "../producer.ts";
+import { UntestableJob } from "../source.ts";
+import { createCounter, type JobEffect, listChangedPlaces, type Snapshot } from "./snapshot.ts";
+import type { CrashTestbed } from "./testbed.ts";
+
+export interface CrashState {
+  /** The commands that led to this state. */
+  command: string;
+  /** The keys and tables that they changed. */
+  changed: string[];
+  snapshot: Snapshot;
+  /** The effects outside the servers that had happened when the state began, and when it ended. A crash cannot undo them. */
+  effectsBefore: JobEffect[];
+  effectsAfter: JobEffect[];
+}
+
+export interface JobRecording {
+  /** The data before the job was enqueued, after it was enqueued, and after it had finished. */
+  empty: Snapshot;
+  queued: Snapshot;
+  finished: Snapshot;
+  states: CrashState[];
+  /** The commands that repeated too often to save the state after each of them. */
+  sampledCommands: string[];
+  /** The longest time for which the workers were idle between two steps. */
+  longestIdleMs: number;
+  library: ReturnType<typeof findLibrary>;
+}
+
+const EFFECT_TIMEOUT_MS = 30_000;
+const STEP_TIMEOUT_MS = 1_000;
+const MAX_STATES = 40;
+/** How many states are saved after the same change: in a loop of the job, and in a heartbeat or poll that idle workers send too. */
+const MAX_REPEATS = { job: 6, background: 1 };
+
+/** @throws UntestableJob */
+export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
+  const { deployment } = testbed;
+  const { plan, backgroundWindowMs } = deployment.options;
+  const empty = await testbed.takeSnapshot();
+  await addJob(deployment, CRASH_IDS.job);
+  const queued = await testbed.takeSnapshot();
+  if (listChangedPlaces(empty, queued).length === 0)
+    throw new UntestableJob("The producer stored nothing in this run's Redis or PostgreSQL.");
+  const recorder = new StateRecorder(queued);
+  const passCommands = createStepper(deployment);
+  const measureIdleMs = testbed.createIdleMeter();
+  let [idleMs, longestIdleMs] = [0, 0];
+  const hasEffect = () => recorder.latest.effects.length > 0;
+  while (idleMs < (hasEffect() ? backgroundWindowMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
+    idleMs += await measureIdleMs(5);
+    const step = await passCommands();
+    const hasNewEffect = recorder.noteEffects(step.effects);
+    const hasNewState =
+      (step.command !== undefined || hasNewEffect) && recorder.noteData(step, await testbed.takeSnapshot());
+    if (hasNewEffect || hasNewState) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
+    if (recorder.states.length + step.effects.length > MAX_STATES)
+      throw new UntestableJob(`The job has more than ${MAX_STATES} steps.`);
+    if (plan.work.from === "command" && new Set(recorder.latest.effects.map(({ identity }) => identity)).size > 1)
+      throw new UntestableJob("--start adds several jobs; use {id} to add one at a time.");
+  }
+  if (!hasEffect()) throw new UntestableJob("The job had no effect.");
+  const { states, latest: finished, sampledCommands } = recorder;
+  const library = findLibrary(states.flatMap(({ snapshot }) => [...snapshot.items.values()].map(({ place }) => place)));
+  return { empty, queued, finished, states, longestIdleMs, library, sampledCommands: [...sampledCommands] };
+}
+
+interface Step {
+  /** The effects that happened before the commands were passed on. */
+  effects: JobEffect[];
+  /** Absent: no command was waiting. */
+  command?: string;
+  /** Whether the workers send these commands without a job, too. */
+  isBackground?: boolean;
+}
+
+/** Returns a function that passes on the commands that wait at the gate. A pipeline is one step, because a kill cannot split it. */
+function createStepper({ traffic, processes, effects }: Deployment): () => Promise<Step> {
+  const workers = processes.listWorkerNames("any");
+  const listCommands = (from: number) =>
+    traffic.log.entries.slice(from).flatMap(({ kind, text }) => (kind === "command" ? text : []));
+  // A blocking read was logged before the job was added, and is sent again without a new entry.
+  let blockingReads = listCommands(0)
+    .filter((text) => BLOCKING.test(text))
+    .slice(-1);
+  return async () => {
+    if (!traffic.gate.findNext(workers)) return { effects: await effects.list() };
+    await processes.waitUntilIdle(STEP_TIMEOUT_MS);
+    const before = { effects: await effects.list(), entries: traffic.log.entries.length, work: traffic.workCount };
+    traffic.gate.open();
+    traffic.gate.close(workers);
+    await processes.waitUntilIdle(STEP_TIMEOUT_MS);
+    const command = describeCommands([...blockingReads, ...listCommands(before.entries)]);
+    blockingReads = [];
+    return { effects: before.effects, command, isBackground: traffic.workCount === before.work };
+  };
+}
+
+/** Keeps each command's name and its key or table. The values may be the user's data. */
+function describeCommands(texts: readonly string[]): string {
+  const names = texts
+    .filter((text) => !/^(MULTI|BEGIN)/.test(text))
+    .map((text) => /^\S+( (INTO|FROM|GROUP))?( \S+)?/i.exec(text)?.[0]);
+  return cut([...new Set(names)].join(", ").replace(/, EXEC$/, ""), 60);
+}
+
+/** The hash of a script and the start of a complex statement mean little, so such a step is named by what it changed. */
+function nameStep(command: string | undefined, changed: readonly string[]): string {
+  const verb = command ? /\b(EVAL|COMMIT|WITH|SELECT)\b/i.exec(command)?.[0] : "a command";
+  if (verb === undefined) return command!;
+  return `${verb} (${changed
+    .slice(0, 2)
+    .map((place) => cut(place, 24))
+    .join(", ")}${changed.length > 2 ? ", ..." : ""})`;
+}
+
+class StateRecorder {
+  readonly states: CrashState[] = [];
+  readonly sampledCommands = new Set<string>();
+  latest: Snapshot;
+  /** The present state. It is in `states` unless it only repeats an earlier change. */
+  private current: CrashState;
+  private readonly countChange = createCounter();
+
+  constructor(queued: Snapshot) {
+    this.latest = queued;
+    this.current = {
+      command: "the job is enqueued",
+      changed: [],
+      snapshot: queued,
+      effectsBefore: [],
+      effectsAfter: [],
+    };
+    this.states.push(this.current);
+  }
+
+  /** Returns true if there is a new effect. */
+  noteEffects(effects: JobEffect[]): boolean {
+    if (effects.length === this.current.effectsAfter.length) return false;
+    this.current.effectsAfter = effects;
+    if (!this.states.includes(this.current)) this.states.push(this.current);
+    return true;
+  }
+
+  /** Returns true if the step has led to a state that must be tested. */
+  noteData({ command, effects, isBackground }: Step, snapshot: Snapshot): boolean {
+    const changed = listChangedPlaces(this.latest, snapshot);
+    const growth = `${snapshot.items.size - this.latest.items.size} ${snapshot.effects.length}`;
+    this.latest = snapshot;
+    if (changed.length === 0) return false;
+    this.current = {
+      command: nameStep(command, changed),
+      changed,
+      snapshot,
+      effectsBefore: effects,
+      effectsAfter: effects,
+    };
+    const repeats = this.countChange(`${keyPattern(this.current.command)} ${changed.map(keyPattern)} ${growth}`);
+    const isSaved = repeats <= MAX_REPEATS[isBackground ? "background" : "job"];
+    if (isSaved) this.states.push(this.current);
+    else if (!isBackground) this.sampledCommands.add(this.current.command);
+    return isSaved;
+  }
+}

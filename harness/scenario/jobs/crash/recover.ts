@@ -1,0 +1,197 @@
+// Restores a crash state, and starts new workers at later and later times until the job's fate is known.
+import {
+  JUMPS_MS,
+  MAX_REAL_WAIT_MS,
+  planRecovery,
+  RETRY_JUMP_MS,
+  type RecoveryPeriod,
+  SWEEPER_WAIT_MS,
+} from "../../../program/clock-jumps.ts";
+import { type AppPlan, CRASH_IDS } from "../../../program/plan.ts";
+import { keyPattern } from "../../../redis/commands.ts";
+import { addJob } from "../producer.ts";
+import { UntestableJob } from "../source.ts";
+import { CrashJudge, listLeftovers, listStoredPlaces } from "./judge.ts";
+import type { CrashState, JobRecording } from "./record.ts";
+import { createCounter, listChangedPlaces, type Snapshot } from "./snapshot.ts";
+import type { CrashTestbed } from "./testbed.ts";
+
+export interface Recovery {
+  /** The data and the new workers' effects at the end of each period. */
+  snapshots: Snapshot[];
+  /** An upper bound of the time from the crash until new workers did the job. Absent: they did not. */
+  backAfterMs?: number | undefined;
+  /** Whether the job was still unfinished at the deadline of `--recover-within`. */
+  isLate?: boolean;
+  /** Whether a job that was added after the recovery had no effect. */
+  blocksQueue?: boolean;
+}
+
+const POLL_INTERVAL_MS = 40;
+/** How long idle workers get to take a job that is ready. */
+const TAKE_TIMEOUT_MS = 15_000;
+const IDLE_MARGIN_MS = 400;
+/** A confirmation adds these jumps, so that a failure does not depend on one coarse jump. */
+const CONFIRMING_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
+
+export class CrashRecovery {
+  judge!: CrashJudge;
+  private readonly testbed: CrashTestbed;
+  private readonly recording: JobRecording;
+  readonly plan: AppPlan;
+  /** Workers that have been idle for this long have nothing left to do. */
+  private idleLimitMs = 0;
+  /** How long new workers take to start and to do a job that is ready. */
+  private jobMs = 0;
+  /** How long after their start workers run their slowest timer. Undefined until one wait for a sweeper has shown it. */
+  private sweeperMs: number | undefined;
+
+  constructor(testbed: CrashTestbed, recording: JobRecording) {
+    this.testbed = testbed;
+    this.recording = recording;
+    this.plan = testbed.deployment.options.plan;
+  }
+
+  /** Runs the job again from its saved state. That proves that a restore works, and shows what varies between runs. @throws UntestableJob */
+  async runControl(ignored: readonly string[]): Promise<void> {
+    const { queued, finished, longestIdleMs } = this.recording;
+    await this.testbed.restartAt(queued.timeMs + JUMPS_MS[0]!, queued);
+    const isDone = ({ effects }: Snapshot) => effects.length >= finished.effects.length;
+    const run = await this.runWorkers({ idleLimitMs: longestIdleMs + TAKE_TIMEOUT_MS, isDone });
+    this.jobMs = run.elapsedMs;
+    this.idleLimitMs = 1.2 * Math.max(longestIdleMs, run.longestIdleMs) + IDLE_MARGIN_MS;
+    const { snapshot } = finished.journals.size > 0 ? await this.runWorkers({}) : run;
+    if (snapshot.effects.length !== finished.effects.length)
+      throw new UntestableJob(
+        "The job behaved differently on restored data, so it may keep state outside Redis and PostgreSQL.",
+      );
+    this.judge = new CrashJudge(this.recording, snapshot, ignored);
+  }
+
+  /** Whether the job could still come back and change the verdict. */
+  isPending(state: CrashState, { snapshots }: Recovery): boolean {
+    const now = snapshots.at(-1) ?? state.snapshot;
+    if (!snapshots.some((one) => this.isComplete(state, one))) return listStoredPlaces(this.recording, now).length > 0;
+    return this.plan.guarantee !== "at-least-once" && listLeftovers(this.recording, state.snapshot, now).length > 0;
+  }
+
+  /** @param earlier a failed recovery, which this one confirms with more jumps and longer waits */
+  async recover(state: CrashState, earlier?: Recovery): Promise<Recovery> {
+    const { testbed, plan } = this;
+    const crash = state.snapshot;
+    const recovery: Recovery = { snapshots: [] };
+    const crashMs = testbed.fixedClockReason ? testbed.nowMs() : crash.timeMs;
+    const elapsedMs = () => testbed.nowMs() - crashMs;
+    const restoredEffects = plan.effects?.in === "sql" ? crash.effects.length : 0;
+    const wasComplete = this.isComplete(state, { ...crash, effects: crash.effects.slice(0, restoredEffects) });
+    const hasReturned = (now: Snapshot) => {
+      const isBack =
+        this.isComplete(state, now) &&
+        (!wasComplete || this.judge.compare(state.effectsBefore, now).repeated.length > 0);
+      if (isBack) recovery.backAfterMs ??= elapsedMs();
+      return isBack;
+    };
+    const isSettled = () => recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery));
+    const play = async ({ fromMs, untilMs }: RecoveryPeriod, stopsWaiting = hasReturned) => {
+      await testbed.restartAt(crashMs + fromMs, recovery.snapshots.length === 0 ? crash : undefined);
+      const run = await this.runWorkers({
+        idleLimitMs: this.idleLimitMs * (earlier ? 2 : 1),
+        mustWait: (now) => elapsedMs() < untilMs && !stopsWaiting(now),
+        isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once",
+      });
+      recovery.snapshots.push(run.snapshot);
+      if (untilMs === plan.recoverWithinMs) recovery.isLate = !wasComplete && recovery.backAfterMs === undefined;
+      return run;
+    };
+    for (const period of this.planPeriods(state, earlier)) if (!isSettled()) await play(period);
+    if (!isSettled() && this.isPending(state, recovery)) {
+      const isResolved = (now: Snapshot) =>
+        (hasReturned(now) && wasComplete) || !this.isPending(state, { snapshots: [now] });
+      const run = await play({ fromMs: 0, untilMs: elapsedMs() + this.chooseSweeperWaitMs() }, isResolved);
+      this.noteSweeper(isResolved(run.snapshot) ? run.elapsedMs : 0);
+      if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
+    }
+    if (recovery.backAfterMs === undefined) recovery.blocksQueue = await this.blocksQueue(crash);
+    return recovery;
+  }
+
+  private isComplete({ effectsBefore }: CrashState, now: Snapshot): boolean {
+    return this.judge.compare(effectsBefore, now).missing.length === 0;
+  }
+
+  private planPeriods({ snapshot }: CrashState, earlier: Recovery | undefined): RecoveryPeriod[] {
+    const { recording } = this;
+    const { recoverWithinMs } = this.plan;
+    if (this.testbed.fixedClockReason) return planRecovery([0], [], 0);
+    if (listStoredPlaces(recording, snapshot).length === 0) return planRecovery(JUMPS_MS.slice(-1), [], 0);
+    const ttlsMs = [...snapshot.keys.values()].flatMap(({ key, ttlMs }) =>
+      recording.library?.owns(String(key)) ? [] : ttlMs,
+    );
+    const leadMs = 2 * (this.jobMs + this.idleLimitMs) + (this.sweeperMs ?? 0);
+    const periods = planRecovery([0, ...JUMPS_MS, ...(earlier ? CONFIRMING_JUMPS_MS : [])], ttlsMs, leadMs);
+    if (recoverWithinMs === undefined) return periods;
+    // A missed deadline is confirmed in real time, because timers inside a worker ignore jumps.
+    const fromMs = recoverWithinMs - (earlier?.isLate && earlier.backAfterMs !== undefined ? MAX_REAL_WAIT_MS : leadMs);
+    return [
+      ...periods.filter(({ untilMs }) => untilMs < fromMs),
+      { fromMs, untilMs: recoverWithinMs },
+      ...periods.filter(({ untilMs }) => untilMs > recoverWithinMs),
+    ];
+  }
+
+  private chooseSweeperWaitMs(): number {
+    const waitMs = this.plan.recoverWithinMs ?? SWEEPER_WAIT_MS;
+    if (this.testbed.fixedClockReason) return waitMs + this.jobMs;
+    return Math.min(waitMs, MAX_REAL_WAIT_MS, 2 * (this.sweeperMs ?? waitMs)) + this.jobMs;
+  }
+
+  /** A timer shows as a kind of command that first appears late. Without one, later states need not wait as long. */
+  private noteSweeper(resolvedAfterMs: number): void {
+    const { commands } = this.testbed.deployment.traffic.log;
+    const firstSentMs = new Map(commands.toReversed().map(({ kind, atMs = 0 }) => [kind, atMs]));
+    this.sweeperMs = Math.max(this.sweeperMs ?? 0, resolvedAfterMs, ...firstSentMs.values());
+  }
+
+  /** A leftover such as a lock without a TTL can block all later jobs, so this adds a new job. */
+  private async blocksQueue(crash: Snapshot): Promise<boolean> {
+    const { testbed, recording } = this;
+    const before = await testbed.takeSnapshot();
+    const leftovers = listLeftovers(recording, crash, before).filter((place) => !recording.library?.owns(place));
+    // A producer without {id} would add the same job again, which the program may rightly skip.
+    if (leftovers.length === 0 || this.plan.work.from === "command") return false;
+    await addJob(testbed.deployment, CRASH_IDS.probe);
+    const isDone = ({ effects }: Snapshot) => effects.length > before.effects.length;
+    // Workers that rarely poll look for jobs when they start.
+    if (isDone((await this.runWorkers({ isDone })).snapshot)) return false;
+    await testbed.restartAt(testbed.nowMs() + RETRY_JUMP_MS);
+    return !isDone((await this.runWorkers({ idleLimitMs: this.idleLimitMs + TAKE_TIMEOUT_MS, isDone })).snapshot);
+  }
+
+  /** Lets the workers run until `isDone`, or until they are idle and `mustWait` is false. */
+  private async runWorkers(until: {
+    idleLimitMs?: number;
+    isDone?(now: Snapshot): boolean;
+    mustWait?(now: Snapshot): boolean;
+  }): Promise<{ snapshot: Snapshot; elapsedMs: number; longestIdleMs: number }> {
+    const { testbed, recording } = this;
+    const { idleLimitMs = this.idleLimitMs, isDone, mustWait } = until;
+    const startMs = performance.now();
+    const measureIdleMs = testbed.createIdleMeter();
+    const countChange = createCounter();
+    let [idleMs, longestIdleMs] = [0, 0];
+    let snapshot = await testbed.takeSnapshot();
+    while (!isDone?.(snapshot) && (idleMs < idleLimitMs || mustWait?.(snapshot))) {
+      idleMs += await measureIdleMs(POLL_INTERVAL_MS * (idleMs > idleLimitMs ? 5 : 1));
+      const before = snapshot;
+      snapshot = await testbed.takeSnapshot();
+      const changes = [
+        ...listChangedPlaces(before, snapshot),
+        ...(snapshot.effects.length > before.effects.length ? ["effect"] : []),
+      ];
+      // A place that changes more often than the job has steps holds a heartbeat, and shows no progress.
+      const progress = changes.filter((place) => countChange(keyPattern(place)) <= recording.states.length);
+      if (progress.length > 0) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
+    }
+    return { snapshot, longestIdleMs, elapsedMs: performance.now() - startMs };
+  }
+}

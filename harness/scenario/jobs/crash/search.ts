@@ -1,0 +1,116 @@
+// `worker-kill` at every step of one job: record the job, recover from each state, and confirm the failures.
+import type { AppPlan } from "../../../program/plan.ts";
+import { type CrashStep, type CrashSteps, isCrashFailure } from "../../../results/app-schema.ts";
+import { isLibraryGap, listLeftovers, listStoredPlaces } from "./judge.ts";
+import { type CrashState, type JobRecording, recordJob } from "./record.ts";
+import { CrashRecovery, type Recovery } from "./recover.ts";
+import type { CrashTestbed } from "./testbed.ts";
+
+/** @throws UntestableJob if the job cannot be stepped */
+export async function killAtEachStep(
+  testbed: CrashTestbed,
+  ignored: readonly string[],
+  show: (activity: string) => void,
+): Promise<CrashSteps> {
+  show("recording one job");
+  await testbed.start();
+  const recording = await recordJob(testbed);
+  const recoverer = new CrashRecovery(testbed, recording);
+  await recoverer.runControl(ignored);
+  const { states, library, sampledCommands } = recording;
+  const { plan } = testbed.deployment.options;
+  const { fixedClockReason } = testbed;
+  const hasDeadline = !fixedClockReason || plan.recoverWithinMs !== undefined;
+
+  const recoveries = new Map<CrashState, Recovery>();
+
+  /** A second test of the same state confirms the first. */
+  async function test(state: CrashState): Promise<CrashStep[]> {
+    show(
+      `${recoveries.has(state) ? "confirming step" : "step"} ${states.indexOf(state) + 1} of ${states.length}, after ${state.command}`,
+    );
+    // The control run has recovered from the first state, and the last one is that of a finished job.
+    const isKnownSafe =
+      (state === states[0] || (state === states.at(-1) && plan.effects?.in !== "sql" && library)) &&
+      state.effectsBefore.length === state.effectsAfter.length;
+    if (isKnownSafe) return [{ after: state.command, outcome: "safe", changed: state.changed }];
+    const recovery = await recoverer.recover(state, recoveries.get(state));
+    recoveries.set(state, recovery);
+    const steps = describeSteps(recording, recoverer, state, recovery);
+    const isOpen = !hasDeadline && (recoverer.isPending(state, recovery) || recovery.blocksQueue);
+    const mayChange = ({ outcome }: CrashStep) =>
+      outcome !== "repeated" && (outcome !== "safe" || plan.guarantee !== "at-least-once");
+    return steps.map((step) => (isOpen && mayChange(step) ? { ...step, outcome: "unknown" } : step));
+  }
+
+  const results: CrashStep[][] = [];
+  for (const state of states) results.push(await test(state));
+  function listWithExcuses(index: number): CrashStep[] {
+    const isLost = results.map(([first]) => first?.outcome === "lost");
+    const isGap = isLost[index] && isLibraryGap(recording, index, isLost);
+    return results[index]!.map((step) => {
+      if (ALLOWED[plan.guarantee ?? "exactly-once"].includes(step.outcome)) return { ...step, excuse: "guarantee" };
+      return isGap ? { ...step, excuse: "library" } : step;
+    });
+  }
+  // One confirmed step is enough for each kind of failure. If a failure does not repeat, the more patient run counts.
+  const confirmed = new Set<string>();
+  for (const [index, state] of states.entries()) {
+    const listFailures = () =>
+      listWithExcuses(index)
+        .filter(isCrashFailure)
+        .map(({ outcome }) => outcome);
+    if (listFailures().every((outcome) => confirmed.has(outcome))) continue;
+    results[index] = await test(state);
+    for (const outcome of listFailures()) confirmed.add(outcome);
+  }
+  return {
+    steps: states.flatMap((_, index) => listWithExcuses(index)),
+    library: library?.name,
+    fixedClockReason,
+    sampledCommands,
+  };
+}
+
+const ALLOWED: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
+  "exactly-once": [],
+  "at-least-once": ["repeated"],
+  "at-most-once": ["lost", "half-done"],
+};
+
+/** One step for the state's command, and one for each effect that followed it. They leave the same data, so they share one recovery. */
+function describeSteps(
+  recording: JobRecording,
+  { judge, plan: { guarantee } }: CrashRecovery,
+  state: CrashState,
+  recovery: Recovery,
+): CrashStep[] {
+  const { command, changed, effectsBefore, effectsAfter } = state;
+  const { snapshots, backAfterMs, blocksQueue, isLate } = recovery;
+  const last = snapshots.at(-1)!;
+  const leftovers = listLeftovers(recording, state.snapshot, last);
+  return Array.from({ length: effectsAfter.length - effectsBefore.length + 1 }, (_, newEffects): CrashStep => {
+    const earlier = effectsAfter.slice(0, effectsBefore.length + newEffects);
+    const deviations = snapshots.map((snapshot) => judge.compare(earlier, snapshot));
+    // A program may delete old rows after a clock jump, so a write counts if it was ever there.
+    const missing = deviations[0]!.missing.filter((one) => deviations.every((other) => other.missing.includes(one)));
+    const repeated = [...new Set(deviations.flatMap((one) => one.repeated))];
+    const step =
+      newEffects === 0
+        ? { after: command, changed, backAfterMs }
+        : { after: `the effect "${earlier.at(-1)!.identity}"`, changed: [], backAfterMs };
+    const storedIn = leftovers.length > 0 ? leftovers : listStoredPlaces(recording, last);
+    if (blocksQueue) return { ...step, outcome: "blocks the queue", storedIn };
+    // A job that is both incomplete and repeated is shown as whichever its guarantee forbids.
+    if (missing.length > 0 && (repeated.length === 0 || guarantee !== "at-most-once"))
+      return {
+        ...step,
+        outcome: earlier.length + last.effects.length > 0 ? "half-done" : "lost",
+        affected: missing,
+        storedIn,
+      };
+    if (repeated.length > 0 && !(isLate && newEffects === 0))
+      return { ...step, outcome: "repeated", affected: repeated };
+    return { ...step, outcome: isLate && newEffects === 0 ? "late" : "safe" };
+  });
+}

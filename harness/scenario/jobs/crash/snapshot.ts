@@ -1,0 +1,47 @@
+// The data and effects at one moment of a job, and how two such moments differ.
+import type { SeenEffect } from "../../../program/effects.ts";
+import type { KeyCopies } from "../../../redis/key-copies.ts";
+import type { Tables } from "../../outcome.ts";
+import type { JournaledDatabase, JournalRow } from "../../warm/journaled-database.ts";
+
+export type JobEffect = Pick<SeenEffect, "identity" | "key">;
+
+export interface Snapshot {
+  /** By the servers' wall clock. */
+  timeMs: number;
+  keys: KeyCopies;
+  /** The rows that were added or removed since before the job was enqueued, by their database. */
+  journals: ReadonlyMap<JournaledDatabase, JournalRow[]>;
+  /** The same rows, in the form that the scenario judge compares. */
+  tables: Tables;
+  /** The keys and rows in one form, by a unique id. `place` is the name of the key or table. */
+  items: ReadonlyMap<string, { place: string; content: string }>;
+  effects: JobEffect[];
+}
+
+type Items = Pick<Snapshot, "items">;
+
+/** A TTL counts only as present or absent, so neither passing time nor a renewal is a change. */
+export function indexItems(keys: KeyCopies, rows: readonly JournalRow[]): Snapshot["items"] {
+  return new Map([
+    ...[...keys].map(
+      ([id, { key, dump, ttlMs }]) =>
+        [id, { place: String(key), content: `${ttlMs < 0} ${dump.toString("latin1")}` }] as const,
+    ),
+    ...rows.map(({ name, text, n }) => [`${name} ${text}`, { place: name, content: String(n) }] as const),
+  ]);
+}
+
+export const isSameItem = (id: string, one: Items, other: Items): boolean =>
+  one.items.get(id)?.content === other.items.get(id)?.content;
+
+export function listChangedPlaces(before: Items, after: Items): string[] {
+  const changed = [...before.items, ...after.items].filter(([id]) => !isSameItem(id, before, after));
+  return [...new Set(changed.map(([, { place }]) => place))].sort();
+}
+
+/** Returns a function that counts how often it has been given each text. */
+export function createCounter(): (text: string) => number {
+  const counts = new Map<string, number>();
+  return (text) => counts.set(text, (counts.get(text) ?? 0) + 1).get(text)!;
+}

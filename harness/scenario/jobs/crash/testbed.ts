@@ -1,0 +1,124 @@
+// Saves and restores the data of a deployment, and runs new workers on it at a chosen time.
+import { setTimeout as sleep } from "node:timers/promises";
+import { groupBy } from "../../../core/collections.ts";
+import { type Database, listRows } from "../../../program/effect-lists.ts";
+import { jobIn } from "../../../program/effects.ts";
+import { explainFixedProcesses } from "../../../program/fixed-clock.ts";
+import type { MovedClock } from "../../../program/moved-clock.ts";
+import { listKeyCopies } from "../../../redis/key-copies.ts";
+import { subtract } from "../../judge/compare.ts";
+import type { Checkpoint } from "../../warm/data.ts";
+import type { Deployment } from "../../warm/deployment.ts";
+import { UntestableJob } from "../source.ts";
+import { indexItems, type JobEffect, type Snapshot } from "./snapshot.ts";
+
+const DISCONNECT_TIMEOUT_MS = 2_000;
+/** A worker that polls without a pause is never idle. So busy time counts as idle time too, at this rate. */
+const BUSY_TIME_WEIGHT = 0.1;
+
+export class CrashTestbed {
+  readonly deployment: Deployment;
+  /** Why time cannot jump for this program, as part of a sentence. Undefined: it can. */
+  fixedClockReason: string | undefined;
+  private readonly effectQuery: ReturnType<typeof listRows> | undefined;
+  private initialEffectRows: { text: string }[] = [];
+  private checkpoint!: Checkpoint;
+
+  constructor(deployment: Deployment, database: Database | undefined) {
+    const { effects } = deployment.options.plan;
+    this.deployment = deployment;
+    this.effectQuery = effects?.in === "sql" && database ? listRows(effects.query, database) : undefined;
+  }
+
+  private get clock(): MovedClock | undefined {
+    return this.fixedClockReason ? undefined : this.deployment.options.clock;
+  }
+
+  nowMs(): number {
+    return this.clock?.nowMs() ?? Date.now();
+  }
+
+  /** Starts the workers, and leaves their commands held at the gate. */
+  async start(): Promise<void> {
+    const { deployment } = this;
+    deployment.traffic.describesStatements = true;
+    await deployment.startService();
+    this.fixedClockReason = deployment.options.clock
+      ? explainFixedProcesses(deployment.processes.listPids())
+      : "this system or its Redis cannot use libfaketime";
+    await deployment.testbed.deliveries.holdWorkers();
+    this.checkpoint = await deployment.data.makeCheckpoint();
+    this.initialEffectRows = await this.readEffectRows();
+    await deployment.effects.forget();
+  }
+
+  async takeSnapshot(): Promise<Snapshot> {
+    const { data } = this.deployment;
+    // Effects are read first, so the data is never older than they are.
+    const effects = await this.listEffects();
+    const keys = await listKeyCopies(data.redis);
+    const journals = new Map(
+      await data.inEachDatabase(async (database) => [database, await database.listJournal()] as const),
+    );
+    const items = indexItems(keys, [...journals.values()].flat());
+    return { timeMs: this.nowMs(), keys, journals, items, effects, tables: await data.readChanges() };
+  }
+
+  /** The effects since the last restore. Those of `--effect-sql` are rows, so they include the restored ones. */
+  private async listEffects(): Promise<JobEffect[]> {
+    const { effects } = this.deployment.options.plan;
+    if (effects?.in !== "sql") return await this.deployment.effects.list();
+    return subtract(await this.readEffectRows(), this.initialEffectRows)
+      .flatMap(({ text }) => jobIn(text, new RegExp(effects.pattern)) ?? [])
+      .map((identity) => ({ identity }));
+  }
+
+  private async readEffectRows(): Promise<{ text: string }[]> {
+    return ((await this.effectQuery?.read()) ?? []).map((text) => ({ text }));
+  }
+
+  /** Kills the workers, restores `snapshot` if one is given, and starts new workers no earlier than `timeMs`. */
+  async restartAt(timeMs: number, snapshot?: Snapshot): Promise<void> {
+    const { processes, traffic, signal } = this.deployment;
+    await processes.crashAll(async () => {
+      // A dead worker's blocking read could still take the restored job.
+      for (let ms = 0; traffic.connectionCount > 0 && ms < DISCONNECT_TIMEOUT_MS; ms += 5)
+        await sleep(5, undefined, { signal });
+      traffic.gate.open();
+      if (snapshot) await this.restore(snapshot);
+      if (timeMs > this.nowMs()) this.clock?.set(timeMs);
+      processes.beginSchedule();
+      traffic.begin([], []);
+      traffic.isRecording = true;
+    });
+  }
+
+  private async restore({ timeMs, keys, journals }: Snapshot): Promise<void> {
+    const { data, effects } = this.deployment;
+    this.clock?.set(timeMs);
+    const { tables: failed } = await data.restore({ ...this.checkpoint, keys });
+    for (const [database, journal] of journals)
+      for (const [table, rows] of groupBy(journal, ({ table }) => table))
+        if (!(await database.writeRows(rows))) failed.push(table);
+    if (failed.length > 0) throw new UntestableJob(`The table ${failed[0]} could not be restored.`);
+    await effects.forget();
+  }
+
+  /** Returns a function that sleeps, and tells how long the workers were idle since its last call. Waiting for a CPU is not idle time. */
+  createIdleMeter(): (sleepMs: number) => Promise<number> {
+    const { processes, signal } = this.deployment;
+    let polledMs = performance.now();
+    return async (sleepMs) => {
+      await sleep(sleepMs, undefined, { signal });
+      const weight = (await processes.isIdle()) ? 1 : BUSY_TIME_WEIGHT;
+      const elapsedMs = performance.now() - polledMs;
+      polledMs += elapsedMs;
+      return weight * elapsedMs;
+    };
+  }
+
+  async close(): Promise<void> {
+    await this.effectQuery?.close?.();
+    await this.deployment.close();
+  }
+}

@@ -1,0 +1,62 @@
+import { match, ok } from "node:assert";
+import { rmSync } from "node:fs";
+import { dirname, resolve } from "node:path";
+import { execa } from "execa";
+import { freePort } from "../../harness/core/ports.ts";
+import { prepareFaketime } from "../../harness/redis/faketime.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import { thisMachine } from "../../harness/redis/find-system.ts";
+import { findPythonWithCelery } from "../e2e/interpreters.ts";
+import type { Benchmark, Figure } from "./figure.ts";
+import { compare } from "./scenarios.ts";
+import { harness } from "./simulation.ts";
+
+const cwd = resolve("test/bench/programs");
+
+export const workerKill: Benchmark = {
+  name: "worker-kill",
+  method:
+    "Wall time of `--only-faults worker-kill --guarantee at-least-once` with default queue timeouts. The peer is a minimal script that finds only lost jobs",
+  installsPackages: true,
+  findMissing: () =>
+    process.platform === "linux" && findPythonWithCelery() ? undefined : "Linux, and python3 with Celery",
+  async run() {
+    const python = `${findPythonWithCelery()} -B`;
+    const workers = [
+      ["BullMQ", "node add-mail.mjs {id}", "node simulations/worker.mjs"],
+      [
+        "Celery",
+        `${python} receipts.py {id}`,
+        `env ACKS_LATE=1 ${python} -m celery -A receipts worker -c 1 --without-mingle --without-gossip`,
+      ],
+    ];
+    const redis = await findRedis();
+    const LIBFAKETIME = await prepareFaketime({
+      supervisor: { ownFolder() {}, disownFolder() {} },
+      system: thisMachine(),
+    });
+    const env = {
+      ...redis.env,
+      LIBFAKETIME,
+      PATH: `${dirname(redis.server)}:${process.env.PATH}`,
+      SERVER_PORT: `${await freePort()}`,
+      RELAY_PORT: `${await freePort()}`,
+    };
+    const options = "app --listen 0 --only-faults worker-kill --guarantee at-least-once".split(" ");
+    const figures: Figure[] = [];
+    try {
+      for (const [name, add, worker] of workers) {
+        const own = await harness(cwd, [...options, "--effect", "sent (\\S+)", "--start", add, "--", worker]);
+        ok(own.result.crashSteps && own.result.status === "passed", own.result.statusReason);
+        const peer = await execa(process.execPath, ["crash-states.mjs", add, worker, "sent "], { cwd, env });
+        match(peer.stdout, /back after/);
+        figures.push(
+          compare(`every step of a ${name} job`, own.seconds, "crash-states.mjs", peer.durationMs / 1000, "s", 1.5),
+        );
+      }
+    } finally {
+      rmSync(dirname(LIBFAKETIME), { recursive: true });
+    }
+    return figures;
+  },
+};

@@ -1,0 +1,51 @@
+import { describe, test } from "vitest";
+import { fixture, runApp, sent } from "../e2e/run-app.ts";
+import { atLeastOnce, killAtEachStep, payments } from "../gate/kill-steps.ts";
+
+const onLinux = describe.runIf(process.platform === "linux").concurrent;
+const atMostOnce = [...sent, "--guarantee", "at-most-once"];
+const within = (deadline) => [...atLeastOnce, "--recover-within", deadline];
+
+onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
+  test.for([
+    ["no sweeper", atLeastOnce, ["WAY=no sweeper"], ["never done"]],
+    ["a mark that outlasts the timeout", atLeastOnce, ["TIMEOUT_S=30", "MARK_S=60"], ["never done"]],
+    ["a lock without a TTL", atMostOnce, ["WAY=endless lock"], ["stuck data"]],
+    ["a retry that skips the second write", payments, ["WAY=skips"], ["half-done"]],
+    ["a retry that repeats the second write", payments, [], ["worker ended"]],
+    ["a mark that expires before the timeout", atLeastOnce, ["TIMEOUT_S=60", "MARK_S=30"], []],
+    [
+      "a mark that prevents a repeat, and a slow sweeper",
+      atMostOnce,
+      ["TIMEOUT_S=30", "MARK_S=90", "SWEEP_MS=8000"],
+      [],
+    ],
+    ["a timeout of a day", atLeastOnce, ["TIMEOUT_S=86400"], []],
+    ["an idempotency key", ["--effect-http", "path"], ["TIMEOUT_S=5"], []],
+    ["a timeout within the deadline", within("15m"), [], []],
+    ["a timeout past the deadline", within("10s"), [], ["slow recovery"]],
+  ])("with %s", async ([, options, variables, expected], { expect }) => {
+    const { classes, exitCode, steps, why } = await killAtEachStep(options, ...variables);
+    expect([exitCode, classes], why).toEqual([expected.length, expected]);
+    expect(steps.length).toBeGreaterThan(2);
+  });
+
+  test("gives way to timed kills if the program keeps state in a file", async ({ expect }) => {
+    const { result, exitCode, why } = await killAtEachStep(atLeastOnce, "WAY=file");
+    expect(exitCode, why).toBe(0);
+    expect(result.leftOut.join()).toContain("state outside Redis and PostgreSQL");
+  });
+});
+
+onLinux("a timed kill", { timeout: 1_800_000 }, () => {
+  const file = fixture("crash-queue.mjs");
+  const work = [...atLeastOnce, "--workers", "1", "--start", `node ${file} {id}`, "--only-faults", "worker-kill"];
+
+  test.for([
+    ["failed", ["--env", "WAY=no sweeper", "--assume", "no-restorable-state"], /still be in taken/],
+    ["unknown", ["--topology", "sentinel"], /stored in taken.*--recover-within/],
+  ])("is %s with %j", async ([status, options, message], { expect }) => {
+    const { result, why } = await runApp([...work, ...options], ["node", file]);
+    expect([result?.status, why]).toEqual([status, expect.stringMatching(message)]);
+  });
+});
