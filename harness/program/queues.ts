@@ -73,8 +73,8 @@ export const QUEUES: readonly KnownQueue[] = [
     name: "Sidekiq",
     open: /(^|:)(retry|schedule)$/,
     timed: /(^|:)retry$/,
-    // Sidekiq 7 and 8 keep execution metrics in `j|TIME`, and Sidekiq 8 keeps histograms in `h|CLASS-TIME`.
-    noJobs: /(^|:)(stat:(processed|failed)|(queues|processes)$|[jh]\|)/,
+    // Sidekiq 8 keeps metrics in `j|TIME` and `h|CLASS-TIME`. `HOST:PID:NONCE` is a heartbeat.
+    noJobs: /(^|:)(stat:(processed|failed)|(queues|processes)$|[jh]\||\d+:[\da-f]{12}$)/,
     givenUp: /(^|:)dead$/,
     owns: /^([jh]\||stat:(processed|failed)|(queues|processes|retry|schedule|dead)$)|:[\da-f]{12}(:workers|:work|-signals)?$/,
     deliversAgain: /^processes$/,

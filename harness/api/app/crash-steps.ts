@@ -36,7 +36,7 @@ export async function runCrashSteps(
   const redisEnv = await surroundings.clock?.makeRedisEnvironment(redis).catch(() => undefined);
   const deployment = await Deployment.open(
     {
-      ...{ plan, cwd, signal, redis, redisEnv, findsPlaces: false },
+      ...{ plan, cwd, signal, redis, redisEnv },
       clock: redisEnv && surroundings.clock,
       listen: request.listen ?? USUAL_PORT,
       backgroundWindowMs: plan.backgroundWithinMs ?? JOB_END_IDLE_MS,

@@ -10,6 +10,7 @@ interface Held {
 export class WorkerGate {
   /** The processes that have had a command held since this set was last cleared. */
   readonly delayed = new Set<string>();
+  onHold: (() => void) | undefined;
   private closed = new Set<string>();
   private held: Held[] = [];
 
@@ -18,6 +19,7 @@ export class WorkerGate {
     if (!this.closed.has(command.sender)) return void command.pass();
     this.held.push(command);
     this.delayed.add(command.sender);
+    this.onHold?.();
   }
 
   /** Resets `delayed` to the processes whose commands are still held. */

@@ -1,5 +1,6 @@
 // Runs one job a round trip at a time, and saves each state that a crash could leave behind.
 
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { cut } from "../../../core/secrets.ts";
 import { CRASH_IDS } from "../../../program/plan.ts";
 import { findLibrary } from "../../../program/queues.ts";
@@ -36,7 +37,10 @@ export interface JobRecording {
 }
 
 const EFFECT_TIMEOUT_MS = 30_000;
-const STEP_TIMEOUT_MS = 1_000;
+/** A statement may wait for a lock that only a later step releases. */
+const REPLY_TIMEOUT_MS = 2_000;
+/** A line that was printed before a command may be read this much later than the command. */
+const OUTPUT_DELAY_MS = 10;
 const MAX_STATES = 40;
 /** How many states are saved after the same change: in a loop of the job, and in a heartbeat or poll that idle workers send too. */
 const MAX_REPEATS = { job: 6, background: 1 };
@@ -56,11 +60,12 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   let [idleMs, longestIdleMs] = [0, 0];
   const hasEffect = () => recorder.latest.effects.length > 0;
   while (idleMs < (hasEffect() ? backgroundWindowMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
-    idleMs += await measureIdleMs(5);
+    idleMs += await measureIdleMs(10);
+    const knownEffects = recorder.latest.effects.length;
     const step = await passCommands();
-    const hasNewEffect = recorder.noteEffects(step.effects);
-    const hasNewState =
-      (step.command !== undefined || hasNewEffect) && recorder.noteData(step, await testbed.takeSnapshot());
+    recorder.noteEffects(step.effects);
+    const hasNewState = recorder.noteData(step, await testbed.takeSnapshot());
+    const hasNewEffect = recorder.latest.effects.length > knownEffects;
     if (hasNewEffect || hasNewState) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
     if (recorder.states.length + step.effects.length > MAX_STATES)
       throw new UntestableJob(`The job has more than ${MAX_STATES} steps.`);
@@ -74,7 +79,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
 }
 
 interface Step {
-  /** The effects that happened before the commands were passed on. */
+  /** The effects that happened before the commands were sent. */
   effects: JobEffect[];
   /** Absent: no command was waiting. */
   command?: string;
@@ -83,7 +88,7 @@ interface Step {
 }
 
 /** Returns a function that passes on the commands that wait at the gate. A pipeline is one step, because a kill cannot split it. */
-function createStepper({ traffic, processes, effects }: Deployment): () => Promise<Step> {
+function createStepper({ traffic, processes, effects, data }: Deployment): () => Promise<Step> {
   const workers = processes.listWorkerNames("any");
   const listCommands = (from: number) =>
     traffic.log.entries.slice(from).flatMap(({ kind, text }) => (kind === "command" ? text : []));
@@ -91,13 +96,29 @@ function createStepper({ traffic, processes, effects }: Deployment): () => Promi
   let blockingReads = listCommands(0)
     .filter((text) => BLOCKING.test(text))
     .slice(-1);
+  // A job can go on while a command is held, as it does during Celery's early acknowledgement. So effects are read when the command arrives.
+  let effectsAtArrival = effects.list();
+  traffic.gate.onHold = () => {
+    effectsAtArrival = processes
+      .waitUntilIdle(OUTPUT_DELAY_MS)
+      .catch(() => {})
+      .then(() => nextTurn())
+      .then(() => nextTurn())
+      .then(() => effects.list());
+  };
   return async () => {
-    if (!traffic.gate.findNext(workers)) return { effects: await effects.list() };
-    await processes.waitUntilIdle(STEP_TIMEOUT_MS);
-    const before = { effects: await effects.list(), entries: traffic.log.entries.length, work: traffic.workCount };
+    let seen = await effects.list();
+    if (!traffic.gate.findNext(workers)) return { effects: seen };
+    for (let awaited: unknown; awaited !== effectsAtArrival; ) {
+      awaited = effectsAtArrival;
+      seen = await effectsAtArrival;
+    }
+    const before = { effects: seen, entries: traffic.log.entries.length, work: traffic.workCount };
     traffic.gate.open();
     traffic.gate.close(workers);
-    await processes.waitUntilIdle(STEP_TIMEOUT_MS);
+    for (let ms = 0; ms === 0 || (traffic.hasPendingCommand() && ms < REPLY_TIMEOUT_MS); ms += 1) await sleep(1);
+    // A blocking read does not count as pending. Redis has served it by the time it answers a later command.
+    await data.redis.ping();
     const command = describeCommands([...blockingReads, ...listCommands(before.entries)]);
     blockingReads = [];
     return { effects: before.effects, command, isBackground: traffic.workCount === before.work };
@@ -107,8 +128,8 @@ function createStepper({ traffic, processes, effects }: Deployment): () => Promi
 /** Keeps each command's name and its key or table. The values may be the user's data. */
 function describeCommands(texts: readonly string[]): string {
   const names = texts
-    .filter((text) => !/^(MULTI|BEGIN)/.test(text))
-    .map((text) => /^\S+( (INTO|FROM|GROUP))?( \S+)?/i.exec(text)?.[0]);
+    .filter((text) => !/^(MULTI|BEGIN|PUBLISH)/.test(text))
+    .map((text) => /^\S+( (INTO|FROM|GROUP))?( \S+)?/i.exec(text)?.[0].replace(/[\da-f-]{12,}\S*/, "*"));
   return cut([...new Set(names)].join(", ").replace(/, EXEC$/, ""), 60);
 }
 
@@ -142,12 +163,10 @@ class StateRecorder {
     this.states.push(this.current);
   }
 
-  /** Returns true if there is a new effect. */
-  noteEffects(effects: JobEffect[]): boolean {
-    if (effects.length === this.current.effectsAfter.length) return false;
+  noteEffects(effects: JobEffect[]): void {
+    if (effects.length <= this.current.effectsAfter.length) return;
     this.current.effectsAfter = effects;
     if (!this.states.includes(this.current)) this.states.push(this.current);
-    return true;
   }
 
   /** Returns true if the step has led to a state that must be tested. */
