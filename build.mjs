@@ -40,6 +40,7 @@ const bundledPackages = new Set([
   "wrap-ansi",
   "yaml",
   "json5",
+  "get-tsconfig",
   "pure-rand",
   "fastest-levenshtein",
   "tinybench",

@@ -1,8 +1,7 @@
 import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
+import { findTsconfig, parseTsconfig } from "get-tsconfig";
 import { z } from "zod";
-import { messageOf } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
 
@@ -16,10 +15,7 @@ const optionsSchema = z.object({
   strictNullChecks: z.boolean().nullish(),
 });
 const packageSchema = z.object({ type: z.string().optional() });
-const configSchema = z.object({
-  extends: z.union([z.string(), z.array(z.string())]).default([]),
-  compilerOptions: optionsSchema.default({}),
-});
+const configSchema = z.object({ compilerOptions: optionsSchema.default({}) });
 type CompilerOptions = z.infer<typeof optionsSchema>;
 
 const BEFORE_ES2022 = /^es([356]|201\d|202[01])$/i;
@@ -37,7 +33,7 @@ export interface Emit {
 }
 
 export function findEmit(file: string): Emit {
-  const options = findOptions(dirname(file));
+  const options = remembered(byFolder, dirname(file), () => readOptions(dirname(file)));
   const module = options.module?.toLowerCase() ?? "";
   const followsNode = module.startsWith("node");
   const isByDefault = () => (followsNode ? !isInEsmPackage(dirname(file)) : module === "commonjs");
@@ -58,36 +54,13 @@ function isInEsmPackage(folder: string): boolean {
   });
 }
 
-function findOptions(folder: string): CompilerOptions {
-  return remembered(byFolder, folder, () => {
-    const path = join(folder, "tsconfig.json");
-    if (existsSync(path)) return readOptions(path, []);
-    return dirname(folder) === folder ? {} : findOptions(dirname(folder));
-  });
-}
-
-/** @param chain the files that extend this one */
-function readOptions(path: string, chain: readonly string[]): CompilerOptions {
-  if (chain.includes(path)) return {};
-  let config: z.infer<typeof configSchema>;
+function readOptions(folder: string): CompilerOptions {
+  const path = findTsconfig(folder);
+  if (path === undefined) return {};
   try {
-    config = configSchema.parse(parseJson(readTextFile(path).trim() || "{}"));
-  } catch (error) {
-    throw new Error(`${path} cannot be read: ${messageOf(error)}`);
+    return optionsSchema.parse(parseTsconfig(path).compilerOptions ?? {});
+  } catch {
+    // A base configuration may be missing, because it is a development dependency. The file's own options still apply.
+    return configSchema.parse(parseJson(readTextFile(path))).compilerOptions;
   }
-  const bases = [config.extends].flat().flatMap((name) => findBase(name, path) ?? []);
-  return Object.assign({}, ...bases.map((base) => readOptions(base, [...chain, path])), config.compilerOptions);
-}
-
-/** Undefined: it is missing, as a development dependency may be. */
-function findBase(name: string, from: string): string | undefined {
-  for (const candidate of [name, `${name}.json`, `${name}/tsconfig.json`]) {
-    try {
-      const path = createRequire(from).resolve(candidate);
-      if (path.endsWith(".json")) return path;
-    } catch {
-      // The next form may be the right one.
-    }
-  }
-  return undefined;
 }
