@@ -1,10 +1,13 @@
 import { UsageError } from "../core/errors.ts";
 
 /** The version of the generator, which turns a seed and an index into a schedule. Increase it whenever that mapping changes. */
-export const GENERATOR = 5;
+export const GENERATOR = 6;
 /** The first generator that checks applications against a sequential baseline. */
 const FIRST_BASELINE_GENERATOR = 5;
 export const hasSequentialBaseline = (generator = GENERATOR): boolean => generator >= FIRST_BASELINE_GENERATOR;
+/** The first generator whose schedules can leave an application's short timers pending from one step to the next. */
+const FIRST_PENDING_TIMERS_GENERATOR = 6;
+export const hasPendingTimers = (generator = GENERATOR): boolean => generator >= FIRST_PENDING_TIMERS_GENERATOR;
 /** The oldest generator that this version supports. */
 export const OLDEST_GENERATOR = 2;
 

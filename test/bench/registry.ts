@@ -6,6 +6,7 @@ import {
   convergeMemory,
   convergeShrink,
   convergeThreads,
+  convergeYjs,
   convergeZoo,
 } from "./converge/campaigns.ts";
 import { convergeApplication, convergeLibraries, convergeRunner } from "./converge/runner.ts";
@@ -58,6 +59,7 @@ export const benchmarks: readonly Benchmark[] = [
   modelScripts,
   convergeLibraries,
   convergeApplication,
+  convergeYjs,
   convergeEvents,
   convergeThreads,
   convergeShrink,

@@ -20,7 +20,7 @@ import { ReplicaProcess, ScheduleTime } from "./time.ts";
 export const SCHEDULE_FAILED = new Error("The schedule has failed");
 
 /** Timers that are due within this time, such as simulated storage delays, fire in the step that started them. Longer timers fire in later steps. */
-const SHORT_TIMER_NS = 20e6;
+export const SHORT_TIMER_NS = 20e6;
 /** A call counts as hung if it is still pending after this many timers and message deliveries. */
 const MAX_WAITS = 10_000;
 /** During profiling, a pending call also gets this much real time, for example to load a module on first use. */

@@ -11,7 +11,7 @@ import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { copyMessage, copyView } from "./copy.ts";
 import type { Call, Device } from "./device.ts";
-import { Devices, type Loader, SCHEDULE_FAILED } from "./devices.ts";
+import { Devices, type Loader, SCHEDULE_FAILED, SHORT_TIMER_NS } from "./devices.ts";
 import { History } from "./history.ts";
 import { Choices, NOTHING_TO_PICK } from "./pick.ts";
 import { SingleWriterCheck } from "./single-writer.ts";
@@ -47,6 +47,9 @@ export class Execution {
   private readonly role: "judged" | "baseline";
   /** The earliest time to which a wall clock was set. */
   private earliestMs: number;
+  /** How many more short timers may fire in the current step. Undefined if there is no limit. */
+  private timersLeft: number | undefined;
+  private hasLimitedTimers = false;
   private backup: { saved: unknown } | undefined;
 
   /** @param role a `baseline` execution only provides expected views for another execution, so its own views are not checked */
@@ -94,6 +97,32 @@ export class Execution {
    */
   perform(step: RecordedStep): boolean | Promise<boolean> {
     this.beginStep(step);
+    const maxTimers = "maxTimers" in step ? step.maxTimers : undefined;
+    return maxTimers === undefined ? this.dispatch(step) : this.performWithTimerLimit(step, maxTimers);
+  }
+
+  private async performWithTimerLimit(step: RecordedStep, maxTimers: number): Promise<boolean> {
+    this.timersLeft = maxTimers;
+    this.hasLimitedTimers = true;
+    let hadEffect = await this.dispatch(step);
+    while (await this.fireShortTimer()) hadEffect = true;
+    this.timersLeft = undefined;
+    return hadEffect;
+  }
+
+  /** Fires the earliest short timer. Returns false if there is none, or the step may fire no more. */
+  private async fireShortTimer(): Promise<boolean> {
+    const { time, all, stepLog } = this.devices;
+    const atNs = time.nextTimerNs();
+    if (!this.timersLeft || atNs > time.nowNs + SHORT_TIMER_NS) return false;
+    this.timersLeft--;
+    const owner = stepLog && all.find((device) => device.findNextTimer()?.atNs === atNs);
+    if (owner) stepLog.addStep("timer", owner.index, `a timer of ${owner.id} fires`);
+    await time.advanceTo(atNs);
+    return await this.settle();
+  }
+
+  private dispatch(step: RecordedStep): boolean | Promise<boolean> {
     switch (step.event) {
       case "action":
         return this.act(step);
@@ -125,7 +154,7 @@ export class Execution {
   async settle(): Promise<true> {
     const { devices, world } = this;
     const { definition } = devices.application;
-    await devices.settle();
+    await (this.timersLeft === undefined ? devices.settle() : devices.time.advanceTo(devices.time.nowNs));
     for (const device of devices.replicas) {
       if (world.failure) throw SCHEDULE_FAILED;
       // Skip busy replicas: `view()` may wait for a lock that the pending call holds, which would force that call to finish early.
@@ -252,7 +281,9 @@ export class Execution {
     this.startWithOverlap(device, prepare, step.beside);
     await this.settle();
 
-    if (this.changes === changesBefore && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
+    // An action that has returned can still change the view through a timer that it started.
+    const mayBeIncomplete = this.changes === changesBefore || this.timersLeft !== undefined;
+    if (mayBeIncomplete && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
       singleWriter.disable();
     return true;
   }
@@ -346,6 +377,10 @@ export class Execution {
       network.canArrive(message);
     while (tried.size < deliveries) {
       const message = network.listInFlight().find(isNext);
+      if (message === undefined && this.timersLeft && (await this.fireShortTimer())) {
+        did = true;
+        continue;
+      }
       if (message === undefined) break;
       tried.add(message);
       did = await this.deliver(message);
@@ -438,6 +473,7 @@ export class Execution {
     const isServer = this.world.hasServer && device.index === 0;
     const saver = isServer ? "saveServer" : "save";
     if (!this.devices.application.definition[saver]) this.refuse(`there is no ${saver}()`);
+    await this.finishPendingWrites();
     // Do not restart during a handler: its message would be lost, and the sender has no reason to resend it.
     if (device.isBusy) return false;
     this.devices.stepLog?.addStep("restart", device.index, `${device.id} restarts from what it saved`);
@@ -445,8 +481,14 @@ export class Execution {
     return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
   }
 
+  /** A restart is a clean shutdown, so short timers that earlier steps left pending fire before the state is saved. */
+  private async finishPendingWrites(): Promise<void> {
+    if (this.hasLimitedTimers) await this.settle();
+  }
+
   private async backUpServer(): Promise<boolean> {
     const server = this.findRestorableServer();
+    await this.finishPendingWrites();
     if (server.isBusy) return false;
     this.devices.stepLog?.addStep("backup", 0, "server is backed up");
     this.backup = { saved: await this.save(server, "saveServer") };
@@ -455,6 +497,7 @@ export class Execution {
 
   private async restoreServer(): Promise<boolean> {
     const server = this.findRestorableServer();
+    await this.finishPendingWrites();
     if (server.isBusy || this.backup === undefined) return false;
     this.devices.stepLog?.addStep("restore", 0, "server is restored from its backup");
     this.used.add("restore");

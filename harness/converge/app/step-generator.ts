@@ -1,5 +1,6 @@
 // Turns the integers of a generated schedule into the steps of an application.
 import { Random } from "../../core/random-stream.ts";
+import { hasPendingTimers } from "../generator.ts";
 import {
   EVENT_KINDS,
   type EventKind,
@@ -63,6 +64,13 @@ const CLOCK_LAGS_MS = [50, 1_000, 30_000, 3_600_000];
 /** The maximum number of events that follow the last action of a sequential schedule. */
 const MAX_TRAILING_EVENTS = 24;
 
+/** One schedule in this many leaves short timers pending between steps, so that any number of calls can overlap inside a short write. */
+const PENDING_TIMERS_ONE_IN = 3;
+/** How many short timers a step fires when timers are left pending. Timers mostly fire during syncs, so that one sync can overtake another. */
+const TIMERS_PER_STEP = { sync: [0, 0, 0, 1, 1, 1, 2, 4], other: [0, 0, 0, 0, 0, 0, 0, 1] };
+/** Waits that end within a short write, so that overlapping calls start at different times. */
+const SHORT_WAITS_MS = [1, 1, 2, 5];
+
 /** Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent failure cannot mask the others. */
 export class StepGenerator {
   private readonly devices: Devices;
@@ -72,6 +80,7 @@ export class StepGenerator {
   private readonly actions: readonly string[];
   private readonly hasOneWriter: boolean;
   private readonly hasClockFaults: boolean;
+  private readonly leavesTimersPending: boolean;
   private readonly hasOverlaps: boolean;
   private readonly prefersHotItems: boolean;
   /** The number of events to run. A third of the schedules stop early, because later actions often overwrite a wrong value. */
@@ -104,6 +113,10 @@ export class StepGenerator {
     this.prefersHotItems = random.below(2) === 0 && !isLong;
     this.events = random.below(3) === 0 && !isLong ? 4 + random.below(events) : events;
     this.history = history;
+    this.leavesTimersPending =
+      hasPendingTimers(devices.world.options.generator) &&
+      !isLong &&
+      schedule[HEAD.random]! % PENDING_TIMERS_ONE_IN === 0;
     // The shape is drawn from a separate random stream, so that free schedules stay the same as in generator 4.
     const shapes = this.hasOverlaps ? SHAPES_WITH_OVERLAPS : SHAPES;
     const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
@@ -118,6 +131,17 @@ export class StepGenerator {
 
   /** Returns the step for an event, or undefined if the event is skipped. */
   choose(event: number): RecordedStep | undefined {
+    const step = this.chooseStep(event);
+    const { application, time } = this.devices;
+    if (!this.leavesTimersPending || !(application.profile?.hasTimers || time.hadTimers)) return step;
+    if (step === undefined || !("id" in step) || step.event === "rest") return step;
+    const maxTimers = this.draw(TIMERS_PER_STEP[step.event === "sync" ? "sync" : "other"]);
+    if (step.event === "sync") return { ...step, maxTimers, deliveries: this.draw([step.deliveries, WHOLE_SYNC]) };
+    if (step.event === "wait") return { ...step, maxTimers, ms: this.draw([step.ms, ...SHORT_WAITS_MS]) };
+    return { ...step, maxTimers };
+  }
+
+  private chooseStep(event: number): RecordedStep | undefined {
     const racing = this.race?.choose(event + 1);
     if (racing || event >= this.events) return racing;
     const { random, schedule } = this;

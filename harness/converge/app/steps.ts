@@ -32,6 +32,9 @@ const messageOverlapSchema = overlapSchema.extend({
 /** Identifies a message for replay: by sender, receiver, the step that sent it, and its position among that step's messages on the link. */
 const message = { region, to: region, sentIn: whole, nth: whole };
 
+/** How many short timers fire in a step. The others stay pending, so their calls overlap with later steps. By default, all of them fire. */
+const maxTimers = whole.max(100).optional();
+
 export const appStepSchemas = [
   // `seed` determines any random choices that are not recorded in `picks`.
   z.strictObject({
@@ -42,16 +45,17 @@ export const appStepSchemas = [
     seed: whole,
     picks: z.array(choiceSchema),
     beside,
+    maxTimers,
   }),
   // `deliveries` is the maximum number of the sync's messages that are delivered within this step.
-  z.strictObject({ event: z.literal("sync"), id, region, to: region, deliveries: whole }),
-  z.strictObject({ event: z.literal("arrive"), id, ...message, beside: messageOverlapSchema.optional() }),
-  z.strictObject({ event: z.literal("repeat"), id, ...message }),
-  z.strictObject({ event: z.literal("drop"), id, ...message }),
+  z.strictObject({ event: z.literal("sync"), id, region, to: region, deliveries: whole, maxTimers }),
+  z.strictObject({ event: z.literal("arrive"), id, ...message, beside: messageOverlapSchema.optional(), maxTimers }),
+  z.strictObject({ event: z.literal("repeat"), id, ...message, maxTimers }),
+  z.strictObject({ event: z.literal("drop"), id, ...message, maxTimers }),
   // A full sync: partitions heal, and all replicas sync until nothing changes. Clock skew remains.
   z.strictObject({ event: z.literal("rest"), id, region }),
   // Time passes for all replicas. `region` is unused, but readers of stored steps expect every step to have a region or a message.
-  z.strictObject({ event: z.literal("wait"), id, region, ms: whole }),
+  z.strictObject({ event: z.literal("wait"), id, region, ms: whole, maxTimers }),
 ] as const;
 
 export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
@@ -79,6 +83,11 @@ export const makeFullSyncStep = (stepId: number): AppStep => ({ event: "rest", i
 /** Lists simpler variants of a step for the shrinker to try, simplest first. */
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
   if (step.event === "rest") return [];
+  const { maxTimers: limit, ...firingAllTimers } = step;
+  return [...(limit === undefined ? [] : [firingAllTimers]), ...simplifyArguments(step, actions)];
+}
+
+function simplifyArguments(step: Exclude<AppStep, { event: "rest" }>, actions: readonly string[]): AppStep[] {
   if (step.event === "wait") return WAITS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
   if (step.event === "sync") return step.deliveries < WHOLE_SYNC ? [{ ...step, deliveries: WHOLE_SYNC }] : [];
   if (step.event === "repeat" || step.event === "drop") return [{ ...step, event: "arrive" }];

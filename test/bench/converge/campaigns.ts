@@ -5,7 +5,7 @@ import { builtFile } from "../../../harness/core/folders.ts";
 import type { ConvergeResult } from "../../../harness/results/converge-schema.ts";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
 import { bundleProgram } from "../../bundle.ts";
-import { type Benchmark, median } from "../figure.ts";
+import { type Benchmark, type Figure, median } from "../figure.ts";
 import { isShort, sized } from "../size.ts";
 import type { Shrunk } from "./shrink-program.ts";
 
@@ -15,46 +15,55 @@ const SECONDS_EACH = 35;
 /** In the first seconds, the compiler also runs. With one thread it has a core for itself. */
 const WARM_UP_SECONDS = 5;
 
+const YJS_APPLICATION = "./test/fixtures/converge/apps/board.mjs";
+
 /** A built checkout to compare with. */
 const BASE = process.env.HOLDFAST_BENCH_BASE;
 
 export const convergeEvents: Benchmark = {
   name: "converge: events",
   method: "`harness converge --crdt document` on one thread, median of 3 runs",
-  async run() {
-    const [own, ...args] = commandOf(
-      "--crdt",
-      "document",
-      "--seed",
-      "1",
-      "--threads",
-      "1",
-      "--schedules",
-      String(sized(60_000, 100)),
-    );
-    const builds = [own!, ...(BASE ? [resolve(BASE, "bin/harness.js")] : [])].map((bin) => ({
-      bin,
-      speeds: [] as number[],
-    }));
-    for (let round = 0; round < sized(3, 1); round++) {
-      for (const { bin, speeds } of builds) {
-        const [crdt] = (JSON.parse((await execa(process.execPath, [bin, ...args])).stdout) as ConvergeResult).crdts;
-        speeds.push(Math.round((1_000 * crdt!.events) / crdt!.elapsedMs));
-      }
-    }
-    const [head = 0, base] = builds.map(({ speeds }) => median(speeds));
-    const compared =
-      base === undefined
-        ? {}
-        : {
-            peer: `base ${base.toLocaleString("en")}/s`,
-            ratio: head / base,
-            goal: { atLeast: 0.8 },
-            isPeerEarlierBuild: true,
-          };
-    return [{ name: "events of document", measured: `${head.toLocaleString("en")}/s`, ...compared }];
-  },
+  run: async () => [await measureEvents("document", "document", 60_000, 0.8)],
 };
+
+export const convergeYjs: Benchmark = {
+  name: "converge: Yjs",
+  method: "`harness converge` on a Yjs application of `defineReplicas`, on one thread, median of 3 runs",
+  run: async () => [await measureEvents("a Yjs application", YJS_APPLICATION, 1_500, 0.9)],
+};
+
+async function measureEvents(name: string, crdt: string, schedules: number, atLeast: number): Promise<Figure> {
+  const [own, ...args] = commandOf(
+    "--crdt",
+    crdt,
+    "--seed",
+    "1",
+    "--threads",
+    "1",
+    "--schedules",
+    String(sized(schedules, 100)),
+  );
+  const builds = [own!, ...(BASE ? [resolve(BASE, "bin/harness.js")] : [])].map((bin) => ({
+    bin,
+    speeds: [] as number[],
+  }));
+  for (let round = 0; round < sized(3, 1); round++) {
+    for (const { bin, speeds } of builds) {
+      const [run] = (JSON.parse((await execa(process.execPath, [bin, ...args])).stdout) as ConvergeResult).crdts;
+      speeds.push(Math.round((1_000 * run!.events) / run!.elapsedMs));
+    }
+  }
+  const [head = 0, base] = builds.map(({ speeds }) => median(speeds));
+  const figure = { name: `events of ${name}`, measured: `${head.toLocaleString("en")}/s` };
+  if (base === undefined) return figure;
+  return {
+    ...figure,
+    peer: `base ${base.toLocaleString("en")}/s`,
+    ratio: head / base,
+    goal: { atLeast },
+    isPeerEarlierBuild: true,
+  };
+}
 
 export const convergeThreads: Benchmark = {
   name: "converge: threads",

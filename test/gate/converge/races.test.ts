@@ -37,3 +37,22 @@ test.each([
 ])("%o passes", async (options) => {
   expect(await search("apps/turnstile", options, PLAN)).toMatchObject({ causes: [], status: "passed", limits: [] });
 });
+
+test.each([
+  ["numbers first", 2],
+  ["numbers first", 200],
+  ["two buffers", 2],
+])("%s fails within a write of %s ms, and that replays until it is fixed", async (design, writeMs) => {
+  const { crdt, files } = await search("apps/feed", { design, writeMs }, { schedules: 600, regions: 4 });
+  const [{ file, oracle }] = crdt.failures;
+  const stored = parseReplayFile(counterexampleText(files[file]), "file");
+  expect((await runReplay(refOf("apps/feed", { design, writeMs }), stored)).oracle).toBe(oracle);
+  expect((await runReplay(refOf("apps/feed", { design: "sound", writeMs }), stored)).oracle).toBe("");
+});
+
+test("short writes that overlap pass on a sound server", async () => {
+  expect(await search("apps/feed", { design: "sound", writeMs: 2 }, PLAN)).toMatchObject({
+    causes: [],
+    status: "passed",
+  });
+});
