@@ -19,6 +19,7 @@ export type {
   ScenarioTools,
   StandIn,
   StandInTools,
+  StubOptions,
 } from "../contracts/app-scenario.ts";
 export { defineScenario } from "../contracts/app-scenario.ts";
 export type { Check, Evidence, Finding } from "../contracts/check.ts";

@@ -32,6 +32,15 @@ export interface StandInTools {
 /** Answers in the place of an outside service. */
 export type StandIn = (request: Request, tools: StandInTools) => Response | Promise<Response>;
 
+/** A stub with its provider's rules for idempotency keys. */
+export interface StubOptions {
+  answer: StandIn;
+  /** Returns a call's idempotency key, or undefined if it has none. By default, the key is read from the common headers. */
+  idempotencyKey?(call: ReceivedCall): string | undefined;
+  /** Whether a key that is reused with different parameters gets status 400, instead of the first response. */
+  rejectsChangedParameters?: boolean;
+}
+
 /** Requests to a service that may overlap or fail. The service itself, with one request at a time, says what is right. */
 export interface AppScenario<State = ScenarioTools> {
   /** Runs alone and without faults. The others get what it returns. Without it, they get the tools. */
@@ -41,7 +50,7 @@ export interface AppScenario<State = ScenarioTools> {
   /** Reads at the end. What it returns is compared: a response, data, or a list of them. */
   observe?(state: State): unknown;
   /** Stand-ins for outside services, by host. `"smtp"` takes mails, and `"smtp-starttls"` also offers STARTTLS. */
-  services?: Record<string, "smtp" | "smtp-starttls" | StandIn>;
+  services?: Record<string, "smtp" | "smtp-starttls" | StandIn | StubOptions>;
   /** The actions whose second call must change nothing. */
   idempotent?: readonly string[];
   /** Tables, `table.column` or hosts that are not compared. */

@@ -9,13 +9,20 @@ import type { ScenarioOutline } from "./trial.ts";
 export type Scenario = AppScenario<unknown>;
 
 const functionSchema = z.custom((value) => typeof value === "function", "must be a function");
+const stubOptionsSchema = z.strictObject({
+  answer: functionSchema,
+  idempotencyKey: functionSchema.optional(),
+  rejectsChangedParameters: z.boolean().optional(),
+});
+const stubSchema = z.union(
+  [z.literal(["smtp", "smtp-starttls"]), functionSchema, stubOptionsSchema],
+  'must be a function, "smtp", "smtp-starttls", or { answer(request), idempotencyKey(call), rejectsChangedParameters }',
+);
 const scenarioSchema = z.strictObject({
   setup: functionSchema.optional(),
   actions: z.record(z.string(), functionSchema).refine((actions) => Object.keys(actions).length > 0, "has no action"),
   observe: functionSchema.optional(),
-  services: z
-    .record(z.string().regex(/^[\w.-]+(:\d+)?$/), z.union([z.literal(["smtp", "smtp-starttls"]), functionSchema]))
-    .optional(),
+  services: z.record(z.string().regex(/^[\w.-]+(:\d+)?$/), stubSchema).optional(),
   idempotent: z.array(z.string()).optional(),
   ignore: z.array(z.string()).optional(),
 });

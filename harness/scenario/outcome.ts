@@ -47,6 +47,8 @@ export interface Outcome {
   probe?: { answer: Answer; waitedMs: number } | undefined;
   /** True if a stub has answered with an error, or has called back in an unusual way. */
   hasStubFault?: boolean | undefined;
+  /** The stub endpoints that rejected an idempotency key because it was reused with different parameters. */
+  reusedKeys?: string[] | undefined;
   /** Set by profiling runs only. Times are on the testbed's clock. */
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: TakenJob | undefined } | undefined;
   /** Set by redelivery runs only: how the second worker handled the job. */

@@ -119,3 +119,22 @@ new Worker("q", async () => {
   expect(text).toContain("The same statements also fail for: other: act and act");
   expect(exitCode).toBe(1);
 });
+
+test.each([
+  ["1", 0, "✓ atomic"],
+  ["attempt", 1, "idempotency key had been used with different parameters"],
+])("a retry whose key is in the body, with the parameter %s, exits with %s", async (parameter, code, expected) => {
+  const handler = `const key = crypto.randomUUID();
+for (let attempt = 1; ; attempt++) {
+  const body = JSON.stringify({ key, note: ${parameter} });
+  const response = await fetch("https://pay.example/charges", { method: "POST", body }).catch(() => {});
+  if (response?.ok) return void (await redis.set("paid", 1));
+  if (response?.status === 400) return 402;
+}`;
+  const stub = "{ idempotencyKey: ({ body }) => JSON.parse(body).key, answer: () => Response.json({}) }";
+  const scenario = scenarioWith(`observe: ({ client }) => client()("/paid"), services: { "pay.example": ${stub} }`);
+  const files = { "server.mjs": serverWith(handler), "s.mjs": `export default ${scenario};` };
+  const { text, exitCode } = await run(files, ["--only-faults", "reset"]);
+  expect(text).toContain(expected);
+  expect(exitCode).toBe(code);
+});

@@ -107,6 +107,7 @@ export class Player {
     return {
       answers,
       tables,
+      reusedKeys: this.stubs.listReusedKeys(),
       clock: { fromMs: this.testbed.startedAtMs, untilMs: Date.now() },
       tookMs: this.testbed.nowMs(),
     };

@@ -1,14 +1,28 @@
-import type { ReceivedCall, StandIn, StandInTools } from "../../contracts/app-scenario.ts";
+import type { ReceivedCall, StandIn, StandInTools, StubOptions } from "../../contracts/app-scenario.ts";
 import { isTelemetry } from "../../core/host-names.ts";
-import { readIdempotencyKey } from "../../core/idempotency.ts";
-import { withoutIds } from "../../core/words.ts";
 import type { Scenario } from "../load.ts";
 import { parseBody, type Tables } from "../outcome.ts";
 import type { Trial } from "../trial.ts";
 import { createClient } from "./client.ts";
+import {
+  findIdempotencyKey,
+  haveSameParameters,
+  type IdempotencyKey,
+  isReadOnly,
+  nameEndpoint,
+  rejectReusedKey,
+} from "./idempotency-keys.ts";
 import { ANSWER_WITHIN_MS, type Testbed } from "./testbed.ts";
 
 type Callback = Parameters<StandInTools["callBack"]>;
+
+/** A call with an idempotency key. Only an executed call counts as an effect. */
+interface KeyedCall {
+  call: ReceivedCall;
+  keyId: string;
+  state: "executed" | "duplicate" | "rejected";
+  response: Promise<Response>;
+}
 
 /** The interface between the SMTP stub and the scenario. */
 export interface Mailbox {
@@ -40,6 +54,9 @@ export class Stubs {
   /** True if the trial's error, early callback or repeated callback has happened. */
   hasFault = false;
   hasCallback = false;
+  /** Idempotency keys are ignored while the user's tests run, because independent tests reuse keys, and each request is replayed later. */
+  isRecordingTests = false;
+  private readonly keyedCalls = new WeakMap<ReceivedCall, KeyedCall>();
   private readonly testbed: Testbed;
   private readonly mailHosts = new WeakMap<ReceivedCall, string>();
   private trial: Trial | undefined;
@@ -57,6 +74,7 @@ export class Stubs {
     this.setupCallCount ??= this.received.length;
     this.received.length = this.setupCallCount;
     this.trial = trial;
+    this.isRecordingTests = false;
     this.hasFault = false;
     this.hasCallback = false;
     this.waiting = [];
@@ -67,12 +85,49 @@ export class Stubs {
     if (this.shouldInjectFailure(host)) return Response.json({ error: "Service Unavailable" }, { status: 503 });
     const { url, method, headers } = request;
     const call = { url, method, headers: Object.fromEntries(headers), body: await request.clone().text() };
-    const isRepeated = this.isRepeated(call, this.received.push(call) - 1);
+    const service = this.services[host] as StandIn | StubOptions;
+    const stub = typeof service === "function" ? { answer: service } : service;
     const callbacks: Callback[] = [];
-    const callBack = (...callback: Callback) => void callbacks.push(callback);
-    const response = await (this.services[host] as StandIn)(request, { callBack });
-    if (!isRepeated) for (const callback of callbacks) await this.planCallback(callback);
+    const execute = async () =>
+      await stub.answer(request, { callBack: (...callback) => void callbacks.push(callback) });
+    const key = this.isRecordingTests ? undefined : findIdempotencyKey(call, stub);
+    this.received.push(call);
+    const response = await (key ? this.executeOnce(call, key, execute) : execute());
+    for (const callback of callbacks) await this.planCallback(callback);
     return response;
+  }
+
+  /** Executes the first call with a key. Later calls wait for it, and then get its response or are rejected. */
+  private async executeOnce(
+    call: ReceivedCall,
+    key: IdempotencyKey,
+    execute: () => Promise<Response>,
+  ): Promise<Response> {
+    const earlier = this.received.map((other) => this.keyedCalls.get(other)).filter((other) => other?.keyId === key.id);
+    const respond = async (): Promise<Response> => {
+      await earlier.at(-1)?.response;
+      const first = earlier.find((other) => other?.state === "executed");
+      const saved = await first?.response;
+      if (first && saved && key.replays(saved.status)) {
+        if (!key.rejectsChangedParameters || haveSameParameters(first.call, call)) return saved.clone();
+        own.state = "rejected";
+        return rejectReusedKey();
+      }
+      // The failed attempt and its retry count as one call.
+      if (first) first.state = "duplicate";
+      own.state = "executed";
+      return await execute();
+    };
+    const own: KeyedCall = { call, keyId: key.id, state: "duplicate", response: respond() };
+    this.keyedCalls.set(call, own);
+    return (await own.response).clone();
+  }
+
+  /** The endpoints that have rejected a reused idempotency key. */
+  listReusedKeys(): string[] {
+    return [
+      ...new Set(this.received.filter((call) => this.keyedCalls.get(call)?.state === "rejected").map(nameEndpoint)),
+    ];
   }
 
   isMailHost(host: string): boolean {
@@ -135,24 +190,17 @@ export class Stubs {
     }
   }
 
-  /** True if an earlier call to the same host had its idempotency key. */
-  private isRepeated({ url, headers }: ReceivedCall, index: number): boolean {
-    const key = readIdempotencyKey(headers);
-    const isSame = (other: ReceivedCall) =>
-      readIdempotencyKey(other.headers) === key && new URL(other.url).host === new URL(url).host;
-    return Boolean(key) && this.received.findIndex(isSame) < index;
-  }
-
   /** The calls since the setup that may change something outside. */
   listCalls(): Tables {
     const tables: Tables = {};
     for (const [index, call] of this.received.entries()) {
       const { url, method, headers, body } = call;
-      const { host, hostname, pathname, search } = new URL(url);
-      const changesNothing = /^(GET|HEAD|OPTIONS)$/.test(method) || isTelemetry(pathname);
-      if (changesNothing || index < this.setupCallCount! || this.isRepeated(call, index)) continue;
+      const { hostname, pathname, search } = new URL(url);
+      const changesNothing = isReadOnly(call) || isTelemetry(pathname);
+      const keyed = this.keyedCalls.get(call);
+      if (changesNothing || index < this.setupCallCount! || (keyed && keyed.state !== "executed")) continue;
       const isMail = method === "MAIL";
-      const name = isMail ? "mail" : `${method} ${host}${withoutIds(pathname)}`;
+      const name = isMail ? "mail" : nameEndpoint(call);
       const row = isMail
         ? { to: pathname, subject: headers.subject ?? "", body }
         : { path: pathname + search, body: parseBody(body, headers["content-type"]) };
@@ -162,7 +210,7 @@ export class Stubs {
         host: this.mailHosts.get(call) ?? hostname,
         hasIdempotencyKeys: true,
       };
-      tables[name].hasIdempotencyKeys &&= Boolean(readIdempotencyKey(headers));
+      tables[name].hasIdempotencyKeys &&= keyed !== undefined;
       tables[name].rows.push(row);
     }
     return tables;

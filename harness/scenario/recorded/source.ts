@@ -244,6 +244,7 @@ export class TestsSource implements ActionSource {
     await deployment.startService(variables);
     await data.followDatabases();
     await player.setUp();
+    player.stubs.isRecordingTests = true;
     isRecording = true;
     const { facts, summary } = await database.breakDeadlocksDuring(
       this.runTests(deployment, proxy.url, { recorder, database, statements, enough: enough.signal }),

@@ -9,6 +9,7 @@ import { skipHelperFrames } from "../../traffic/helper-lines.ts";
 import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { explainRuling } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
+import { describeReusedKey } from "../play/idempotency-keys.ts";
 import { isRedelivered, nameJob, nameTrial, type Trial } from "../trial.ts";
 import { overlap, toTableResource } from "./access.ts";
 import { describeLock } from "./job-findings.ts";
@@ -60,6 +61,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     kind,
     message: [
       ...explainRuling(trial, run.outcome!, ruling, { additions, job }),
+      ...(run.outcome!.reusedKeys ?? []).map(describeReusedKey),
       pattern,
       ofJob,
       profiler.outline.recorded?.origin,

@@ -8,6 +8,7 @@ import { compareBodies } from "../judge/judge.ts";
 import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
 import { formatDuration } from "../judge/times.ts";
 import { isAccepted, isSuccess, showStatus } from "../outcome.ts";
+import { describeReusedKey } from "../play/idempotency-keys.ts";
 import { isRetried, type ScenarioOutline } from "../trial.ts";
 import { ANY_KEY, overlap, writesRows } from "./access.ts";
 import { describeRefusal, listRefusedReads } from "./coverage.ts";
@@ -43,6 +44,8 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
     ...[run.outcome!, ...ruling.comparisons.map(({ baseline }) => baseline)].flatMap(findClockFields),
   ]);
   remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
+  for (const endpoint of run.outcome!.reusedKeys ?? [])
+    warn(`reuses a key of ${endpoint}`, describeReusedKey(endpoint));
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
   if (grade !== "held") return blankSecretsIn(remarks);
   if (probe && probe.waitedMs > 0)

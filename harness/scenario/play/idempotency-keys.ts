@@ -1,0 +1,68 @@
+// How a stub treats idempotency keys.
+//
+// With the Idempotency-Key header, it follows Stripe's API v1: a key is valid for one request on the whole host, and even errors are replayed.
+// Other keys are scoped to an endpoint, and only successes are replayed. Square rejects changed parameters, and PayPal returns the first result.
+import { isDeepStrictEqual } from "node:util";
+import type { ReceivedCall, StubOptions } from "../../contracts/app-scenario.ts";
+import { readIdempotencyKey } from "../../core/idempotency.ts";
+import { withoutIds } from "../../core/words.ts";
+import { parseBody } from "../outcome.ts";
+
+export interface IdempotencyKey {
+  /** The key, prefixed with the host or endpoint within which it must be unique. */
+  id: string;
+  rejectsChangedParameters: boolean;
+  /** Whether a retry gets a response with this status again, instead of being executed. */
+  replays(status: number): boolean;
+}
+
+/** Validation, authentication, conflicts, rate limits and gateways fail a request before it executes, so there is no result to replay. */
+const NOT_EXECUTED = [400, 401, 409, 429, 502, 503, 504];
+
+export const isReadOnly = ({ method }: ReceivedCall): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
+
+export const nameEndpoint = ({ method, url }: ReceivedCall): string =>
+  `${method} ${new URL(url).host}${withoutIds(new URL(url).pathname)}`;
+
+export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): IdempotencyKey | undefined {
+  if (isReadOnly(call)) return undefined;
+  const value = stub.idempotencyKey ? stub.idempotencyKey(call) : readIdempotencyKey(call.headers);
+  if (!value) return undefined;
+  if (typeof value === "object") throw new TypeError("idempotencyKey() must return a string, and cannot be async");
+  const followsStripe = !stub.idempotencyKey && "idempotency-key" in call.headers;
+  return {
+    id: `${followsStripe ? new URL(call.url).host : nameEndpoint(call)} ${value}`,
+    rejectsChangedParameters: stub.rejectsChangedParameters ?? (followsStripe || stub.idempotencyKey !== undefined),
+    replays: (status) => (followsStripe ? !NOT_EXECUTED.includes(status) : status < 400),
+  };
+}
+
+export const haveSameParameters = (one: ReceivedCall, other: ReceivedCall): boolean =>
+  isDeepStrictEqual(readParameters(one), readParameters(other));
+
+/** Ignores what may differ between two encodings of one request: the order of fields, and a random multipart boundary. */
+function readParameters({ method, url, headers, body }: ReceivedCall): unknown[] {
+  const { pathname, searchParams } = new URL(url);
+  const type = headers["content-type"] ?? "";
+  const boundary = /boundary="?([^";]+)/.exec(type)?.[1];
+  const form = type.includes("x-www-form-urlencoded") ? new URLSearchParams(body) : undefined;
+  searchParams.sort();
+  form?.sort();
+  return [
+    method,
+    pathname,
+    String(searchParams),
+    form?.toString() ?? parseBody(boundary ? body.replaceAll(boundary, "") : body),
+  ];
+}
+
+/** The error has both Stripe's and Square's fields, so that either SDK recognises it. */
+export function rejectReusedKey(): Response {
+  const message = "This idempotency key was already used with different parameters.";
+  const error = { type: "idempotency_error", message };
+  const errors = [{ category: "INVALID_REQUEST_ERROR", code: "IDEMPOTENCY_KEY_REUSED", detail: message }];
+  return Response.json({ error, errors }, { status: 400 });
+}
+
+export const describeReusedKey = (endpoint: string): string =>
+  `${endpoint} got status 400, because its idempotency key had been used with different parameters. Send the same parameters with every retry, and use a new key for each new operation.`;
