@@ -231,6 +231,8 @@ export const commandFaultSchema = z.strictObject({
   isBefore: z.boolean().optional(),
   /** For `delay-request` at a statement that commits by itself. True: it does its writes at once, and only its commit is late. */
   isInside: z.boolean().optional(),
+  /** For `delay-request` in a scenario: the statement is paused after it has locked this many rows. */
+  afterRows: z.int().positive().optional(),
   /** How often it strikes: at this command, and at the next ones of its kind in the same process. Default: once. */
   times: z.int().min(2).optional(),
   /** For `postgres-restart`. True: the port is closed for the first half of the time. Without it, each login is answered with 57P03. */
@@ -246,7 +248,8 @@ export type FaultVariant = Omit<CommandFault, "at">;
 const lengthOf = (ms: number): string => (ms < 1_000 ? `${Math.round(ms)} ms` : `${Number((ms / 1_000).toFixed(2))} s`);
 
 /** What happens to the sender of the command, as the rest of a sentence: `was paused for 2 s`. */
-export function effectOf({ name, ms = 0, isBefore = false, isInside = false }: FaultVariant): string {
+export function effectOf({ name, ms = 0, isBefore = false, isInside = false, afterRows }: FaultVariant): string {
+  if (afterRows !== undefined) return `the statement was paused after row ${afterRows}`;
   return SEARCH_FAULTS[name].effect({ length: lengthOf(Math.abs(ms)), isBack: ms < 0, isBefore, isInside });
 }
 

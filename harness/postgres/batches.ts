@@ -23,6 +23,8 @@ export interface Batch {
   bind?: Buffer | undefined;
   /** The types that the client declared for these values. */
   parameterTypes?: readonly number[] | undefined;
+  /** How many rows the statement wrote, once its reply has arrived. With pipelining, this may be the count of an earlier statement. */
+  rowCount?: number | undefined;
 }
 
 /** One of the statements that a batch carries out. */

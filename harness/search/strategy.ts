@@ -60,6 +60,8 @@ export interface SeenCommand extends Moment {
   isSerializable?: boolean | undefined;
   /** For a scenario's statement outside a transaction: whether it can be paused before it commits. */
   autocommit?: Autocommit | undefined;
+  /** How many rows a scenario's statement wrote, according to its command tag. */
+  rowCount?: number | undefined;
 }
 
 /** The times that the code under test has set, ms. */

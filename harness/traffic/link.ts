@@ -6,6 +6,7 @@ import { withoutIds } from "../core/words.ts";
 import { ReplyFramer } from "../faults/proxy/resp/framers.ts";
 import { type Batch, Batcher } from "../postgres/batches.ts";
 import { type Autocommit, findAutocommit, HeldCommit, TransactionStatus } from "../postgres/held-commit.ts";
+import { readRowCount } from "../postgres/row-pause.ts";
 import { classifyStatement, StatementLog } from "../postgres/statement-log.ts";
 import { RequestParser } from "../redis/resp.ts";
 import type { TimelineEntry } from "../results/simulation-schema.ts";
@@ -279,6 +280,7 @@ export class Link<From extends Sender = Sender> implements Wire {
   private reply(bytes: Buffer): void {
     if (this.isCut) return;
     if (this.batcher) this.transaction.received(bytes);
+    if (this.request?.batch) this.request.batch.rowCount ??= readRowCount(bytes);
     if (this.statements) this.statements.received(bytes);
     else if (this.watcher.record) this.recordReply(bytes);
     this.watcher.replying(this);

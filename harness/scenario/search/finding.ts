@@ -12,6 +12,7 @@ import { isViolation } from "../judge/judge.ts";
 import { describeReusedKey } from "../play/idempotency-keys.ts";
 import { isRedelivered, nameJob, nameTrial, type Trial } from "../trial.ts";
 import { overlap, toTableResource } from "./access.ts";
+import { describeDeadlock } from "./deadlock.ts";
 import { describeLock } from "./job-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
@@ -62,7 +63,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     message: [
       ...explainRuling(trial, run.outcome!, ruling, { additions, job }),
       ...(run.outcome!.reusedKeys ?? []).map(describeReusedKey),
-      pattern,
+      describeDeadlock(run.timeline?.entries ?? []) ?? pattern,
       ofJob,
       profiler.outline.recorded?.origin,
     ]

@@ -4,7 +4,7 @@ import { isTelemetry } from "../../core/host-names.ts";
 import { remembered } from "../../core/remembered.ts";
 import { cut } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
-import { findDifferences } from "../judge/compare.ts";
+import { type Difference, findDifferences } from "../judge/compare.ts";
 import { findDrift, findDriftingTables } from "../judge/drift.ts";
 import { dropIdleCalls, type IdleActivity, learnIdleActivity } from "../judge/idle.ts";
 import type { Rules, Ruling } from "../judge/judge.ts";
@@ -42,6 +42,8 @@ export interface Profile {
   shortestTtlMs: number;
   /** The tables that the action changes beyond noise, as `table:` resources. */
   changedTables: string[];
+  /** About how many rows the action inserts, updates or deletes. */
+  changedRowCount: number;
   /** One table name per row that the action inserts. */
   additions: string[];
   /** What `observe` has read without the action, and after it. */
@@ -95,6 +97,13 @@ export async function profileIdleService(runner: ScenarioRunner, scenario: strin
   const late = listKinds(true);
   const kinds = [...listKinds(false)].filter((kind) => late.has(kind));
   return { kinds, activity: learnIdleActivity(run.outcome), refusals, catalog };
+}
+
+/** An updated row appears as two differences: one missing row and one extra row. */
+function countChangedRows(changes: readonly Difference[]): number {
+  const rows = changes.filter(({ source }) => source === "rows");
+  const extra = rows.filter(({ isExtra }) => isExtra).length;
+  return Math.max(extra, rows.length - extra);
 }
 
 export class Profiler {
@@ -273,6 +282,7 @@ export class Profiler {
       answer: alone[0]!.answers[0]!,
       access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
       changedTables: writes,
+      changedRowCount: countChangedRows(changes),
       additions: changes
         .filter(({ table }) => !changes.some((other) => other.table === table && !other.isExtra))
         .map(({ table }) => table),

@@ -4,7 +4,7 @@ import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { blankSecrets, blankSecretsIn } from "../../core/secrets.ts";
 import type { Remarks } from "../../search/observed.ts";
 import { describeDifferences, describeOrder } from "../judge/harm.ts";
-import { compareBodies } from "../judge/judge.ts";
+import { compareBodies, isViolation } from "../judge/judge.ts";
 import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
 import { formatDuration } from "../judge/times.ts";
 import { isAccepted, isSuccess, showStatus } from "../outcome.ts";
@@ -46,6 +46,7 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
   remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
   for (const endpoint of run.outcome!.reusedKeys ?? [])
     warn(`reuses a key of ${endpoint}`, describeReusedKey(endpoint));
+  if (run.deadlock && !isViolation(ruling)) warn(`${played} deadlock`, `${played} ran concurrently. ${run.deadlock}`);
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
   if (grade !== "held") return blankSecretsIn(remarks);
   if (probe && probe.waitedMs > 0)

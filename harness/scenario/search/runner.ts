@@ -17,6 +17,8 @@ export interface Run extends Observed {
   unrestored?: { tables: string[]; databases: string[] } | undefined;
   /** On real processes: the kinds of commands that workers send while they have no job. */
   routineKinds?: string[] | undefined;
+  /** On real processes: a description of the PostgreSQL deadlock that occurred, if any. */
+  deadlock?: string | undefined;
   /** True if the violation is a busy loop that ends when the faults are healed. */
   hasLoopEnded?: boolean | undefined;
 }

@@ -82,6 +82,8 @@ function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly
       else rest.push(pause(command.at, overlap(command.reads, rival.access.writes) ? phase : "further"));
       if (command.isWrite && leaseAt >= 0 && own.indexOf(command) > leaseAt)
         rest.push(pause(command.at, "faults", { name: LONG_PAUSE }));
+      for (const afterRows of listRowPauses(command, first, rival))
+        inside.push(pause(command.at, phase, { afterRows }));
       // Only autocommit statements need a pause before their commit. A transaction is already paused at its COMMIT.
       if (!canPauseBeforeCommit(command)) continue;
       const task = pause(command.at, isAside ? "further" : phase, { isInside: true });
@@ -92,6 +94,16 @@ function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly
   }
   // Real processes repeat the unpaused pair many times, so it goes last and is skipped if a pause finds the race.
   return profiler.runner.warm ? [...writes, ...inside, ...rest, together] : [...writes, together, ...inside, ...rest];
+}
+
+/** The numbers of rows after which to pause a statement. Two requests deadlock if they lock the same rows in different orders. */
+function listRowPauses(command: Command, own: Profile, rival: Profile): number[] {
+  const { writes, rowCount } = command;
+  if (!writesRows(command) || !overlap(writes, rival.commands.flatMap(listLocked))) return [];
+  // A command tag omits the rows that functions, triggers and WITH clauses write, so the action's total is used as an estimate.
+  const rows = writes.length === 1 && rowCount !== undefined ? rowCount : Math.max(rowCount ?? 0, own.changedRowCount);
+  const candidates = own === rival ? [1] : [1, 2, Math.ceil(rows / 2), rows - 1];
+  return [...new Set(candidates)].filter((afterRows) => afterRows > 0 && afterRows < rows);
 }
 
 export const canPauseBeforeCommit = (command: Command): boolean =>
@@ -160,7 +172,8 @@ export function listSecondPauses(task: Task, commands: readonly SeenCommand[]): 
   const { profiler, trial, faults, phase } = task;
   const [first] = faults;
   if (trial.mode !== "interleaved") return [];
-  if (first?.name !== PAUSE || faults.some(({ isInside }) => isInside) || phase === "further") return [];
+  if (first?.name !== PAUSE || faults.some(({ isInside, afterRows }) => isInside || afterRows) || phase === "further")
+    return [];
   const { access } = profiler.profiles.get(trial.actions[0]!)!;
   const matters = (command: SeenCommand) => {
     const own = readAccess(command, profiler.idle.catalog);

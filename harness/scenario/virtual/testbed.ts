@@ -1,5 +1,6 @@
 import pg from "pg";
 import type { Sim } from "../../contracts/simulation.ts";
+import { beginRowPause, endRowPause, isPausedAtRow, prepareRowPause } from "../../postgres/row-pause.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
@@ -94,6 +95,8 @@ export class VirtualTestbed implements Testbed {
   async interleave(first: TimedAction, second: TimedAction): Promise<Answer[]> {
     const { sim } = this;
     const answers: Promise<Answer>[] = [];
+    const { afterRows, ms = 0 } = this.scene.order.schedule.faults[0] ?? {};
+    if (afterRows) await this.withDatabase((client) => client.query(prepareRowPause(afterRows)));
     await sim.run(async () => {
       let endMs = Number.POSITIVE_INFINITY;
       answers.push(first.start().finally(() => (endMs = sim.nowMs + first.backgroundMs + MARGIN_MS)));
@@ -101,10 +104,27 @@ export class VirtualTestbed implements Testbed {
       while (!this.faultWasInjected && sim.nowMs < endMs) await sim.sleep(5);
       // A statement whose commit is held must first reach its server.
       if (this.scene.traffic.struck[0]?.isInside) await sim.sleep(SHORT_MS / 2);
-      answers.push(second.start());
+      const startSecond = () => {
+        answers.push(second.start());
+        answers[1]!.catch(() => {});
+      };
+      if (afterRows && this.faultWasInjected) await this.pauseBetweenRows(ms, startSecond);
+      else startSecond();
       await Promise.all(answers);
     });
     return await Promise.all(answers);
+  }
+
+  /** Pauses the delayed statement inside PostgreSQL. If it no longer writes enough rows, the pause does not count as injected. */
+  private async pauseBetweenRows(ms: number, onPaused: () => void): Promise<void> {
+    await this.withDatabase(async (client) => {
+      await beginRowPause(client);
+      await this.sim.sleep(SHORT_MS + SHORT_MS / 2);
+      if (!(await isPausedAtRow(client))) this.scene.traffic.struck.pop();
+      onPaused();
+      await this.sim.sleep(ms);
+      await endRowPause(client);
+    });
   }
 
   async waitForRival(request: Promise<unknown>): Promise<void> {

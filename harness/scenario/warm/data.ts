@@ -4,6 +4,7 @@ import type { Redis } from "ioredis";
 import pg from "pg";
 import { MAIN_DATABASE, OWN_DATABASE } from "../../postgres/address.ts";
 import { KEPT_PREFIX } from "../../postgres/logins.ts";
+import { IS_ROW_PAUSE_LOCK, isPausedAtRow } from "../../postgres/row-pause.ts";
 import type { Database } from "../../program/effect-lists.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies, restoreChangedKeys } from "../../redis/key-copies.ts";
 import { listTables } from "../database.ts";
@@ -143,8 +144,12 @@ export class WarmData {
     };
   }
 
+  async isPausedAtRow(): Promise<boolean> {
+    return this.server !== undefined && (await isPausedAtRow(this.server.connection));
+  }
+
   async hasLockWaiter(): Promise<boolean> {
-    const query = { name: "waiters", text: "select from pg_locks where not granted" };
+    const query = { name: "waiters", text: `select from pg_locks where not granted and not ${IS_ROW_PAUSE_LOCK}` };
     return Boolean((await this.server?.connection.query(query))?.rowCount);
   }
 

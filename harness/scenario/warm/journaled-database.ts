@@ -12,6 +12,7 @@ import {
   READ_DIGEST,
   RESTORE_CHECKPOINT,
 } from "../../postgres/checkpoints.ts";
+import { beginRowPause, endRowPause, prepareRowPause } from "../../postgres/row-pause.ts";
 import { type ListedTable, listTables, readCatalog, readChangedRows } from "../database.ts";
 import type { Catalog, Table, Tables } from "../outcome.ts";
 
@@ -133,6 +134,19 @@ export class JournaledDatabase {
       () => true,
       (error: unknown) => !LOCK_ERRORS.includes(Object(error).code) && Promise.reject(error),
     );
+  }
+
+  async prepareRowPause(afterRows: number): Promise<void> {
+    await this.queryDespiteLocks({ text: prepareRowPause(afterRows) });
+  }
+
+  /** Resolves with the function that ends the pause. Until then, the pause occupies this database's only connection. */
+  async beginRowPause(): Promise<() => Promise<unknown>> {
+    const client = await this.connection.connect();
+    // A checked-out client has no error listener, and the server may stop if the run is interrupted.
+    client.on("error", () => {});
+    await beginRowPause(client);
+    return () => endRowPause(client).finally(() => client.release(true));
   }
 
   async notify(channel: string, payload: string): Promise<void> {

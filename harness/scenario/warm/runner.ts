@@ -10,6 +10,7 @@ import type { Scenario } from "../load.ts";
 import { type Outcome, showStatus } from "../outcome.ts";
 import { playTrial } from "../play/play.ts";
 import { NO_HINTS, type PlayHints } from "../play/testbed.ts";
+import { describeDeadlock } from "../search/deadlock.ts";
 import { DriftError } from "../search/profiler.ts";
 import type { PlayOptions, ProcessControl, Run, ScenarioRunner, Subject } from "../search/runner.ts";
 import { PAUSE, type ScenarioOutline, type Schedule, storeTrial } from "../trial.ts";
@@ -270,6 +271,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
           ? { violation: blankSecretsIn({ property: NO_CRASH, message, atMs: endMs }) }
           : { outcome }),
       crashes: hasCrashed ? [] : crashes,
+      deadlock: describeDeadlock(entries),
       commands: testbed.duringPause ?? [...commands],
       stored: {
         seed: this.options.seed,

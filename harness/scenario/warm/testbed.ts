@@ -21,6 +21,7 @@ const RECONNECT_MS = 500;
 /** A job's keys are compared if their TTL exceeds a day, as with a monthly quota. Shorter-lived keys are assumed to be locks or caches. */
 const MIN_TTL_OF_DATA_MS = 25 * 3_600_000;
 const JOB_END_POLL_MS = 50;
+const ROW_PAUSE_POLL_MS = 3;
 const REPAIR_POLL_MS = 1_000;
 
 /** The user's service on real processes, which outlive a schedule. */
@@ -119,6 +120,8 @@ export class WarmTestbed implements Testbed {
       await answers.at(-1)!.catch(() => {});
       if (backgroundMs > 0) await this.waitForBackgroundWork(backgroundMs).catch(() => {});
     };
+    const afterRows = traffic.faults[0]?.afterRows;
+    if (afterRows) await this.parts.data.inEachDatabase((database) => database.prepareRowPause(afterRows));
     await this.withFaults(async () => {
       useLane("request 1");
       const firstRun = run(first);
@@ -126,13 +129,14 @@ export class WarmTestbed implements Testbed {
       const pause = pauses.shift();
       if (!pause) return;
       if (pause.fault.name === LONG_PAUSE) await this.expireLeases(pause);
+      const resume = afterRows ? await this.pauseBetweenRows(pause, firstRun) : pause.release;
       const sentBefore = commands.length;
       useLane("request 2");
       const rival = await this.waitForRival(Promise.race([run(second), this.nextPause()]), second);
       this.duringPause = commands.slice(sentBefore);
       traffic.endFaults();
       useLane(rival === "finished" ? "request 1" : undefined);
-      pause.release();
+      await resume();
       if (pauses.length > 0)
         useLane((await this.waitForRival(firstRun, first)) === "finished" ? "request 2" : undefined);
       pauses.shift()?.release();
@@ -140,6 +144,23 @@ export class WarmTestbed implements Testbed {
     });
     if (answers.length === 1) answers.push(second.start());
     return await Promise.all(answers);
+  }
+
+  /**
+   * Moves a pause from before a statement to between its rows, and resolves with the function that ends it. If the request finishes without
+   * writing enough rows, the pause does not count as injected.
+   */
+  private async pauseBetweenRows(pause: Pause, request: Promise<void>): Promise<() => Promise<unknown>> {
+    const { traffic, data } = this.parts;
+    const ends = await data.inEachDatabase((database) => database.beginRowPause());
+    traffic.describesStatements = true;
+    pause.release();
+    const finished = request.then(() => true);
+    let hasFinished = false;
+    while (!hasFinished && !(await data.isPausedAtRow()))
+      hasFinished = (await Promise.race([finished, this.sleep(ROW_PAUSE_POLL_MS)])) === true;
+    if (hasFinished) traffic.log.struck.pop();
+    return () => Promise.all(ends.map((end) => end()));
   }
 
   /** Expires the leases taken in this run, as if the pause had outlasted them. Resolves with false if there were none. @param job its queue's own leases are kept */

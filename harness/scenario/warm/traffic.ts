@@ -118,7 +118,7 @@ export class WarmTraffic {
   private withdrawn: (() => void)[] | undefined;
   /** Each process's latest reply, excluding background traffic. */
   private readonly lastReplyOf = new Map<string, RecordedEntry>();
-  private faults: readonly CommandFault[] = [];
+  faults: readonly CommandFault[] = [];
   private lastReplies: RecordedEntry[] = [];
   private idleKinds: readonly string[] = [];
   private polls: readonly string[] = [];
@@ -340,6 +340,9 @@ export class WarmTraffic {
       isInTransaction: connection.isInTransaction,
       isSerializable: connection.isSerializable,
       autocommit: link.askAutocommit()(),
+      get rowCount() {
+        return batch?.rowCount;
+      },
       entries: [],
       listValues: () => words ?? (batch?.bind ? readBoundValues(batch.bind) : []),
     };
@@ -360,7 +363,7 @@ export class WarmTraffic {
     if (fault.name === "worker-kill") sender.kill();
     if (fault.name !== PAUSE && fault.name !== LONG_PAUSE) return fault;
     const release = () => {
-      if (fault.name === PAUSE) fault.ms = Math.ceil(this.nowMs() - entry.atMs);
+      if (fault.name === PAUSE && !fault.afterRows) fault.ms = Math.ceil(this.nowMs() - entry.atMs);
       connection.isPaused = false;
       open();
     };

@@ -2,6 +2,7 @@ import { type CommandFault, DOWN_MS } from "../../contracts/command-fault.ts";
 import { ERRORS } from "../../postgres/errors.ts";
 import { canFail, makeFailingQuery } from "../../postgres/faults.ts";
 import { encodeError, type SqlError } from "../../postgres/protocol.ts";
+import { SHORT_MS } from "../../search/strategy.ts";
 import type { Link } from "../../traffic/link.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
@@ -41,7 +42,7 @@ export class AimedFaults {
 
   /** @param healed is called when a fault that lasts is over */
   strike(
-    { name, ms = 0, closesPort, isInside }: CommandFault,
+    { name, ms = 0, closesPort, isInside, afterRows }: CommandFault,
     link: Link<Actor>,
     actor: Actor,
     healed: () => void,
@@ -63,7 +64,8 @@ export class AimedFaults {
         actor.changeClock({ stepMs: ms });
         this.heals.add(() => actor.changeClock({ offsetMs: 0 }));
       },
-      "delay-request": () => this.until(ms, isInside ? link.holdCommit() : link.up.hold()),
+      // For a pause between rows, the statement waits only until the scenario has set up that pause in PostgreSQL.
+      "delay-request": () => this.until(afterRows ? SHORT_MS : ms, isInside ? link.holdCommit() : link.up.hold()),
       "delay-reply": () => this.until(ms, link.down.hold()),
       "lose-reply"() {},
       reset() {},

@@ -240,7 +240,7 @@ export class Traffic implements LinkWatcher<Actor> {
         traits,
         atMs,
         timeZone: actor.timeZone,
-        ...(all && withTexts && { sql: batch?.sql, words, autocommit: findAutocommit?.() }),
+        ...(all && withTexts && { sql: batch?.sql, rowCount: batch?.rowCount, words, autocommit: findAutocommit?.() }),
       });
     }
     return seen;
