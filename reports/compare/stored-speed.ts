@@ -150,7 +150,24 @@ export function judgeStoredSpeed(
     .map((one) =>
       referenced.some(({ group }) => group === one.group) ? besideReferences(one) : byFactor(one, base, head),
     );
-  return [...standing, ...others];
+  return [...standing, ...others.map((one) => allowForRedeliveries(one, base, head))];
+}
+
+/** A busy machine redelivers more jobs, and each redelivery costs commands. A lock has regressed only if it also sends more per acquire. */
+function allowForRedeliveries(metric: ComparedMetric, base: LockResult, head: LockResult): ComparedMetric {
+  if (metric.metric !== "commands" || metric.verdict !== "regressed" || base.sweep) return metric;
+  const perAcquire = ({ arms }: LockResult, group: string | undefined) => {
+    const { rounds = [] } = arms.find(({ name }) => name === group) ?? {};
+    return sum(rounds, ({ redisUsage }) => redisUsage?.commands ?? 0) / sum(rounds, ({ acquire }) => acquire.count);
+  };
+  const change = perAcquire(head, findGroup(metric.group, base, head)) / perAcquire(base, metric.group) - 1;
+  if (change > metric.threshold / 2) return metric;
+  return {
+    ...metric,
+    verdict: "inconclusive",
+    looksWorse: true,
+    note: "more acquires per job, but no more commands per acquire",
+  };
 }
 
 type LockMetric = Omit<ComparedMetric, "group">;

@@ -16,7 +16,7 @@ import { describeDuplicates } from "../summary/lock-figures.ts";
 const MAX_ROWS = 6;
 
 /** Among unchanged metrics, these are shown first. */
-const MAIN_METRICS = ["acquire.p50", "acquire.p99", "fullLoad", "cycles", "knee", "commands", "acquire.p95"];
+const MAIN_METRICS = ["acquire.p50", "acquire.p95", "acquire.p99", "fullLoad", "cycles", "knee", "commands"];
 
 export function summariseComparison(result: CompareResult): TerminalSummary {
   const { locks = [], correctness, leftOut = [], differences } = result;
@@ -27,7 +27,9 @@ export function summariseComparison(result: CompareResult): TerminalSummary {
     failureWords[change],
   ]);
   const rows = [...failures, ...duplicateRows(locks), ...metricRows(result)];
-  const hasSpread = result.metrics.some(({ gated, judgedBy, p }) => gated && judgedBy !== "reference" && p !== null);
+  const isAdjusted = result.metrics.some(({ judgedBy }) => judgedBy === "reference");
+  const hasSpread =
+    result.metrics.some(({ gated, judgedBy, p }) => gated && judgedBy !== "reference" && p !== null) && !isAdjusted;
   const title = hasSpread ? `Change (${spreadName(result)})` : "Change";
   const table = { head: ["", "Base", "Head", title], align: "trrl", rows: rows.slice(0, MAX_ROWS) };
   const flags = thresholdFlags(result);
@@ -71,5 +73,8 @@ function rank({ looksWorse, verdict, metric }: ComparedMetric): number {
 function describeChange(metric: ComparedMetric): string {
   if (!metric.gated && !metric.looksWorse) return "not tested";
   if (metric.judgedBy !== "reference") return effectText(metric);
-  return metric.verdict === "unchanged" ? "within threshold" : `${formatChange(metric.effect ?? 0)}, adjusted`;
+  const { verdict, effect, base, head, threshold } = metric;
+  if (verdict !== "unchanged") return `${formatChange(effect ?? 0)}, adjusted for machine`;
+  const rawFactor = base && head ? Math.max(head / base, base / head) : 1;
+  return rawFactor > 1 + threshold ? "within machine noise" : "within threshold";
 }

@@ -168,3 +168,15 @@ describe("the tail of two stored runs", () => {
     expect(result.leftOut.join()).toContain("peak throughput (measured differently");
   });
 });
+
+test("more commands per job fail, unless redeliveries caused as many more acquires", () => {
+  const withCommands = (perJob, calls) => {
+    const result = run({ calls });
+    for (const round of result.arms.at(-1).rounds) round.redisUsage = { commands: perJob * round.jobs.executed };
+    return result;
+  };
+  const verdicts = [100, 125].map(
+    (calls) => compared(withCommands(4, 100), withCommands(5, calls), { paired: false }).verdict,
+  );
+  expect(verdicts).toEqual(["regressed", "inconclusive"]);
+});
