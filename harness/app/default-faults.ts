@@ -1,16 +1,15 @@
 import type { CommandFaultName } from "../contracts/command-fault.ts";
 
-/** What real runs and virtual time must both know of a default fault. */
 export interface DefaultFault {
-  /** The faults of the search that stand for it. Absent: only a real run has it. */
+  /** The equivalent faults in a virtual-time search. Absent if only real runs have this fault. */
   inSearch?: readonly CommandFaultName[];
-  /** True: it meets neither PostgreSQL nor the workers. */
+  /** True if the fault affects only Redis. */
   isRedisOnly?: true;
-  /** True: only some setups have it. Unless the user names it, a real run reports its failures as limits, and the search leaves it out. */
+  /** True if only some setups have it. Unless the user names it, a real run reports its failures as not guaranteed, and the search leaves it out. */
   isRare?: true;
 }
 
-/** The order decides what a seed draws. */
+/** Do not reorder: the order determines which faults a seed selects. */
 const table = {
   // The `redis-kill` of the search keeps the keys, so it is only an outage.
   refuse: { inSearch: ["redis-kill"] },
@@ -24,7 +23,7 @@ const table = {
   "managed-failover": { inSearch: ["managed-failover"], isRedisOnly: true, isRare: true },
   "redis-failover": { isRedisOnly: true },
   "redis-reshard": { isRedisOnly: true },
-  // This one empties Redis, as in the fault language.
+  // In a real run, `redis-kill` loses all data.
   "redis-kill": { isRedisOnly: true, isRare: true },
   "worker-clock": { inSearch: ["worker-clock"] },
   "worker-terminate": { inSearch: ["worker-terminate"] },
@@ -33,7 +32,7 @@ const table = {
   reset: { inSearch: ["reset", "lose-reply"] },
   partition: { inSearch: ["partition", "delay-reply"] },
   "redis-pause": { isRedisOnly: true },
-  // This one has no trial. It runs on warm processes.
+  // Redelivery has its own search instead of a trial.
   redeliver: {},
 } satisfies Record<string, DefaultFault>;
 
@@ -44,6 +43,6 @@ export const DEFAULT_FAULTS = Object.keys(table) as [DefaultFaultName, ...Defaul
 
 export const lookUpFault = (name: string): DefaultFault => table[name as DefaultFaultName] ?? {};
 
-/** The default faults of which this fault of the search is a part. */
+/** The default faults that include this search fault. */
 export const listFaultsWith = (part: string): DefaultFaultName[] =>
   DEFAULT_FAULTS.filter((name) => lookUpFault(name).inSearch?.some((other) => other === part));

@@ -11,7 +11,6 @@ const work = "Work";
 const trouble = "Faults";
 const servers = "Redis";
 
-/** Options of `harness app`. */
 export const appOptions = {
   workers: option({
     group: program,

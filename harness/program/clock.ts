@@ -5,7 +5,7 @@ export interface Clock {
   nowMs(): number;
   /** Rejects if the run is interrupted. */
   sleep(ms: number): Promise<void>;
-  /** The time until the next look at a condition that has been false for `waitedMs`. */
+  /** The time until the next poll of a condition that has been false for `waitedMs`. */
   lookAfterMs(waitedMs: number): number;
   /** For how long the machine has given the run no time so far. */
   stalledMs(): number;

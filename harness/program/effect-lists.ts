@@ -1,4 +1,4 @@
-// Effects that stay where they were written, such as rows. The run lists them again and again, and reports what is new.
+// Effects that stay where they were written, such as rows. The run lists them repeatedly, and reports what is new.
 import pg from "pg";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { sleepUnlessAborted } from "../core/waiting.ts";
@@ -16,7 +16,7 @@ interface EffectList {
 export interface Database {
   /** No fault reaches this address. */
   address: pg.ClientConfig;
-  /** Resolves when the rows may have changed. Absent: the run cannot tell. */
+  /** Resolves when the rows may have changed. Absent if the run cannot tell. */
   awaitChange?(signal: AbortSignal): Promise<unknown>;
 }
 

@@ -22,7 +22,7 @@ export interface SeenEffect {
 export interface EffectObserver {
   /** A worker has written a line. */
   read(worker: number, line: string): void;
-  /** The address for the requests of a worker. Undefined: effects are not requests. */
+  /** The address for the requests of a worker. Undefined if effects are not requests. */
   urlOf(worker: number): string | undefined;
   /** The receiver of requests carries them out, but answers only when the returned function is called. */
   hang(): () => void;
@@ -140,7 +140,7 @@ async function followFile(
     }
   }
 
-  // A reading that is under way may have looked too early, so another one follows it.
+  // A reading that is in progress may have looked too early, so another one follows it.
   let lastReading = Promise.resolve();
   const caughtUp = () => {
     lastReading = lastReading.then(readOn);
@@ -232,7 +232,7 @@ interface ReceivedRequest {
   body: string;
 }
 
-/** Undefined: the request does not have the header or the field. Then it is not an effect. */
+/** Undefined if the request does not have the header or the field. Then it is not an effect. */
 function identityOf(identity: RequestIdentity, { url, headers, body }: ReceivedRequest): string | undefined {
   if (identity.in === "path") return url;
   if (identity.in === "header") return headers[identity.name.toLowerCase()]?.toString();

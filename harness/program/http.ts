@@ -71,7 +71,7 @@ export async function connectTo(port: number, hosts = ["127.0.0.1", "::1"]): Pro
 
 interface BalancerOptions {
   workers: number;
-  /** Undefined: the worker does not listen, or is told to end. As in a deployment, it then gets no new requests. */
+  /** Undefined if the worker does not listen, or is told to end. As in a deployment, it then gets no new requests. */
   connect(worker: number): Promise<Socket | undefined> | undefined;
   onAnswer(answer: Answer): void;
   /** A request goes on when this resolves. */
@@ -187,7 +187,7 @@ export async function startBalancer({
 const owesBody = ({ complete, statusCode = 0, headers }: IncomingMessage): boolean =>
   !complete && statusCode < 400 && !headers["content-type"]?.startsWith("text/event-stream");
 
-/** Undefined: the connection broke before the end, or the client gave up. */
+/** Undefined if the connection broke before the end, or the client gave up. */
 const readToEnd = (answer: IncomingMessage): Promise<IncomingMessage | undefined> =>
   new Promise((resolve) => finished(answer.resume(), (error) => resolve(error ? undefined : answer)));
 

@@ -15,18 +15,18 @@ interface LoadOptions {
   nextId(): number;
   /** The UUIDs of jobs follow from it. */
   seed: number;
-  /** True: no fault can be the reason why a job cannot be added. */
+  /** True if no fault can be the reason why a job cannot be added. */
   isFaultFree(): boolean;
-  /** False: the command that adds a batch has no fresh work for a second time. */
+  /** False if the command that adds a batch has no new work for a second time. */
   canRepeat: boolean;
-  /** False: no effect is expected of a request, so a redirect accepts it, too. */
+  /** False if no effect is expected of a request, so a redirect accepts it, too. */
   hasEffects: boolean;
   runProducer(command: string, signal: AbortSignal): Promise<CommandEnd>;
   recorder: Recorder;
   bullmq: QueueAccess;
   /** The balancer, and how long a request of the run waits for its answer. */
   http: { balancer: Balancer; timeoutMs: number } | undefined;
-  /** True: the producer sends requests to the workers, and does not write to Redis. */
+  /** True if the producer sends requests to the workers, and does not write to Redis. */
   isClient(): boolean;
   onAccepted?(): unknown;
   /** When the producer last wrote to Redis, ns. */
@@ -46,7 +46,7 @@ export interface Load {
   readonly calls: number;
   /** Whether the run can give these workers more work now. */
   canAdd(): boolean;
-  /** True: the producer sends requests to the workers, and does not write to Redis. */
+  /** True if the producer sends requests to the workers, and does not write to Redis. */
   isClient(): boolean;
   /** How many commands and requests may still add a job. */
   pending(): number;

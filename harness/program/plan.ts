@@ -80,7 +80,7 @@ export const appPlanSchema = z.object({
   /** Further environment of every command of the run. In it and in the program's arguments, `{url}` and the like are filled in. */
   env: z.record(z.string(), z.string()),
   work: workSchema,
-  /** Absent: the run sees no effects, and only other properties are judged. */
+  /** Absent if the run sees no effects, and only other properties are judged. */
   effects: effectSourceSchema.optional(),
   /** Absent: exactly once. */
   guarantee: z.enum(GUARANTEES).optional(),
@@ -90,22 +90,22 @@ export const appPlanSchema = z.object({
   scenario: z.string().optional(),
   /** The command of the user's tests, whose requests become actions. */
   tests: z.string().optional(),
-  /** How long warm processes are watched after an answer. */
+  /** How long reused processes are watched after an answer. */
   backgroundWithinMs: z.number().optional(),
-  /** A job is delivered twice on warm processes: before the trials, or in place of them. Absent: never, as in the plans of 0.4. */
+  /** A job is delivered twice on reused processes: before the trials, or instead of them. Absent: never, as in the plans of 0.4. */
   redelivery: z.enum(["first", "alone"]).optional(),
   /** Whether `worker-kill` tries every step of one job. Absent in plans before 0.6, which have only timed kills. */
   killsAtEachStep: z.boolean().optional(),
   /** Patterns that no line of the output may match. */
   never: z.array(z.string()).optional(),
-  /** True: each worker serves HTTP, behind a balancer. */
+  /** True if each worker serves HTTP, behind a balancer. */
   http: z.boolean().optional(),
   answerWithinMs: z.number().optional(),
-  /** Absent: the bound follows from the program's own timeouts. */
+  /** Absent if the bound follows from the program's own timeouts. */
   recoverWithinMs: z.number().optional(),
   /** How long a worker may take to start. Absent: 30 s, and more on a busy machine. */
   startWithinMs: z.number().optional(),
-  /** What the user has stated in place of guesses, by their names. */
+  /** What the user has stated instead of guesses, by their names. */
   assume: z.record(z.string(), z.boolean()).optional(),
   /** What the user gave, for `harness replay`: the options by their names in code, and the words after `--`. */
   given: z.object({ options: z.record(z.string(), z.array(z.string())), command: z.array(z.string()) }).optional(),
@@ -142,7 +142,7 @@ export const hasSelfReportedEffects = ({ effects }: AppPlan): boolean =>
 export const listWorkers = ({ workers }: AppPlan): number[] => Array.from({ length: workers }, (_, index) => index + 1);
 
 export interface Role {
-  /** Undefined: the program has no roles. */
+  /** Undefined if the program has no roles. */
   name: string | undefined;
   command: readonly string[];
   /** The numbers of its workers. */

@@ -44,7 +44,7 @@ export interface Program {
   end(graceMs: number): Promise<boolean>;
 }
 
-/** How long the run waits for the last lines of an ended program, in ms. Another process can keep its output open for ever. */
+/** How long the run waits for the last lines of an ended program, in ms. Another process can keep its output open forever. */
 const LAST_LINES_MS = 500;
 const POLL_INTERVAL_MS = 20;
 

@@ -15,9 +15,9 @@ export interface Shell {
 }
 
 export interface CommandEnd {
-  /** Undefined: it ended with code 0. Otherwise how it failed: `ended with code 1`. */
+  /** Undefined if it ended with code 0. Otherwise how it failed: `ended with code 1`. */
   failure: string | undefined;
-  /** True: it did not end by itself. */
+  /** True if it did not end by itself. */
   wasEnded: boolean;
   lastLines: string[];
 }

@@ -11,7 +11,7 @@ export interface Stop {
   /** When the process got SIGTERM. */
   startNs: number;
   endNs: number;
-  /** True: the process outlasted its grace. */
+  /** True if the process outlasted its grace. */
   wasKilled: boolean;
 }
 

@@ -32,7 +32,7 @@ export class Ticker {
   next: Tick;
   /** By how much the wall clock was moved since the ticker began. */
   skippedMs = 0;
-  /** Is called when a tick opens. */
+  /** Called when a tick opens. */
   onTick: ((tick: Tick) => void) | undefined;
   private readonly recorder: Pick<Recorder, "now" | "mark">;
   /** The wall clock at the start of the run. */

@@ -12,12 +12,12 @@ const MIN_PERIOD_MS = 1_000;
 /** An effect may come this much before its tick, from a server whose clock is ahead. */
 const MAX_EARLY_MS = 10_000;
 const MAX_SKEW_MS = 2_000;
-/** The gaps between so many ticks stand for all. A minute has at most 60 ticks, so they reach into the next one. */
+/** The gaps between this many ticks stand for all. A minute has at most 60 ticks, so they reach into the next one. */
 const SAMPLED_TICKS = 61;
 
 /**
  * Reads `10m`, `51 0 * * *` or `CRON_TZ=Europe/Berlin 51 0 * * *`.
- * @param programZone the program's `TZ`. Undefined: that of this process
+ * @param programZone the program's `TZ`. Undefined if that of this process
  * @throws Error with the reason
  */
 export function parseTimetable(written: string, programZone: string | undefined): Timetable {

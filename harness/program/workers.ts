@@ -54,7 +54,7 @@ interface Process {
   incarnation: number;
   program: Program;
   startedMs: number;
-  /** True: the run ends this process on purpose. */
+  /** True if the run ends this process on purpose. */
   isMeantToEnd: boolean;
 }
 

@@ -17,7 +17,7 @@ export interface RefusedOptions {
   reason: string;
   /** The `code` of the error. Absent: `IMPOSSIBLE`. */
   code?: "NOT_VIRTUAL";
-  /** True: a configuration file or a variable may set these options for the runs of other modes. Only a flag or a call is refused. */
+  /** True if a configuration file or a variable may set these options for the runs of other modes. Only a flag or a call is refused. */
   mayBeConfigured?: true;
 }
 
@@ -146,7 +146,7 @@ const findMode = (work: Mode["work"], isVirtual: boolean): Mode =>
 
 export function chooseMode({ scenario, tests, virtual, start, bullmq }: GivenOptions): Mode {
   const isVirtual = virtualOptions.virtual.read(virtual);
-  // Beside the jobs of a real run, a scenario file only adds stand-ins and what to ignore.
+  // Beside the jobs of a real run, a scenario file only adds stubs and what to ignore.
   const addsToJobs = !isVirtual && (start ?? bullmq) !== undefined;
   const hasActions = tests !== undefined || (scenario !== undefined && !addsToJobs);
   return findMode(hasActions ? "actions" : "jobs", isVirtual);

@@ -1,4 +1,4 @@
-// A real run of jobs begins with the fault `redeliver`, which is a search on warm processes with a folder of its own.
+// A real run of jobs begins with the fault `redeliver`, which is a search on reused processes with a folder of its own.
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import type { AppResult } from "../../results/app-schema.ts";

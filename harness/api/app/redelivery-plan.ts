@@ -17,7 +17,7 @@ export function wantsRedelivery(values: AppValues): boolean {
 export const wantsFault = ({ faults, onlyFaults, skipFaults }: AppValues, fault: DefaultFaultName): boolean =>
   faults.length === 0 && !skipFaults.includes(fault) && (onlyFaults.length === 0 || onlyFaults.includes(fault));
 
-/** Why these options allow no fault that steps through one job. Undefined: they do. */
+/** Why these options allow no fault that steps through one job. Undefined if they do. */
 export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName): string | undefined {
   const { start, bullmq, http, topology, redis, effectCommand, onlyFaults } = values;
   if ((start ?? bullmq) === undefined) return "it needs the jobs of --start or --bullmq";

@@ -1,4 +1,4 @@
-// What the searches of `harness app` have in common: in virtual time, and on warm processes.
+// What the searches of `harness app` have in common: in virtual time, and on reused processes.
 import { relative } from "node:path";
 import { chooseFaults } from "../../app/virtual/faults.ts";
 import { resolveRequest } from "../request.ts";

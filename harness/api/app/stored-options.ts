@@ -9,7 +9,7 @@ import { commonOptions } from "../config/common-options.ts";
 /** What the user gave to a run of `harness app`. Secrets stand as `{secret:NAME}`. */
 export type GivenToApp = NonNullable<AppPlan["given"]>;
 
-/** Of the newest run of `harness app`, real or virtual. Undefined: there is none. */
+/** Of the newest run of `harness app`, real or virtual. Undefined if there is none. */
 export function findLatestApp(cwd: string): GivenToApp | undefined {
   const path = findLatestAppPlan(cwd);
   return path === undefined ? undefined : readAppPlan(path).given;

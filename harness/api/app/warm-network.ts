@@ -1,4 +1,4 @@
-// A search on warm processes sends each request hundreds of times. So it must not reach a real provider, also without a private network.
+// A search on reused processes sends each request hundreds of times. So it must not reach a real provider, also without a private network.
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { findLauncher, isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { listUnguarded } from "../../core/own-servers/unguarded.ts";
@@ -9,7 +9,7 @@ const REACHES_PROVIDERS =
   "The search sends each request hundreds of times. With --network host, each of them reaches the real providers of payments and mail that your service calls, unless they have stand-ins.";
 
 /**
- * Resolves with true if the guard of Node processes must refuse all outside hosts, in place of a private network.
+ * Resolves with true if the guard of Node processes must refuse all outside hosts, instead of a private network.
  * @param network the one that the run has asked for @throws UnavailableError if the guard does not reach the service
  */
 export async function checkNetwork(network: unknown, plan: AppPlan, { cwd, progress }: CommandIo): Promise<boolean> {

@@ -4,7 +4,7 @@ import { REDELIVER, wantsRedelivery } from "./redelivery-plan.ts";
 import type { CheckedApp } from "./request.ts";
 import { makeSearchRequest } from "./search-request.ts";
 
-/** Makes the request for a search on warm processes. Starts nothing. @throws UsageError */
+/** Makes the request for a search on reused processes. Starts nothing. @throws UsageError */
 export async function makeWarmAppRequest(app: CheckedApp): Promise<SimulationRequest> {
   const { values, origins } = app.options;
   return {

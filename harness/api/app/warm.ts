@@ -1,4 +1,4 @@
-// Searches and replays a scenario, the user's tests, or a job that comes twice, on warm processes.
+// Searches and replays a scenario, the user's tests, or a job that is delivered twice, on reused processes.
 
 import { join } from "node:path";
 import { USUAL_PORT } from "../../app/real/servers.ts";
@@ -28,16 +28,16 @@ import { checkNetwork } from "./warm-network.ts";
 export const STUBS_IN_TRIALS_MESSAGE =
   "The stand-ins of --scenario serve only the fault redeliver, so the other trials would call your real providers. Add --only-faults redeliver, or leave services out.";
 
-/** The options of a run on warm processes that no counterexample stores. */
+/** The options of a run on reused processes that no counterexample stores. */
 export interface WarmRequest extends JobOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;
-  /** True: trials follow, which have no stand-ins. */
+  /** True: trials follow, which have no stubs. */
   isBeforeTrials?: boolean | undefined;
 }
 
 export interface WarmContext extends WarmRequest {
-  /** Undefined: that of the service's options. */
+  /** Undefined if that of the service's options. */
   network?: string | undefined;
   simulation: SimulationRef;
   run: Run<"simulation">;

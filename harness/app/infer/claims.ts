@@ -3,23 +3,22 @@ import { kindOf, onlyReads } from "../record/redis-commands.ts";
 import { matchesRows, type SentStatement, tablesOf } from "../record/statements.ts";
 import { listStageWords, type Write } from "./early-writes.ts";
 
-/** What the jobs of a program do in PostgreSQL before their effects. */
 export interface Claims {
-  /** The kinds of statements by which a job begins, and those of its early writes. */
+  /** The kinds of statements that claim a job, or that write before its effect. */
   kinds: ReadonlySet<string>;
   tables: readonly string[];
-  /** True: workers get their jobs from these tables. */
+  /** True if workers get their jobs from these tables. */
   isQueue: boolean;
 }
 
 const MAX_WRITES = 10_000;
 
 export class StatementProfiler {
-  /** The writes that outlast their worker. */
+  /** Committed writes, which survive a crash of their worker. */
   readonly writes: Write[] = [];
 
   private readonly tables = new Map<string, readonly string[]>();
-  /** The kinds that met no row, and those that met one, before there was work. */
+  /** Statement kinds sent before any job existed: polls matched no row, and housekeeping matched some. */
   private readonly polls = new Set<string>();
   private readonly housekeepingKinds = new Set<string>();
   private readonly answeredPolls = new Map<string, boolean>();
@@ -43,12 +42,12 @@ export class StatementProfiler {
     return this.tables.has(kind);
   }
 
-  /** If no row has the name of its job, a job begins with a statement that met rows only when there was work. */
+  /** A fallback if no row names its job: a poll that began to match rows once jobs existed is taken as the claim. */
   guessTakes(): ReadonlyMap<string, boolean> {
     return this.answeredPolls;
   }
 
-  /** Undefined: none of these kinds is a statement. */
+  /** Returns undefined if the program claims no jobs in PostgreSQL. */
   findClaims(takes: ReadonlyMap<string, boolean>, earlyWrites: readonly { kind: string }[]): Claims | undefined {
     const kinds = [...takes.keys(), ...earlyWrites.map(({ kind }) => kind)].filter((kind) => this.has(kind));
     if (kinds.length === 0) return undefined;

@@ -24,7 +24,7 @@ export interface EarlyWrite {
   leadMs: number;
 }
 
-/** A write as a part of one job. */
+/** A write, and how long before its job's effect it happened. */
 interface Led {
   write: Write;
   leadMs: number;
@@ -60,10 +60,10 @@ export function earlyWritesIn(
   taken: readonly { effect: EffectEvent; take: CommandEvent }[],
 ): EarlyWrite[] {
   const named = groupBy([...commandsByJob(events).values()].flat(), (one) => `${one.atNs} ${one.detail.kindOfRequest}`);
-  // A worker may have several jobs at once.
+  // A worker may have several jobs concurrently.
   const belongsToOtherJob = ({ atNs, kind }: Write, { job }: EffectEvent) =>
     named.get(`${atNs} ${kind}`)?.every((one) => one.job !== job);
-  // If no command shows which job it is about, a job begins after the last one of its worker.
+  // If no command names its job, assume that a job starts at its worker's previous effect.
   const jobs =
     taken.length > 0
       ? taken.map(({ effect, take }) => ({ effect, worker: take.worker, sinceNs: take.atNs }))
@@ -95,7 +95,7 @@ const findUsualLeadMs = (all: readonly Led[]): number =>
 
 /**
  * Tells the writes of one kind apart by the words that differ within a job, and come again in most jobs. Counting the writes would
- * fail for a worker that has several jobs at once.
+ * fail for a worker that has several jobs concurrently.
  */
 function findStages(
   byJob: readonly Led[][],

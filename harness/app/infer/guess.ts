@@ -1,4 +1,4 @@
-/** What the run has taken for true without proof. If the opposite would change a verdict, the report says so. */
+/** An unproven inference about the program. The report lists it if the opposite would change the verdict. */
 export interface Guess {
   /** As `--assume` names it: `job-lock=lock:*`. */
   name: string;

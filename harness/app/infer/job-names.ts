@@ -4,28 +4,27 @@ import { type AppEvent, listEffects, listMarks } from "../../program/record/even
 import { wordsOf } from "../record/redis-commands.ts";
 import type { Guess } from "./guess.ts";
 
-/** What the baseline shows of the names of effects. */
 export interface JobNames {
-  /** The names of the jobs that the command of `--start` added. Undefined: the run does not know what it adds. */
+  /** The names of the jobs that the `--start` command added. Undefined if the run does not know what it adds. */
   batch: ReadonlySet<string> | undefined;
-  /** True: effects have the names under which their jobs were offered. */
+  /** True if effects have the names under which their jobs were offered. */
   areOffered: boolean;
-  /** What all names look like, with `#` for a number: `order-#`. Undefined: they have no such form. */
+  /** What all names look like, with `#` for a number: `order-#`. Undefined if they have no such form. */
   form: string | undefined;
 }
 
-/** How the ledger of one round gives effects to jobs. */
+/** How effects are matched to jobs in one round. */
 export interface Matching {
   isByName: boolean;
   /** The offered jobs that the name of an effect may mean. A request to `/letters/7` is the effect of the job 7. */
   findJobs(effect: string): string[];
   /** Whether this name can be that of no job, such as `undefined`. */
   isStray(effect: string): boolean;
-  /** Present if the effects of this round speak for the other way, too. */
+  /** Set if the choice between matching by name and counting was uncertain. */
   guess?: Guess | undefined;
 }
 
-/** The baseline ends by running the command again, to see whether it can make fresh work. This is no part of its trial. */
+/** Drops the events of the baseline's second `--start`, which only checks whether the command can add new jobs. */
 export function beforeSecondBatch(events: readonly AppEvent[]): readonly AppEvent[] {
   const againNs = listMarks(events, "again")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return events.filter(({ atNs, outcome }) => atNs < againNs || outcome === "copies-ended");
@@ -53,7 +52,6 @@ function makeJobFinder(plan: AppPlan, events: readonly AppEvent[]): Matching["fi
   return (effect) => [...new Set([effect, ...wordsOf(effect)].flatMap((word) => jobs.get(word) ?? []))];
 }
 
-/** @param baseline with its second batch, if it had one */
 export function learnJobNames(plan: AppPlan, baseline: readonly AppEvent[]): JobNames {
   const events = beforeSecondBatch(baseline);
   const names = listNames(events);
@@ -91,7 +89,7 @@ export function chooseMatching(
   const unknown = names.filter((name) => findJobs(name).length !== 1 && !earlier.has(name));
   const makeGuess = (isAssumed: boolean, evidence: string) => ({ name: "job-names", isAssumed, evidence });
   if (!areOffered) {
-    // Names that partly fit may also be those of the wrong jobs.
+    // If only some effect names match job numbers, those matches may be accidental.
     const isMixed = !batch && unknown.length > 0 && names.some((name) => findJobs(name).length === 1);
     const evidence = `The effect "${unknown[0]}" has the name of no job, so the effects were only counted.`;
     return { isByName: false, findJobs, isStray, ...(isMixed && { guess: makeGuess(false, evidence) }) };
@@ -111,12 +109,12 @@ export function chooseMatching(
     return { isByName: false, findJobs, isStray, guess: makeGuess(false, evidence) };
   }
   const evidence = `Without faults, each effect had the name of its job. So "${unknown[0]}" was taken for the effect of no job.`;
-  // The batch of the baseline has no names yet against which one could be unknown.
+  // The baseline's batch defines the job names, so none of its names can be unknown.
   const hasOffers = batch !== undefined || events.some(({ op, job }) => op === "arrive" && job !== undefined);
   return { isByName: true, findJobs, isStray, guess: hasOffers && unknown[0] ? makeGuess(true, evidence) : undefined };
 }
 
-/** Whether a counter that began with the job numbers can have reached a number in this name. Retries let it run ahead. */
+/** Whether a number in this effect name could come from the program's own counter, which retries can push ahead of the job numbers. */
 function mayComeFromCounter(name: string, events: readonly AppEvent[]): boolean {
   const lastJob = Number(events.findLast(({ op }) => op === "arrive")?.job);
   return wordsOf(name).some((word) => /^[1-9]\d*$/.test(word) && Number(word) <= 2 * lastJob + 10);

@@ -13,7 +13,6 @@ export interface JobRows {
 
 type Effect = Pick<HistoryEvent, "worker" | "atNs">;
 
-/** A row that a worker got. */
 interface Fetch {
   statement: SentStatement;
   row: readonly string[];
@@ -38,11 +37,11 @@ export function findJobRows(statements: readonly SentStatement[], effects: Reado
         const ofTable = own.filter((fetch) =>
           tablesOf(fetch.statement).some((one) => tablesOf(statement).includes(one)),
         );
-        // In the table of the queue, the number of one job may be the id of another.
+        // Match by row id in the queue's table, because one job's number may equal another job's id.
         if (ofTable.length === 0) return sends(statement, job);
         return ofTable.some(({ ids }) => ids.some((id) => sends(statement, id)));
       }
-      // The parts of a COMMIT are copies without a sender, but they have the same `commands`.
+      // Compare by `commands`: a COMMIT holds copies of its statements, and the copies share that array.
       const getting = new Set(own.map(({ statement }) => statement.commands));
       const naming = new Set(statements.filter(isNamedIn).map(({ commands }) => commands));
       return statements.flatMap((statement) => {
@@ -69,7 +68,7 @@ const listPlaces = ({ row }: Fetch): { place: string; word: string }[] =>
     return [{ place: `${column}`, word: cell }, ...(words.length > 1 ? inner : [])];
   });
 
-/** Names the rows of one kind of statement, by the place that most often had the name of a job which its worker then did. */
+/** Finds the column that holds the job name, as the one whose values best match later effects, and labels each row with it. */
 function nameRows(same: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): NamedFetch[] {
   const fetches = same.flatMap((statement) => statement.rows.map((row) => ({ statement, row })));
   const hits = fetches.flatMap((fetch) =>
@@ -78,7 +77,7 @@ function nameRows(same: readonly SentStatement[], effects: ReadonlyMap<string, E
       return effect && effect.atNs > fetch.statement.atNs && [0, fetch.statement.worker].includes(effect.worker);
     }),
   );
-  // Of two places that fit alike, the later wins: a serial id, which may equal the names by chance, usually comes first.
+  // On a tie, prefer the later column: a serial id usually comes first, and may match the job names by chance.
   const [best] = [...groupBy(hits, ({ place }) => place)]
     .map(([place, all]) => ({ place, jobs: new Set(all.map(({ word }) => word)).size }))
     .sort((a, b) => b.jobs - a.jobs || Number.parseInt(b.place, 10) - Number.parseInt(a.place, 10));

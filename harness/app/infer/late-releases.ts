@@ -7,7 +7,7 @@ import { isNamedLock } from "./locks.ts";
 import { sha1 } from "./script-names.ts";
 
 interface Lease {
-  /** 0: another client, or a connection that was too new to be known. Then only `client` tells whose lease it is. */
+  /** 0 if the worker is unknown. `client` then identifies the holder. */
   worker: number;
   client: string;
   token: string;
@@ -50,9 +50,9 @@ export class LateReleases {
     const isLockRead = command.command === "GET" && client !== "lua" && isNamedLock(key);
     if (isLockRead) this.noteLockRead(key, own.at(-1));
     if (!leases) return undefined;
-    // A counter has no holder.
+    // A key that is incremented is a counter, not a lock.
     if (keyChangeOf(command).kind === "count") this.open.delete(id);
-    // A worker that deletes a newer lock of its own may mean that one.
+    // If the worker holds the key again, its delete releases the new lease and is not late.
     if (worker === 0 || client === "lua" || step?.holder === worker) return undefined;
 
     const ended = own.filter((one) => one.endMs < serverMs);
@@ -62,14 +62,14 @@ export class LateReleases {
       const { token, worker: holder } = lease;
       return { step: "too late", key, token, worker, holder, checked: command.args.includes(token) };
     }
-    // A client that compares the token itself sends no DEL after this.
+    // A client that releases with GET and DEL sends no DEL after an expiry, so the GET is the only sign.
     const last = ended.at(-1);
     if (!isLockRead || !last || !isRandomToken(last.token)) return undefined;
     const checked = last === own.at(-1) && !this.polled.has(keyPattern(key));
     return { step: "found expired", key, token: last.token, worker, holder: last.worker, checked };
   }
 
-  /** A release reads the key once for each grant. */
+  /** A release by GET and DEL reads the key once per grant. Any further read means that the key is polled. */
   private noteLockRead(key: string, own: Lease | undefined): void {
     if (own && !own.wasRead) own.wasRead = true;
     else this.polled.add(keyPattern(key));

@@ -8,7 +8,6 @@ import { findKeys } from "../../redis/commands.ts";
 import { LateReleases } from "./late-releases.ts";
 import { isNamedLock } from "./locks.ts";
 
-/** A command that a Redis server executed. */
 export interface SeenCommand {
   /** The time by the server's clock, in ms. */
   serverMs: number;
@@ -17,7 +16,6 @@ export interface SeenCommand {
   worker: number;
   /** The address of the client. `lua`: a script called it. */
   client: string;
-  /** The command and its arguments. */
   words: readonly string[];
 }
 
@@ -68,7 +66,7 @@ function readStep(replay: ServerReplay, detail: CommandDetail): LockStep | undef
 function asksForLock(change: KeyChange, detail: CommandDetail, replay: ServerReplay): boolean {
   if (change.kind !== "write" || change.type !== "string") return false;
   const { client, physicalKey } = detail;
-  // Caches are written with a TTL, too, but without a look at the key.
+  // A script that checks a key before it sets it with a TTL takes a lock. A cache write has no such check.
   const hasReadKey = client === "lua" && typeof change.ttlMs === "number" && replay.isGuarded(detail);
   return change.onlyIf === "absent" || hasReadKey || isNamedLock(physicalKey) || hasRole("recheck", physicalKey);
 }

@@ -23,11 +23,11 @@ export interface SeenLock {
   refused: number;
   extended: number;
   released: number;
-  /** True: a worker deleted the lock without an atomic check of the token. */
+  /** True if a worker deleted the lock without an atomic check of the token. */
   unguarded: boolean;
-  /** True: a worker holds this lock while it does a job. */
+  /** True if a worker holds this lock while it does a job. */
   ofJobs: boolean;
-  /** True: one worker keeps the lock, and does nearly all jobs. */
+  /** True if one worker keeps the lock, and does nearly all jobs. */
   isLeaderLock: boolean;
 }
 
@@ -111,7 +111,7 @@ export function seenLocks(events: readonly AppEvent[], stated?: UserAssumptions)
 
 export const nameLockGuess = ({ name }: Pick<SeenLock, "name">): string => `job-lock=${name}`;
 
-/** Ownership is tested only for the locks of jobs. */
+/** Ownership is tested only for the job locks. */
 export function describeLockGuess(lock: SeenLock): Guess {
   const { name, granted, released, ofJobs } = lock;
   const counts = `It was acquired ${count(granted, "time")}, and released ${count(released, "time")}.`;
@@ -134,7 +134,6 @@ const emptyLockCounts = (name: string): LockCounts => ({
   holders: new Set(),
 });
 
-/** The commands about each job, by its name. */
 export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, CommandEvent[]> =>
   groupBy(
     events.filter((event) => event.op === "trace"),
@@ -150,7 +149,6 @@ export interface SeenHold {
   worker: number;
   incarnation: number;
   grant: LockEvent;
-  /** The last renewal. */
   renewal?: LockEvent;
   /** When the lease ends, with all renewals, in ns. */
   leaseEndNs: number;
@@ -159,9 +157,8 @@ export interface SeenHold {
   lateRelease?: LockEvent;
   /** The holder's first read of the key after its lease had ended. */
   lateRead?: LockEvent;
-  /** True: another worker deleted the lock, and did not know whose it was. */
+  /** True if another worker deleted the lock, and did not know whose it was. */
   isStolen?: boolean;
-  /** The next hold of the key. */
   next?: SeenHold;
 }
 
@@ -193,7 +190,7 @@ export function seenHolds(events: readonly AppEvent[]): SeenHold[] {
       current.renewal = event;
     } else if (current && op === "release" && !current.release) {
       current.release = event;
-      // A worker that never tried to get the lock may release it on behalf of the other. A check does not help if all tokens are the same.
+      // A release counts as theft only by a worker that competed for the lock, and that either checked no token or uses the holder's token.
       const isForeign = worker > 0 && current.worker > 0 && worker !== current.worker && tried.has(byProcess);
       current.isStolen = isForeign && (detail.checked === false || tried.get(byProcess) === current.grant.token);
     }

@@ -14,7 +14,7 @@ export interface Overrun {
   sign: AppEvent;
   /** Why the key counts as a lock. */
   guess: Guess;
-  /** True: little says that the key is a lock, and its holder worked under a real one. It may be a throttle that is cleaned up. */
+  /** True if the key may be a throttle: it has no token or lock-like name, and its writer held another lock. */
   isInconclusive: boolean;
 }
 
@@ -23,7 +23,7 @@ export interface Overrun {
  * of a cache entry also deletes it now and then. A wrong guess fails a sound program, so the report prints it.
  */
 const MIN_RETURNS = { lock: { share: 0.5, times: 1 }, otherKey: { share: 0.9, times: 3 } };
-/** A key that other workers release more often than this belongs to a waiting job, and not to its writer. */
+/** If other workers delete more than this share of such keys, they mark queued jobs and are not locks. */
 const MAX_HANDED_ON_SHARE = 0.1;
 
 /** The locks of a known queue are left out. If one of those ends too early, its job runs twice, which is a finding of its own. */
@@ -32,7 +32,7 @@ export function findOverruns(events: readonly AppEvent[], stated: UserAssumption
   const effects = listEffects(events).length;
   const overNs = listMarks(events, "healed")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return [...groupBy(holds, ({ key }) => keyPattern(key))].flatMap(([name, same]) => {
-    // An effect tells of a lock only if each job takes that lock.
+    // A late effect can be attributed to a lock only if every job takes that lock.
     const isTakenByEveryJob = effects > 0 && same.length >= effects;
     const nextEffects = isTakenByEveryJob ? indexNextEffects(events, name) : undefined;
     const findLateEffect = ({ grant, release, leaseEndNs }: SeenHold) => {
@@ -58,7 +58,7 @@ export function findOverruns(events: readonly AppEvent[], stated: UserAssumption
   });
 }
 
-/** The late reads that begin a release by GET and DEL. A leader also reads its key, but keeps its token from grant to grant. */
+/** Finds GETs after an expiry that start a GET-and-DEL release. Reused tokens suggest a leader that only polls its key, and are skipped. */
 function indexLateComparisons(holds: readonly SeenHold[]): Map<SeenHold, AppEvent> {
   const tokens = new Set(holds.map(({ grant }) => grant.token));
   const processes = new Set(holds.map(({ grant }) => processOf(grant)));
@@ -85,7 +85,7 @@ function looksLikeLock(name: string, holds: readonly SeenHold[], returned: Reado
   return returned.size >= Math.max(times, share * holds.length);
 }
 
-/** Any other look at the key counts as a release only if it comes with the effect, at the end of the job. */
+/** Whether the holder came back to release the lock. A plain read counts only if it coincides with the job's effect. */
 function hasReturned(hold: SeenHold, lateEffect: AppEvent | undefined): boolean {
   const { worker, release, lateRelease, lateRead } = hold;
   if (lateRelease || release?.worker === worker || hold.isStolen) return true;

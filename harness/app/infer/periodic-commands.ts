@@ -10,7 +10,7 @@ export interface StoppedCommand {
 /** When each process sent each kind of command. A probe does not reach a timer or a standby, but their commands show that they are alive. */
 export interface PeriodicCommands {
   note(request: Pick<Request, "worker" | "commands">): void;
-  /** The kinds that one process sent again and again, each with the longest time between two of them, in ms. */
+  /** The kinds that one process sent repeatedly, each with the longest time between two of them, in ms. */
   measurePeriods(): Map<string, number>;
   /** The kinds that have stopped since this time: no process of a role sends them, or their process sends nothing at all. */
   findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedCommand[];
@@ -48,7 +48,7 @@ export function watchPeriodicCommands(
       longestGapNs: 0,
     };
     const longestGapNs = Math.max(known.longestGapNs, atNs - known.lastNs);
-    // The oldest entry is the one that was silent for longest.
+    // Re-insert the entry, so that the map evicts the least recently used one.
     sent.delete(name);
     sent.set(name, { ...known, times: known.times + 1, lastNs: atNs, longestGapNs });
     if (sent.size > MAX_KINDS) sent.delete(sent.keys().next().value!);

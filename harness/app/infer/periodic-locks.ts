@@ -3,12 +3,12 @@ import { groupBy } from "../../core/collections.ts";
 import type { Guess, UserAssumptions } from "./guess.ts";
 import type { SeenHold } from "./locks.ts";
 
-/** Fewer grants in the baseline may be chance. */
+/** A lock counts as periodic only after this many grants in the baseline. */
 const MIN_GRANTS = 3;
 
 const nameGuess = (key: string): string => `periodic-lock=${key}`;
 
-/** The locks that the baseline acquired again and again. A key with a longer number in it may belong to one minute, or to one job. */
+/** The locks that the baseline acquired repeatedly. A key with a longer number in it may belong to one minute, or to one job. */
 export function guessPeriodicLocks(holds: readonly SeenHold[], stated: UserAssumptions): string[] {
   const isPeriodic = (key: string, grants: number) =>
     stated?.[nameGuess(key)] ?? (grants >= MIN_GRANTS && !/\d\d/.test(key));

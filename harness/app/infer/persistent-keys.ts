@@ -1,4 +1,4 @@
-// Follows the flags and counters that are written without a TTL. If a dead worker leaves one behind, it can block work for ever.
+// Follows the flags and counters that are written without a TTL. If a dead worker leaves one behind, it can block work forever.
 import { type KeyChange, keyChangeOf } from "../../history/key-changes.ts";
 import { hasRole } from "../../program/queues.ts";
 import type { PersistentKey } from "../../program/record/events.ts";
@@ -10,7 +10,7 @@ type KeyWrite = Pick<PersistentKey, "command" | "worker" | "incarnation" | "writ
 interface KeyState {
   /** The writes that nobody has undone, the oldest first. A counter has one for each step up. */
   writes: KeyWrite[];
-  /** Until this time the key has a TTL, so no write of it lasts. */
+  /** Until this time the key has a TTL, so writes to it are not permanent. */
   expiresNs: number;
   askedNs?: number;
   wasRefused?: boolean;
@@ -37,7 +37,7 @@ export class PersistentKeys {
     }
   }
 
-  /** The keys that somebody asked for after the write that lasts, the latest request first. */
+  /** The keys without a TTL that were accessed again after they were written, most recently accessed first. */
   list(): PersistentKey[] {
     return [...this.states]
       .flatMap(([key, { writes, askedNs = 0, wasRefused = false }]) =>
@@ -63,7 +63,7 @@ export class PersistentKeys {
     }
   }
 
-  /** A process undoes its own step if it has one. So the step of a dead process is the one that stays. */
+  /** A decrement cancels the same process's increment, so an increment that remains points to the process that died. */
   private countDown(key: string, { worker, incarnation }: KeyWrite): void {
     const writes = this.states.get(key)?.writes ?? [];
     const own = writes.findLastIndex((write) => write.worker === worker && write.incarnation === incarnation);

@@ -22,15 +22,14 @@ import type { TickProfile } from "./tick-profile.ts";
 /** What the baseline shows about a program. The default faults, and the time that the run waits, follow from it. */
 export interface Profile extends BaselineFacts {
   names: JobNames;
-  /** How long the command of `--start` takes to add a batch, in ms. 0: there is no batch. */
+  /** How long the `--start` command takes to add a batch, in ms. 0: there is no batch. */
   batchMs: number;
-  /** False: the command of `--start` runs once in a round, because it has no fresh work for a second time. */
+  /** False if the `--start` command runs once in a round, because it has no new work for a second time. */
   canRepeat: boolean;
-  /** True: its jobs have the same names each time. It must not run while older jobs wait, because the queue might take them for the same. */
+  /** True if `--start` reuses job names. It must not run again while jobs are queued, because the queue might deduplicate them. */
   reusesNames: boolean;
-  /** True: the jobs of this command had no effect when they came again. */
+  /** True if a second run of `--start` produced no effects. */
   skipsKnownJobs: boolean;
-  /** The locks that workers hold while they do jobs. */
   jobLocks: readonly SeenLock[];
   /** The longest lease of these locks that a run can wait for, in ms. null: there is none. */
   leaseMs: number | null;
@@ -41,9 +40,9 @@ export interface Profile extends BaselineFacts {
   jobMs: number;
   /** The longest job, or the longest time between two effects, in ms. */
   paceMs: number;
-  /** The kinds of requests by which a worker begins a job. True: the reply has the job. */
+  /** The kinds of requests by which a worker begins a job. True if the reply has the job. */
   dequeueCommands: ReadonlyMap<string, boolean>;
-  /** Undefined: no job sends a statement to the private PostgreSQL that a fault could be aimed at. */
+  /** Undefined if no job sends a statement to the private PostgreSQL that a fault could be aimed at. */
   claims: Claims | undefined;
   /** Dequeue commands of Redis that workers also send while the queue is empty. */
   pollCommands: ReadonlySet<string>;
@@ -51,37 +50,37 @@ export interface Profile extends BaselineFacts {
   lastRead: string | undefined;
   /** What a worker writes after it has taken a job and before the effect is seen, in this order. Such a write may end the job too early. */
   earlyWrites: readonly EarlyWrite[];
-  /** The writes, with their replies, after which a worker sends a TTL for the key in a command of its own. */
+  /** The writes, with their replies, that are followed by a separate EXPIRE. */
   withoutTtl: ReadonlySet<string>;
   /** The write that most often follows a read of its key, in the words of the fault language. */
   lateWrite: { command: string; key: string } | undefined;
-  /** The locks that are acquired again and again under the same key. */
+  /** The locks that are acquired repeatedly under the same key. */
   periodicLocks: readonly string[];
-  /** False: workers sent no command with a key and claimed no row, like those that only publish and subscribe. */
+  /** False if workers sent no command with a key and claimed no row, like those that only publish and subscribe. */
   usesKeys: boolean;
-  /** The workers of roles in which each had a part in the work, and can show that it is back. */
+  /** The workers that must show activity after a fault, because every worker of their role was active in the baseline. */
   regularWorkers: readonly number[];
   /** The workers that took jobs from a server, or had their locks. */
   consumerWorkers: readonly number[];
 }
 
-/** What only the running baseline knows. */
+/** Facts that are collected during the baseline, and are not in its history. */
 export interface BaselineFacts {
   /** The kinds of requests that workers sent before there was work. */
   idleKinds: ReadonlySet<string>;
-  /** The kinds of commands that a process sent again and again, each with the longest time between two, in ms. */
+  /** The kinds of commands that a process sent repeatedly, each with the longest time between two, in ms. */
   periodicCommands: ReadonlyMap<string, number>;
   /** The workers that connected to Redis before there was work, and those that listen at their ports. */
   eagerWorkers: readonly number[];
   listeners: readonly number[];
   producerUsesRedis: boolean;
-  /** Only a run that moves its clocks to the ticks of `--due` has them. */
+  /** Set only if the run moves its clocks for `--due`. */
   ticks?: TickProfile | undefined;
-  /** True: no worker connected to Redis. */
+  /** True if no worker connected to Redis. */
   usesOnlyPostgres: boolean;
-  /** True: a worker outlasted its grace at the end of the baseline. */
+  /** True if a worker outlasted its grace at the end of the baseline. */
   ignoresSigterm: boolean;
-  /** True: the producer reaches Redis through the proxy, so faults must name the workers. */
+  /** True if the producer reaches Redis through the proxy, so faults must name the workers. */
   isProducerProxied: boolean;
 }
 
@@ -90,7 +89,7 @@ const MAX_WAIT_MS = 120_000;
 /** What happens less often than this in the baseline may be chance. */
 const MIN_OCCURRENCES = 3;
 
-/** Counts what the history does not keep of the baseline's commands. */
+/** Collects the baseline's commands, which the history does not store, and builds the profile from them. */
 export interface Profiler {
   statements: StatementProfiler;
 
@@ -99,13 +98,10 @@ export interface Profiler {
   profileOf(plan: AppPlan, events: readonly AppEvent[], facts: BaselineFacts): Profile;
 }
 
-/** A request of a worker, and whether the worker had the lock of a job. */
 type SentRequest = Request & { hasLock: boolean };
 
-/** Only so many reads and writes are remembered. */
 const MAX_NOTED = 10_000;
 
-/** What a study has counted. */
 interface BaselineCommands {
   statements: StatementProfiler;
   readsBeforeEffects: readonly SentRequest[];
@@ -167,7 +163,6 @@ export function createProfiler(): Profiler {
   };
 }
 
-/** @param all the events of the baseline, with its second batch */
 function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFacts, notes: BaselineCommands): Profile {
   const events = beforeSecondBatch(all);
   const effects = listEffects(events);
@@ -189,7 +184,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const pollCommands = new Set(
     [...dequeueCommands.keys()].filter((kind) => !statements.has(kind) && (findsItsWork || facts.idleKinds.has(kind))),
   );
-  // Other kills are aimed at takes and locks.
+  // Exclude dequeue commands and lock operations, which get kills of their own.
   const writesOfJobs = notes.writes.filter(
     ({ kind, keys }) => !dequeueCommands.has(kind) && !facts.idleKinds.has(kind) && !keys.every(isJobLock),
   );
@@ -212,7 +207,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     ...readLeases(jobLocks, allHolds),
     ...measurePace(events, holds, taken),
     periodicCommands: dropLockCommands(facts.periodicCommands, jobLocks),
-    // With moved clocks, the time between two effects or two commands is that of the run's own restart.
+    // With moved clocks, gaps between events reflect our restarts, so use the job's duration instead.
     ...(facts.ticks && { paceMs: facts.ticks.runMs, jobMs: facts.ticks.runMs, periodicCommands: new Map() }),
     names: learnJobNames(plan, all),
     batchMs: measureBatchMs(events),
@@ -250,7 +245,7 @@ function readLeases(
   return { leaseMs: leaseMs || null, timeoutsMs: leaseMs + 2 * findLongestWait(rechecksMs) };
 }
 
-/** A job lasts from its grant to its release, from its take to its effect, or from its request to its answer. */
+/** Measures job durations: from lock acquire to release, from dequeue to effect, or from request to response. */
 function measurePace(
   events: readonly AppEvent[],
   holds: readonly SeenHold[],
@@ -266,7 +261,7 @@ function measurePace(
   return { jobMs: durationsMs[durationsMs.length >> 1] ?? 0, paceMs: largest([...durationsMs, ...gapsMs]) };
 }
 
-/** A command on the lock of one job, such as its renewal, comes regularly only while jobs do. So its absence shows no timer that has ended. */
+/** Commands on a job's lock are periodic only while jobs run, so their absence does not mean that a timer has stopped. */
 function dropLockCommands(periodsMs: ReadonlyMap<string, number>, jobLocks: readonly SeenLock[]): Map<string, number> {
   const patterns = jobLocks.map(({ name }) => name).filter((name) => name.includes("*"));
   return new Map([...periodsMs].filter(([kind]) => !patterns.some((pattern) => kind.endsWith(` ${pattern}`))));
@@ -277,7 +272,7 @@ function findLateWrite(writes: readonly Command[]): Profile["lateWrite"] {
   return command === undefined || key === undefined ? undefined : { command, key };
 }
 
-/** A command with the same names each time may run again if its jobs are done again, unless the user's own rules could take them for repeats. */
+/** Decides whether `--start` can run again. Reused job names rule that out with `--check` or `--never`, which could see them as duplicates. */
 function readSecondBatch(
   plan: AppPlan,
   first: readonly EffectEvent[],
@@ -296,10 +291,9 @@ function readSecondBatch(
   };
 }
 
-/** A counter gets its TTL only when the reply says that it is new. */
+/** Includes the reply, because programs often send EXPIRE only when INCR returns 1. */
 export const kindWithReply = (request: Request): string => `${kindOf(request)} ${request.value}`;
 
-/** The text that occurs most often, if it occurs often enough. */
 const findMostFrequent = (texts: readonly string[], least: number): string | undefined =>
   [...groupBy(texts, (text) => text)]
     .filter(([, { length }]) => length >= Math.max(MIN_OCCURRENCES, least))

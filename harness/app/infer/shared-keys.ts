@@ -1,10 +1,10 @@
 import type { AppPlan } from "../../program/plan.ts";
 
-/** Whether only the keys can show that jobs reach the workers. Otherwise effects or answers do. */
+/** Whether the run sees neither effects nor responses, and must check by Redis keys that jobs reach the workers. */
 export const needsSharedKeys = ({ effects, http, work }: AppPlan): boolean =>
   !effects && !http && work.from !== "program";
 
-/** Whether the producer and the workers meet in Redis. A worker of another queue is busy too, with polls and heartbeats. */
+/** Checks that the workers use a key that the producer wrote. Activity alone proves nothing, since a worker on the wrong queue polls too. */
 export class SharedKeys {
   private readonly keys = { producer: new Map<string, () => boolean>(), worker: new Map<string, () => boolean>() };
 

@@ -15,7 +15,7 @@ import type { SeenHold } from "./locks.ts";
 
 /** Libraries renew a lease at a third to a half of its length. A stall that is longer than this part can make the renewal late. */
 const STALL_SHARE_OF_LEASE = 1 / 3;
-/** A program that had to wait for a processor for more than this part of its time has had no fair chance to recover. */
+/** A program that had to wait for a CPU for more than this part of its time has had no fair chance to recover. */
 const MAX_CPU_WAIT_SHARE = 2 / 3;
 
 /** The waits in this time before a crash may have caused its timeout. */
@@ -43,11 +43,11 @@ export function findStalls(
   };
 }
 
-/** A wait for a processor that is shorter than this is not recorded. */
+/** A wait for a CPU that is shorter than this is not recorded. */
 const UNRECORDED_MS = WAITS_EVERY_MS / 10;
 
 /**
- * Undefined: the holder would have outlasted its lease on an idle machine, too. A job waits for its own processes, and for that of the run
+ * Undefined if the holder would have outlasted its lease on an idle machine, too. A job waits for its own processes, and for that of the run
  * while its commands and statements pass through it.
  */
 export function guessStalledHolder(
@@ -62,7 +62,7 @@ export function guessStalledHolder(
   function sumDelaysNs(fromNs: number, toNs: number): number {
     const sumMs = (stalls: readonly AppEvent[], of?: number) =>
       stalls.reduce((totalMs, stall) => totalMs + measureOverlapMs(stall, fromNs, toNs, of), 0);
-    // A stall of the run that no wait for a processor explains may be one of the whole machine.
+    // Event-loop delay that CPU contention does not explain may be a freeze of the whole machine.
     const frozenMs = Math.max(0, sumMs(samples) - sumMs(waits));
     return 1e6 * (sumMs(waits, worker) + frozenMs);
   }
@@ -73,7 +73,7 @@ export function guessStalledHolder(
   return { name: GUESS_NAME, isAssumed: true, evidence };
 }
 
-/** Undefined: the crash names no timeout, or the run had enough processor time before it. */
+/** Guesses that CPU starvation caused a crash, if the error mentions a timeout and the run was starved just before. */
 export function guessStarvedCrash(
   events: readonly AppEvent[],
   { atNs, worker, detail }: WorkerEvent<"crashed">,
@@ -90,7 +90,7 @@ export function guessStarvedCrash(
   return { name: GUESS_NAME, isAssumed: true, evidence };
 }
 
-/** Undefined: from the healing to the end of their probe, the old processes were in time, or had enough processor time. */
+/** Guesses that CPU starvation delayed a recovery. Undefined if the recovery was in time, or had enough CPU. */
 export function guessStarvedRecovery(events: readonly AppEvent[], stated: UserAssumptions): Guess | undefined {
   const [healing] = listMarks(events, "healing");
   const [attempt] = listMarks(events, "attempt");
@@ -141,7 +141,7 @@ function findBusyPeriods(answers: readonly AnswerEvent[]): Map<AnswerEvent, numb
   return busySinceNs;
 }
 
-/** How much of a stall may lie between two moments. Of a wait for a processor, it is only known that it came since the last look. */
+/** The largest possible overlap of a stall with an interval. A CPU wait is only known to lie within its sampling period. */
 function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number, worker?: number): number {
   const stallMs = readStallMs(stall, worker);
   const windowMs = stall.op === "sample" ? stallMs : Math.max(stallMs, WAITS_EVERY_MS);

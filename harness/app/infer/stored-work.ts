@@ -4,7 +4,7 @@ import { ageTtls, listDatabases } from "../../redis/age-ttls.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { partsOf } from "./locks.ts";
 
-/** The jobs that Redis has. A server of the user has data of others, too, so nothing is read there. */
+/** Inspects the jobs stored in Redis. A server given with `--redis` may hold unrelated data, and is never read. */
 export interface StoredWork {
   /**
    * The number of waiting and running jobs, by key: in lists, in consumer groups, and in the sets of known queues. While jobs
@@ -111,7 +111,7 @@ async function inEachDatabase<Item>(admin: Redis, read: (client: Redis) => Promi
 /** How many units of a score make a second: seconds, ms, and BullMQ's ms with twelve bits for a counter. */
 const UNITS_PER_SECOND = [1, 1_000, 1_000 * 4_096];
 
-/** An hour in the unit of this score. Undefined: the score is not a time within two days of now. */
+/** An hour in the unit of this score. Undefined if the score is not a time within two days of now. */
 function hourOn(score: number): number | undefined {
   const units = UNITS_PER_SECOND.find((each) => Math.abs(score / each - Date.now() / 1000) < 48 * HOUR_S);
   return units && units * HOUR_S;

@@ -8,7 +8,7 @@ export interface TickProfile {
   leadMs: number;
   /** The longest time from a tick to its effect. */
   runMs: number;
-  /** The writes by which workers come to do the job, in their order. */
+  /** The writes with which workers claim a tick, in order. */
   claims: readonly TickClaim[];
   /** The moved clock at the end of the baseline. A program may have stored this time, so no later round begins before it. */
   endMs: number;
@@ -17,7 +17,7 @@ export interface TickProfile {
 export interface TickClaim {
   worker: number;
   kind: string;
-  /** True: the reply was null or 0. That tells the worker that gets a lock from those that do not. */
+  /** True if the reply was null or 0. That tells the worker that gets a lock from those that do not. */
   isEmpty: boolean;
   /** A script that polls a queue may always reply with a list, which has strings only if it brings a job. */
   hasTexts: boolean;

@@ -4,7 +4,7 @@ import type { Allowance } from "../../program/record/events.ts";
 
 /** A fully loaded machine adds this much to the recovery bound. */
 const BUSY_MACHINE_MS = 15_000;
-/** A longer TTL is rather that of a cache than a lease. */
+/** A longer TTL probably belongs to a cache entry, not to a lease. */
 const MAX_LEASE_MS = 60_000;
 
 export function allowForBusyMachine(slowdown: number): Allowance | undefined {

@@ -7,7 +7,7 @@ export const isUndone = ({ owesEffect, effects }: WorkUnit): boolean => owesEffe
 /** Whether work is undone although it has had its time. */
 export const isMissing = (unit: WorkUnit): boolean => isUndone(unit) && unit.tick?.wasAwaited !== false;
 
-/** The effects that did something. The first always counts: its key may be known from an earlier batch. */
+/** The effects that the receiver did not deduplicate. The first always counts, even if an earlier batch used its idempotency key. */
 export const realEffects = ({ effects }: WorkUnit): Effect[] =>
   effects.filter(({ harmless }, index) => index === 0 || !harmless);
 
@@ -90,8 +90,7 @@ function describeWaitingRows(units: readonly WorkUnit[]): string {
 function excuseLoss({ offeredNs, tick }: WorkUnit, trial: Trial, guarantee: string): Harm["excuse"] {
   if (trial.startNs === undefined) return undefined;
   if (tick?.couldRun === false) return "unavoidable";
-  // A graceful stop must finish the work that there is. A message that is sent while nobody listens is another matter, and so is a tick,
-  // which nobody has accepted.
+  // At-most-once allows no loss in a graceful shutdown, except of cron ticks and of messages sent after the shutdown began.
   const isAllowed =
     guarantee === "at-most-once" && (!trial.graceful || offeredNs > trial.startNs || tick !== undefined);
   return excuseOfFault(trial) ?? (isAllowed ? "guarantee" : undefined);
@@ -108,7 +107,7 @@ const followsFault = (unit: WorkUnit, { startNs }: Trial): boolean =>
 const excuseOfFault = ({ tolerated, losesWrites }: Trial): Harm["excuse"] =>
   tolerated ? "tolerated" : losesWrites ? "lost writes" : undefined;
 
-/** A stall of the machine is a pause that nobody asked for. It matters only where no fault could have caused the repeat. */
+/** Whether a machine stall could explain a duplicate that no injected fault explains. */
 function mayBeCausedByStall(unit: WorkUnit, trial: Trial): boolean {
   if (followsFault(unit, trial) && !trial.graceful) return false;
   const [first, second] = realEffects(unit) as [Effect, Effect];
@@ -118,7 +117,7 @@ function mayBeCausedByStall(unit: WorkUnit, trial: Trial): boolean {
 const NAME_ADVICE =
   "Let --effect match one line for each job, and let the parentheses hold exactly what names the job. The name must stay the same in a retry, as {id} does.";
 
-/** Repeats without faults that come from the pattern: it matches two lines of every job, or it gives all jobs one name. */
+/** Detects a wrong `--effect` pattern: one that matches two lines of every job, or gives all jobs the same name. */
 function findPatternMistake(units: readonly WorkUnit[]): string | undefined {
   const done = units.filter(({ effects }) => effects.length > 0);
   const [unit] = done;

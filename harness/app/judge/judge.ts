@@ -5,17 +5,17 @@ import { judgeGuarantee } from "./guarantee.ts";
 import type { AppRecord, Harm, Incident, PropertyFindings, Trial, WorkUnit } from "./record.ts";
 import { judgeRecovery } from "./recovery.ts";
 
-/** A harm, with its incidents if it is made of such. */
+/** A failure, with the incidents behind it if it has any. */
 export type JudgedHarm<Seen> = Harm & { incidents?: readonly Seen[] };
 
 export interface AppVerdict<Seen> {
-  /** The state of each is final. Explanations add only words. */
+  /** The final state of each property. Later steps change only its message. */
   properties: Property[];
-  /** Violations and limits, the gravest first. Of one kind, that with the most work comes first: it is the likeliest to come again. */
+  /** Violations and tolerated failures, sorted by severity and then by the number of affected jobs. */
   harms: JudgedHarm<Seen>[];
-  /** True: faults would show nothing, because something is wrong without them. */
+  /** True if faults would show nothing, because something is wrong without them. */
   hasBaselineFailed: boolean;
-  /** Says that more than a few requests were refused without any fault. Absent: they were not. */
+  /** Says that more than a few requests were refused without any fault. Absent if they were not. */
   refusals?: string | undefined;
 }
 
@@ -62,7 +62,7 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): AppVer
   };
 }
 
-/** A violation decides. Otherwise a doubt does, and then the evidence. */
+/** A violation fails the property. Otherwise it passes only if nothing was inconclusive and there is enough evidence. */
 function decide(
   { name, harms, inconclusiveReasons, claim, tested }: PropertyFindings,
   refusals: string | undefined,
@@ -76,7 +76,7 @@ function decide(
   return { name, state: "not tested", message: refusals ?? [...new Set(reasons)].join(" ") };
 }
 
-/** So many refusals without any fault are a few: this number, or this share. */
+/** The baseline may reject this many requests, or this share if that is more. */
 const TOLERATED_REFUSALS = { units: 2, share: 0.05 };
 
 function findRefusals(units: readonly WorkUnit[]): string | undefined {

@@ -9,55 +9,53 @@ export interface Effect {
   incarnation: number;
   /** The line or the request that shows it. */
   text: string;
-  /** True: its receiver recognised it as a repetition. */
+  /** True if its receiver recognised it as a repetition. */
   harmless: boolean;
 }
 
 /** A row of the ledger: one job or request. */
 export interface WorkUnit {
-  /** Only for undone work that may wait in a row, which the run cannot see. `longTimeoutMs`: a timeout for which it did not wait. */
+  /** Only in histories before 0.6: the tables in which a missing job may still be waiting. */
   inRow?: { tables: readonly string[]; longTimeoutMs?: number | undefined; hasUnreadTimeout?: boolean | undefined };
-  /** Undefined: one of a batch, known only by its count. */
+  /** Undefined for a job of a batch whose effects are only counted. */
   name: string | undefined;
-  /** The id of its trial. */
   trial: number;
   offeredNs: number;
-  /** False: refused, or never confirmed. Undefined: the run did not offer it, and saw only its effects. */
+  /** False: refused, or never confirmed. Undefined if the run did not offer it, and saw only its effects. */
   accepted: boolean | undefined;
-  /** True: the run sees effects, and this unit must have one. */
+  /** True if the run sees effects, and this unit must have one. */
   owesEffect: boolean;
-  /** True: its effect fits no offered work that still lacked one. */
+  /** True if this is an extra effect that matches no submitted job. */
   isSurplus?: boolean;
   effects: Effect[];
   /** Only the work of `--due` has it. */
   tick?: {
     dueNs: number;
-    /** False: the trial was over before this tick had had its time. */
+    /** False if the trial ended before this tick's effect was due. */
     wasAwaited: boolean;
-    /** False: faults kept every worker from running it. */
+    /** False if faults kept every worker from running it. */
     couldRun: boolean;
   };
 }
 
-/** Fresh work after a fault. It is the units that were offered from `offeredNs` to `endNs`. */
+/** New jobs that test recovery after a fault: those submitted from `offeredNs` to `endNs`. */
 export interface Probe {
   offeredNs: number;
   endNs: number;
-  /** The first work in this time. Absent: there was none. */
+  /** The first work in this time. Absent if there was none. */
   resumedNs?: number | undefined;
-  /** How much of the time from the healing to `resumedNs` was not spent on recovery: older work, the producer's start, a stalled machine. */
+  /** How much of the time from the end of the faults to `resumedNs` was not spent on recovery: older work, the producer's start, a stalled machine. */
   excusedMs: number;
-  /** The workers that took part in the work without faults, and have not since the healing. */
+  /** The workers that took part in the work without faults, and have not since the end of the faults. */
   silentWorkers: number[];
-  /** The same for periodic work, by the names of its locks. */
+  /** The locks of periodic work that nobody has acquired since the fault ended. */
   silentLocks: string[];
 }
 
-/** One look at whether the program works. The first is at the old processes. */
+/** One check of whether the program works after a fault. The first uses the original processes. */
 export interface Attempt {
-  /** What the run did before it. */
   after: "healing" | "new workers" | "an hour" | "a longer wait";
-  /** Absent: there was no fresh work to offer. */
+  /** Absent if there was no new work to offer. */
   probe?: Probe | undefined;
   /** Where undone work still waited when its time was over. */
   waiting: string[];
@@ -73,38 +71,38 @@ export interface Healing {
   longTimeoutMs?: number | undefined;
 }
 
-/** How the harm of a fault counts. */
+/** The traits of a trial that decide whether its failures are violations. */
 export interface TrialKind {
   /** As `--only-faults` names it. null: the trial without faults. */
   fault: string | null;
   role?: string | undefined;
-  /** From 1. Only trials that share their fault and their role have it. */
+  /** Numbers the trials that have the same fault and role, from 1. */
   nth?: number | undefined;
-  /** True: it must hit a job, and tests the guarantee. */
+  /** True if the fault must hit a running job to count. */
   aimed?: boolean | undefined;
-  /** True: every deployment has it, so the guarantee excuses nothing. */
+  /** True for a graceful shutdown, in which `--guarantee` allows no loss or duplicate. */
   graceful?: boolean | undefined;
-  /** True: only some deployments have it, and the user has not named it. Its harm is a limit. */
+  /** True for a rare fault that the user did not select. Its failures are reported as not guaranteed. */
   tolerated?: boolean | undefined;
-  /** True: Redis lost writes, and the user has not asked for it. No program can keep its data right then. */
+  /** True if Redis lost writes, and the user has not asked for it. No program can keep its data right then. */
   losesWrites?: boolean | undefined;
 }
 
 export interface Trial extends TrialKind {
   id: number;
   round: number;
-  /** When its fault began. Absent: it never did. */
+  /** When its fault began. Absent if it never did. */
   startNs?: number | undefined;
-  /** Why it tests nothing, as a sentence. Absent: it struck. */
+  /** Why the trial tested nothing. Absent if its fault hit as planned. */
   missed?: string | undefined;
   /** How many of its faults the record shows inside a job. */
   faultsInJob?: number | undefined;
-  /** Trials whose faults overlap have one healing. This is the id of the trial that has it. */
+  /** Trials with overlapping faults share one recovery phase. This is the id of the trial that records it. */
   sharesWith?: number | undefined;
   healing?: Healing | undefined;
-  /** The work that was done, but long after the bound.  */
+  /** The jobs that were done only after the recovery deadline. */
   late?: readonly WorkUnit[] | undefined;
-  /** False: the run was interrupted in it. */
+  /** False if the run was interrupted in it. */
   isComplete: boolean;
   /** True: while the program should have recovered, the machine gave the run little processor time. */
   wasStarved?: boolean | undefined;
@@ -115,18 +113,18 @@ export interface Trial extends TrialKind {
 /** Something that a property forbids, such as a failed check or the exit of a process with an error. */
 export interface Incident {
   property: string;
-  /** Incidents of different classes are different harms. */
+  /** Incidents are grouped into findings by their class. */
   class?: string;
   trial: number;
   atNs: number;
-  /** True: the test itself had paused or killed the worker that should have answered. */
+  /** True if the test itself had paused or killed the worker that should have answered. */
   isUnavoidable?: boolean;
 }
 
 export interface AppRecord<Seen extends Incident = Incident> {
-  /** Absent: the run sees no effects. */
+  /** Absent if the run sees no effects. */
   guarantee: "exactly-once" | "at-least-once" | "at-most-once" | undefined;
-  /** True: the user has set the recovery bound, so no timeout of the program excuses a wait. */
+  /** True if the user has set the recovery bound, so no timeout of the program excuses a wait. */
   hasOwnBound: boolean;
   ledger: readonly WorkUnit[];
   trials: readonly Trial[];
@@ -142,13 +140,12 @@ export interface Harm {
   property: string;
   trial: Trial;
   kind: "lost" | "twice" | "stuck process" | "stuck data" | "stuck" | "keeps losing" | "slow" | "incident";
-  /** The work that it happened to. */
   units: readonly WorkUnit[];
-  /** Why it is a limit. Absent: it is a violation. */
+  /** Why the failure is tolerated. Absent for a violation. */
   excuse?: "guarantee" | "lost writes" | "tolerated" | "long timeout" | "unavoidable" | undefined;
 }
 
-/** What the rules of one property have found. A doubt says why the run could not tell. */
+/** The failures, evidence and inconclusive results for one property. */
 export interface PropertyFindings {
   name: string;
   harms: Harm[];

@@ -2,7 +2,7 @@ import { duration } from "../../core/words.ts";
 import { isUndone } from "./guarantee.ts";
 import type { AppRecord, Attempt, Harm, Healing, Probe, PropertyFindings, Trial, WorkUnit } from "./record.ts";
 
-/** The ledger of a trial's round. Rounds run side by side, so the time of a probe tells its work only within this part. */
+/** The jobs of a trial's round. Rounds run in parallel, so filter by round before you filter by time. */
 export function ledgerOfRound(
   { ledger, trials }: Pick<AppRecord, "ledger" | "trials">,
   { round }: Pick<Trial, "round">,
@@ -25,7 +25,7 @@ export const failedUnits = (probe: Probe, ledger: readonly WorkUnit[]): WorkUnit
 export const isServed = (probe: Probe, ledger: readonly WorkUnit[]): boolean =>
   probe.resumedNs !== undefined && probe.silentLocks.length === 0 && failedUnits(probe, ledger).length === 0;
 
-/** From the healing until the old processes served the probe, in ms. null: they did not. Undefined: there was no probe. */
+/** From the end of the faults until the old processes served the probe, in ms. null: they did not. Undefined if there was no probe. */
 export function measureRecovery(
   { healedNs, attempts }: Healing,
   ledger: readonly WorkUnit[],
@@ -35,13 +35,13 @@ export function measureRecovery(
   return isServed(probe, ledger) ? Math.max(0, (probe.resumedNs! - healedNs) / 1e6 - probe.excusedMs) : null;
 }
 
-/** After each fault, fresh work is done in time, and no older work stays behind. */
+/** After each fault, new work is done in time, and no older work stays behind. */
 export function judgeRecovery(record: AppRecord): PropertyFindings {
   const { trials, guarantee } = record;
   const harms: Harm[] = [];
   const inconclusiveReasons: string[] = [];
   for (const trial of trials) {
-    // Where the guarantee is judged, it has the doubt about a fault that missed its job.
+    // Report a fault that missed its job here only if the guarantee property does not report it.
     if (trial.fault !== null && trial.missed && !trial.tolerated && !(trial.aimed && guarantee))
       inconclusiveReasons.push(trial.missed);
     if (trial.late?.length) {
@@ -75,7 +75,7 @@ function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly Wo
   return failed.length > 0 && failed.every(isUndone) && ofNewWorkers.some(isUndone);
 }
 
-/** The harm of a trial, or a doubt. */
+/** Returns the trial's recovery failure, or a text that says why it is inconclusive. */
 function judgeHealing(record: AppRecord, trial: Trial, healing: Healing): Harm | string | undefined {
   const { hasOwnBound } = record;
   const ledger = ledgerOfRound(record, trial);
@@ -97,7 +97,7 @@ function judgeHealing(record: AppRecord, trial: Trial, healing: Healing): Harm |
     (one) => one !== undefined && one !== false,
   );
   const cures = failed.map((holds) => later.find(holds)?.after);
-  // A worker that gets no work may be as healthy as a new one that gets none.
+  // An inactive worker counts as stuck only if all workers become active after a restart.
   const isOneStuck = works(first) && !reachesAll(first) && later.some(reachesAll);
   if (!cures.includes("an hour") && !cures.includes("a longer wait") && keepsLosing(healing, ledger))
     return harm("keeps losing");

@@ -19,7 +19,6 @@ import { type InjectedFault, inject, type ProfiledTestbed, parseFault, type Real
 export interface Aim {
   /** The fault in the fault language, for this worker. */
   fault(worker: number): string;
-  /** The workers that it may hit. */
   workers: readonly number[];
   /**
    * `take`: a server has just given the worker a job or its lock. `last read`: the worker has read what it is about to act on.
@@ -29,11 +28,11 @@ export interface Aim {
    * An early write: a server has executed or committed it, and the job has not had its effect.
    */
   at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | EarlyWrite;
-  /** Tells the request at which the job begins. Absent: the profile does. */
+  /** Recognises the request that starts a job. By default, the baseline's profile decides. */
   isMoment?(request: Request): boolean;
   /** The pattern of the lock that the job must have. Absent: any. */
   lock?: string;
-  /** True: the fault ends as soon as other workers have done the jobs of this one. */
+  /** True if the fault ends as soon as other workers have done the jobs of this one. */
   endsWhenTakenOver?: boolean;
 }
 
@@ -45,16 +44,16 @@ const STEP_MS = 20;
 const AIM_LIMIT_MS = 15_000;
 /** A job may need this many round trips to Redis before its effect. */
 const MAX_ROUND_TRIPS = 12;
-/** The statements of a long job pass this often in its usual time. */
+/** While statements are held, they are released this many times per job duration. */
 const STEPS_IN_A_JOB = 50;
-/** How long the output of an effect may be under way, in ms. */
+/** How long the output of an effect may be in progress, in ms. */
 const OUTPUT_MS = 300;
 /** The extra wait for an effect that names no worker, as in a file, in ms. On a busy machine, a job may take many times its usual time. */
 const UNATTRIBUTED_EFFECT_MS = 5_000;
 /** A job that takes this long may have to renew its lock, in ms. */
 const LONG_JOB_MS = 2_000;
 const IDLE_MS = 3_000;
-/** How long the claim of a backlog may be under way, in ms. */
+/** How long to wait for a worker's claim of the backlog before held replies are released. */
 const CLAIM_MS = 750;
 
 const UNATTRIBUTED_EFFECT_WARNING =
@@ -82,7 +81,7 @@ export function gate(
   const targets = nodes.map((name) => `client:${worker}-${name}`);
   let isClosed = false;
   return {
-    /** Lets pass what is held, and holds everything from now on. Resolves with this time, ns. */
+    /** Releases the held bytes, and holds all later ones. Resolves with the current time in ns. */
     async close(): Promise<number> {
       isClosed = true;
       const parameters = { direction, mode: "hold", way: "both", toxicity: 1 };
@@ -100,7 +99,6 @@ export function gate(
 interface AimedFaults {
   /** Resolves when each fault has begun, or has found no job to hit. Gives those that found none. */
   fired: Promise<readonly TrialAim[]>;
-  /** Resolves when all of them are over. */
   over: Promise<void>;
 }
 
@@ -116,14 +114,14 @@ export async function aimFaults(
   const injected: Promise<void>[] = [];
   const leaders = new Set(profile.jobLocks.filter(({ isLeaderLock }) => isLeaderLock).map(({ name }) => name));
   const lockedJobs = profile.jobLocks.length > leaders.size;
-  /** When faults took each lock. Many queues give a job up when it loses its second worker, and no usual incident does that. */
+  /** When a fault last hit each lock's holder. A job is not hit twice, because many queues then give it up. */
   const hitNs = new Map<string, number>();
   let lastHitNs = 0;
   const { claims } = profile;
   const { topology, postgres } = testbed.servers;
   const redisNodes = topology.nodes.map(({ name }) => name);
   const aimedKinds = aims.flatMap(({ at }) => (typeof at === "object" ? at.kind : [...profile.dequeueCommands.keys()]));
-  // A moment that comes only once must not slip through while replies pass. So requests and replies then pass in turns.
+  // A tick is claimed only once. Release requests and replies alternately, so that the claim's reply cannot slip through.
   const takesTurns = aims.some(({ isMoment }) => isMoment);
   // Each held reply slows a job down, so those of PostgreSQL are held only for a fault that waits for one.
   const awaitsStatement = takesTurns || aimedKinds.some((kind) => claims?.kinds.has(kind));
@@ -171,7 +169,7 @@ export async function aimFaults(
     return activity.workedNs() > startedNs && (held.some(belongsToJob) || mayBeBlind);
   }
 
-  /** A subscriber asks for no job. But what the producer has published since its replies were held is on its way to it. */
+  /** A subscriber never polls. It has a job if the producer has published since its replies were held. */
   const holdsMessage = (heldSinceNs: number) => !profile.usesKeys && observation.producedNs() > heldSinceNs;
 
   function isTake(request: Request): boolean {
@@ -198,7 +196,7 @@ export async function aimFaults(
   const hasEffect = (held: readonly Request[], sinceNs: number) =>
     held.flatMap(listNames).some((word) => (activity.done.get(word) ?? 0) > sinceNs);
 
-  /** Aborts when other workers have acquired these locks, have done their jobs, and have changed what this one is about to overwrite. */
+  /** Aborts once other workers have taken over the paused worker's jobs, and have changed the keys that it has read. */
   function takenOver(holds: readonly HeldLock[], held: readonly Request[]): AbortSignal {
     const taken = new AbortController();
     const sinceNs = journal.now();
@@ -224,7 +222,7 @@ export async function aimFaults(
     return taken.signal;
   }
 
-  /** Aims faults at one worker, one after the other. */
+  /** Aims faults at one worker, sequentially. */
   async function aimAtWorker(worker: number, replies: ReturnType<typeof gate>, closedNs: number): Promise<void> {
     const target = workers.all[worker - 1] as FaultWorker;
     const requests = gate(testbed, worker, "requests", redisNodes);
@@ -266,9 +264,9 @@ export async function aimFaults(
     async function untilEffect(): Promise<boolean> {
       const sinceNs = journal.now();
       const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
-      // A file or a database names no worker. Then only the name of the job, in the reply that brought it, tells whose effect it is.
+      // Effects in a file or database do not identify their worker, so match them by the job name in the dequeue reply.
       const isNamed = [...profile.dequeueCommands.values()].includes(true) && [...activity.done.keys()].some(isJobName);
-      // An effect of an unknown worker may be from this worker. One more round trip would then acknowledge its job.
+      // Stop at an unattributed effect too: it may be this worker's, whose next command would be the acknowledgement.
       const isDone = () =>
         isSeen ? Math.max(activity.workedNs(worker), activity.workedNs(0)) > sinceNs : hasEffect(held, sinceNs);
       const tripMs = 2 * profile.jobMs + OUTPUT_MS;
@@ -280,7 +278,7 @@ export async function aimFaults(
         if (await stepUntil(isDone, limitMs)) break;
         if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS : 1) || !(await passUnless(isDone))) break;
       }
-      // A faster worker may have had the effect that ended the loop. So this worker gets time for its own.
+      // The effect may have come from another worker, so wait for this worker's own.
       const isOwn = () => activity.workedNs(worker) > sinceNs || hasEffect(held, sinceNs);
       const waitMs = (tripMs + UNATTRIBUTED_EFFECT_MS) * testbed.clock.slowdown();
       if (isSeen && isDone() && !(await stepUntil(isOwn, waitMs)))
@@ -363,7 +361,7 @@ export async function aimFaults(
             );
           freeNs = journal.now();
         }
-        // A backlog is claimed only once, and that reply would slip through if it came just while replies pass.
+        // Keep holding replies until the backlog is claimed, or the claim's reply could slip through.
         const awaitsClaim = hasBacklog && held.length === 0 && journal.now() - startedNs < IDLE_MS * 1e6;
         if (!awaitsClaim || journal.now() - heldSinceNs > CLAIM_MS * 1e6) await pass();
       }

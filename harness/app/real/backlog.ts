@@ -31,7 +31,7 @@ export async function withBacklog<Aimed>(
   const { plan, load, signal } = testbed;
   const { postgres } = testbed.servers;
   const size = sizeBacklog(testbed.profile);
-  // A job that comes through a worker cannot be added while that worker is held.
+  // If jobs are submitted through the workers, holding the workers would block the submission.
   const addsSingleJobs = "command" in plan.work && "perSecond" in plan.work && !load.isClient();
   if (!size || !postgres || !addsSingleJobs) return await aim(false);
   const gates = listWorkers(plan).map((worker) => gate(testbed, worker, "requests", [postgres.node]));

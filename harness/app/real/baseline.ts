@@ -19,12 +19,12 @@ const NO_PROGRESS_TIMEOUT_MS = 15_000;
 const LONG_JOB_MS = 50_000;
 /** How long the first job may take on an idle machine, in ms. */
 const FIRST_WORK_MS = 30_000;
-/** How long a program works that finds its work by itself and never ends, in ms. */
+/** The length of the baseline for a program that finds its own work. */
 const SELF_DRIVEN_BASELINE_MS = 8_000;
-/** How long a job may be under way from the producer, in ms: to workers that wait in Redis, and to others, which may poll a database. */
+/** How long a job may be in progress from the producer, in ms: to workers that wait in Redis, and to others, which may poll a database. */
 const DELIVERY_MS = { redis: 1_000, other: 10_000 };
 
-/** So many whole ticks show whether the program follows `--due`. */
+/** This many whole ticks show whether the program follows `--due`. */
 const MIN_TICKS = 3;
 
 /** The round without faults. It shows that the program can be tested, and how it works. */
@@ -33,7 +33,7 @@ export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
   lastsMs: SELF_DRIVEN_BASELINE_MS,
   async play(testbed) {
     const { plan, load, servers } = testbed;
-    // If the producer has another Redis, only one job goes there.
+    // Add one job first, so that a misconfigured producer sends only one job to the wrong Redis.
     if ("command" in plan.work) await firstJobArrives(testbed, plan.work.command);
     if (plan.work.from !== "command") await load.add(jobs - load.calls);
     if (testbed.movedTicks) await playBaselineTicks(testbed, testbed.movedTicks);
@@ -43,12 +43,12 @@ export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
       await testbed.catchUp();
       refuseOtherTimetable(plan, testbed.ticker, testbed.recorder.events);
     }
-    // A job that runs once without the servers of the run has its lock elsewhere, where no fault would meet it.
+    // A cron job that ran once without our servers must keep its lock elsewhere, out of reach of the faults.
     if (testbed.ticker && !hasConnected(testbed) && !testbed.ledger().some(isRepeated))
       throw describeOtherRedis(testbed);
     return { isHealthy: true };
   },
-  /** Probes need fresh work. A second run of the command shows whether it has any. */
+  /** Runs `--start` again, to learn whether it can add new jobs for the recovery probes. */
   async afterwards(testbed) {
     const { plan, activity, load, journal, signal } = testbed;
     if (plan.work.from !== "command" || !isFollowed || !plan.effects || activity.done.size === 0) return;
@@ -102,7 +102,7 @@ async function untilDone(testbed: RealTestbed): Promise<boolean> {
       const idleMs = msSince(Math.max(movedNs, plan.effects || plan.http || depth === 0 ? workedNs : 0));
       if (workedNs === 0 || (plan.effects && activity.done.size === 0)) {
         if (isRefused()) return msSince(startedNs) > SELF_DRIVEN_BASELINE_MS / 2;
-        // Every request has been answered, and none well.
+        // All requests have finished, and none succeeded.
         const isAnswered = workedNs === 0 && plan.work.from === "requests" && load.pending() === 0;
         if (isAnswered || (msSince(startedNs) > firstWorkMs && !holdsJobLock(testbed)))
           throw explainNoWork(testbed, depth);
@@ -115,7 +115,7 @@ async function untilDone(testbed: RealTestbed): Promise<boolean> {
       if (load.pending() > 0) return false;
       const missing = plan.effects && "jobs" in plan.work ? testbed.ledger().filter(isUndone).length : undefined;
       const isDrained = missing === undefined ? depth === 0 && (servers.node.owned || load.isClient()) : missing === 0;
-      // Without locks, a job that a worker has taken shows nowhere.
+      // Without locks, a running job is invisible in Redis, so look for dequeued jobs without an effect.
       const isInProgress =
         missing === undefined && depth === 0 && idleMs > 2 * longestGapMs && observation.undone().length > 0;
       if (isDrained && !isInProgress && isQuiet(testbed, movedNs, longestGapMs)) return true;

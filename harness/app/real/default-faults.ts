@@ -36,13 +36,13 @@ interface TrialContext {
 
 /** Google documents that a failover of Memorystore takes this long on average, if a repair is its cause. */
 const OUTAGE_MS = 30_000;
-/** A restart is short. The trial `refuse` has the long outage of PostgreSQL. */
+/** The PostgreSQL restart is short, because `refuse` already tests a long outage. */
 const POSTGRES_RESTART_MS = 5_000;
 const CLOCK_OFFSET_MS = 2_000;
 
-/** A kill follows so many of the last kinds of writes before an effect. If effects are seen late, the very last may really come after the effect. */
+/** How many of a job's last writes get a kill, by effect source. Sources that report effects late need more. */
 const LAST_WRITES = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
-/** So many stages of one kind of write get a kill. */
+/** The maximum number of kills for a write that a job repeats with different values. */
 const MAX_STAGES = 5;
 
 const time = (ms: number) => formatDurationMs(Math.ceil(ms));
@@ -94,10 +94,10 @@ export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial
 /** Whether the fault of this trial takes a job from its worker. The job then comes again only after the program's timeouts. */
 const takesJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
 
-/** Each trial has its own round. But if the program's timeouts are long, the trials that wait for them do so side by side, in one round. */
+/** Each trial has its own round. But if the program's timeouts are long, the trials that wait for them do so in parallel, in one round. */
 function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext): PlannedTrial[][] {
   const { profile, topology } = context;
-  // Sentinels answer a pause with a failover, whose lost writes would excuse the harm of the other faults.
+  // Sentinels answer a pause with a failover, whose lost writes would excuse the failure of the other faults.
   const endsLeases = ({ fault }: PlannedTrial) => fault === "redis-pause" && topology !== "sentinel";
   const canSkipWaits =
     context.clock &&
@@ -114,7 +114,7 @@ function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext)
   });
 }
 
-/** A pause of Redis does harm only to a job in hand, which chance alone would often miss. */
+/** Times a Redis pause to start while a worker holds a job's lock, which random timing would often miss. */
 function aimAtLease(trial: PlannedTrial, { plan, profile }: TrialContext): PlannedTrial {
   const { text, ...rest } = trial;
   if (text === undefined || !profile.jobLocks.some(({ isLeaderLock }) => !isLeaderLock)) return trial;
@@ -127,7 +127,6 @@ const targetWorkers = (plan: AppPlan): string =>
     .map((worker) => `client:${worker}`)
     .join("+")}`;
 
-/** A trial of the fault with these parameters. */
 const makeTrial = (fault: string, parameters: string, lastsMs: number, timing: PlannedTrial["timing"] = "after") => ({
   fault,
   lastsMs,
@@ -135,17 +134,17 @@ const makeTrial = (fault: string, parameters: string, lastsMs: number, timing: P
   text: `${fault.split("(")[0]}(${parameters})`,
 });
 
-/** These begin while no job is under way, so that the trial need not wait for a lease. */
+/** Connection faults start between jobs, so that their trials need not wait for a lease to expire. */
 function faultsOfConnections({ plan, profile, topology }: TrialContext): PlannedTrial[] {
   const target = targetWorkers(plan);
   const { lateWrite, isProducerProxied } = profile;
   const write = lateWrite && `command=${quoteIfNeeded(lateWrite.command)}, key=${quoteIfNeeded(lateWrite.key)}`;
-  // Only a fault of the whole server closes its port.
+  // Target the whole server if possible, because only that closes its port.
   const ofWorkers = isProducerProxied || topology !== "single" ? `, ${target}` : "";
   return [
     makeTrial("refuse", `for=${time(OUTAGE_MS)}${ofWorkers}`, OUTAGE_MS),
     makeTrial("reset-handshake", `for=2s, ${target}`, 2_000),
-    // A script that only a timer runs is missed long after the probe.
+    // Keep running after the restart: a script that only a timer uses fails with NOSCRIPT long after the probe.
     topology !== "external" && {
       ...makeTrial("redis-restart", "emptied=no, target=node:1", PAST_CLIENT_TIMEOUT_MS, "idle"),
       keepRunningMs: PAST_CLIENT_TIMEOUT_MS,
@@ -177,7 +176,7 @@ function faultsOfServers({ plan, profile, topology, hasPostgres }: TrialContext)
   ].filter((trial) => trial !== false);
 }
 
-/** The early writes that a kill follows. Each server has its own, so that those of one do not crowd out those of the other. */
+/** Chooses the writes after which to kill a worker, separately for Redis and PostgreSQL. */
 function chooseWrites(plan: AppPlan, { earlyWrites, claims }: Profile): EarlyWrite[] {
   return [...groupBy(earlyWrites, ({ kind }) => `${claims?.kinds.has(kind)}`).values()].flatMap((writes) =>
     [...groupBy(writes.toReversed(), ({ kind }) => kind).values()]
@@ -214,15 +213,15 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Trial
     "target=worker",
     { at: "effect" },
     ...chooseWrites(plan, profile).map((at) => ({ at })),
-    // The kill at the take is between these two commands already if they are those of a lock.
+    // For a job lock, the kill at acquire already falls between SETNX and EXPIRE.
     ...(profile.withoutTtl.size > 0 && locks.length === 0 ? [{ at: "before the TTL" } as const] : []),
     ...(locks.length > 1 ? locks.map(({ name }) => ({ at: "take" as const, lock: name })) : [{ at: "take" as const }]),
   );
-  // The pause ends sooner if it can. Each kill may block a shared key for another lease, before somebody writes it.
+  // The pause's upper bound. It allows for kills in the same round, each of which can block a shared key for one lease.
   const pauseMs =
     PAST_CLIENT_TIMEOUT_MS + (takesJobs ? timeoutsMs + 2 * paceMs + (lateWrite ? 2 * (leaseMs ?? 0) : 0) : 0);
   const stop = `grace=${time(STOP_GRACE_MS)}, target=worker`;
-  // Nobody takes a worker out of a client's own list, or off its channel, before it is told to end. So it is told between two jobs.
+  // Subscribers and directly addressed servers cannot be drained before SIGTERM, so they are stopped between jobs.
   const getsWorkUnasked = (servesHttp(plan) && !plan.http && profile.jobLocks.length === 0) || !profile.usesKeys;
   return [
     {

@@ -3,9 +3,9 @@ import type { Profile } from "../infer/profile.ts";
 import type { Expectations } from "../trial/testbed.ts";
 import type { AppServers } from "./servers.ts";
 
-/** So many keys reach each of three shards, with a chance of 99 %. */
+/** With this many keys, all three shards get one with 99% probability. */
 const KEYS_FOR_ALL_SHARDS = 14;
-/** A wide probe has a request for each connection of a usual pool, as far as they can be sent, and done, in these times. */
+/** The confirming probe sends one request per pooled connection, within these time limits. */
 const WIDE_PROBE = { requestsPerWorker: 10, sendMs: 2_000, workMs: 10_000 };
 
 /** What a trial may expect of the program. Without a profile, in the baseline, nothing is known yet. */
@@ -13,7 +13,7 @@ export function makeExpectations(plan: AppPlan, profile: Profile | undefined, se
   const { jobLocks = [], paceMs = 0, timeoutsMs = 0, regularWorkers = [], periodicLocks = [] } = profile ?? {};
   const heldLocks = jobLocks.some(({ isLeaderLock }) => isLeaderLock) ? "leader" : "of jobs";
   const ownQueue = profile?.pollCommands.size ? "polled" : "stored";
-  // A missed tick does not wait in a row.
+  // Row claims do not matter for cron jobs, because a missed tick is not redelivered.
   const claims = findTimetable(plan) ? undefined : profile?.claims;
   return {
     paceMs,

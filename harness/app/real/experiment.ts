@@ -24,28 +24,25 @@ import type { Step } from "./testbed.ts";
 export interface ExperimentOptions
   extends LaneOptions,
     Pick<RoundOptions, "folder" | "cwd" | "startedAtMonotonicNs" | "onLine" | "signal"> {
-  /** The default faults that are left out. */
   skipped: readonly string[];
   /** The only default faults that run. Empty: all. */
   only: readonly string[];
   /** Whether `worker-kill` has been tested step by step, and needs no timed trial. */
   hasTestedKills: boolean;
-  /** True: the first new violation ends the run. */
+  /** True if the first new violation ends the run. */
   bail: boolean;
   /** The numbers of the jobs begin after this one. Default: 0. */
   usedIds?: number | undefined;
-  /** The run goes on past these. */
+  /** Known findings, which do not stop the run. */
   known?: readonly FindingKey[] | undefined;
-  /** Is called after the round without faults. It may abort `signal`. */
+  /** Called after the round without faults. It may abort `signal`. */
   afterBaseline?(): void;
-  /** Prints a sentence that stays on the screen. */
   tell(sentence: string): void;
   /** Gets the function that tells the progress from now on. */
   onProgress(read: () => ExperimentProgress): void;
 }
 
 export interface ExperimentProgress {
-  /** One for each round that is under way. */
   phases: readonly RoundPhase[];
   /** About how long the rest of the run takes. Undefined: not known yet. */
   leftMs: number | undefined;
@@ -55,16 +52,14 @@ export interface ExperimentProgress {
 /** How many jobs the baseline has, if the run adds them one by one. */
 const BASELINE_JOBS = 20;
 
-/** What the rounds of a run have in common. */
 type SharedRoundOptions = ExperimentOptions &
   Pick<RoundOptions, "nextId" | "runSequentially" | "producers" | "nameOfScript">;
 type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
 
-/** What the baseline shows of the program. */
 interface ProfiledBaseline {
   profile: Profile;
   footprint: Footprint;
-  /** False: it had a known finding, or one that is in doubt. */
+  /** False if the baseline had a known finding or an inconclusive result. */
   wasHealthy: boolean;
 }
 

@@ -8,13 +8,12 @@ import { keepFittingTargets, namePostgresNode, POSTGRES_RESTART, sparePostgres }
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 
 export interface AppFaultContext extends PlanContext {
-  /** The name of PostgreSQL, which is the node after those of Redis. Undefined: the run has none. */
+  /** The name of PostgreSQL, which is the node after those of Redis. Undefined if the run has none. */
   postgresNode: string | undefined;
 }
 
 const countRedisNodes = (topology: TopologyName): number => topologyNamed(topology)?.nodes ?? 1;
 
-/** Which faults a run with these workers and servers allows. */
 export function makeFaultContext(run: {
   workers: number;
   topology: TopologyName;
@@ -39,7 +38,7 @@ export function makeFaultContext(run: {
 export function expandAppFaults(plan: FaultPlan, context: AppFaultContext, seed: number): PlannedFault[] {
   const { postgresNode, topology, counts } = context;
   const fitting = keepFittingTargets(plan, postgresNode, (what) => impossible(`--faults: ${what}.`));
-  // `random(...)` draws the targets of its faults from these counts, and it has those of Redis.
+  // `random(...)` injects only Redis faults, so its node count excludes PostgreSQL.
   const nodes = countRedisNodes(topology);
   const ofRedis = { ...context, counts: { ...counts, nodes } };
   const faults = expandFaults(fitting, ofRedis, (entry) => randomStream(seed, "faults", 1, entry));

@@ -11,7 +11,6 @@ interface FaultTriggerOptions {
 export interface FaultTriggers {
   /** @param onTrigger is called when the event of a fault happens; returns false if the fault no longer waits */
   arm(triggers: readonly (readonly ArmedTrigger[])[], onTrigger: (line: TriggerLine) => boolean): void;
-  /** Reports an event of a worker. */
   notify(worker: number, event: TriggerEvent): void;
 }
 
@@ -50,7 +49,7 @@ export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOp
       }
       await target.resume();
     } catch {
-      // The process has ended in the meantime. The one that replaces it will have such an event too.
+      // The process has exited. The trigger stays armed for its replacement.
     } finally {
       moment.isChecking = false;
     }

@@ -1,4 +1,4 @@
-// Watches what the workers use in the baseline, beside the servers of the run. Trials can run side by side only if that is nothing.
+// Detects files, ports and sockets that the workers share outside the run's servers. Any of them rules out parallel trials.
 import { execFile } from "node:child_process";
 import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
@@ -6,7 +6,7 @@ import { sum } from "../trial/progress.ts";
 import { listFamily, readResidentKb } from "./machine.ts";
 
 export interface Footprint {
-  /** What two copies of the program would share, as a part of a sentence: `writes to /tmp/jobs.db`. Undefined: nothing was seen. */
+  /** What two copies of the program would share, as part of a sentence: `writes to /tmp/jobs.db`. Undefined: nothing was seen. */
   shared: string | undefined;
   /** The resident size of the workers and their servers. */
   memoryMb: number;
@@ -17,20 +17,18 @@ export interface Footprint {
 interface FootprintTargets {
   /** The first process of each worker. */
   listWorkerPids(): number[];
-  /** All lanes have this one supervisor. */
   supervisorPid: number;
-  /** The ports that the run has given to the workers. */
   givenPorts: readonly number[];
-  /** The ports of the run that are the same for every copy, such as 6379. */
+  /** The ports of the run that are the same forevery copy, such as 6379. */
   fixedPorts: readonly number[];
 }
 
-/** A connection or a file that is always open for a shorter time may be missed. */
+/** A file or connection that is open for less than this interval may be missed. */
 const POLL_INTERVAL_MS = 50;
 /** Devices, files that no other process can open, and what Python has compiled hold no state of the program. */
 const STATELESS_FILES = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\//;
 
-/** Resolves with the function that ends the watch. Only Linux shows anything. */
+/** Starts sampling, and resolves with a function that stops it and returns the result. Works only on Linux. */
 export async function watchFootprint(watched: FootprintTargets): Promise<() => Promise<Footprint>> {
   const listPids = () => watched.listWorkerPids().flatMap(listFamily);
   const measure = async () => ({

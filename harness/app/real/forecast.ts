@@ -7,9 +7,9 @@ import type { Step } from "./testbed.ts";
 const START_MS = 2_000;
 /** A trial adds a batch before its fault, with it, as its probe, and to confirm the probe. */
 const BATCHES_PER_TRIAL = 4;
-/** A run whose trials add up to more is long, and says so. */
+/** The user is warned if the trials add up to more than this. */
 const LONG_RUN_MS = 600_000;
-/** If such a run has a violation after this time, it starts no further trial. */
+/** After this time, a long run that has found a violation starts no further trial. */
 export const FAILED_RUN_MS = 210_000;
 
 /** These find the most bugs, so they come first. */
@@ -27,7 +27,7 @@ export function orderRounds(rounds: readonly PlannedTrial[][], lanes: number): P
 
 interface RunSpeed {
   lanes: number;
-  /** How long the command of `--start` takes to add a batch. */
+  /** How long the `--start` command takes to add a batch. */
   batchMs: number;
 }
 
@@ -45,7 +45,7 @@ export function forecastMs(rounds: readonly { step: Step; beganMs?: number }[], 
   return Math.max(...busyMs);
 }
 
-/** Says how long these steps will take, and how to shorten that. Undefined: they are not long, or there is only one. */
+/** Says how long these steps will take, and how to shorten that. Undefined if they are not long, or there is only one. */
 export function describeLongRun(steps: readonly Step[], pace: RunSpeed): string | undefined {
   const { batchMs } = pace;
   const rounds = steps.map((step) => ({ step }));

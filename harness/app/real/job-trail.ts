@@ -16,7 +16,7 @@ interface JobTrail {
   follow(jobs: readonly TrackedJob[], effects: readonly HistoryEvent[]): HistoryEvent[];
   /** The jobs that workers got from Redis or a table, or that others added, and that had none of these effects. */
   undone(effects: readonly HistoryEvent[]): string[];
-  /** The jobs that workers got as rows, by their names there and by those of their effects. */
+  /** The names of the jobs that workers fetched from tables, as the rows and as the effects spell them. */
   fetchedAsRows(effects: readonly HistoryEvent[]): string[];
 }
 
@@ -26,7 +26,7 @@ export type TrackedJob = Pick<HistoryEvent, "round" | "arm"> & { job: string };
 const MAX_CHARACTERS = 50e6;
 /** Of a job with more commands than this, the first and the last ones are kept. */
 const MAX_COMMANDS = 60;
-/** So many effects show how the names of jobs stand in Redis. */
+/** How many effects are sampled to learn how job names appear in Redis. */
 const SAMPLED_EFFECTS = 50;
 
 /** @param nameOfScript the name of the script with this SHA-1, if it is known */
@@ -114,7 +114,7 @@ const asReply = (added: Request): Request => ({ ...added, texts: added.commands.
 /** The longest suffix of a job's name that occurs in a command. For example, `/invoices/7` may be `7` in Redis. */
 function nameAtServer(job: string, byWord: Pick<ReadonlySet<string>, "has">): string {
   const starts = [...job.matchAll(/[\p{L}\p{N}]+/gu)].map(({ index }) => index);
-  // A number before the suffix would be a part of the name.
+  // Never strip a prefix that contains a number, since the number may identify the job.
   const parts = starts.filter((start) => !/(^|\P{L})\d/u.test(job.slice(0, start))).map((start) => job.slice(start));
   return [job, ...parts].find((part) => byWord.has(part)) ?? job;
 }
@@ -161,7 +161,7 @@ function indexOf(noted: readonly Request[]): Map<string, Request[]> {
   return byWord;
 }
 
-/** The text is the name itself. */
+/** The label for a job name that is the whole value. */
 const NO_LABEL = "=";
 
 /** The words that stand before a name in a text: `invoice` in `{"invoice":7}`. */
@@ -171,7 +171,7 @@ function labelsIn(text: string, name: string): string[] {
   return words.flatMap((word, at) => (word === name ? [(words[at - 1] ?? "").replace(/.*\d.*/, "#")] : []));
 }
 
-/** The label under which the replies of Redis have the names of these jobs. Undefined: they do not have most of them. */
+/** The field name that precedes most of these job names in Redis replies, if there is one. */
 function labelOf(names: readonly string[], withWord: (word: string) => readonly Request[]): string | undefined {
   const labels = names.flatMap((name) => [
     ...new Set(withWord(name).flatMap(({ texts }) => texts.flatMap((text) => labelsIn(text, name)))),
@@ -202,13 +202,13 @@ function namesOf(job: string, label: string | undefined, requests: readonly Requ
     );
     return [...sent, texts[index] ?? "", ...(entry === undefined ? [] : [entry]), ...asked];
   });
-  // A name that is more than a number cannot be mistaken, wherever it stands.
+  // A name that is not a bare number is unique enough to match anywhere.
   return new Set([...names, ...(label === undefined || !/^\d+$/.test(job) ? [job] : [])]);
 }
 
 const gets = ({ texts }: Request, names: ReadonlySet<string>): boolean => texts.some((text) => names.has(text));
 
-/** The keys of a script may have an id of the queue's own that looks like the name. */
+/** Whether a request concerns this job. A script's keys do not match by name, because the queue's own ids can look like job names. */
 const isAbout = (request: Request, job: string, names: ReadonlySet<string>): boolean =>
   gets(request, names) ||
   request.commands.some(

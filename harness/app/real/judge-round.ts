@@ -21,12 +21,12 @@ interface JudgedRun {
 
 export interface JudgedRound {
   hasBaselineFailed: boolean;
-  /** True: something went wrong without faults, for which a busy machine may be to blame. */
+  /** True if something went wrong without faults, for which a busy machine may be to blame. */
   isBaselineInconclusive: boolean;
   violations: number;
   /** The violations that end a run with `--bail`. */
   newViolations: number;
-  /** True: the round went wrong as one does whose workers share something with those of another. */
+  /** True if the failures suggest that parallel rounds share state. */
   showsSharing: boolean;
   /** True: on an idle machine, the round might have had another verdict. */
   dependsOnLoad: boolean;
@@ -47,7 +47,7 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
     const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
     return !known.some((finding) => covers(finding, found));
   });
-  // A doubt of the baseline would stay, however often a round is played.
+  // Ignore load-related guesses from the baseline, since repeating this round cannot change them.
   const ofBaseline = listGuessesOfLoad(plan, rounds.slice(0, 1));
   const guessesLoad = listGuessesOfLoad(plan, rounds).some((guess) => !ofBaseline.includes(guess));
   return {
@@ -75,7 +75,7 @@ function listGuessesOfLoad(plan: AppPlan, rounds: readonly ParsedRound[]): strin
 const isAbsence = ({ kind, property, incidents }: JudgedHarm<SeenIncident>): boolean =>
   kind === "lost" || property === "recovery" || incidents?.[0]?.check === "answers";
 
-/** Unlike in the baseline, work failed or a worker crashed before any fault, or a job was done that this round had not offered. */
+/** Signs of shared state, unless the baseline had them too: a failure before any fault, or an effect of a job that this round never submitted. */
 function showsSharing({ rounds: [, round], incidents, ledger }: RunRecord): boolean {
   if (!round) return false;
   const faultNs = round.faults[0]?.startNs ?? Number.POSITIVE_INFINITY;

@@ -1,4 +1,4 @@
-// Decides how many rounds may run side by side.
+// Decides how many rounds may run in parallel.
 import { availableParallelism } from "node:os";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { hasProc } from "../../core/process-state.ts";
@@ -15,14 +15,13 @@ interface LaneNeeds {
   rounds: number;
 }
 
-/** The rest of 2 GB is for Holdfast itself, and for the commands that add jobs. */
+/** The memory for all lanes. It leaves room for Holdfast and the producers within a total of 2 GB. */
 const MEMORY_OF_LANES_MB = { withCommands: 1_500, without: 1_700 };
 const MAX_LANES = 8;
 const GUESS_NAME = "separate-trials";
 
 export interface LaneCount {
   lanes: number;
-  /** Tells the user why, as a sentence. */
   reason?: string;
 }
 

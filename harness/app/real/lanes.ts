@@ -1,4 +1,4 @@
-// A lane is one set of servers, on which rounds are played in a row. Rounds in different lanes run side by side.
+// A lane is one set of servers, on which rounds are played sequentially. Rounds in different lanes run in parallel.
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { reservePort } from "../../core/ports.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
@@ -10,7 +10,7 @@ import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts"
 export type LaneSurroundings = Pick<RoundOptions, "plan" | "environment" | "database"> &
   Pick<AppServerOptions, "gateway" | "clock">;
 
-/** Its surroundings and its supervisor are those of the first lane. */
+/** The servers and the supervisor in these options belong to the first lane. */
 export interface LaneOptions
   extends Omit<AppServerOptions, "workers" | "seed" | "takePort" | "baselineKeys">,
     LaneSurroundings {
@@ -26,14 +26,13 @@ export class Lanes {
   private readonly all: Lane[] = [];
   private readonly baselineKeys: BaselineKeys = {};
   private readonly busy = new Set<Lane>();
-  /** For each lane, what closes its parts. */
   private readonly closers: (() => Promise<unknown>)[][] = [];
 
   constructor(options: LaneOptions) {
     this.options = options;
   }
 
-  /** Lends the first free lane, or a new one. So a round that runs alone has the first lane, which alone serves the fixed ports. */
+  /** Runs `work` in the first free lane, or a new one. A round that runs alone thus gets lane 1, the only one with the fixed ports. */
   async use<Result>(work: (lane: Lane) => Promise<Result>): Promise<Result> {
     const lane = this.all.find((one) => !this.busy.has(one)) ?? (await this.open());
     this.busy.add(lane);
@@ -53,7 +52,7 @@ export class Lanes {
     const number = this.closers.push(closers);
     const own = { ...this.options };
     if (number > 1) {
-      // The end of a round kills all programs of its group.
+      // Each lane has its own process group, because a round kills its whole group when it ends.
       const supervisor = { ...own.supervisor, group: number };
       const { close, ...surroundings } = await own.openForLane(supervisor);
       closers.push(close);

@@ -3,7 +3,7 @@ import { QUEUES } from "../../program/queues.ts";
 import { processOf } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 
-/** Heartbeats are counted in place of seconds, because a busy machine delays them as much as it delays the request for a job. */
+/** Heartbeats are counted instead of seconds, because a busy machine delays them as much as it delays the request for a job. */
 const SILENT_HEARTBEATS = 2;
 
 const DEFECTS = QUEUES.flatMap(({ name, reconnectDefect }) =>

@@ -13,12 +13,12 @@ const STALL_MS = 250;
 
 interface MonitoredWorker {
   pid: number | undefined;
-  /** The processes of the run for which it may have waited since then. */
+  /** The ids of the server and relay processes that may have delayed this worker since then. */
   listServing(sinceNs: number): number[];
 }
 
 /**
- * Records when the machine gives this process no time, and for how long the processes of the run wait for a processor. Both cast doubt on what is late.
+ * Records when the machine gives this process no time, and for how long the processes of the run wait for a CPU. Both cast doubt on what is late.
  */
 export function watchMachine(
   journal: Journal,
@@ -76,7 +76,6 @@ export async function measureWorkers(testbed: {
   });
 }
 
-/** A process and all that it has started. */
 export function listFamily(pid: number): number[] {
   const descendants = descendantsOf([{ pid, startTime: "" }]);
   return [...new Set([pid, ...descendants.map((descendant) => descendant.pid)])];

@@ -20,15 +20,15 @@ import { msToNs, nsToMs, type Testbed } from "../trial/testbed.ts";
 const FIRST_LEAD_MS = 3_000;
 const MAX_LEAD_MS = 48_000;
 const LEAD_GROWTH = 4;
-/** The workers must have started so long before a tick. Faults that must meet the tick begin then. */
+/** Workers must be ready this long before a tick, which is also when the tick's faults start. */
 const READY_BEFORE_TICK_MS = 700;
-/** No clock is ahead of the run's, so only an inexact timer has its effect before the tick. */
+/** An effect may precede its tick by this much, to allow for timers that fire early. */
 const EARLY_MS = 50;
-/** How long to wait for a second effect of a tick, beside the time of the job. */
+/** How long to wait for a second effect of a tick, in addition to the time of the job. */
 const REPEAT_MS = 1_500;
 /** How long a worker may keep its lock after the effect. */
 const RELEASE_MS = 50_000;
-/** Workers rest if none of their threads was runnable in so many looks in a row. */
+/** Workers are idle if none of their threads was runnable in this many consecutive polls. */
 const IDLE_POLLS = 3;
 
 interface TickStage extends Testbed {
@@ -55,7 +55,7 @@ export function moveToFirstTick(plan: AppPlan, clock: MovedClock, tickProfile: T
 /** Each tick is played by `approach` and then `finish`. A trial injects its faults between the two. */
 export class MovedTicks {
   readonly ticker: Ticker;
-  /** The baseline fills them in. The lead also grows in a later round, if the machine has become slower. */
+  /** Measured in the baseline. The start-up lead time can grow later if the machine slows down. */
   readonly tickProfile: TickProfile;
   private readonly testbed: TickStage;
   private readonly clock: MovedClock;
@@ -67,7 +67,7 @@ export class MovedTicks {
     this.clock = clock;
     this.tickProfile = { runMs: 0, claims: [], endMs: 0, ...known };
     this.startedNs = testbed.recorder.now();
-    // The ticks within the lead are not owed, because the workers may still be starting.
+    // Ticks during the start-up lead time need no effect, because the workers may not be ready.
     const moved = { nowMs: clock.nowMs(), earlyMs: EARLY_MS, skipsMs: known.leadMs - FIRST_LEAD_MS };
     this.ticker = new Ticker(findTimetable(testbed.plan)!, testbed.recorder, moved);
     testbed.observation.onRequest((request) => {
@@ -87,7 +87,7 @@ export class MovedTicks {
       const becameIdle = await this.waitUntilIdle(readyByNs);
       const hasHadLead = nsToMs(tick.dueNs - this.startedNs) > tickProfile.leadMs - FIRST_LEAD_MS;
       await testbed.clock.sleep(Math.max(0, nsToMs(readyByNs - testbed.recorder.now())));
-      // A program that is still busy after the longest lead never rests.
+      // A program that is still busy after the longest lead time is never idle, so go ahead.
       if (hasHadLead && (becameIdle || !this.lengthenLead())) return tick;
       await this.waitUntilIdle(Math.min(readyByNs + msToNs(tickProfile.leadMs), this.findLastNs(tick)));
       await this.finish(tick, 0);
@@ -123,7 +123,7 @@ export class MovedTicks {
     }
   }
 
-  /** @param counts false: the tick owes nothing, and its effects are not judged */
+  /** @param counts false if the tick is excluded from the verdict */
   close({ dueNs }: Tick, counts: boolean): void {
     this.testbed.recorder.mark("tick-over", { dueNs, counts });
   }
@@ -135,7 +135,6 @@ export class MovedTicks {
     return true;
   }
 
-  /** The processes of all workers, with those that they have started. */
   listProcesses(): number[] {
     const pids = listWorkers(this.testbed.plan).flatMap((worker) => this.testbed.workers.pidOf(worker) ?? []);
     return [...pids, ...descendantsOf(pids.map((pid) => ({ pid, startTime: "" }))).map(({ pid }) => pid)];
@@ -145,7 +144,7 @@ export class MovedTicks {
     return (UNTRACED_JOB_WAIT_MS + 2 * this.tickProfile.runMs) * this.testbed.clock.slowdown();
   }
 
-  /** The waits of a tick end in time for the next one. */
+  /** The latest time until which to wait for a tick's work, so that the next tick is not missed. */
   private findLastNs({ wallMs, dueNs }: Tick): number {
     const gapMs = findNextTick(this.ticker.timetable, wallMs) - wallMs;
     return dueNs + msToNs(gapMs - Math.min(2 * READY_BEFORE_TICK_MS, gapMs / 2));
@@ -167,7 +166,7 @@ export class MovedTicks {
     this.startedNs = testbed.recorder.now();
   }
 
-  /** A process that is starting, or that waits for a processor on a loaded machine, is runnable. Resolves with false if one is until `endNs`. */
+  /** A process that is starting, or that waits for a CPU on a loaded machine, is runnable. Resolves with false if one is until `endNs`. */
   private waitUntilIdle(endNs: number): Promise<boolean> {
     const { clock, recorder } = this.testbed;
     let idlePolls = 0;
@@ -184,7 +183,7 @@ export class MovedTicks {
     return requests.some((request) => request.atNs >= tick.opensNs && isTry(request));
   }
 
-  /** The run's own restart must not leave a lock that blocks the next tick. A key with two digits in a row is taken to name its tick. */
+  /** Whether a restart now would leave a lock that blocks the next tick. A key with a multi-digit number is assumed to be per tick. */
   private hasOpenLock({ opensNs }: Tick): boolean {
     const { testbed, ticker } = this;
     const open = seenHolds(testbed.recorder.events).filter(

@@ -32,32 +32,31 @@ const MAX_LASTING_KEYS = 500;
 const SAMPLE_NS = 500e6;
 /** A line that reports an error. Indented lines are the rest of one. */
 const ERROR = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READONLY|NOSCRIPT)/;
-/** A client that has asked for another topology gets this long to do something else, in ms. */
+/** After a refused SENTINEL or CLUSTER command, a client gets this long to fall back to plain Redis. */
 const OTHER_TOPOLOGY_MS = 3_000;
 
 /** What is seen of the workers from outside: their output, their effects, their answers, and their commands and statements. */
 export interface Observation {
   effects: EffectObserver;
   periodicCommands: PeriodicCommands;
-  /** Only the baseline of a run without effects and answers has it. */
+  /** Set only in the baseline of a run that sees neither effects nor responses. */
   sharedKeys: SharedKeys | undefined;
   readLine(worker: number, line: string): void;
   /** From now on, effects count. Before that, workers do jobs that an earlier run left in a database. */
   startAdding(): void;
-  /** The kinds of requests that workers sent before this. */
+  /** The kinds of requests that workers sent before `startAdding`. */
   readonly idleKinds: ReadonlySet<string>;
   hadEffects(): boolean;
   /** When a client that is no worker last wrote to Redis, ns. 0: never. */
   producedNs(): number;
   /** Whether a worker has shown any sign of a job since `startAdding`. */
   hasReceived(): boolean;
-  /** The last error reply of Redis. */
   lastError(): string | undefined;
   /** Calls back for each request of a worker, when Redis or PostgreSQL has replied. Returns a function that stops this. */
   onRequest(listener: (request: Request) => void): () => void;
   /** Waits until all commands that Redis has executed so far are read. */
   caughtUp(): Promise<void>;
-  /** A worker that still waits in a blocking command asks for work now, although it sends nothing. */
+  /** Marks the workers that wait in a blocking command as ready, even though they send nothing. */
   noteBlocked(): Promise<void>;
   /** The jobs that were seen in Redis, and had no effect. */
   undone(): string[];
@@ -77,12 +76,11 @@ export interface ObservationOptions {
   round: number;
   servers: AppServers;
   startedAtMonotonicNs: string;
-  /** The baseline is studied. Later rounds have its profile. */
+  /** The baseline has a profiler. Later rounds have the resulting profile. */
   profiler: Profiler | undefined;
   profile: Profile | undefined;
   nameOfScript(hash: string): string | undefined;
   shell: Shell;
-  /** The private PostgreSQL, if the run has one. */
   database?: Database | undefined;
   journal: Journal;
   recorder: Recorder;
@@ -103,7 +101,6 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
   const periodicCommands = watchPeriodicCommands(plan, journal.now, incarnationOf);
   const sharedKeys = !profile && needsSharedKeys(plan) ? new SharedKeys() : undefined;
   const foreign: (Request & { client: string })[] = [];
-  /** The last blocking command of each client. */
   const blocking = new Map<string, readonly Command[]>();
   const recordedNs = new Map<string, number>();
   let isAdding = plan.work.from === "program";
@@ -132,14 +129,13 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     for (let one = 1; one <= plan.workers; one++) if (worker === 0 || worker === one) moments.notify(one, "effect");
   }
 
-  /** Redis has accepted a request of a worker. */
   function noteAccepted(request: Pick<Request, "worker" | "commands">): void {
     const kind = kindOf(request);
     periodicCommands.note(request);
     for (const { keys } of request.commands) sharedKeys?.note("worker", keys);
     if (!isAdding) idleKinds.add(kind);
     else if (!idleKinds.has(kind)) hasReceived = true;
-    // If it is not known how a worker asks for work, any request may be that. A service shows by its answers that it works.
+    // A poll shows that a worker is ready. If polls are unknown, any request counts, except from an HTTP service.
     if (profile && (profile.pollCommands.size > 0 ? profile.pollCommands.has(kind) : !plan.http))
       activity.noteReady(request.worker);
   }
@@ -283,7 +279,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
           ...undone.flatMap(({ name }) => name ?? []),
         ];
       });
-      // Without faults, a few jobs that were done once show by which commands the program gets its jobs.
+      // In the baseline, also trace some successful jobs, to learn which commands dequeue a job.
       const jobs = [
         ...new Set([...seen.slice(0, profiler ? MAX_TRACED_BASELINE_JOBS : 0).map(({ job }) => job), ...wrong]),
       ];
@@ -295,7 +291,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
         journal.record(event);
     },
     listServing(worker, sinceNs) {
-      // Statements and requests pass through this process, and may be under way for long. Commands of Redis do not.
+      // SQL and HTTP are relayed by this process, which can therefore delay a worker. Redis commands are not.
       const isRelayed = servers.isPostgresUsed || plan.effects?.in === "requests";
       const own = isRelayed || activity.workedNs(worker) > sinceNs ? [process.pid] : [];
       if (!isRelayed && lastCommands.repliedNs(worker) <= sinceNs) return own;

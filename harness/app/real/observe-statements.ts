@@ -7,7 +7,6 @@ import { kindOf, wordsOf } from "../record/redis-commands.ts";
 import type { SentStatement } from "../record/statements.ts";
 import type { AppServers } from "./servers.ts";
 
-/** What is seen of the workers of one round at the private PostgreSQL. */
 interface StatementObservation {
   /** Whether this effect is that of a row which an earlier round has left. */
   isLeftOver(effect: string): boolean;

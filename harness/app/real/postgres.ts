@@ -17,7 +17,6 @@ import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import { createStatementReader, type Statement } from "../record/statements.ts";
 
 export interface ProxiedPostgres {
-  /** Its name in the fault language. */
   node: string;
   /** The port for each source. The first is that of the user's commands, which no fault strikes. */
   ports: readonly string[];

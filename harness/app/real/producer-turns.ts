@@ -2,7 +2,7 @@
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 
 const MAX_PRODUCERS_IN_OTHER_ROUNDS = 2;
-/** A command may hang or stay. So it counts only for this time, and none waits longer. */
+/** A producer may never exit, so it blocks other producers for at most this time. */
 const TURN_MS = 1_000;
 const POLL_INTERVAL_MS = 20;
 

@@ -18,9 +18,8 @@ export type RoundOutcome = Pick<JudgedRound, "newViolations" | "showsSharing" | 
 export interface RoundQueueOptions {
   /** Plays a round in a free lane, and judges it. It calls `onStarted` when the workers are ready. */
   play(planned: PlannedRound, signal: AbortSignal, onStarted: () => void): Promise<RoundOutcome>;
-  /** Removes a round from the history. */
   discard(round: number): void;
-  /** True: the first violation also ends the rounds that are under way. */
+  /** True if the first violation also ends the rounds that are in progress. */
   bail: boolean;
   /** True: after a violation, no further round begins. */
   isOverdue(): boolean;
@@ -47,7 +46,7 @@ export class RoundQueue {
     this.waiting = steps.map((step) => ({ round: ++this.lastRound, step, tries: 1 }));
   }
 
-  /** What is in `waiting` afterwards was left out. */
+  /** Plays the rounds. Any that remain in `waiting` afterwards were skipped. */
   async playAll(lanes: number): Promise<void> {
     const { play, signal } = this.options;
     if (lanes > 1) await this.playInParallel(lanes);
@@ -109,7 +108,7 @@ export class RoundQueue {
   private async playInLane(planned: PlannedRound, ending: AbortController, onStarted: () => void): Promise<void> {
     const { play, discard, tell, bail, signal } = this.options;
     const { name } = planned.step;
-    // A refusal that is not due to the other rounds will come again when this one is alone.
+    // Treat a usage error as interference. If it is genuine, it recurs when the round runs alone.
     const outcome = await play(planned, AbortSignal.any([signal, ending.signal]), onStarted).catch((error: unknown) =>
       error instanceof HarnessError ? undefined : Promise.reject(error),
     );

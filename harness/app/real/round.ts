@@ -46,7 +46,7 @@ export interface RoundOptions
   freePorts: readonly number[];
   /** All jobs of a run have different numbers. */
   nextId(): number;
-  /** Runs the checks of all rounds one after the other, because they may share scratch files. */
+  /** Runs the checks of all rounds sequentially, because they may share scratch files. */
   runSequentially(check: () => Promise<void>): Promise<void>;
   producers: ProducerTurns;
   supervisor: Supervisor;
@@ -54,7 +54,6 @@ export interface RoundOptions
   temporaryFolder: string;
   cwd: string;
   environment: Environment;
-  /** Shows what the workers write. */
   onLine?: ((worker: number, line: string) => void) | undefined;
   onPhase(phase: RoundPhase): void;
   signal: AbortSignal;
@@ -72,10 +71,9 @@ interface PlayedRound {
   facts: BaselineFacts;
 }
 
-/** Workers whose end is not judged are cleared away within this time. */
+/** The grace period for workers whose shutdown is not under test. */
 const CLEANUP_GRACE_MS = 1_000;
 const CHECK_LIMIT_MS = 300_000;
-/** So many names of jobs without an effect are recorded. */
 const MAX_UNDONE = 1_000;
 const REQUEST_TIMEOUT_MS = { baseline: 60_000, least: 5_000 };
 
@@ -262,7 +260,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       seen.startAdding();
       const timetable = findTimetable(plan);
       testbed.ticker = testbed.movedTicks?.ticker ?? (timetable && new Ticker(timetable, recorder));
-      // Its sleep rejects when the round is over.
+      // The ticker ends by rejecting when the round is over.
       testbed.ticker?.run(testbed.clock.sleep).catch(() => {});
       testbed.loadStartNs = journal.now();
       const commands = [...(producerOutput ? ["start"] : []), ...(plan.check ? ["check"] : [])];

@@ -24,22 +24,21 @@ import { type ProxiedPostgres, proxyPostgres } from "./postgres.ts";
 import { makeRedisFollow } from "./ticks.ts";
 
 export interface AppServerOptions {
-  /** Undefined: the run uses the server of `externalServer`. */
+  /** Undefined if the run uses the server of `externalServer`. */
   redis: RedisInstallation | undefined;
   externalServer: NodeAddress | undefined;
   topology: TopologyName;
-  /** The faults that the user named, and their total duration in ms. Undefined: the default faults. */
+  /** The faults that the user named, and their total duration in ms. Undefined if the default faults. */
   given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
   /** The name by which sentinels know the primary. */
   primaryName: string;
-  /** The way to the private PostgreSQL, if the run has one. */
   gateway: Gateway | undefined;
   /** The wall clock of these servers and their workers. Undefined: the true one. */
   clock: MovedClock | undefined;
   baselineKeys: BaselineKeys;
   /** Is told of each address at which the programs may reach Redis. */
   onListen(address: { host: string; port: number }): void;
-  /** Gives a port that no other lane or run takes while an outage has closed it. */
+  /** Reserves a port, so that nobody else takes it while a fault has closed its listener. */
   takePort(): Promise<number>;
   supervisor: Supervisor;
   temporaryFolder: string;
@@ -53,7 +52,6 @@ export interface AppServers {
   topology: RunningTopology;
   /** The server that clients are given first. */
   node: RedisNodeHandle;
-  /** The servers whose commands are read. */
   monitoredNodes: readonly RedisNodeHandle[];
   proxy: FaultProxy;
   postgres: ProxiedPostgres | undefined;
@@ -71,7 +69,7 @@ export interface AppServers {
    * @throws UsageError if another Redis with data listens there, because the program might do the jobs in it
    */
   serveUsualPort(): Promise<void>;
-  /** True: another program listens at port 6379. */
+  /** True if another program listens at port 6379. */
   readonly isUsualPortTaken: boolean;
   /** The worker whose connection has this client address at the server. 0: not known. */
   workerAt(address: string): number;
@@ -158,7 +156,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       throw error;
     }
   };
-  // The members of a quorum all get the same commands.
+  // Redlock sends the same commands to all nodes, so monitoring one is enough.
   const monitoredNodes = options.topology === "redlock" ? [node] : nodes;
   return {
     topology,
@@ -279,7 +277,7 @@ function urlOf({ host, port, username, password, db }: NodeAddress): string {
 }
 
 async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> {
-  // The only server will answer when it goes on. One of several may have been replaced meanwhile.
+  // Skip a paused server only if it has peers, because a replica may have replaced it.
   const answers = ({ server }: RedisNodeHandle) => server?.alive && !(server.isPaused && nodes.length > 1);
   const running = nodes.filter(answers).map(({ admin }) => admin);
   const roles = nodes.length === 1 ? ["master"] : await Promise.all(running.map(roleOf));

@@ -46,7 +46,7 @@ export async function untilStarted(
       { code: "NEVER_CONNECTED" },
     );
   }
-  // Worker 0 stands for a connection whose worker is not known. All workers share one port, and this system does not say whose connection it is.
+  // Worker 0 means that connections cannot be attributed to workers, so one connection must suffice.
   const areConnected = () =>
     servers.connected.has(0) || (profile?.eagerWorkers ?? roles.flat()).every((one) => servers.connected.has(one));
   await until(
@@ -84,7 +84,7 @@ export const describeOtherRedis = (testbed: RealTestbed): UsageError =>
 /** Rejects if the program uses no server of the run. Never resolves. */
 export async function rejectIfNeverConnected(testbed: RealTestbed): Promise<never> {
   const { servers, signal, workers, observation } = testbed;
-  // A scheduled job without a lock needs no server to run twice. The baseline decides when its ticks are over.
+  // A cron job without a lock may use no server at all, and is still worth testing for duplicates.
   if (findTimetable(testbed.plan)) return await new Promise(() => {});
   // A program that serves HTTP may connect only at its first request.
   const waitMs = limitMs(testbed) + (testbed.plan.http ? LAZY_CONNECT_WAIT_MS * measureSlowdown() + START_LIMIT_MS : 0);

@@ -32,7 +32,6 @@ export interface PlannedTrial extends TrialKind {
   keepRunningMs?: number;
   /** By how many seconds the moved clock of a worker is behind. */
   clockBehindS?: ((worker: number) => number) | undefined;
-  /** Further environment of a worker. */
   environmentOf?(worker: number): Record<string, string>;
 }
 
@@ -41,10 +40,9 @@ const TRIAL_OVERHEAD_MS = 3_000;
 /** After this time in one fault, work comes only twice a second, in ms. */
 const FULL_RATE_MS = 12_000;
 
-/** Why a trial has no fault if its first work was not done. */
+/** The reason given for a trial whose warm-up jobs failed. */
 export const FAILED_BEFORE = "was left out, as work failed before it";
 
-/** So many periodic commands that have stopped are recorded. */
 const MAX_STOPPED = 20;
 
 /**
@@ -63,10 +61,10 @@ async function playTrials(
   const isTolerated = trials.some(({ tolerated }) => tolerated);
   let before: Usage[] = [];
   let keepRunningUntilNs = 0;
-  // A tick before the fault would cost a restart. It is needed only where rows of an earlier round may block the job.
+  // Skip the warm-up tick, which costs a restart, unless rows from an earlier round could block the job.
   const skipsTick = testbed.movedTicks && !testbed.servers.postgres;
   const outcome = await playTrial(testbed, {
-    // A batch that can be added only once is kept for the fault.
+    // If `--start` can run only once, skip the warm-up and save its jobs for the fault.
     usualMs: warms && !skipsTick && profile.canRepeat ? undefined : profile.paceMs + 1_000,
     isTolerated,
     interruptsJob: trials.some(({ aimed, graceful, fault }) => (aimed || fault === "worker-kill") && !graceful),
@@ -80,7 +78,7 @@ async function playTrials(
       keepRunningUntilNs = recorder.now() + Math.max(0, ...trials.map(({ keepRunningMs = 0 }) => keepRunningMs)) * 1e6;
     },
     async afterFirstAttempt(healedNs, isHealthy) {
-      // After a failed probe, this is of use only to show which role has stopped.
+      // After a failed probe, stopped timers matter only to show which role is stuck.
       if (!isTolerated && (isHealthy || plan.roles)) await noteStoppedCommands(testbed, healedNs);
     },
   });
@@ -104,12 +102,12 @@ async function injectAtTick(
   const tick = await ticks.approach();
   testbed.loadStartNs = testbed.recorder.now();
   await injectFaults();
-  // A queue gives the job of a dead worker to another. That repeat must come before the clocks move, or it would not count.
+  // Wait for a dead worker's job to be redelivered now, because a duplicate after the next clock move is not counted.
   const { timeoutsMs, leaseMs } = testbed.profile;
   const isReleased = () => testbed.activity.heldLocks().every((lock) => lock.sinceNs < tick.opensNs);
   await testbed.observation.caughtUp();
   if (timeoutsMs > (leaseMs ?? 0)) await until(testbed.signal, isReleased, timeoutsMs);
-  // If the effect has not come by then, the healing waits for it.
+  // If the effect has not come by then, the end of the faults waits for it.
   await ticks.finish(tick, ticks.tickProfile.runMs);
 }
 
@@ -154,7 +152,7 @@ async function offerUntil(testbed: ProfiledTestbed, end: Promise<unknown>, needs
   const ending = end.finally(() => over.abort());
   ending.catch(() => {});
   const startedNs = journal.now();
-  // Requests cost little, and their answers are the measurement.
+  // Do not throttle HTTP requests: they are cheap, and their responses are what is measured.
   const leastMs = work.from === "requests" ? 0 : Math.max(work.from === "bullmq" ? 100 : 250, profile.jobMs / workers);
   const everyMs = "perSecond" in work ? Math.max(1000 / work.perSecond, leastMs, 1) : 300;
   for (let offeredNs = 0; !signal.aborted; ) {
@@ -176,7 +174,7 @@ async function offerUntil(testbed: ProfiledTestbed, end: Promise<unknown>, needs
   await ending;
 }
 
-/** A worker that shuts down may still take a job. A batch is often done by then, so another one comes. */
+/** Adds another batch during a shutdown, to test a worker that takes a new job after SIGTERM. */
 async function offerBatchWhile(testbed: ProfiledTestbed, fault: Promise<void>): Promise<void> {
   if (testbed.plan.work.from !== "command" || testbed.profile.reusesNames) return;
   let isOver = false;
@@ -194,7 +192,7 @@ const FAILOVER_MS = 30_000;
 /** Resolves when the workers have begun with the work that is offered from now on. */
 function untilWorkFlows({ plan, activity, load, recorder, signal, profile }: ProfiledTestbed): Promise<boolean> {
   const sinceNs = recorder.now();
-  // A batch is in Redis first: the trial is about the workers, and not about the script that adds their jobs.
+  // Wait until the whole batch is enqueued, so that the fault hits the workers and not the producer.
   const isAdding = () => plan.work.from === "command" && !load.isClient() && load.pending() > 0;
   return until(signal, () => activity.workedNs() > sinceNs && !isAdding(), 20_000 + profile.paceMs, 10);
 }
@@ -305,7 +303,7 @@ export function userFaultsStep(faults: readonly PlannedFault[], roundMs: number)
       );
       driver.start(loadStartNs);
       await load.add(jobsOf(plan.work));
-      // When all jobs are done, a fault that waits for a job would wait for ever.
+      // When all jobs are done, a fault that waits for a job would wait forever.
       const timedMs = faults.map(({ trigger }) => (trigger.kind === "at" ? trigger.atMs : 0));
       let busyNs = Math.max(journal.now(), loadStartNs + Math.max(...timedMs) * 1e6);
       let isOver = false;

@@ -21,7 +21,7 @@ import type { AppServers } from "./servers.ts";
 export interface RealTestbed extends Testbed {
   recorder: Recorder;
   load: Load;
-  /** Undefined: this is the baseline. */
+  /** Undefined if this is the baseline. */
   profile: Profile | undefined;
   topology: TopologyName;
   servers: AppServers;
@@ -29,7 +29,6 @@ export interface RealTestbed extends Testbed {
   observation: Observation;
   moments: FaultTriggers;
   movedTicks?: MovedTicks | undefined;
-  /** Faults write their own events to it. */
   journal: Journal;
   startedAtMonotonicNs: string;
   /** When the work of the round began, ns. The planned times of faults count from here. */
@@ -46,11 +45,9 @@ export type ProfiledTestbed = RealTestbed & { profile: Profile };
 export interface Step {
   /** For the progress line, and the files with the output. */
   name: string;
-  /** About how long it takes, in ms. */
   lastsMs: number;
   /** By how many seconds the moved clock of a worker is behind. */
   clockBehindS?: ((worker: number) => number) | undefined;
-  /** Further environment of a worker. */
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
   /** `again`: the faults that missed their jobs, which are worth another round. */
   play(testbed: RealTestbed): Promise<{ isHealthy: boolean; again?: Step | undefined }>;
@@ -83,7 +80,6 @@ export async function until(
 
 const DAY_MS = 86_400_000;
 
-/** One fault, written in the fault language. */
 export function parseFault({ plan, topology, servers }: RealTestbed, text: string): PlannedFault {
   if (text.startsWith(RECEIVER_HANG)) {
     const trigger = { kind: "at", atMs: 0 } as const;
@@ -96,7 +92,7 @@ export function parseFault({ plan, topology, servers }: RealTestbed, text: strin
       forMs: PAST_CLIENT_TIMEOUT_MS,
     };
   }
-  // The program got its wrong clock when it started, so this one fault inside a worker needs no worker of Holdfast.
+  // `worker-clock` is allowed for the user's program, because its offset is set through the environment at start-up.
   const context = {
     ...makeFaultContext({
       workers: plan.workers,
@@ -112,7 +108,6 @@ export function parseFault({ plan, topology, servers }: RealTestbed, text: strin
 
 type DriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs" | "signal" | "fulfilled">;
 
-/** A driver for faults on this testbed. */
 export function driverOf(testbed: RealTestbed, options: DriverOptions): ReturnType<typeof driveFaults> {
   const { servers, workers, journal, observation } = testbed;
   const { topology, proxy, postgres } = servers;
@@ -132,7 +127,6 @@ export interface InjectedFault {
   id: string;
   /** Resolves when the fault is in force, or over. */
   begun: Promise<unknown>;
-  /** Resolves when it has been healed. Never rejects. */
   over: Promise<void>;
 }
 
@@ -161,7 +155,7 @@ export const RECEIVER_HANG = "receiver-hang";
 /** Longer than the 10 s after which many clients give up. */
 export const PAST_CLIENT_TIMEOUT_MS = 11_000;
 
-/** Only this kind of run has a receiver, so the fault language does not know this fault. */
+/** Defined here instead of in the fault registry, because only `--effect-http` has a receiver. */
 const receiverHang = ({ effects }: Observation): FaultDefinition => ({
   name: RECEIVER_HANG,
   summary: "The receiver of effects carries requests out, and does not answer",

@@ -1,3 +1,4 @@
+// The baseline of a run that moves its clocks. It finds out how early the workers must start, and then plays two ticks in a row.
 import { UsageError } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
 import { explainFixedProcesses } from "../../program/fixed-clock.ts";
@@ -13,7 +14,7 @@ import { describeFixedClock, SHORT_TICKS_REMEDY } from "./ticks.ts";
 
 /** The first ticks wait at least this long for their effect. */
 const FIRST_EFFECT_MS = 15_000;
-/** A lead that was just enough once may not be enough the next time. So it grows by half, and at most by this. */
+/** The measured start-up lead time gets a safety margin of 50%, up to this limit. */
 const LEAD_MARGIN_MS = 6_000;
 
 /** @throws UsageError if the program does not follow the moved clock */
@@ -23,7 +24,7 @@ export async function playBaselineTicks(testbed: RealTestbed, ticks: MovedTicks)
   tickProfile.claims = findTickClaims(first.requests, first.tick.opensNs, first.effects[0]!);
   tickProfile.leadMs += Math.min(tickProfile.leadMs / 2, LEAD_MARGIN_MS);
   let [before, last] = [first, await ticks.play()];
-  // A tick that did not count must not hide a job that runs only at every second one.
+  // Require two consecutive ticks, or a job that runs only on every second tick would pass.
   while (last.effects.length > 0 && last.tick.wallMs - last.tick.gapMs !== before.tick.wallMs)
     [before, last] = [last, await ticks.play()];
   tickProfile.endMs = last.tick.wallMs;
@@ -53,7 +54,7 @@ async function findLead(testbed: RealTestbed, ticks: MovedTicks): Promise<Played
     const isSilent = played.effects.length === 0;
     if (isSilent) refuseFixedClock(ticks);
     tickProfile.runMs = measureRunMs(played);
-    // A late effect may be one that the program has whenever it starts. With a longer lead, that one comes before the tick.
+    // A late effect may be a run at start-up. A longer lead time moves such a run before the tick.
     const mayBeStarting = isSilent || tickProfile.runMs > tickProfile.leadMs / 2 || hasUnstartedWorker(testbed, played);
     const counts = !mayBeStarting || !ticks.lengthenLead();
     ticks.close(tick, counts);
@@ -62,7 +63,7 @@ async function findLead(testbed: RealTestbed, ticks: MovedTicks): Promise<Played
   }
 }
 
-/** Whether a worker has shown no sign of life while another of its role has. Had it been there, it might have done the job again. */
+/** Whether a worker may not have started yet, unlike others of its role. Its absence could hide a duplicate. */
 function hasUnstartedWorker({ plan, servers }: RealTestbed, { effects }: PlayedTick): boolean {
   // The run does not know which workers are behind these connections.
   if (effects.length > 1 || servers.connected.has(0) || servers.isPostgresUsed) return false;
@@ -70,7 +71,7 @@ function hasUnstartedWorker({ plan, servers }: RealTestbed, { effects }: PlayedT
   return listRoles(plan).some(({ workers }) => workers.some(isThere) && !workers.every(isThere));
 }
 
-/** Behind a script, only the running processes show what the program is.  */
+/** Refuses a program whose clock cannot be moved. It checks the running processes, because the command may be a wrapper script. */
 function refuseFixedClock(ticks: MovedTicks): void {
   const reason = explainFixedProcesses(ticks.listProcesses());
   if (reason === undefined) return;

@@ -9,7 +9,7 @@ import type { PlannedTrial } from "./steps.ts";
 /** A pause or an outage lasts until the other workers are done with a short job. */
 const ACROSS_TICK_MS = 5_000;
 const SKEW_S = 2;
-/** A kill follows so many of the last claims of a role. */
+/** How many of a role's last claim commands get a kill. */
 const KILLED_CLAIMS = 3;
 
 const OTHER_FAULTS_LEFT_OUT =
@@ -30,7 +30,7 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
     const own = claims.filter(({ worker }) => workers.includes(worker));
     const [first] = own;
     const target = `target=worker:${workers[0]}`;
-    /** @param parameters end with the kind of the target, whose number the aim adds */
+    /** @param parameters end with `target=worker` or `target=client`, to which the worker's number is appended */
     function atClaim(claim: TickClaim, fault: string, parameters: string, more: Partial<Aim> = {}): PlannedTrial {
       const aim: Aim = {
         at: "take",
@@ -71,7 +71,6 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
   ];
 }
 
-/** What these trials cannot show. */
 export const listLeftOutOfTicks = ({ ticks }: Profile): string[] => [
   OTHER_FAULTS_LEFT_OUT,
   ...(ticks?.claims.length ? [] : ["faults between claim and work (no write was seen between a tick and its effect)"]),

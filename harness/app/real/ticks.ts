@@ -17,7 +17,7 @@ export const SHORT_TICKS_REMEDY = "let the job run every 10s or more often in th
 export const describeFixedClock = (why: string): string =>
   `--due: a real run cannot move the clocks to the next tick, because ${why}.`;
 
-/** The longest wait for a tick, in milliseconds. Undefined: a real run can wait for each tick. */
+/** The longest wait for a tick, in milliseconds. Undefined if a real run can wait for each tick. */
 export function findLongGap(plan: AppPlan): number | undefined {
   const timetable = findTimetable(plan);
   if (!timetable) return undefined;
@@ -64,7 +64,7 @@ export async function makeRedisFollow(clock: MovedClock, redis: RedisInstallatio
 const makeUnavailable = (why: string, remedy: string): UnavailableError =>
   new UnavailableError(`${describeFixedClock(why)} ${remedy}, or ${SHORT_TICKS_REMEDY}.`, { code: "NO_FAKETIME" });
 
-/** How long to wait with the start of the workers. A period begins with them, so that `setInterval` and cron both follow it. */
+/** Delays the workers' start until a period boundary, so that `setInterval` and cron schedules line up with it. */
 export function findStartDelayMs(plan: AppPlan): number {
   const timetable = findTimetable(plan);
   return timetable && "periodMs" in timetable ? findNextTick(timetable, Date.now()) - Date.now() : 0;

@@ -9,7 +9,7 @@ import type { AppServers } from "./servers.ts";
 interface TrafficListeners {
   /** @param atNs when the server executed the command. No two commands have the same time, so that their order is kept. */
   onStep(step: LockStep, atNs: number): void;
-  /** Every command of the program that a server executed, also those of scripts. */
+  /** Every command of the program that a server executed, including those of scripts. */
   onExecuted(command: SeenCommand, atNs: number): void;
   /**
    * A command that a client sent. Worker 0: an unknown client. It may still be a worker, because the proxy can report a connection after its
@@ -56,7 +56,7 @@ export async function watchTraffic(
         const { serverMs, db, client, words } = read;
         const nowNs = now();
         const differenceMs = nowNs / 1e6 - serverMs;
-        // No line is read this late. So the server's clock has jumped.
+        // A larger delay means that the server's clock has jumped, so recalibrate.
         if (differenceMs < leastMs || differenceMs > leastMs + MAX_LATE_MS) leastMs = differenceMs;
         const atNs = Math.max(lastNs + 1, nowNs - Math.round((differenceMs - leastMs) * 1e6));
         lastNs = atNs;

@@ -11,7 +11,6 @@ import type { ObservedRound } from "./read-round.ts";
 
 export interface EndedLease {
   event: AppEvent;
-  /** As a part of a sentence. */
   text: string;
   evidence: Evidence[];
   /**
@@ -43,7 +42,7 @@ export function readEndedLeases(round: ObservedRound, stated: UserAssumptions): 
   });
 }
 
-/** The run holds replies back to aim a fault, before the fault is recorded. Older histories do not say since when. */
+/** When the run began to hold replies, which precedes the recorded fault. Returns 0 for older histories without that mark. */
 function findFaultsBeginNs(events: readonly AppEvent[]): number {
   if (events[0]?.round === 1) return Number.POSITIVE_INFINITY;
   return listMarks(events, "faults-begin")[0]?.atNs ?? 0;
@@ -64,7 +63,7 @@ function describeOverrun({ hold, sign }: Overrun, round: ObservedRound): Pick<En
   const acts = [sign, ...(rival ? [rival] : [])].flatMap(
     (holder) => effects.find((effect) => processOf(effect) === processOf(holder)) ?? [],
   );
-  // A late comparison of the token is a release that failed.
+  // Show a token check after the expiry as a failed release.
   const late: Evidence = { ...sign, phase: sign.op === "release" ? "fail" : sign.phase, note: "its lease has ended" };
   return { text, evidence: [...eventsOfHold(hold), ...(rival ? [rival] : []), ...acts, late] };
 }

@@ -31,7 +31,7 @@ export function whichJobs(count: number, names: readonly string[]): string {
 /** `worker 2`, or `api 2` if the program has roles. */
 export const who = ({ worker, role = "worker" }: Actor): string => (worker === 0 ? "a worker" : `${role} ${worker}`);
 
-/** A fault as a part of a sentence: `the test paused worker 1 for 31 s`. */
+/** A fault as part of a sentence: `the test paused worker 1 for 31 s`. */
 export function whatHappened({ name, effects, workers, role, startNs, endNs }: AppFault): string {
   const worker = who({ worker: workers[0] ?? 0, role });
   const lasted = duration(endNs - startNs);
@@ -50,17 +50,16 @@ export function whatHappened({ name, effects, workers, role, startNs, endNs }: A
   return `the test injected ${name}${endNs - startNs > 1e8 ? ` for ${lasted}` : ""}`;
 }
 
-/** One fault in words, or several by their names. */
 export const whatHappenedIn = (faults: readonly AppFault[]): string =>
   faults.length === 1 && faults[0]
     ? whatHappened(faults[0])
     : `the test injected ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
 
-/** The command after which a process died. Undefined: it sent none, or the history does not have it. */
+/** The command after which a process died. Undefined if it sent none, or the history does not have it. */
 export const findLastCommand = (events: readonly AppEvent[], death: AppEvent): string | undefined =>
   listWorkerEvents(events, "last-command").find((event) => processOf(event) === processOf(death))?.detail.command;
 
-/** The end of a process as a part of a sentence. */
+/** The end of a process as part of a sentence. */
 export function howEnded(end: WorkerEvent<"killed" | "stopping" | "crashed">, name = who(end)): string {
   if (end.outcome === "killed") return `the test killed ${name}`;
   if (end.outcome === "stopping") return `the test told ${name} to end`;
@@ -101,7 +100,7 @@ export function holdsOfJob(
       return during.length === 1 ? during : [];
     });
   const own = [() => byId, byName, alone].reduce<SeenHold[]>((found, find) => (found.length > 0 ? found : find()), []);
-  // The worker that got a lock next shows when it was lost.
+  // Include the next holder, whose acquire shows when the lock was lost.
   const all = own.flatMap((hold) => (hold.next && hold.release?.worker !== hold.worker ? [hold, hold.next] : [hold]));
   return [...new Set(all)].sort((a, b) => a.grant.atNs - b.grant.atNs);
 }

@@ -24,10 +24,9 @@ import type { ObservedRound } from "./read-round.ts";
 export interface SeenIncident extends Incident {
   check: string;
   class: string;
-  /** What happened, as a part of a sentence. */
+  /** What happened, as part of a sentence. */
   text: string;
   evidence: readonly Evidence[];
-  /** The output of the command that failed. */
   lines: readonly string[];
 }
 
@@ -35,12 +34,11 @@ type FoundIncident = Pick<SeenIncident, "text" | "isUnavoidable"> &
   Partial<Pick<SeenIncident, "evidence" | "lines" | "class">> & { event: AppEvent };
 
 interface IncidentCheck {
-  /** The name of the property. */
   name: string;
   check: string;
   class: string;
   found: FoundIncident[];
-  /** Absent: it needs only that the program did some work. */
+  /** The evidence for a pass. By default, any work by the program is enough. */
   support?: Support;
   inconclusiveReason?: string | undefined;
   guesses?: Guess[];

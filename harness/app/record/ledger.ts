@@ -17,13 +17,12 @@ import type { WorkUnit } from "../judge/record.ts";
 import { type Downtime, readTickLedger } from "./tick-ledger.ts";
 
 export interface LedgerOptions {
-  /** Absent: the events are those of the baseline. */
+  /** Absent if the events are those of the baseline. */
   names?: JobNames | undefined;
-  /** The id of the trial. */
   trial?: number;
-  /** Work that the same processes have done before these events. If it has another effect now, it is in this ledger, too. */
+  /** Jobs that these processes did earlier. A further effect of one is recorded here as a duplicate. */
   earlier?: readonly WorkUnit[];
-  /** They excuse a tick at which no worker could run. */
+  /** Periods in which workers were down, and may miss a tick. */
   downtimes?: readonly Downtime[];
 }
 
@@ -40,7 +39,7 @@ export function readLedger(
 ): { units: WorkUnit[]; guess: Guess | undefined } {
   if (findTimetable(plan)) return { units: readTickLedger(plan, events, trial, downtimes), guess: undefined };
   const before = new Map(earlier.filter(({ effects }) => effects.length > 0).map((unit) => [`${unit.name}`, unit]));
-  // The batch of the baseline is the measure of all later ones, so it has no units of its own.
+  // The baseline's batch defines which jobs later batches should have, so nothing is expected of it.
   const { batch, ...learned } = names ?? { ...learnJobNames(plan, events), batch: undefined };
   const matching = chooseMatching(plan, { batch, ...learned }, events, new Set(before.keys()));
   const offered = readOffers(events, [...(batch ?? [])]).map(
@@ -66,14 +65,14 @@ export function readLedger(
     return unit;
   }
   for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
-    // A batch with the same names may be offered again, so a known name may still fill a unit of its own.
+    // A later batch may reuse job names, so a known name can still belong to a new job.
     const mayFill = matching.isByName || !(known.has(job) || before.has(job));
     const unit = (mayFill ? takeOpenUnit(job, atNs) : undefined) ?? known.get(job) ?? addUnasked(job, atNs);
     known.set(job, Object.assign(unit, { name: job }));
     unit.effects.push({ atNs, worker, incarnation, text: detail.text, harmless: outcome === "fenced" });
   }
 
-  // A request that the receiver has ignored names a job that has no effect.
+  // A request that was ignored for a shared idempotency key identifies a lost job.
   for (const { atNs, detail } of listWorkerEvents(events, "shared-key")) {
     if (known.has(detail.job)) continue;
     const [name] = matching.isByName ? matching.findJobs(detail.job) : [];
@@ -85,7 +84,7 @@ export function readLedger(
   return { units: [...offered, ...unasked, ...ofClient], guess: matching.guess };
 }
 
-/** Gives the unit that an effect with this name fills. Undefined: there is none without an effect. */
+/** Finds the submitted job that an effect belongs to, among those that have none yet. */
 type TakeOpenUnit = (effect: string, atNs: number) => WorkUnit | undefined;
 
 function matchByName(offered: readonly WorkUnit[], { findJobs }: Matching): TakeOpenUnit {
@@ -96,7 +95,7 @@ function matchByName(offered: readonly WorkUnit[], { findJobs }: Matching): Take
   };
 }
 
-/** Effects come in the order of time. Accepted work is filled first. */
+/** Matches effects, in time order, to jobs without one. Accepted jobs are preferred. */
 function matchByCount(offered: readonly WorkUnit[], { isStray }: Matching): TakeOpenUnit {
   const open: WorkUnit[] = [];
   let next = 0;

@@ -8,7 +8,6 @@ import type { Attempt, TrialKind } from "../judge/record.ts";
 
 const list = z.array(z.coerce.string()).catch([]);
 
-/** Work did not resume. */
 const stuckSchema = z.object({
   boundMs: z.number().optional(),
   longTimeoutMs: z.number().optional().catch(undefined),
@@ -29,7 +28,7 @@ export function readEvents(stored: readonly HistoryEvent[], faults: readonly Fau
   return added.length === 0 ? events : [...added, ...events].sort((a, b) => a.atNs - b.atNs);
 }
 
-/** A round in which work was stuck ended with `gave-up`. A warning was a mark. */
+/** Older histories ended a stuck round with `gave-up`, and stored warnings as round events. */
 function rename(event: HistoryEvent): HistoryEvent {
   if (event.op !== "round") return event;
   if (event.outcome === "warning") return { ...event, op: "worker" };
@@ -44,7 +43,7 @@ function addBatchStart(events: readonly AppEvent[]): AppEvent[] {
   return [{ atNs, round, arm, worker: 0, op: "arrive", phase: "invoke", detail: {} }];
 }
 
-/** Each fault is a trial. The marks `stuck` and `retried` are attempts. Without them, the first work after the faults is a probe. */
+/** Builds trial events for an old history: one trial per fault, and one recovery attempt per `stuck` or `retried` event. */
 function makeTrialMarks(
   stored: readonly HistoryEvent[],
   events: readonly AppEvent[],

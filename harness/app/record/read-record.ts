@@ -18,7 +18,6 @@ import { readLedger } from "./ledger.ts";
 import { type AppFault, type IndexedRound, indexRounds, type ParsedRound, readLocks } from "./read-round.ts";
 import type { Downtime } from "./tick-ledger.ts";
 
-/** A trial with the events of its round, and the faults that it injected. */
 export interface RecordedTrial extends Trial {
   events: IndexedRound;
   faults: readonly AppFault[];
@@ -37,7 +36,7 @@ interface RoundRecord {
   guesses: (Guess | undefined)[];
 }
 
-/** So many wrong jobs of a round are diagnosed. The run records the commands of no more. */
+/** The maximum number of failed jobs per round whose commands are recorded and diagnosed. */
 export const MAX_DIAGNOSED_JOBS = 50;
 
 /** Reads the ledger, the trials and the incidents from a history. */
@@ -80,7 +79,7 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
   };
 }
 
-/** Whether a lock is that of a job matters only if a worker has deleted that of another. */
+/** The guesses about job locks that can change the verdict: those about locks that another worker deleted. */
 function listLockGuesses(plan: AppPlan, rounds: readonly IndexedRound[]): Guess[] {
   const stolen = rounds.flatMap(({ events }) => seenHolds(events)).filter(({ isStolen }) => isStolen);
   const patterns = new Set(stolen.map(({ key }) => keyPattern(key)));
@@ -93,7 +92,6 @@ const ownsRecovery = ({ sharesWith }: Trial): boolean => sharesWith === undefine
 const hasUserFaults = ({ marks }: IndexedRound): boolean =>
   marks("step").every(({ detail }) => detail.name === GIVEN_STEP);
 
-/** What all trials of a round have in common. */
 function describeRound(plan: AppPlan, round: IndexedRound) {
   const { stalls, guess } = findStalls(round.events, round.holds, plan.assume);
   const common = { round: round.round, events: round, stalls, isComplete: round.marks("drained").length > 0 };
@@ -106,7 +104,7 @@ const undoneIn = (round: IndexedRound): readonly string[] => round.marks("copies
 function readBaseline(plan: AppPlan, round: IndexedRound): RoundRecord {
   const { units, guess } = readLedger(plan, round.events);
   const { common, stallGuess } = describeRound(plan, round);
-  // The effects of this batch are the measure of all later ones, so the ledger cannot show a loss in it.
+  // The ledger cannot detect a loss in the baseline's batch, whose size is unknown, so use the jobs seen in Redis.
   const undone = plan.work.from === "command" && !units.some(isUndone) ? undoneIn(round) : [];
   const missed =
     undone.length > 0
@@ -190,7 +188,7 @@ function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: r
   return Math.max(inJob.length, hasHarm && faults.length > 0 ? 1 : 0);
 }
 
-/** Marks the undone work that has a row, from which the program may yet bring it back. */
+/** For histories before 0.6: marks the missing jobs that may still wait in a table. */
 function noteRows(round: IndexedRound, units: readonly WorkUnit[]): void {
   const claims = round.marks("claims")[0]?.detail;
   if (!claims) return;
@@ -199,7 +197,7 @@ function noteRows(round: IndexedRound, units: readonly WorkUnit[]): void {
   for (const unit of units) if (isUndone(unit) && !unit.tick && (claims.isQueue || wroteRow(unit))) unit.inRow = claims;
 }
 
-/** A fault of one worker spares the others. A wrong clock stops nobody, and a stall of the machine everybody. */
+/** When workers could not work: during faults other than clock skew, and during machine stalls. */
 const listDowntimes = ({ faults }: IndexedRound, stalls: Trial["stalls"]): Downtime[] => [
   ...faults.filter(({ name, healed }) => healed && name !== "worker-clock"),
   ...stalls.map((stall) => ({ ...stall, workers: [] })),
@@ -209,7 +207,7 @@ const hasRequestedDataLoss = (round: IndexedRound): boolean =>
   hasUserFaults(round) &&
   round.faults.some(({ effects, injected }) => effects.takesKeys && injected?.outcome !== "observed");
 
-/** Which of several overlapping trials did the harm. The diagnosis chooses only among those whose harm counts alike. */
+/** Attributes a failed job to one of several overlapping trials. Only an effect during a shutdown attributes it to a graceful one. */
 function findTrial(unit: WorkUnit, trials: readonly RecordedTrial[], mayDiagnose: boolean): RecordedTrial | undefined {
   const isEnding = ({ process, startNs }: AppFault) =>
     unit.effects.some((effect) => processOf(effect) === process && effect.atNs > startNs);
@@ -223,7 +221,7 @@ function findTrial(unit: WorkUnit, trials: readonly RecordedTrial[], mayDiagnose
 /** A worker that has worked this recently is busy, ns. */
 const BUSY_NS = 1e9;
 
-/** Whether a fault that the user has timed met any work. One of an instant is met by the work that follows. */
+/** Whether a fault from `--faults` overlapped any work. An instantaneous server fault counts, since it affects later work. */
 function hitsWork(
   plan: AppPlan,
   fault: AppFault,
@@ -233,7 +231,7 @@ function hitsWork(
   const { process, startNs, endNs } = fault;
   if (units.some((unit) => isRepeated(unit) || isUndone(unit))) return true;
   const isNear = ({ atNs }: AppEvent) => atNs > startNs - BUSY_NS && atNs < endNs + BUSY_NS;
-  // With moved clocks, nothing happens between two ticks. A worker that has ended just before one is still away.
+  // With moved clocks, work happens only at ticks. A worker that was killed just before a tick is still down at it.
   const awayNs = process === undefined ? 0 : BUSY_NS;
   if (listMarks(events, "tick-over").length > 0)
     return units.some(({ offeredNs, effects }) => intersects(fault, offeredNs - awayNs, effects[0]!.atNs + BUSY_NS));
@@ -251,7 +249,7 @@ function hitsWork(
   );
 }
 
-/** The healing of a trial. Undefined: it never began. */
+/** The healing of a trial. Undefined if it never began. */
 export function readHealing({ assume, recoverWithinMs }: AppPlan, events: readonly AppEvent[]): Healing | undefined {
   const [healing] = listMarks(events, "healing");
   const attempts = listMarks(events, "attempt").map(({ detail: { after, probe, waiting } }): Attempt => {

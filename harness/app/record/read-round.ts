@@ -18,19 +18,16 @@ import { beforeSecondBatch } from "../infer/job-names.ts";
 import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "../infer/locks.ts";
 import { readEvents } from "./older-history.ts";
 
-/** A fault as it happened. */
 export interface AppFault extends FaultWindow {
-  /** The process that it hit, such as `2.1`. Undefined: it is no fault of a worker. */
+  /** The process that it hit, such as `2.1`. Undefined if it is no fault of a worker. */
   process: string | undefined;
   role: string | undefined;
 }
 
-/** A round, as far as incidents are read from it. A run in virtual time has this much, too. */
+/** The part of a round that incident checks need. Both real and virtual runs provide it. */
 export interface ObservedRound {
   events: readonly AppEvent[];
-  /** The holds of the locks of jobs. */
   holds: readonly SeenHold[];
-  /** What the reports call a worker. */
   nameWorker(worker: number): string;
   /** Whether the test paused or killed this worker between two moments. */
   wasInterrupted(worker: number, fromNs: number, toNs: number): boolean;
@@ -44,13 +41,12 @@ export interface IndexedRound extends ObservedRound {
   commands: ReadonlyMap<string, readonly CommandEvent[]>;
   marks<Name extends MarkName>(name: Name): Mark<Name>[];
   workerEvents<Name extends WorkerEventName>(name: Name): WorkerEvent<Name>[];
-  /** The end of a process: the signal if the run ended it. */
+  /** The event that ended a process: our signal, or its own crash. */
   endOf(process: string): WorkerEvent<"killed" | "stopping" | "crashed"> | undefined;
-  /** True: the workers report their effects themselves, so a report can be lost with its worker. */
+  /** True if the workers report their effects themselves, so a report can be lost with its worker. */
   hasSelfReportedEffects: boolean;
 }
 
-/** A stored round whose events have their types. */
 export interface ParsedRound {
   round: number;
   events: readonly AppEvent[];

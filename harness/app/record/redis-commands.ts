@@ -8,7 +8,7 @@ export interface Command {
   /** The arguments that may be a job or a part of it. */
   values: readonly string[];
   does: "reads" | "moves" | "removes";
-  /** Only a statement of PostgreSQL has it: its text without values, in a few words. */
+  /** For SQL only: a short form of the statement without its values. */
   kind?: string;
 }
 
@@ -21,7 +21,6 @@ export interface Request {
   incarnation: number;
   /** One command, or all commands of a transaction. Only those with keys. */
   commands: readonly Command[];
-  /** The strings in the reply. */
   texts: readonly string[];
   /** The reply, if it is a number, null or an error. */
   value?: number | "null" | "error" | undefined;

@@ -4,14 +4,14 @@ import { classifyStatement, showStatement } from "../../postgres/statement-log.t
 import type { AnsweredBatch } from "../../postgres/statement-watch.ts";
 import { type Command, kindOf, onlyReads, type Request } from "./redis-commands.ts";
 
-/** Its keys are tables. Its value is the number of its rows, or `null` if it met none. */
+/** An SQL statement as a request: `keys` are tables, and `value` is the row count, or `null` for no rows. */
 export interface Statement extends Omit<Request, "atNs" | "worker" | "incarnation"> {
-  /** The text, with the values in place of the parameters. */
+  /** The text, with the values instead of the parameters. */
   sql: string;
   rows: readonly (readonly string[])[];
   /** False: what it changed is undone if its worker dies now. */
   isCommitted: boolean;
-  /** For a COMMIT: the statements of its transaction that met rows. */
+  /** For a COMMIT: the statements of its transaction that matched rows. */
   parts: readonly Statement[];
 }
 
@@ -104,7 +104,7 @@ function findTables(code: string): string[] {
   return findNames(TABLE).filter((name) => !queries.includes(name));
 }
 
-/** A COMMIT is known by what it makes last. Undefined: the transaction changed nothing. */
+/** Describes a COMMIT by the writes that it commits. Undefined if there were none. */
 function makeCommit(parts: readonly Statement[]): Statement | undefined {
   const writes = parts.filter((part) => !onlyReads(part));
   const first = writes[0]?.commands[0];

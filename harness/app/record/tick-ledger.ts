@@ -43,7 +43,7 @@ export function readTickLedger(
     const isAtStart = moves.some((move) => latest.offeredNs < move.atNs && move.atNs < atNs);
     if (!isCounted(latest)) continue;
     const harmless = outcome === "fenced";
-    // Where each run has had a name of its own, a known name tells a repeat from a late run.
+    // If each run has a unique name, a name that was seen before means a duplicate and not a late run.
     const named = harmless || (areNamesOfRuns && byName.size > 1) ? byName.get(job) : undefined;
     const open = units.findLast((one) => one.offeredNs <= atNs && one.effects.length === 0 && isCounted(one));
     if (isAtStart && !open) continue;

@@ -47,7 +47,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
   const assumptions = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
   const { harms, refusals, ...judgement } = judgeApp(record);
-  // What the user can mend in their own code comes first.
+  // What the user can fix in their own code comes first.
   const rank = (harm: Harm) => (findLibraryDefect(harm, record) ? 1 : 0);
   const violations = harms.filter(({ excuse }) => !excuse).sort((a, b) => rank(a) - rank(b));
   const crashes =
@@ -141,7 +141,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
 const joinFirstMessagePerCheck = (findings: readonly { check: string; message: string }[]): string =>
   [...groupBy(findings, ({ check }) => check).values()].map(([first]) => first!.message).join(" ");
 
-/** The first two refusals of a round as one sentence, if it has any. Their times tell a service that refuses at once from one that begins to. */
+/** Quotes the first two rejected requests with their times, which show whether the service rejected them from the start. */
 function quoteRefusals({ events, nameWorker }: IndexedRound): string[] {
   const answers = listAnswers(events);
   const refusals = answers.filter(({ phase }) => phase === "fail").slice(0, 2);

@@ -35,7 +35,7 @@ export function findAssumptions(
   return [...decisive, ...findUsedAllowances(record), ...findAbandonedRows(record), ...(retries ? [retries] : [])];
 }
 
-/** A job in a row counts as lost when the wait is over, although a timer that the run never saw might bring it back. */
+/** For histories before 0.6, which called a job in a table lost without moving the clocks. */
 function findAbandonedRows(record: AppRecord): Assumption[] {
   if (record.hasOwnBound || !record.ledger.some(({ inRow }) => inRow)) return [];
   const losses = judgeApp(record).harms.filter(({ kind, excuse }) => kind === "lost" && !excuse);
@@ -50,7 +50,7 @@ function findAbandonedRows(record: AppRecord): Assumption[] {
 
 const HYPOTHETICAL_STATE_TEXTS = { held: "would hold", violated: "would be violated", "not tested": "would be open" };
 
-/** How the properties would change. One that only comes or goes, and holds, changes no verdict. */
+/** How the properties would change under the opposite guess. A passing property that appears or disappears is ignored. */
 function listChanges(record: AppRecord, opposite: AppRecord): string[] {
   const readStates = (read: AppRecord) => new Map(judgeApp(read).properties.map(({ name, state }) => [name, state]));
   const [now, otherwise] = [readStates(record), readStates(opposite)];
@@ -61,7 +61,7 @@ function listChanges(record: AppRecord, opposite: AppRecord): string[] {
   });
 }
 
-/** The guesses without which a trial would have been over before the program recovered. */
+/** The guessed extensions of the recovery deadline that a trial needed in order to pass. */
 function findUsedAllowances({ trials, ledger, eventsOf }: GuessedRecord): Assumption[] {
   const used = new Map<string, Assumption>();
   for (const { id, round, healing, tolerated } of trials) {

@@ -11,7 +11,7 @@ import type { IndexedRound } from "../record/read-round.ts";
 const MAX_DEATHS = 6;
 const MAX_FURTHER_KEYS = 3;
 
-/** The workers that the run ends after the first attempt, to try new ones, are no cause. */
+/** The end of the first recovery attempt. Later worker deaths come from our own restarts, and are not causes. */
 const findEndOfTrialNs = ({ marks }: IndexedRound): number =>
   (marks("attempt")[0] ?? marks("healed")[0])?.atNs ?? Infinity;
 

@@ -12,7 +12,7 @@ import type { IndexedRound } from "../record/read-round.ts";
 export const OUTLASTS_GRACE =
   "The program, or a process that it started, did not end within its grace after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.";
 
-/** A process that ends within this time after SIGTERM has waited for nothing. */
+/** A process that exits this soon after SIGTERM did not drain its jobs. */
 const IMMEDIATE_EXIT_NS = 10e6;
 
 export function describeStop({ startNs, endNs, wasKilled }: Stop, name: string): string {
@@ -21,7 +21,7 @@ export function describeStop({ startNs, endNs, wasKilled }: Stop, name: string):
   return `${name} got SIGTERM, and ended ${tookNs < IMMEDIATE_EXIT_NS ? "at once" : `${duration(tookNs)} later`}`;
 }
 
-/** @param key the lock of the job that the process had when it ended. Absent: the job has no lock */
+/** @param key the lock of the job that the process had when it ended. Absent if the job has no lock */
 export function describeCutJob(stop: Stop, name: string, key?: string): string {
   const when = key === undefined ? "before its job had an effect" : `while it still held ${cut(key, 80)}`;
   const advice = stop.wasKilled
@@ -30,11 +30,10 @@ export function describeCutJob(stop: Stop, name: string, key?: string): string {
   return `A deploy cuts a job off: ${describeStop(stop, name)}, ${when}. ${advice}`;
 }
 
-/** The first job that a mere deploy cut off in a real run. Another fault may leave a lock behind, too, so its round does not count. */
+/** Describes the first job that SIGTERM interrupted. Rounds with other faults are skipped, since those can leave locks behind too. */
 export function findCutJob(trials: readonly RecordedTrial[]): string | undefined {
   const leaderLocks = seenLocks(trials[0]?.events.events ?? []).filter(({ isLeaderLock }) => isLeaderLock);
-  // A key that also stays without any fault, such as the claim of a tick, shows no job that was cut off.
-  // Only the baseline's first half counts, because its own end may cut jobs off.
+  // Ignore keys that the baseline never releases either, such as tick claims. Use only its first half, since its own shutdown interrupts jobs.
   const { holds = [] } = trials[0]?.events ?? {};
   const kept = holds.slice(0, Math.ceil(holds.length / 2)).filter(({ release }) => !release);
   const lasting = [...leaderLocks.map(({ name }) => name), ...kept.map(({ key }) => keyPattern(key))];
@@ -58,7 +57,7 @@ function diedBeforeEffect({ marks, workerEvents, events }: IndexedRound, stop: S
   const exit = workerEvents("exited").find((event) => processOf(event) === processOf(stop));
   if (!inJob || heldSinceNs === undefined || keys?.length || !exit?.detail.signal) return false;
   const later = listEffects(events).filter(({ atNs }) => atNs > heldSinceNs);
-  // An effect without a worker may be that of this job.
+  // An effect from an unknown worker could be this job's, so it rules the warning out.
   return later.length > 0 && later.every((effect) => effect.worker > 0 && processOf(effect) !== processOf(stop));
 }
 

@@ -42,7 +42,7 @@ export function diagnose(whole: IndexedRound, unit: WorkUnit): JobDiagnosis {
   if (unit.tick) return diagnoseTick(whole, unit, name);
   const ignored = whole.workerEvents("shared-key").find(({ detail }) => detail.job === name);
   if (ignored && seen.length === 0) return diagnoseSharedKey(whole, ignored);
-  // Other batches may have a job of the same name. A repeat may then be that of an earlier one, which a fault has hit.
+  // If batches reuse job names, the duplicate may belong to an earlier batch that a fault hit.
   const isReused = whole.events.some(
     ({ op, job, atNs }) => op === "effect" && job === name && !seen.some((one) => one.atNs === atNs),
   );
@@ -73,7 +73,6 @@ function diagnoseTick(round: IndexedRound, unit: WorkUnit, name: string): JobDia
   );
 }
 
-/** @param name what the report calls the worker */
 export const describeSharedKey = ({ detail }: WorkerEvent<"shared-key">, name: string): string =>
   `Different jobs share one Idempotency-Key: ${name} sent "${detail.key}" for ${detail.job}, after it had been used for ${detail.firstJob}. A receiver carries out only the first of these requests.`;
 
@@ -137,7 +136,7 @@ function lostLock({ faults, endOf, workerEvents }: IndexedRound, lost: SeenHold)
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
-  // A fault that healed in time left the worker a chance to renew. So the one that lasted until the latest moment comes first.
+  // Blame the fault that lasted closest to the expiry, since earlier ones left time to renew the lock.
   const during = faults
     .filter((one) => isInterruption(one) && one.startNs < endNs && one.endNs >= renewal.atNs)
     .sort((a, b) => Math.min(b.endNs, endNs) - Math.min(a.endNs, endNs));
@@ -171,7 +170,7 @@ function classOf({ name, effects }: AppFault): string {
   return effects.server === undefined ? "connection lost" : "Redis away";
 }
 
-/** Without a lock: a fault that hit a process after it had got the job, and before it said anything more about it. */
+/** For queues without locks: finds a fault that hit a worker between its last command for the job and the redelivery. */
 function takenFrom(
   round: IndexedRound,
   effects: readonly [EffectEvent, EffectEvent],
@@ -212,7 +211,7 @@ function addedTwice(commands: readonly CommandEvent[], holds: readonly SeenHold[
   const second = adds.find((one, index) => adds.slice(0, index).some((other) => placeOf(other) === placeOf(one)));
   const first = adds.find((one) => second && placeOf(one) === placeOf(second));
   if (!first || !second) return undefined;
-  // An API also adds twice, when a request comes again. Only a process that had the job's lock has run it.
+  // The second enqueue came from a repeated job only if both processes held the job's lock. Otherwise it may be a retried API request.
   const isFromJob = [first, second].every((add) =>
     holds.some(({ grant }) => processOf(grant) === processOf(add) && grant.atNs < add.atNs),
   );

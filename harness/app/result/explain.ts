@@ -18,11 +18,10 @@ import { findLibraryDefect } from "./library-defect.ts";
 
 type Harm = JudgedHarm<SeenIncident>;
 
-/** A harm in words and events. */
 export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "evidence"> {
   check: string;
   count: number;
-  /** The trials of which one did it: several if their faults overlapped, and the events do not tell which. */
+  /** The trials that may have caused the failure. There are several only if their faults overlapped. */
   suspects: readonly RecordedTrial[];
 }
 
@@ -37,7 +36,7 @@ export function explain(harm: Harm, record: RunRecord): Explanation {
   const hasCause = ({ class: name }: JobDiagnosis) => !/^(unexplained|no effect)$/.test(name);
   const length = ({ evidence }: JobDiagnosis) =>
     new Set(evidence.flatMap(({ worker }) => worker || [])).size > 1 ? evidence.length : 1_000;
-  // The job with a cause, and with the shortest story of two workers, stands for all.
+  // Choose one job as the example, preferring a known cause and then the shortest timeline with two workers.
   const [best] = units
     .slice(0, MAX_DIAGNOSED_JOBS)
     .map((unit) => diagnose(trial.events, unit))
@@ -82,7 +81,7 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: Record
   const [first] = incidents as [SeenIncident];
   const faults = events.faults.filter(({ startNs }) => startNs <= first.atNs).slice(-6);
   const when = faults.length === 0 ? "There was no fault." : `Before that, ${whatHappenedIn(faults)}.`;
-  // A crash names its own command.
+  // A crash's message already includes the last command.
   const deaths = first.check === "crashes" ? "" : describeDeaths(events, { untilNs: first.atNs });
   return {
     check: first.check,
@@ -93,7 +92,6 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: Record
   };
 }
 
-/** What the attempt with new workers has shown. */
 export const RESTART_OUTCOME_MESSAGES: Partial<Record<Harm["kind"], string>> = {
   "stuck process": "New workers went on, so the processes were stuck, or slower than --recover-within allows.",
   "stuck data": "New workers did not go on either.",
@@ -138,7 +136,7 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
     waiting.length > 0 && `work was stuck in ${waiting.slice(0, 3).join(", ")}`,
   ];
   const failed = listAnswers(round.events).filter(({ phase }) => phase === "fail");
-  // A consumer makes sure that its group exists, and expects this error.
+  // BUSYGROUP is expected when a consumer creates a group that exists.
   const refusals = round.workerEvents("refused").filter(({ detail }) => !/^BUSYGROUP/.test(detail.text));
   const said = [...refusals, ...round.workerEvents("error"), ...failed, ...round.marks("producer")].filter(
     ({ atNs }) => atNs > healing.healedNs && atNs < endNs,
@@ -146,7 +144,7 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(
     (all) => all.at(-1)!,
   );
-  // Only an error that went on for long explains why work is stuck. It need not last to the end, because clients give up.
+  // Only errors that persist into the second half of the recovery time can explain stuck work.
   const errors = said
     .filter(({ atNs }) => atNs > healing.healedNs + (healing.boundMs * 1e6) / 2)
     .map((event) => (event.op === "worker" ? event.detail.text : ""))
@@ -211,7 +209,7 @@ function classifyErrors(errors: string): string {
 export const NOBODY_COULD_RUN =
   "A tick at which no server could run, as in an outage or a deploy of all servers, was not made up for.";
 
-/** The sentence of a harm that is a limit. Harms with the same excuse are told together. */
+/** Describes tolerated failures that have the same reason, in one message. */
 export function describeLimit(harms: readonly Harm[], record: RunRecord): string {
   const [harm] = harms as [Harm];
   const { kind, excuse, trial, property } = harm;
@@ -235,7 +233,7 @@ export function describeLimit(harms: readonly Harm[], record: RunRecord): string
     .join(" ");
 }
 
-/** The sentence for a job that came back only after the run had let an hour pass. */
+/** Describes a job that came back only after the run had moved time forward. */
 export function describeLongWait(waitedNs: number, events: readonly AppEvent[]): string {
   const [later] = listMarks(events, "waited-longer");
   if (later)

@@ -6,7 +6,7 @@ import type { RunRecord } from "../record/read-record.ts";
 import type { IndexedRound } from "../record/read-round.ts";
 import type { JobDiagnosis } from "./diagnosis.ts";
 
-/** Undefined: the harm may be the user's own. One stuck worker without the signs of the defect is enough for that, or one refused request. */
+/** Recognises a known library defect, but only if every stuck worker shows its signs and no request was rejected. */
 export function findLibraryDefect({ kind, trial, units }: Harm, { trials }: RunRecord): JobDiagnosis | undefined {
   if (kind !== "stuck process" || units.some(({ accepted }) => accepted === false)) return undefined;
   const round = trials[trial.id]!.events;

@@ -7,7 +7,6 @@ import type { Harm } from "../judge/record.ts";
 import { ledgerOfRound, measureRecovery } from "../judge/recovery.ts";
 import type { RecordedTrial, RunRecord } from "../record/read-record.ts";
 
-/** The row of a trial in the reports. */
 export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord, harms: readonly Harm[]): TrialRow {
   const { id, round, fault, role, missed, sharesWith } = trial;
   const lead = trials[sharesWith ?? id]!;

@@ -26,7 +26,7 @@ export function findWarnings(
   ].filter((warning) => typeof warning === "string");
 }
 
-/** The first key that ran out like a lock, but was taken for none. */
+/** Warns of the first key that expired before its writer deleted it, but was not classified as a lock. */
 export function warnOfPossibleLock(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
   const ended = rounds.flatMap((round) => readEndedLeases(round, stated)).find(({ cause }) => cause === "design");
   if (!ended) return [];
@@ -44,7 +44,7 @@ export function warnOfEndedLease(rounds: readonly IndexedRound[], stated: UserAs
   ];
 }
 
-/** The first trial after which a process no longer sent what it had sent regularly. One that was served comes before one that failed anyway. */
+/** Warns of a periodic command that stopped after a fault, preferably in a trial that otherwise passed. */
 function findStoppedCommands(trials: readonly RecordedTrial[]): string[] {
   const marked = trials.filter(({ healing, events }) => healing && events.marks("stopped").length > 0);
   const trial = marked.find(({ healing }) => healing?.attempts.length === 1) ?? marked[0];

@@ -19,7 +19,7 @@ const HOUR_MS = 3_600_000;
 export interface HealingOptions {
   /** How long the first work took before the fault. */
   usualMs: number;
-  /** True: the harm is only a limit, so the run does not wait for the program's timeouts to tell a lost job from a late one. */
+  /** True if failures of this trial are tolerated, so it need not wait to tell a lost job from a late one. */
   isTolerated?: boolean | undefined;
   /** Whether the fault was aimed at a running job, whose claim may then stay until it times out. */
   interruptsJob?: boolean | undefined;
@@ -31,14 +31,14 @@ export interface HealingOptions {
   afterFirstAttempt?: ((healedNs: number, isHealthy: boolean) => Promise<void>) | undefined;
 }
 
-/** How long an attempt waits while nothing moves: for the first work, and for any later work. */
+/** Timeouts without progress: until the first job is done, and between later jobs. */
 interface Limits {
   firstMs: number;
   laterMs: number;
 }
 
 interface Outcome {
-  /** True: the probe was served, or there was none. */
+  /** True if the probe was served, or there was none. */
   works: boolean;
   /** Whether, in addition, every worker took part. */
   allWorkersServe: boolean;
@@ -99,7 +99,7 @@ export async function heal(testbed: Testbed, options: HealingOptions): Promise<b
   return false;
 }
 
-/** The locks of jobs that nobody has touched since then. */
+/** The job locks that nobody has touched since then. */
 function listLeftBehind(testbed: Testbed, sinceNs: number): HeldLock[] {
   const belongsToLeader = (lock: HeldLock) => testbed.expected.locks === "leader" && testbed.isRunning(lock);
   return testbed.activity.heldLocks().filter((lock) => lock.renewedNs <= sinceNs && !belongsToLeader(lock));
@@ -127,7 +127,7 @@ async function letAnHourPass(testbed: Testbed, left: readonly string[]): Promise
   return true;
 }
 
-/** One look at whether the program works: older work, a probe, and the work that is left after it. */
+/** One recovery attempt: wait for older jobs, submit a probe, and wait for the remaining jobs. */
 async function attempt(
   testbed: Testbed,
   after: Attempt["after"],
@@ -136,7 +136,7 @@ async function attempt(
 ): Promise<Outcome> {
   const { expected, recorder, activity } = testbed;
   const sinceNs = recorder.now();
-  // Without an open request, a service has nothing by which to show that it is back.
+  // A service can show recovery before the probe only if it has pending requests.
   const hadRequests = testbed.load.isClient() && testbed.load.pending() > 0;
   // If time can move forward later, a job that waits for a timeout must neither delay the probe nor count as recovery time.
   const defersLateJobs =
@@ -169,7 +169,7 @@ async function attempt(
     const excusedMs = Math.min(backlogMs + timeoutMs, nsToMs(probeNs - sinceNs)) + options.usualMs;
     probe = await probeUntilServed(testbed, { sinceNs, boundMs: limits.firstMs, excusedMs });
   } else if (firstJobNs !== undefined) {
-    // Without fresh work, the rest of the batch is the probe.
+    // If no new jobs can be added, the batch's remaining jobs serve as the probe.
     const silent = { silentWorkers: [], silentLocks: [] };
     probe = { offeredNs: sinceNs, endNs: probeNs, resumedNs: firstJobNs, excusedMs: options.usualMs, ...silent };
   }
@@ -195,7 +195,7 @@ async function attempt(
   return { works, allWorkersServe, isHealthy: allWorkersServe && waiting.length === 0, left };
 }
 
-/** How long a job may wait for a timeout that the run does not see. The user's bound leaves no time for that. */
+/** Extra waiting time for queue timeouts that the run cannot see. It is 0 with `--recover-within`. */
 const unseenTimeoutMs = ({ plan, expected }: Testbed): number =>
   plan.recoverWithinMs === undefined ? (expected.unseen?.timeoutMs ?? 0) : 0;
 
@@ -223,7 +223,7 @@ async function awaitOlderWork(
     goneMs: limitGoneMs(testbed, untracedJobWaitMs(testbed) + timeoutsMs + expected.startupMs),
     isOver: () => true,
   });
-  // What began before the healing proves nothing.
+  // Let jobs that started before the fault ended finish, since they do not prove recovery.
   if (findsOwnWork(testbed)) await clock.sleep((2 * expected.paceMs + SETTLE_MS) * clock.slowdown());
   return end;
 }
@@ -275,7 +275,7 @@ async function awaitLastWork(
   return (await awaitWork(testbed, { offeredNs: probeNs, stuckMs: () => maxWaitMs, goneMs, isOver })).waiting;
 }
 
-/** A job that is done, and not acknowledged, is no stuck work. */
+/** Whether every job has had its effect. An unacknowledged entry then does not count as stuck. */
 function isAllDone({ ledger, load }: Testbed): boolean {
   const units = ledger();
   return units.some(({ owesEffect }) => owesEffect) && !units.some(isUndone) && load.pending() === 0;

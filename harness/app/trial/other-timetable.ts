@@ -8,7 +8,7 @@ import type { WorkUnit } from "../judge/record.ts";
 import { readLedger } from "../record/ledger.ts";
 import { msToNs } from "./testbed.ts";
 
-/** Time zones differ by half an hour or more, so a job that seems to take longer may rather be in another zone. */
+/** An effect that is half an hour late more likely means another time zone than a slow job. */
 const MAX_RUN_MS = 29 * 60_000;
 /** The effects of several servers within this time are those of one tick. */
 const SAME_TICK_MS = 900;
@@ -36,7 +36,7 @@ export function refuseOtherTimetable(
     if (times.length === 0) return index > 0 && (!isMissing(unit) || wasTried(dueNs));
     const gapNs = (units[index + 1]?.tick ?? ticker.next).dueNs - dueNs;
     const moments = times.filter((atNs, at) => at === 0 || atNs - times[at - 1]! > msToNs(SAME_TICK_MS));
-    // Servers that wait for one lock run one after the other. A program with twice as many ticks runs again after half the gap.
+    // Tell duplicates from a denser timetable: duplicates are at most one per worker, and come soon after the tick.
     const runsMoreOften =
       moments.length > plan.workers || moments.at(-1)! - times[0]! > Math.min(longestNs, 0.4 * gapNs);
     return !runsMoreOften && ("periodMs" in ticker.timetable || times[0]! - dueNs <= longestNs);

@@ -1,4 +1,4 @@
-// A probe is fresh work after a fault. It is served if all of it is accepted and done.
+// A probe is new work after a fault. It is served if all of it is accepted and done.
 
 import { waitUntil } from "../../program/clock.ts";
 import { listRoles, servesHttp } from "../../program/plan.ts";
@@ -12,14 +12,13 @@ import { findsOwnWork, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 export const canProbe = (testbed: Testbed): boolean => findsOwnWork(testbed) || testbed.load.canAdd();
 
 interface ProbeTime {
-  /** The time counts from here, and workers must have been active since. */
+  /** The start of the recovery time. Each worker must be active after it. */
   sinceNs: number;
   boundMs: number;
-  /** How much of the time since then does not count. */
+  /** Time that does not count as recovery time, such as work on the backlog. */
   excusedMs: number;
 }
 
-/** Offers fresh work, and waits for it. */
 async function offerProbe(
   testbed: Testbed,
   jobs: number,
@@ -118,7 +117,7 @@ export async function probeUntilServed(testbed: Testbed, time: ProbeTime): Promi
     if (reachesAll) {
       isConfirming = true;
       activeSinceNs = recorder.now();
-      // It may take a few probes until each worker has had a part again, also if the bound is nearly over.
+      // Extend the deadline, because it can take several probes to reach every worker again.
       boundMs += Math.max(0, 2 * untracedJobWaitMs(testbed) - leftMs());
     }
     const pauseMs = Math.max(3 * clock.lookAfterMs(elapsedMs() - excusedMs()), elapsedMs() / 10);
@@ -127,7 +126,7 @@ export async function probeUntilServed(testbed: Testbed, time: ProbeTime): Promi
 }
 
 /**
- * A fault may leave one worker stuck, and the others hide that. So those that have been silent since the healing must serve a probe alone.
+ * A fault may leave one worker stuck, and the others hide that. So those that have been silent since the end of the faults must serve a probe alone.
  * Resolves with undefined if no worker has fallen silent beside an active one of its role, or if the run has a better way to tell.
  */
 export async function probeSilentWorkers(

@@ -4,16 +4,16 @@ import { waitUntil } from "../../program/clock.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import { findsOwnWork, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
-/** How long a job may take while Redis shows no trace of it, beside the program's timeouts. */
+/** How long a job may take while Redis shows no trace of it, in addition to the program's timeouts. */
 export const UNTRACED_JOB_WAIT_MS = 5_000;
 /** How long to wait for the last effects when no work is left. */
 export const SETTLE_MS = 500;
-/** Effects that bring the end no nearer, as of a job that runs again and again, prolong a wait by at most this. */
+/** Effects that do not reduce the open work, as from an endlessly retried job, extend a wait by at most this. */
 const MAX_WITHOUT_PROGRESS_MS = 120_000;
 
 export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 
-/** `UNSEEN_MS` for this program on this machine. */
+/** `UNTRACED_JOB_WAIT_MS`, scaled for the job duration and the machine's load. */
 export const untracedJobWaitMs = ({ expected, clock }: Testbed): number =>
   (UNTRACED_JOB_WAIT_MS + 2 * expected.paceMs) * clock.slowdown();
 
@@ -28,7 +28,7 @@ export function holdsJobLock(testbed: Testbed): boolean {
   return testbed.activity.heldLocks().some((lock) => lock.untilNs > nowNs && testbed.isRunning(lock));
 }
 
-/** Whether nothing has happened for so long that no job can be under way. Without locks, this takes longer. */
+/** Whether nothing has happened for so long that no job can be in progress. Without locks, this takes longer. */
 export function isQuiet(testbed: Testbed, sinceNs: number, paceMs: number): boolean {
   const settleMs = SETTLE_MS + (testbed.expected.locks === "none" ? 2 * paceMs : 0);
   const lastNs = Math.max(sinceNs, testbed.activity.workedNs());
@@ -38,11 +38,11 @@ export function isQuiet(testbed: Testbed, sinceNs: number, paceMs: number): bool
 interface WaitOptions {
   /** Only work that was offered from then on is awaited. */
   offeredNs: number;
-  /** How long work may stand still while Redis has it. */
+  /** The timeout without progress while the jobs are still in Redis. */
   stuckMs(): number;
-  /** How long it may while there is no trace of it. */
+  /** The timeout without progress if the jobs are no longer in Redis. */
   goneMs: number;
-  /** Absent: it is enough that the ledger has no open work. Otherwise Redis must have none either, and this must hold. */
+  /** An extra end condition. If given, the wait also requires an empty queue in Redis. */
   isOver?(): boolean;
 }
 
@@ -53,7 +53,6 @@ export interface WaitEnd {
   standstillMs: number;
 }
 
-/** Waits for as long as work moves. */
 export async function awaitWork(testbed: Testbed, wait: WaitOptions): Promise<WaitEnd> {
   const { plan, expected, clock, recorder, activity, load } = testbed;
   const stalledBeforeMs = clock.stalledMs();
@@ -69,11 +68,11 @@ export async function awaitWork(testbed: Testbed, wait: WaitOptions): Promise<Wa
     idleMs = ms;
   }
 
-  /** Workers that only put a job back again and again make no progress. So the amount of open work must reach a new low. */
+  /** Workers that only put a job back repeatedly make no progress. So the amount of open work must reach a new low. */
   function measureIdleMs(open: number): number {
     if (open < leastOpen) progressNs = recorder.now();
     leastOpen = load.pending() > 0 ? open : Math.min(leastOpen, open);
-    // The runs of later ticks bring a missed one no nearer.
+    // Effects of later ticks are not progress on a missed tick.
     const workedNs = (plan.effects && !testbed.ticker) || load.isClient() ? activity.workedNs() : 0;
     const movedNs = Math.max(progressNs, Math.min(workedNs, progressNs + msToNs(MAX_WITHOUT_PROGRESS_MS)));
     return nsToMs(recorder.now() - movedNs) - (clock.stalledMs() - stalledBeforeMs);

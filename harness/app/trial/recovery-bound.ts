@@ -19,7 +19,7 @@ export interface RecoveryBound {
   boundMs: number;
   /** The bound without guesses. */
   knownBoundMs: number;
-  /** The guesses that make up the difference. */
+  /** The guessed extensions that `boundMs` adds to `knownBoundMs`. */
   allowances: Allowance[];
   /** Lets older work wait for longer than the bound. */
   backlogAllowance?: Allowance | undefined;

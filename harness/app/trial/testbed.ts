@@ -14,18 +14,17 @@ import type { WorkUnit } from "../judge/record.ts";
 export interface Expectations {
   /** The longest job, or the longest time between two effects. */
   paceMs: number;
-  /** How long workers take to start. */
   startupMs: number;
   /** How long the program may wait until it gives the job of a dead worker to another. */
   timeoutsMs: number;
   /** The part of `timeoutsMs` that rests on a guess. */
   guessedTimeout?: Allowance | undefined;
 
-  /** What the program may have although the run does not see it: the lease of a lock, and a timeout that brings a job back. */
+  /** Virtual time only: the longest lease and redelivery timeout that the program is assumed to have. */
   unseen?: { leaseMs: number; timeoutMs: number } | undefined;
   /** Whether workers claim rows in PostgreSQL, where the run cannot see waiting jobs. */
   claimsRows?: boolean;
-  /** The jobs of a probe, and of the probe that confirms it. 0: none does. */
+  /** The sizes of the first probe and of the confirming one. 0 skips the confirmation. */
   probeJobs: { first: number; confirming: number };
   /** `leader`: one worker keeps a lock, and does all jobs. */
   locks: "of jobs" | "leader" | "none";
@@ -35,13 +34,13 @@ export interface Expectations {
   regularWorkers: readonly number[];
   /** The locks of periodic work, which must each be acquired again. */
   periodicLocks: readonly string[];
-  /** True: a batch has the same names each time, so the queue might take a new job for one that still waits. */
+  /** True if a batch has the same names each time, so the queue might take a new job for one that still waits. */
   reusesNames: boolean;
 }
 
 /** How a real run finds out whether a missing job is only late. */
 export interface TimeControl {
-  /** Why the clocks cannot be moved, as part of a sentence. Undefined: they can. */
+  /** Why the clocks cannot be moved, as part of a sentence. Undefined if they can. */
   findObstacle(): string | undefined;
   /** Moves the clocks of the servers, and of workers that start afterwards. */
   advance(ms: number): void;
@@ -64,24 +63,21 @@ export interface Testbed {
   ticker?: Ticker | undefined;
   /** Only a real run that moves its clocks has it. `play` resolves when the next tick is over. */
   movedTicks?: { play(): Promise<{ tick: Tick }> } | undefined;
-  /** Waits until a moment that may be days away, or until `isOver`. Absent: the clock does that well enough. */
+  /** Waits until a moment that may be days away, or until `isOver`. Absent if the clock does that well enough. */
   readonly passUntil?: ((endNs: number, isOver?: () => boolean) => Promise<void>) | undefined;
-  /** The work of this trial until now. */
   ledger(): WorkUnit[];
   /** Resolves when the effects and commands that have happened until now are known. */
   catchUp(): Promise<void>;
-  /** Whether this process of a worker still runs. */
   isRunning(process: { worker: number; incarnation: number }): boolean;
   /** Stops all workers as a deployment does, and starts new ones. `meanwhile` runs in between. */
   restartWorkers(meanwhile?: () => Promise<void>): Promise<void>;
   /** Ends these workers for good. Only a run that cannot see whether a worker asks for work needs it. */
   readonly retireWorkers?: ((workers: readonly number[], silent: readonly number[]) => Promise<void>) | undefined;
-  /** Tells the user what the run waits for. */
   show(activity: string): void;
 }
 
 export const nsToMs = (ns: number): number => ns / 1e6;
 export const msToNs = (ms: number): number => ms * 1e6;
 
-/** Whether the program finds fresh work by itself, and so never runs out of it. */
+/** Whether the program finds new work by itself, and so never runs out of it. */
 export const findsOwnWork = ({ plan }: Pick<Testbed, "plan">): boolean => plan.work.from === "program";

@@ -9,7 +9,7 @@ import { findsOwnWork, nsToMs, type Testbed } from "./testbed.ts";
 export interface TrialOptions extends Omit<HealingOptions, "usualMs"> {
   /** Injects the faults, with work for as long as they last. Resolves when they have healed. */
   inject(): Promise<void>;
-  /** How long fresh work takes without a fault. Absent: the trial begins by measuring it. */
+  /** How long new work takes without a fault. Absent if the trial begins by measuring it. */
   usualMs?: number | undefined;
 }
 

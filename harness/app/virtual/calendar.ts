@@ -9,11 +9,11 @@ const DAY_MS = 24 * HOUR_MS;
 const WEEK_MS = 7 * DAY_MS;
 /** Virtual time begins on the first of January, so the day of the month comes again after 31 days. */
 const MONTH_MS = 31 * DAY_MS;
-/** A multiple of the spans is looked for this often. Any period of whole minutes up to an hour has its minute again within 60 hours. */
+/** How many multiples of an hour, day or week are searched for a tick. Any period of up to 60 minutes recurs within 60 hours. */
 const MAX_MULTIPLES = 60;
-/** Each tick is played for an hour, or for a week if ticks are an hour or more apart. 28 hourly ticks are more than a day. */
+/** How many consecutive ticks are played: an hour's worth of frequent ticks, or up to a week's worth of rare ones. */
 const CONSECUTIVE_TICK_LIMITS = { frequent: { ms: HOUR_MS, ticks: 60 }, rare: { ms: WEEK_MS, ticks: 28 } };
-/** New workers get this long, beside their start, to elect a leader and to make up for skipped ticks. */
+/** New workers get this long, in addition to their start, to elect a leader and to make up for skipped ticks. */
 const WARM_UP_MS = 65_000;
 
 /** How many ticks after the first are played without a break. */

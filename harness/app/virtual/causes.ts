@@ -1,4 +1,4 @@
-// Where the mistake behind a harm may be, and in which part of the schedule it showed.
+// Finds the likely cause of a failure, and the part of the timeline that shows it.
 
 import { listMarks } from "../../program/record/events.ts";
 import { takeInventory } from "../../program/virtual/inventory.ts";
@@ -34,24 +34,24 @@ export function listStruckServers({ place: { scene } }: Service): string[] {
   return [...new Set(scene.traffic.struck.map(({ at }) => findServer(at.command)))];
 }
 
-/** It ends when the harm is certain. What the run does to the workers after that only tells stuck processes from stuck data. */
+/** The time range to show for a failure. It ends once the failure is certain, before our diagnostic restarts. */
 export function findSpan(service: Service, harm: Harm): Violation["span"] {
   const [unit] = harm.units;
   const untilMs = findEndMs(service, harm);
   if (!unit?.tick) return { fromMs: service.startedMs, untilMs };
-  // The ticks before the fault went well.
+  // Skip the successful ticks before the fault.
   return { fromMs: Math.min(nsToMs(unit.offeredNs), ...service.place.scene.traffic.struckAtMs), untilMs };
 }
 
 function findEndMs({ recorder: { events }, clock }: Service, { kind, units, incidents }: Harm): number {
   const [incident] = incidents ?? [];
-  // The message has the output of a check, which runs last.
+  // A failed `--check` runs last, so its time does not mark the failure.
   if (incident && incident.class !== "check failed") return nsToMs(incident.atNs) + ROUNDING_MS;
   if (kind === "twice") return nsToMs(realEffects(units[0]!).at(-1)!.atNs) + ROUNDING_MS;
   const [runsOn] = listMarks(events, "runs-on");
   if (runsOn && kind !== "slow") return nsToMs(runsOn.atNs) - ROUNDING_MS;
   const [attempt, retired] = [listMarks(events, "attempt")[0], listMarks(events, "retired")[0]];
   const end = kind === "lost" && retired && units[0]!.offeredNs < retired.atNs ? retired : attempt;
-  // Workers are told to end at the instant of these marks.
+  // End just before the mark, to leave out the SIGTERM that we send at that instant.
   return end ? nsToMs(end.atNs) - ROUNDING_MS : clock.nowMs();
 }

@@ -1,4 +1,4 @@
-// What the stops of a schedule did to its jobs. The search stops workers as a fault, and the trial does so to start new ones.
+// Detects jobs that a SIGTERM interrupted, whether it was a fault or one of the trial's own restarts.
 
 import { Activity, type HeldLock } from "../../program/record/activity.ts";
 import { processOf } from "../../program/record/events.ts";
@@ -10,13 +10,13 @@ import type { WorkUnit } from "../judge/record.ts";
 import { describeCutJob, OUTLASTS_GRACE } from "../result/deploys.ts";
 
 /**
- * Follows the locks of jobs, and returns the function that warns of the stops so far. Only schedules without other faults are watched,
+ * Follows the job locks, and returns the function that warns of the stops so far. Only schedules without other faults are watched,
  * because those may leave a lock behind, too.
  */
 export function watchDeploys({ recorder, nameWorker, workers, place }: Service): () => void {
   const { traffic, order, remarks } = place.scene;
   if (order.schedule.faults.some(({ name }) => name !== "worker-terminate")) return () => {};
-  // The trial's own activity must not know these locks, or it would wait differently in these schedules.
+  // Track locks separately from the trial's `Activity`, whose waits must be the same in all schedules.
   const locks = new Activity(recorder.now);
   const takenOver: HeldLock[] = [];
   const readLocks = createLockReader();
@@ -39,11 +39,11 @@ export function watchDeploys({ recorder, nameWorker, workers, place }: Service):
   };
 }
 
-/** The stop that met the process of a job's first effect, before the job had its second. */
+/** Finds a shutdown of the worker that did a job first, before the job was repeated. */
 export function findStopBeforeRepeat({ recorder }: Service, unit: WorkUnit): Stop | undefined {
   const [first, second] = realEffects(unit);
   if (!first || !second) return undefined;
-  // An effect in a table has no worker, so any stop may have met it.
+  // An effect in a table does not identify its worker, so any later shutdown may be the cause.
   const belongsToJob = (stop: Stop) =>
     first.worker === 0 ? first.atNs <= stop.endNs : processOf(stop) === processOf(first);
   return listStops(recorder.events).find((stop) => belongsToJob(stop) && stop.startNs < second.atNs);

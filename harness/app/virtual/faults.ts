@@ -1,7 +1,6 @@
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
 import { DEFAULT_FAULTS, type DefaultFaultName, lookUpFault } from "../default-faults.ts";
 
-/** What only a real run tests. */
 export const ONLY_REAL = [
   "failovers that lose writes or leave connections open, idle timeouts, a Redis that hangs or loses its data, and the ownership of locks (a run without --virtual has them)",
 ];

@@ -10,11 +10,11 @@ import { awaitLateWork, passUntil } from "./pass-time.ts";
 
 /** pg-boss takes a job back after 15 minutes, and graphile-worker after 4 hours. */
 const MAX_WAIT_MS = 24 * 3_600_000;
-/** Each tick must be played. So many are five hours for a job that runs each minute. */
+/** Ticks cannot be skipped while waiting. This limit is five hours for a job that runs every minute. */
 const MAX_TICKS = 300;
-/** No pause comes before one of these is used up. They are enough for pg-boss. */
+/** Workers run without being paused until either limit is reached. That covers pg-boss's timeout. */
 const WITHOUT_PAUSE = { events: 4_000, ms: 15 * 60_000 };
-/** By then, a pause has outlasted any lease of up to ten minutes. */
+/** If a job returns this soon, our pause may have freed it by expiring a lease, so the schedule is replayed without pauses. */
 const REPLAY_WITHOUT_PAUSES_MS = 3_600_000;
 
 /** For a schedule that is played again, how long it waits without a pause. */
@@ -24,7 +24,7 @@ const cameAfterPauses = new WeakMap<FaultSchedule, number>();
 export async function waitForLateJobs(service: Service, isDone: () => boolean): Promise<void> {
   const { recorder, ticker, clock } = service;
   const { scene } = service.place;
-  // Real processes would take these hours.
+  // A replay on real processes cannot wait for hours.
   const countEvents = scene.stage.countEvents?.bind(scene.stage);
   if (!countEvents) return;
   recorder.mark("runs-on", {});
@@ -32,7 +32,7 @@ export async function waitForLateJobs(service: Service, isDone: () => boolean): 
   if (!ticker) return await awaitJobs(service, isDone, countEvents);
   const endNs = listMarks(recorder.events, "healing")[0]!.atNs + msToNs(MAX_WAIT_MS);
   for (let ticks = 0; ticks < MAX_TICKS && ticker.next.opensNs < endNs; ticks++) {
-    // To read the ledger costs more than a tick.
+    // Check only every tenth tick, because reading the ledger is slower than playing one.
     if (ticks % 10 === 0 && isDone()) return;
     await passUntil(service, ticker.next.opensNs, () => false);
     await clock.sleep(1);
@@ -40,7 +40,7 @@ export async function waitForLateJobs(service: Service, isDone: () => boolean): 
 }
 
 /**
- * A pause ends leases, and so may free a job that a living worker would have kept for ever. If a job comes soon after the first pauses, the
+ * A pause ends leases, and so may free a job that a living worker would have kept forever. If a job comes soon after the first pauses, the
  * schedule is therefore played again without them.
  */
 async function awaitJobs(service: Service, isDone: () => boolean, countEvents: () => number): Promise<void> {
@@ -69,7 +69,7 @@ export function listLateUnits(
   { healing, fault }: Trial,
 ): WorkUnit[] {
   const givenUpNs = listMarks(recorder.events, "runs-on")[0]?.atNs ?? Number.POSITIVE_INFINITY;
-  // What new workers do shows that the old ones were stuck.
+  // Jobs that only restarted workers did count as stuck, not as late.
   const endNs = listMarks(recorder.events, "attempt")[0]?.atNs ?? 0;
   return units.filter(({ owesEffect, offeredNs, tick, effects: [first] }) => {
     if (!owesEffect || !first || first.atNs > endNs || !healing) return false;

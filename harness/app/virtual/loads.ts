@@ -14,11 +14,11 @@ export const WINDOW_MS = 60_000;
 const OFFER_EVERY_MS = 10_000;
 /** The default pools of pg, postgres.js, Knex and TypeORM have 10 connections. */
 const BURST_FOR_EACH_WORKER = 12;
-/** A fault is no longer repeated once it has met no command in this many offers of work. */
+/** A repeating fault stops after this many job submissions in which its command was not sent. */
 const MAX_IDLE_OFFERS = 4;
 
 const QUIET_HOUR = "quiet hour";
-/** Counterexamples of earlier releases have this load. They count the commands that their workers sent within this grace. */
+/** Stored counterexamples use this older load. Its grace period must stay, because they identify commands by count. */
 export const OLDER_QUIET_HOUR = { name: "cold", graceMs: 2_000 };
 
 export const hasQuietHour = ({ loadName }: Service): boolean =>
@@ -28,7 +28,7 @@ export const hasQuietHour = ({ loadName }: Service): boolean =>
 export function listLoads(service: Service): LoadOffer[] {
   const { plan, place } = service;
   const loads: LoadOffer[] = [];
-  // A restart would meet a job of a program that never rests.
+  // The quiet hour restarts the workers, which would interrupt a program that is never idle.
   if (!findsOwnWork(service)) loads.push({ name: QUIET_HOUR, aimsAt: "new kinds" });
   const canBurst = plan.work.from === "requests" || plan.work.from === "bullmq";
   if (canBurst && place.scene.stage.postgres) loads.push({ name: "burst", aimsAt: "statements" });
@@ -48,7 +48,7 @@ export async function offerLoad(service: Service, testbed: Testbed, stored: Stor
   await clock.sleep(findsOwnWork(service) ? 2 * service.paceMs + 1_000 : 100);
   await feedRepeats(service, leftMs);
   await workWhileFaultsLast(service, testbed, leftMs());
-  // Timers send their commands while nothing else happens.
+  // Keep waiting, in case the fault targets a command that only a timer sends.
   if (hasQuietHour(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
 }
 
@@ -65,7 +65,7 @@ async function startCold(service: Service, testbed: Testbed, stored: StoredWork)
   service.wasStartStruck = service.hasHadFaults;
 }
 
-/** Offers work for as long as a fault wants to strike again, and still meets its command. */
+/** Submits jobs while a repeating fault has repetitions left, and its command is still being sent. */
 async function feedRepeats({ plan, clock, load, paceMs, place }: Service, leftMs: () => number): Promise<void> {
   const { traffic } = place.scene;
   for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_IDLE_OFFERS && leftMs() > 0; ) {

@@ -1,4 +1,4 @@
-// Puts a harm of a schedule into words. The first line says what broke, and later lines are its evidence.
+// Puts a failure of a schedule into words. The first line says what broke, and later lines are its evidence.
 
 import { count, duration } from "../../core/words.ts";
 import { describeAnswer } from "../../program/http.ts";
@@ -89,7 +89,7 @@ function describeLateness({ units }: Harm): string {
     : `A job was late, but not lost: it had its effect ${duration(lateNs)} after it was accepted.`;
 }
 
-/** The sentence of a harm that is a limit. Undefined: the report has none. */
+/** The sentence of a failure that is tolerated. Undefined if the report has none. */
 export function describeLimit(
   { recorder, ticker, place }: Service,
   { guarantee }: AppRecord,
@@ -123,7 +123,7 @@ function describeOrigin(crash: Crash | undefined): string[] {
   return crash?.isRejection ? ["A promise was rejected with this, and nothing awaits or catches it."] : [];
 }
 
-/** The words by which commands may name the job of a harm, and those of the other jobs. */
+/** The words by which commands may name the job of a failure, and those of the other jobs. */
 export function listJobWords(service: Service, { ledger }: AppRecord, harm: Harm): Violation["jobs"] {
   const name = harm.kind === "lost" || harm.kind === "twice" ? findJobName(service, harm) : undefined;
   if (name === undefined || service.ticker) return undefined;
@@ -149,7 +149,6 @@ export const describeBaselineRefusals = (service: Service, refusals: readonly An
     ...quoteRefusals(service, refusals),
   ].join("\n");
 
-/** Adds what the service answered. */
 export function describeInconclusiveBaseline(
   service: Service,
   inconclusiveReason: string,
@@ -161,7 +160,7 @@ export function describeInconclusiveBaseline(
 }
 
 /**
- * The name of the first job of a harm. Where effects are only counted, a lost job has none. But if each effect has the number of a job, as
+ * The name of the first job of a failure. Where effects are only counted, a lost job has none. But if each effect has the number of a job, as
  * `mail-4` does, the missing number tells. Unless it is the last one: a program that numbers its effects itself always lacks that.
  */
 function findJobName({ recorder }: Service, { units: [unit] }: Harm): string | undefined {
@@ -279,7 +278,7 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
   ].flat();
 }
 
-/** The workers that failed the probe without asking the server that the fault had met. */
+/** Describes the workers that failed the probe without contacting the server that the fault hit. */
 function listSilences(service: Service, probeNs: number, refusals: readonly AnswerEvent[]): string[] {
   const { recorder, workers, nameWorker, afterProbe } = service;
   const retired = listMarks(recorder.events, "retired")[0]?.detail.workers ?? [];

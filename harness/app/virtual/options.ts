@@ -2,7 +2,6 @@ import { duration, flag, option, shard, whole } from "../../core/config/option.t
 
 const group = "Virtual time and searches";
 
-/** `--virtual`, and the options of the modes of `harness app` that search. */
 export const virtualOptions = {
   virtual: flag({
     group,

@@ -7,11 +7,11 @@ import { msToNs, nsToMs } from "../trial/testbed.ts";
 
 /** After a tick and before the next, the program runs for this long. That outlasts the usual leases and retries. */
 const AROUND_TICK_MS = 65_000;
-/** Between two pauses it runs for at least this long, beside the time of its jobs. */
+/** Between two pauses it runs for at least this long, in addition to the time of its jobs. */
 const MIN_AWAKE_MS = 5_000;
 /** A stretch of time is played in full unless it would take more events than this. */
 const MAX_EVENTS = { betweenTicks: 4_000, betweenPolls: 200 };
-/** Fewer events tell nothing of their rate. */
+/** The minimum number of events from which to estimate their rate. */
 const MIN_SAMPLE = 20;
 /** A replay on real processes waits for no tick that is further away. */
 const MAX_REAL_WAIT_MS = 600_000;
@@ -86,7 +86,7 @@ async function passStretch(
 
 async function pauseWorkers({ plan, clock, workers, place: { scene } }: Service, ms: number): Promise<void> {
   const endMs = clock.nowMs() + ms;
-  // A command that is under way would run into its timeout.
+  // Pause only between commands, or a pending command would time out.
   const isSilent = () => [...scene.traffic.uses.values()].every(({ activeMs }) => clock.nowMs() - activeMs > 2);
   await waitUntil({ ...clock, lookAfterMs: () => 3 }, isSilent, Math.min(ms, 100));
   const { assumptions } = scene.remarks;

@@ -1,4 +1,4 @@
-// A probe shows that the service works now, and not that it is as it was. So the servers' state after a trial is compared with that after the baseline.
+// Finds leaks that a probe would miss, by comparing the servers' state after a trial with that after the baseline.
 
 import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
@@ -8,11 +8,10 @@ import type { Connection, Inventory } from "../../program/virtual/inventory.ts";
 import { withTitles } from "../../traffic/timeline.ts";
 
 export interface Leftover {
-  /** The same for the same mistake, in whichever schedule and process. */
+  /** Identifies the kind of leak across schedules and processes. */
   subject: string;
-  /** The same in two inventories only if nothing has touched it in between. */
+  /** Identifies one leaked resource. It changes whenever the resource is used. */
   identity: string;
-  /** As a sentence. */
   text: string;
 }
 
@@ -35,7 +34,7 @@ function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leftover[] {
     }));
 }
 
-/** No pool opens a connection while it has an idle one. So the process has lost track of the old one. */
+/** A pool reuses idle connections, so an idle connection next to a newer one has leaked. */
 function findAbandonedConnections({ connections, opened }: Inventory): Leftover[] {
   const replaces = (next: Connection, old: Connection) =>
     next.process === old.process &&
@@ -76,7 +75,6 @@ function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leftover[] {
   }));
 }
 
-/** One sentence for each subject. */
 export const describeResidue = (leftovers: readonly Leftover[]): Record<string, string> =>
   Object.fromEntries(leftovers.toReversed().map(({ subject, text }) => [subject, text]));
 

@@ -17,7 +17,6 @@ export const NO_PROGRESS_TIMEOUT_MS = 300_000;
 /** The run looks into Redis by this name, so that its commands stay out of the timeline. */
 const ADMIN_HOST = "holdfast-admin";
 
-/** What the first part of a schedule has shown. */
 export interface Baseline {
   /** The number of its events. */
   events: number;
@@ -57,7 +56,6 @@ export function startWorkers({ workers }: Service): void {
   }
 }
 
-/** The testbed of a schedule, after its baseline. */
 export function makeTestbed(
   service: Service,
   stored: StoredWork,
@@ -75,9 +73,9 @@ export function makeTestbed(
 
   return {
     plan,
-    // The TTLs of the program come to light one by one.
+    // A getter, because more of the program's TTLs become known as the schedule runs.
     get expected(): Expectations {
-      // Ticks are missed until a dead holder's lease ends. So their time to recover counts leases as long as a queued job may wait.
+      // A dead holder's lease blocks ticks, so cron jobs may wait for longer leases than other programs.
       const lease = guessLease(scene.traffic.ttlsMs, service.ticker && NO_PROGRESS_TIMEOUT_MS);
       const leaseMs = lease?.ms ?? 0;
       return {
@@ -86,7 +84,7 @@ export function makeTestbed(
         timeoutsMs: leaseMs,
         guessedTimeout: lease,
         unseen: { leaseMs: service.hasHadFaults ? leaseMs : 0, timeoutMs: NO_PROGRESS_TIMEOUT_MS },
-        // Each job costs time in every schedule.
+        // Keep the probe small, since it runs in every schedule.
         probeJobs: { first: plan.workers, confirming: 0 },
         locks: "none",
         queue: "polled",
@@ -113,7 +111,7 @@ export function makeTestbed(
       await meanwhile?.();
       startWorkers(service);
     },
-    // Without a fault, a silent worker has only had no job.
+    // Without a fault, an inactive worker simply got no job, and needs no separate probe.
     get retireWorkers() {
       return service.hasHadFaults ? retireWorkers : undefined;
     },

@@ -1,4 +1,4 @@
-// What a search tries at a tick, beside the faults at its commands.
+// What a search tries at a tick, in addition to the faults at its commands.
 import {
   type CommandFault,
   DOWN_MS,
@@ -19,22 +19,22 @@ import { msToNs } from "../trial/testbed.ts";
 type Offered = Omit<FaultSchedule, "seed">;
 
 const HOUR_MS = 3_600_000;
-/** A process that ends now is started again just after the tick. */
+/** A process that is killed this long before a tick restarts just after it. */
 export const JUST_BEFORE_MS = 200;
 /** A fault across a tick outlasts a lease of a minute, and a client's retries. */
 const LONG_FAULT_MS = 75_000;
-/** From the end of the start to the first tick. The odd figure keeps the program's polls away from the ticks. */
+/** The time from start-up to the first tick. It is not round, so that polls do not coincide with ticks. */
 const LEAD_MS = 17_300;
-/** A change of the clocks is played with at most so many ticks on each side. */
+/** A change of the clocks is played with at most this many ticks on each side. */
 const MAX_TICKS_AT_CHANGE = 61;
 /** The first commands of a run come within this time after its tick. */
 const AT_TICK_MS = 100;
-/** One of so many commands before an effect is taken to be its claim. */
+/** The claim of a tick is assumed to be among this many commands before its effect. */
 const LAST_COMMANDS = 4;
 
 export const chooseLongFaultMs = (gapMs: number): number => Math.round(Math.min(LONG_FAULT_MS, 0.7 * gapMs));
 
-/** The wall clock at the start of a schedule. A period begins with the processes, so that `setInterval` and cron both follow it. */
+/** The wall clock at a schedule's start. Periodic jobs start on a boundary, so that `setInterval` and cron line up. */
 export function chooseStartMs(plan: AppPlan, timetable: Timetable, tickMs = findNextTick(timetable, EPOCH_MS)): number {
   return "periodMs" in timetable ? tickMs + 1 : tickMs - (plan.startWithinMs ?? START_WITHIN_MS) - LEAD_MS;
 }
@@ -60,7 +60,7 @@ export function listTickFaults({ workers }: Service, gapMs: number): Offered[] {
   return [...singles.map((fault) => ({ faults: [fault] })), { faults: deploy }];
 }
 
-/** Kills between claim and work. Where workers poll, the claim is one of many commands of its kind, and the search would begin with an idle one. */
+/** Kills between a tick's claim and its work. They are listed explicitly, because a claim looks like any idle poll to the search. */
 export function listKillsAtClaim({ recorder, nameWorker, place }: Service, opensNs: number): Offered[] {
   const effect = listEffects(recorder.events).find(({ atNs }) => atNs >= opensNs);
   if (!effect) return [];
@@ -79,7 +79,7 @@ const clockChanges = new Map<string, Offered[]>();
 /** A schedule for each change of the zone's clocks. Its `trial` has the name of the load, and the number of ticks to play. */
 export function listClockChangeLoads(plan: AppPlan, timetable: Timetable): Offered[] {
   function offer({ atMs, isForward }: { atMs: number; isForward: boolean }): Offered {
-    // The hour that comes twice is played both times, because a key with the local time may still be there.
+    // The hour that is delivered twice is played both times, because a key with the local time may still be there.
     const ticks = [findPreviousTick(timetable, atMs)];
     while (ticks[0]! >= atMs - HOUR_MS && ticks.length < MAX_TICKS_AT_CHANGE)
       ticks.unshift(findPreviousTick(timetable, ticks[0]!));

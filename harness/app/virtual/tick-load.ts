@@ -25,7 +25,7 @@ import {
 const WAKES_WITHIN_MS = 200;
 /** The commands after an effect, such as the release of a lock, get faults for this long. */
 const AFTER_EFFECT_MS = 500;
-/** The calendar plays fewer than 500 ticks. A program with far more effects makes up for the skipped ones. */
+/** The calendar test has fewer than 500 ticks. Far more effects mean that the program catches up on skipped ticks. */
 const MAX_EFFECTS = 2_000;
 
 export class TickLoad {
@@ -33,9 +33,8 @@ export class TickLoad {
   private readonly ticker: Ticker;
   /** The ticks at which the program sent a command, after it had been silent. */
   private readonly triedNs = new Set<number>();
-  /** True: this is the first schedule of a search. In any other, a missed tick is a finding. */
+  /** True in a search's first schedule, where a missed tick may mean a wrong `--due` instead of a bug. */
   private readonly isFirst: boolean;
-  /** The first tick by the wall clock. */
   private readonly firstMs: number;
 
   constructor(service: Service, ticker: Ticker) {
@@ -56,7 +55,7 @@ export class TickLoad {
     await this.passUntil(dueNs);
     const hasRun = () => activity.workedNs() >= opensNs;
     await waitUntil(clock, hasRun, limitRunMs(plan));
-    // A refusal says when the program does run.
+    // Keep waiting, so that the error can say when the program does run.
     if (!hasRun()) await this.passUntil(Math.max(ticker.next.dueNs, recorder.now()), hasRun);
     service.paceMs = Math.max(0, nsToMs((activity.firstWorkNs(opensNs) ?? 0) - dueNs));
     await service.effects.caughtUp();
@@ -73,7 +72,7 @@ export class TickLoad {
     return this.service.loadName === "calendar" ? this.playCalendar() : this.playFaults();
   }
 
-  /** The usual schedule of a monthly job runs across a month already. */
+  /** Whether the calendar test reaches further than a normal schedule. For a monthly job it does not. */
   private isCalendarLonger(): boolean {
     return listRecurrences(this.ticker.timetable, this.firstMs).at(-1)! > this.ticker.next.wallMs;
   }
@@ -87,7 +86,7 @@ export class TickLoad {
       // The workers are most likely idle just before a tick.
       await this.passUntil(ticker.next.opensNs - msToNs(1));
       await this.service.effects.caughtUp();
-      // A run of a skipped tick would pass for the late run of a missed one.
+      // Stop after a missed tick, because catching up on skipped ticks would hide it.
       if (!this.isIdle()) return;
       if (listEffects(this.service.recorder.events).length > MAX_EFFECTS) {
         this.service.place.scene.remarks.warnings.calendar = `The program makes up for each skipped tick, so a whole month would take too long. No tick after ${ticker.formatTime(ticker.next.dueNs)} was tested.`;
@@ -103,7 +102,7 @@ export class TickLoad {
     const { service, ticker } = this;
     const { plan, recorder } = service;
     const [startMs, ...warmUp] = listWarmUpTicks(ticker.timetable, tickMs, plan.startWithinMs ?? START_WITHIN_MS);
-    // The leases of the old workers might outlast a shorter break.
+    // Skip ticks only if the break is long enough for the old workers' leases to expire.
     if (startMs! - ticker.next.wallMs < NO_PROGRESS_TIMEOUT_MS) return;
     recorder.mark("ticks-skipped", {});
     service.place.scene.mayBeBusy = true;
@@ -111,7 +110,7 @@ export class TickLoad {
     const { dueNs } = ticker.next;
     const passUntilWall = (wallMs: number) => this.passUntil(dueNs - msToNs(tickMs - wallMs));
     await stopWorkers(service, listWorkers(plan), "so that ticks can be skipped");
-    // As at the start of a schedule, a period begins with the processes.
+    // Start the workers on a period boundary, so that `setInterval` lines up with the ticks.
     await passUntilWall(startMs! + 1);
     startWorkers(service);
     for (const wallMs of warmUp) await passUntilWall(wallMs);
@@ -153,7 +152,7 @@ export class TickLoad {
 
   private watchTick(dueNs: number): void {
     const { stage, traffic } = this.service.place.scene;
-    // The shape changes with each command.
+    // `traffic.shape` changes with each command, so three samples show whether the program woke at the tick.
     const shapes: number[] = [];
     for (const offsetMs of [-WAKES_WITHIN_MS, -1, WAKES_WITHIN_MS])
       stage.after(nsToMs(dueNs) + offsetMs - stage.nowMs(), () => {

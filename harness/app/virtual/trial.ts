@@ -29,10 +29,10 @@ import { TickLoad } from "./tick-load.ts";
 import { watchUntakenJobs } from "./untaken-jobs.ts";
 import { concludeBaseline, concludeTrial, hasNewLoss, narrowPlan } from "./verdict.ts";
 
-/** A pool of pg closes a connection that has been idle for 10 s. What stays for longer is no work under way. */
+/** A resource counts as leaked after this time. It exceeds the 10 s after which pg's pool closes an idle connection. */
 const RESIDUE_STAYS_MS = 15_000;
 
-/** A counterexample names its commands by their count. So a change of the work or the times before the healing can invalidate stored ones. */
+/** A counterexample names its commands by their count. So a change of the work or the times before the end of the faults can invalidate stored ones. */
 export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const service = new Service(sim, plan, place);
   const stored = openStoredWork(service);
@@ -52,7 +52,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   service.ticker = timetable && new Ticker(timetable, service.recorder);
   const ticks = service.ticker && new TickLoad(service, service.ticker);
   const baseline = await (ticks ? playFirstTick(service, ticks) : playBaseline(service, stored, findUntaken));
-  // A clock that is wrong from the start makes the first tick a part of the trial.
+  // Clock skew applies from start-up, so with it the first tick is not a fault-free baseline.
   if (!(ticks && service.hasHadFaults) && concludeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
   const testbed = makeTestbed(service, stored, baseline, ticks?.passUntil);
@@ -68,7 +68,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
       const isDone = () => !testbed.ledger().some(isMissing) || !hasNewLoss(service, baseline);
       if (!isDone()) await waitForLateJobs(service, isDone);
     },
-    // New workers would take the connections of the old ones with them.
+    // Look for leaks now, before a restart closes the old workers' connections.
     async afterFirstAttempt() {
       ticks?.checkTimetable();
       warnOfDeploys();
@@ -78,7 +78,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   });
   const { check: command } = narrowPlan(service, plan);
   if (command !== undefined) await check(service, command);
-  // A violation ends the schedule, and has what was left then as its cause.
+  // Record the leaks before judging, so that a violation can name them as its cause.
   if (left.length > 0) place.scene.residue = describeResidue(left);
   concludeTrial(service, baseline);
   if (place.scene.isOver || outcome !== "well") return;
@@ -86,7 +86,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   place.scene.residue = lasting.length > 0 ? describeResidue(lasting) : undefined;
 }
 
-/** Of what is left now, that which nothing touches for a while. */
+/** Keeps the leftovers that remain untouched for `RESIDUE_STAYS_MS`. */
 async function filterPersistentLeftovers(
   service: Service,
   baseline: Baseline,
@@ -98,7 +98,7 @@ async function filterPersistentLeftovers(
   return later.filter(({ identity }) => left.some((one) => one.identity === identity));
 }
 
-/** The ledger of ticks is one for the whole schedule, so this baseline keeps no events to itself. */
+/** The baseline of a cron job. It reports no events of its own, because one ledger covers all ticks. */
 async function playFirstTick(service: Service, ticks: TickLoad): Promise<Baseline> {
   await ticks.playBaseline();
   if (service.activity.workedNs() === 0 && !service.hasHadFaults) {
@@ -145,7 +145,7 @@ async function playBaseline(
     if (findsOwnWork(service)) return times.length > plan.workers;
     if (load.pending() > 0 || readUnits().some(isUndone)) return false;
     if (plan.work.from !== "command") return true;
-    // Nobody knows how many jobs a batch has.
+    // A batch's size is unknown, so it counts as done when its effects stop.
     return times.length > 0 && recorder.now() - times.at(-1)! > msToNs(1_000 + 2 * measurePaceMs());
   }
 

@@ -53,7 +53,7 @@ export function concludeBaseline(service: Service, baseline: Baseline): "over" |
   const { hasBaselineFailed, harms } = judgeApp(readRecord(service.plan));
   if (!hasBaselineFailed) return "goes on";
   report(service, readRecord);
-  // Known findings alone do not end it.
+  // A baseline that has only known findings does not end the schedule.
   return service.place.scene.isOver || harms.every(({ excuse }) => excuse) ? "over" : "goes on";
 }
 
@@ -77,7 +77,7 @@ function readTrial(service: Service): Trial {
   const { exits, traffic } = service.place.scene;
   const { struck, struckAtMs } = traffic;
   const { events } = service.recorder;
-  // A worker that outlasts its grace period is killed. One that the run ends to try new workers does not count.
+  // A shutdown that ends in SIGKILL is not graceful. Our own restarts after the first attempt do not count.
   const endMs = (listMarks(events, "attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY) / 1e6;
   const wasKilled = exits.some(({ signal, atMs }) => signal === "SIGKILL" && atMs <= endMs);
   return {
@@ -92,7 +92,7 @@ function readTrial(service: Service): Trial {
   };
 }
 
-/** A check may rely on keys that a quiet hour has let expire, on skipped ticks, or on the memory of the old processes. A burst may wait for its turn. */
+/** Disables checks that a special load would break: `--check` after skipped time, and `--answer-within` in a burst. */
 export function narrowPlan(service: Service, plan: AppPlan): AppPlan {
   const { loadName, recorder } = service;
   if (hasQuietHour(service) || listMarks(recorder.events, "ticks-skipped").length > 0)
@@ -100,18 +100,17 @@ export function narrowPlan(service: Service, plan: AppPlan): AppPlan {
   return loadName === "burst" ? { ...plan, answerWithinMs: undefined } : plan;
 }
 
-/** Whether a harm counts in this schedule. */
 function isJudged(service: Service, { kind, property }: Harm): boolean {
-  // A process that cannot start without its servers ends, and is started again.
+  // A crash is acceptable if a fault hit the process during start-up.
   if (service.wasStartStruck && property === "no crash") return false;
-  // A job may use up its attempts if one fault strikes again and again, and a circuit breaker may stay open for long.
+  // Under a repeated fault, only stuck work counts: jobs may run out of attempts, and circuit breakers may stay open.
   const isRepeated = service.place.scene.traffic.struck.some(({ times }) => times);
   return !isRepeated || RANKS[kind] === 0;
 }
 
 function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: Trial | undefined): VirtualRecord {
   const { events } = service.recorder;
-  // If the silent workers have done well alone, the jobs that showed this are not judged. Ending the others was no fault of the schedule.
+  // Ignore events after we stopped the active workers to probe the inactive ones, unless that probe failed.
   const retired = trial?.healing?.attempts.length === 1 ? listMarks(events, "retired")[0] : undefined;
   const ofTrial = events.slice(baseline.events, retired && events.indexOf(retired));
   const before = readLedger(plan, events.slice(0, baseline.events));
@@ -120,7 +119,7 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   const during = readLedger(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id, downtimes });
   const { units } = during;
   const restarts = trial ? splitOffRestarts(service, trial, units) : [];
-  // A service may refuse a part of a burst, and what follows it.
+  // A service may shed load during a burst, so those rejections are not failures.
   const isShed = ({ accepted, effects }: WorkUnit) => !accepted && effects.length === 0;
   const isFaultFreeBurst = service.loadName === "burst" && !trial?.fault;
   const probe = trial?.healing?.attempts[0]?.probe;
@@ -137,7 +136,7 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   };
 }
 
-/** A stop that the run itself has made is a deploy, too. A repeat that follows it, and no fault, is moved to a trial of that stop. */
+/** If our own restart caused a duplicate, report it under `worker-terminate`. */
 function splitOffRestarts(service: Service, trial: Trial, units: readonly WorkUnit[]): Trial[] {
   const restarts = new Map<string, Trial>();
   for (const unit of units) {
@@ -210,7 +209,7 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
       });
     else reason ??= "Even without a fault, fresh work was refused or not done.";
   }
-  // What a known harm leaves open in its schedule, the other schedules test. So does the usual load for the others.
+  // A schedule with a known failure or a special load may be inconclusive, because other schedules test the same properties.
   const isTestedElsewhere = (wasStruck && harms.some(({ excuse }) => !excuse)) || service.loadName !== undefined;
   if (reason && !isTestedElsewhere)
     scene.giveUp(wasStruck ? reason : describeInconclusiveBaseline(service, reason, refusals));

@@ -15,7 +15,7 @@ export interface LockStep {
    * For `found expired`: whether only holders have read such keys, once for each grant, as they do to compare the token.
    */
   checked?: boolean;
-  /** The new lease, in ms. Absent: the lock has no TTL, or it has ended. */
+  /** The new lease, in ms. Absent if the lock has no TTL, or it has ended. */
   leaseMs?: number | undefined;
 }
 
@@ -46,7 +46,7 @@ export class Activity {
   private readonly lastRelease = new Map<string, number>();
   private readonly workTimesNs: number[] = [];
 
-  /** @param jobLocks the patterns of the locks of jobs. Undefined, in the baseline: those that their holders release */
+  /** @param jobLocks the patterns of the job locks. Undefined, in the baseline: those that their holders release */
   constructor(now: () => number, jobLocks?: ReadonlySet<string>) {
     this.now = now;
     this.jobLocks = jobLocks;
@@ -122,7 +122,7 @@ export class Activity {
     return this.held.get(key);
   }
 
-  /** The locks of jobs that have not been released, also those whose lease has ended. */
+  /** The job locks that have not been released, including those whose lease has ended. */
   heldLocks(): HeldLock[] {
     return [...this.held.values()].filter(({ key }) => this.isJobLock(key));
   }

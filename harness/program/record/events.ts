@@ -41,7 +41,7 @@ const lastingKeySchema = z.object({
   incarnation: z.number(),
   writtenNs: z.number(),
   askedNs: z.number(),
-  /** True: a later SETNX or SET NX found it. */
+  /** True if a later SETNX or SET NX found it. */
   wasRefused: z.boolean(),
 });
 export type PersistentKey = z.infer<typeof lastingKeySchema>;
@@ -79,9 +79,9 @@ const MARKS = {
   }),
   /** The fault of a trial tests nothing. */
   missed: z.object({ trial: z.number(), why: z.string() }),
-  /** The command of `--start` has ended. `isBatch`: it has added all its jobs to Redis. */
+  /** The `--start` command has ended. `isBatch`: it has added all its jobs to Redis. */
   "load-end": z.object({ isBatch: z.boolean().default(true), hasFailed: z.boolean().optional() }),
-  /** The command of `--start` has ended with an error. */
+  /** The `--start` command has ended with an error. */
   producer: z.object({ command: z.string(), failure: z.string(), lines: texts }),
   /** Work of `--due` is owed at `dueNs`. Effects from `opensNs` on belong to it. */
   tick: z.object({ name: z.string(), dueNs: z.number(), opensNs: z.number() }),
@@ -103,7 +103,7 @@ const MARKS = {
     /** Lets older work wait for longer than the bound. */
     backlogAllowance: allowanceSchema.optional(),
   }),
-  /** One look at whether the program works. `standstillMs`: for so long older work stood still, and then went on. */
+  /** One check of whether the program works. `standstillMs`: for so long older work stood still, and then went on. */
   attempt: z.object({
     after: z.enum(["healing", "new workers", "an hour", "a longer wait"]),
     probe: probeSchema.optional(),
@@ -116,10 +116,10 @@ const MARKS = {
   "waited-longer": z.object({ elapsedMs: z.number(), obstacle: z.string().optional(), storedIn: texts }),
   /** The run lets an hour pass in these keys. */
   "hour-passed": z.object({ kept: texts }),
-  /** Periodic commands that have not come since the healing. */
+  /** Periodic commands that have not come since the end of the faults. */
   stopped: z.object({ habits: z.array(z.object({ worker: z.number(), kind: z.string() })), silentMs: z.number() }),
   usage: z.object({ before: z.array(usageSchema), after: z.array(usageSchema) }),
-  /** A process of the run had to wait for a processor, since the last look `WAITS_EVERY_MS` ago. */
+  /** A process of the run had to wait for a CPU, since the last poll `WAITS_EVERY_MS` ago. */
   waited: z.object({
     waitedMs: z.number(),
     /** For each worker, from worker 1 on: the longest wait among its processes, and that of the run if it served this worker. */
@@ -132,7 +132,7 @@ const MARKS = {
   drained: z.object({ givenUp: texts }),
   /** The command of `--check` has ended. `wasEnded`: not by itself. */
   check: z.object({ failure: z.string().optional(), wasEnded: z.boolean().optional(), lines: texts }),
-  /** The baseline runs the command of `--start` a second time. */
+  /** The baseline runs the `--start` command a second time. */
   again: nothing,
   /** The workers have ended. `undone` has the jobs that were seen in Redis, and had no effect. */
   "copies-ended": z.object({ undone: texts }),
@@ -180,7 +180,7 @@ const WORKER_EVENTS = {
 };
 
 const lockSchema = z.object({
-  /** Absent: the lock has no TTL. */
+  /** Absent if the lock has no TTL. */
   leaseMs: z.number().nullish(),
   holder: z.number().nullish(),
   /** For a release: whether the script that deleted the lock had read it. */
@@ -189,7 +189,7 @@ const lockSchema = z.object({
 
 /** The other events, by their `op`. */
 const OTHER_EVENTS = {
-  /** A job is offered (`invoke`), and accepted (`ok`) or not. Without `job`, the command of `--start` adds a batch. */
+  /** A job is offered (`invoke`), and accepted (`ok`) or not. Without `job`, the `--start` command adds a batch. */
   arrive: z.object({ uuid: z.string().optional() }),
   /** A request to a worker has ended. */
   deliver: z.object({
@@ -216,9 +216,9 @@ const OTHER_EVENTS = {
     keys: texts,
     /** `nothing`, in older histories: a write that changed nothing. */
     does: z.enum(["reads", "moves", "removes", "nothing"]),
-    /** True: the reply contained the job. */
+    /** True if the reply contained the job. */
     gets: z.boolean().default(false),
-    /** True: it went to PostgreSQL. Then `args` are the further words of its text, and `keys` its tables. */
+    /** True if it went to PostgreSQL. Then `args` are the further words of its text, and `keys` its tables. */
     isStatement: z.boolean().optional(),
     kindOfRequest: z.string().optional(),
     reply: z.string().optional(),

@@ -16,7 +16,7 @@ import {
 /** The name of the program in histories. The history of a lock run has the name of the lock there. */
 export const ARM = "app";
 
-/** So many lines that match a pattern of `--never` are recorded in a round. */
+/** This many lines that match a pattern of `--never` are recorded in a round. */
 const MAX_FORBIDDEN_LINES = 1_000;
 
 export interface RecorderOptions {
@@ -25,9 +25,9 @@ export interface RecorderOptions {
   activity: Activity;
   /** Nanoseconds since the start of the run. */
   now(): number;
-  /** True: a crash keeps the last lines of its process. Virtual time has the error and its place instead. */
+  /** True if a crash keeps the last lines of its process. Virtual time has the error and its place instead. */
   quotesCrashes?: boolean;
-  /** Stores an event. Absent: the events are only kept in memory. */
+  /** Stores an event. Absent if the events are only kept in memory. */
   store?(event: HistoryEvent): void;
 }
 
@@ -36,7 +36,7 @@ export interface ProcessEnd {
   signal: string | null | undefined;
   /** The error that nobody caught, if the run knows it. */
   error?: string | undefined;
-  /** True: the run had sent it a signal. */
+  /** True if the run had sent it a signal. */
   wasAsked: boolean;
   lastLines: readonly string[];
 }
@@ -88,7 +88,7 @@ export class Recorder {
     this.noteWorker(worker, wasAsked ? "exited" : "crashed", { code, signal, lastError, ...quoted }, incarnation);
   }
 
-  /** @param job undefined: the command of `--start` adds a batch */
+  /** @param job undefined: the `--start` command adds a batch */
   noteOffer(job?: string, uuid?: string): void {
     this.add({ op: "arrive", phase: "invoke", job, detail: { uuid } });
   }
@@ -97,7 +97,7 @@ export class Recorder {
     this.add({ op: "arrive", phase: isAccepted ? "ok" : "info", job, detail: {} });
   }
 
-  /** The command for this job has ended with an error. That holds also if the job was taken for accepted. */
+  /** The command for this job has ended with an error. That holds even if the job was taken for accepted. */
   noteRefusal(job: string): void {
     this.add({ op: "arrive", phase: "fail", job, detail: {} });
   }

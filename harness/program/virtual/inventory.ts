@@ -23,7 +23,7 @@ export interface Inventory {
   expiring: ReadonlySet<string>;
   sessions: readonly SessionState[];
   connections: readonly Connection[];
-  /** All connections so far, also those that are closed. */
+  /** All connections so far, including those that are closed. */
   opened: readonly Connection[];
 }
 

@@ -82,7 +82,7 @@ export function readNodeCommand(command: readonly string[], cwd: string, given: 
   throw refuse("has scripts that call each other");
 }
 
-/** Why a simulation cannot start this command. Undefined: it can, or the command has another flaw, which the run reports. */
+/** Why a simulation cannot start this command. Undefined if it can, or the command has another flaw, which the run reports. */
 export function explainNonNode(command: readonly string[], cwd: string, given: Environment): string | undefined {
   try {
     readNodeCommand(command, cwd, given);
@@ -95,7 +95,7 @@ export function explainNonNode(command: readonly string[], cwd: string, given: E
 const callsProgram = ({ calls, name, folder }: ManagerCall): boolean =>
   calls === "program" || (calls === "either" && (RUNS_FILE.test(name) || findNodeProgram(name, folder) !== undefined));
 
-/** Reads `node --run SCRIPT`. Undefined: the words are another command. */
+/** Reads `node --run SCRIPT`. Undefined if the words are another command. */
 function readNodeRun([program = "", flag = "", ...rest]: readonly string[], folder: string): ManagerCall | undefined {
   const match = /^--run(?:=(.*))?$/s.exec(flag);
   if (!match || !RUNS_FILE.test(basename(program))) return undefined;

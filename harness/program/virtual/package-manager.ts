@@ -70,7 +70,7 @@ const SHIM_TARGET = /"\$basedir\/([^"]+)" +"\$@"/;
 
 /**
  * The options and the file that Node gets for a program of `node_modules/.bin`, or for one that is named by its path.
- * Undefined: there is no such program, or it is not one of Node.
+ * Undefined if there is no such program, or it is not one of Node.
  */
 export function findNodeProgram(name: string, cwd: string): string[] | undefined {
   const candidates = name.includes("/")

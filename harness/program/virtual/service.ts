@@ -61,7 +61,7 @@ export class Service {
   isInBaseline = true;
   /** How long the program needs for a piece of work without faults. */
   paceMs = 0;
-  /** True: a fault struck while the workers started, before there was work. */
+  /** True if a fault struck while the workers started, before there was work. */
   wasStartStruck = false;
   /** When the present workers began to start, apart from restarts after a fault. */
   startedMs = 0;
@@ -92,7 +92,7 @@ export class Service {
     return traffic.struck.length + injections > 0;
   }
 
-  /** The load of this schedule. Undefined: the usual one. */
+  /** The load of this schedule. Undefined if the usual one. */
   get loadName(): string | undefined {
     return this.place.scene.order.schedule.trial?.[0];
   }
@@ -114,7 +114,7 @@ export class Service {
 
   readonly nameWorker = (worker: number): string => this.workers[worker - 1]?.name ?? "a process";
 
-  /** True: the producer sends requests to the workers, and does not write to Redis. */
+  /** True if the producer sends requests to the workers, and does not write to Redis. */
   readonly isClient = (): boolean => servesHttp(this.plan) && !this.producers.some((one) => one.hasReachedRedis);
 
   async start(): Promise<void> {
@@ -192,7 +192,7 @@ export class Service {
     };
     actor.onEnd = ({ code, signal, error }) => {
       recorder.noteEnd(worker, actor.starts, { code, signal, error, wasAsked: actor.wasSignalled, lastLines });
-      // A real run starts every worker again. One that ends without any work would start for ever in a virtual day.
+      // A real run starts every worker again. One that ends without any work would start forever in a virtual day.
       if (code !== 0 || actor.wasSignalled || this.activity.workedNs() <= startedNs) return;
       actor.restartSoon();
       this.place.scene.remarks.warnings.restart = RESTARTED;
