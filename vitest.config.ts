@@ -9,7 +9,7 @@ const isolated = [
   "harness/simulation/*.test.ts",
   "harness/lock/virtual/**/*.test.ts",
   "harness/api/merge/*.test.ts",
-  "test/gate/harness/core/secret-shapes.test.ts",
+  "harness/core/secret-shapes.test.ts",
   "harness/app/profile.test.ts",
 ];
 
