@@ -27,10 +27,7 @@ export function notePlaces(port: number): void {
       request?.sent?.shownBy.push(command);
       return undefined;
     },
-    // A link that records waits for replies, which it never gets here. So it records only while lines are wanted.
-    get record(): LinkWatcher["record"] {
-      return calls && ((_link, kind, text) => ({ atMs: 0, process: "", kind, text }));
-    },
+    record: undefined,
     arriving() {},
     replying() {},
     closed() {},
@@ -73,7 +70,10 @@ export function notePlaces(port: number): void {
       );
       if (!links.has(this)) links.set(this, openLink(packet));
       calls?.sending(this, packet);
+      // A link that records keeps each request until its reply, which it never gets here. So it records only while source lines are wanted.
+      watcher.record = calls && ((_link, kind, text) => ({ atMs: 0, process: "", kind, text }));
       links.get(this)?.receive(packet);
+      watcher.record = undefined;
     }
     return write.apply(this, args);
   });
