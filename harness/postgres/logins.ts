@@ -66,8 +66,8 @@ export class Logins {
 }
 
 const describeAmbiguity = (one: string, other: string): string =>
-  `The simulation uses the PostgreSQL databases ${one} and ${other}, and its setup has made neither. ` +
-  `One such name leads to the database of DATABASE_URL. For the other, run CREATE DATABASE in the option postgres.`;
+  `The simulation uses the PostgreSQL databases ${one} and ${other}, but its setup created neither. ` +
+  `Only one unknown name can be mapped to the database of DATABASE_URL. For the other, run CREATE DATABASE in the option postgres.`;
 
 /** What ALTER DATABASE and ALTER ROLE have set for a login. Later settings override earlier ones. */
 export function listStoredSettings(login: Login, { settings }: Directory): string[][] {
@@ -91,7 +91,7 @@ export function listGivenSettings(startup: ReadonlyMap<string, string>): string[
 export const HAS_POLICIES = "select from pg_policy limit 1";
 
 export const describeHiddenPolicies = (name: string, user: string): string =>
-  `${name} connects to PostgreSQL as ${user}, which is no role, so it would be the superuser and pass all row-level security. ` +
+  `${name} connects to PostgreSQL as ${user}, which your setup did not create, so it would be a superuser and bypass row-level security. ` +
   `Run CREATE ROLE ${user} in the option postgres.`;
 
 /** Whether a database has row-level security. @param folder that of the server */

@@ -30,7 +30,7 @@ class LeftOut {
   describe(): string[] {
     return [...this.names].map(([what, names]) => {
       const more = names.size > MAX_NAMED ? ` and ${names.size - MAX_NAMED} more` : "";
-      return `The setup of PostgreSQL leaves out ${what}: ${[...names].slice(0, MAX_NAMED).join(", ")}${more}.`;
+      return `The PostgreSQL setup skips ${what}: ${[...names].slice(0, MAX_NAMED).join(", ")}${more}.`;
     });
   }
 }
@@ -55,7 +55,7 @@ function listFiles(path: string, leftOut: LeftOut): string[] {
 
 function readSqlFile(file: string, leftOut: LeftOut): { file: string; text: string; dumped: string | undefined } {
   if (isArchive(file))
-    throw refuse(`${file} is an archive of pg_dump. Make SQL of it with \`pg_restore -f schema.sql ${file}\`.`);
+    throw refuse(`${file} is an archive of pg_dump. Convert it to SQL with \`pg_restore -f schema.sql ${file}\`.`);
   const whole = readTextFile(file);
   const text = IS_DUMP.test(whole) ? whole : cutDownPart(whole);
   if (text !== whole) leftOut.add("the part that undoes a migration, in", basename(file));
@@ -108,9 +108,9 @@ export async function runSqlFiles(
           const message = readField(error, "M");
           const lacksRole = message.startsWith("role ") && readField(error, "C") === UNDEFINED_OBJECT;
           if (!isDump || !lacksRole || !ABOUT_A_ROLE.test(sql)) throw fail(message);
-          leftOut.add("the owners and privileges of roles that it has not made", /".*"/.exec(message)![0]);
+          leftOut.add("the owners and privileges of roles that do not exist", /".*"/.exec(message)![0]);
         } else if (!/^\\((un)?restrict|echo|set ON_ERROR_STOP)\b/.test(sql))
-          throw fail(`${sql.split(/\s/)[0]} is a command of psql. Run this file with { command: "psql -f FILE" }.`);
+          throw fail(`${sql.split(/\s/)[0]} is a psql command. Run this file with { command: "psql -f FILE" }.`);
       }
     } finally {
       await backend.close();

@@ -80,7 +80,7 @@ function checkScenario(value: unknown, name: string, written: string): Scenario 
   if (error) throw refuse(`${messageOf(error)}. Its members are ${Object.keys(scenarioSchema.shape).join(", ")}`);
   const scenario = value as Scenario;
   const stray = scenario.idempotent?.find((action) => !Object.hasOwn(scenario.actions, action));
-  if (stray !== undefined) throw refuse(`idempotent names "${stray}", which is none of its actions`);
+  if (stray !== undefined) throw refuse(`idempotent names "${stray}", which is not one of its actions`);
   return scenario;
 }
 

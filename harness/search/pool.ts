@@ -13,7 +13,7 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
 export type Budget = { timeMs: number } | { schedules: number };
 
 export interface SearchProgress {
-  phase: "searching" | "measuring margins" | "running each action alone" | "confirming";
+  phase: "searching" | "measuring margins" | "running sequential baselines" | "confirming";
   /** Schedules that only shrink a defect or measure a margin do not count. */
   schedules: number;
   cpuMs: number;

@@ -58,10 +58,12 @@ export const NEEDS = {
   "app: recovery of ticks": { probes: "The run ended before it had tested a tick after a fault." },
 
   // Scenarios.
-  "scenario: serializable": { pairs: "Not each pair of actions ran at the same time." },
-  "scenario: atomic": { actions: "Not each action met a fault." },
-  "scenario: idempotent": { jobs: "Not each job was delivered twice." },
-  "scenario: replay": { trials: "The pause or the fault of the schedule did not come." },
+  "scenario: serializable": { pairs: "Some pairs of actions never ran concurrently." },
+  "scenario: atomic": { actions: "Some actions were never hit by a fault." },
+  "scenario: idempotent": { jobs: "Some jobs were never delivered twice." },
+  "scenario: replay": {
+    trials: "The stored pause or fault was not injected, because its target command was never sent.",
+  },
 
   // Replicas.
   "replicas: convergence": { "synced changes": NOTHING_CHANGED },

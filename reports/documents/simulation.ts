@@ -18,7 +18,7 @@ import { coverageSection, describeCoverage, describeShallowSearch } from "../sum
 export function simulationDocument(result: SimulationResult): ReportDocument {
   const { simulation, mode, seed, durationMs, counterexample, further = [] } = result;
   const where = result.isWarm
-    ? "on warm processes"
+    ? "on real processes"
     : mode === "real"
       ? "on real processes and a real Redis"
       : "in virtual time";
@@ -59,7 +59,7 @@ function showRoutes(routes: readonly RouteRow[]): Table {
     return [
       visible(second ? `${first} (pair)` : route, 200),
       { text: isPending ? "not yet tested" : (GRADE_LABELS[grade] ?? grade), tone: GRADE_TONES[grade] },
-      visible(second ? `It met ${second}. ${detail}` : detail, 400),
+      visible(second ? `Raced with ${second}. ${detail}` : detail, 400),
     ];
   });
   return { head, rows, align: "llt", narrow: { head, rows, align: "tlt" } };
@@ -113,7 +113,7 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
     isOfScenario(counterexample, result.isApp) && mode === "search"
       ? counterexample!.message.split("\n", 1)[0]
       : undefined;
-  const inAll = result.further ? ` The search has ${result.further.length + 1} findings in all.` : "";
+  const inAll = result.further ? ` There are ${result.further.length + 1} findings in total.` : "";
   return { word: undefined, headline: visible(harm ?? statusReason, 400) + inAll, reason };
 }
 
@@ -145,10 +145,10 @@ function describeSteps(
   if (property === IDEMPOTENT)
     return ["Fault: the queue delivered the job a second time.", ...steps.map((step) => `Order: ${step}`)];
   if (trial?.[1] === "overtaken")
-    return ["This needs no fault, only a quick worker.", ...steps.map((step) => `Order: ${step}`)];
+    return ["This needs no fault, only a fast worker.", ...steps.map((step) => `Order: ${step}`)];
   // The steps of a race only pause commands, so that two requests come in a certain order.
   if (property === SERIALIZABLE && faults.every(({ name }) => name === "delay-request"))
-    return ["This needs no fault, only two requests at once.", ...steps.map((step) => `Order: ${step}`)];
+    return ["This needs no fault, only two concurrent requests.", ...steps.map((step) => `Order: ${step}`)];
   return steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
 }
 
@@ -168,7 +168,7 @@ function foundSentences(
 ): string {
   return [
     foundAfter &&
-      `Found by schedule ${formatNumber(foundAfter)}${shards ? " of a shard" : ""}, and confirmed ${isWarm ? "by repeats" : "in a fresh process"}.`,
+      `Found by schedule ${formatNumber(foundAfter)}${shards ? " of a shard" : ""}, and confirmed ${isWarm ? "by repeating it" : "in a fresh process"}.`,
     needsExactTiming
       ? "It needs exact timing, so a replay with --real may miss it."
       : property !== NO_BUSY_LOOP && !isWarm && "Add --real to replay it on real servers.",

@@ -145,12 +145,12 @@ createServer((_, response) => {
   });
 
   test("stops for another language, and names the providers", async () => {
-    const said = expect.stringMatching(/not python3\..*--network host.*real providers/);
+    const said = expect.stringMatching(/not for python3\..*--network host.*real payment and email providers/);
     expect(await search("--", "python3", "server.py")).toMatchObject({ exitCode: 69, said });
   });
 
   test("reaches the provider with --network host, after a warning", async () => {
     const { said, calls } = await search("--network", "host", "--schedules", "1", "--", "node", "server.mjs");
-    expect([said, calls > 0]).toEqual([expect.stringContaining("real providers"), true]);
+    expect([said, calls > 0]).toEqual([expect.stringContaining("real payment and email providers"), true]);
   });
 });

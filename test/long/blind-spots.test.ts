@@ -16,7 +16,7 @@ export const remind = { actions: { remind: ({ client }) => client()("/remind", {
     "card: card and card": [expect.objectContaining({ isInside: true })],
     "remind: remind and remind": expect.anything(),
   });
-  expect(leftOut.join()).toMatch(/commit within their own text \(BEGIN cards/);
+  expect(leftOut.join()).toMatch(/contains its own COMMIT \(BEGIN cards/);
   expect((await makeLibrary().play("card", ...FLAGS, ...FIXED)).exitCode).toBe(0);
 });
 

@@ -102,13 +102,13 @@ test("failed tests are counted, and the setup runs in the current folder", async
   const files = { "api/migrate.mjs": MIGRATION, "migrate.mjs": "throw 1" };
   const { exitCode, stdout, stderr } = await runInPackage(files, "/api/tags");
   expect(exitCode, stderr).toBe(0);
-  expect(JSON.parse(stdout).leftOut).toContain("the further requests of 2 tests that failed");
+  expect(JSON.parse(stdout).leftOut).toContain("the remaining requests of 2 tests that failed");
 });
 
 test("a setup of the package's folder still works, and tests with other paths are told so", async () => {
   const { exitCode, stderr } = await runInPackage({ "migrate.mjs": MIGRATION }, "/labels");
   expect([exitCode, stderr.replaceAll(/\s+/g, " ")]).toEqual([
     64,
-    expect.stringContaining("other paths than the started one"),
+    expect.stringContaining("found no path prefix that works"),
   ]);
 });

@@ -20,7 +20,7 @@ if (process.argv[2]) await queue.lpush("visits", "1").then(() => setTimeout(proc
 else for (let read = 0; read < READS; read++) work();
 const health = TIMEOUT_MS && !process.argv[2] && new Redis(REDIS_URL, { commandTimeout: Number(TIMEOUT_MS) });
 if (health) setInterval(() => health.ping(), 200);`,
-"tests.mjs": 'await fetch(process.env.BASE_URL + "/orders", { method: "POST" });',
+  "tests.mjs": 'await fetch(process.env.BASE_URL + "/orders", { method: "POST" });',
 };
 const ONLY = ["--only-faults", "redeliver"];
 const WORKER = ["--start", "node depot.mjs add {id}", "--", "node", "depot.mjs"];
@@ -43,10 +43,10 @@ const DEATH = '"idempotent" breaks if a worker dies after another has skipped it
 
 describe("a job of --start", () => {
   test.each([
-    ["QUEUE=list STYLE=lock-only", /^When the job came again after its end.*not one that comes afterwards/s],
+    ["QUEUE=list STYLE=lock-only", /^When the job was redelivered after it had finished.*not a later redelivery/s],
     [
       "QUEUE=stream STYLE=unlock-early",
-      /^Two workers had the job at the same time.*released its lock .* before its COMMIT/s,
+      /^Two workers ran the job concurrently.*released its lock .* before its COMMIT/s,
     ],
     // This queue sends nothing after the commit.
     ["QUEUE=list STYLE=unlock-early", /^Two workers .* before its COMMIT/s],
@@ -77,19 +77,22 @@ describe("a job of --start", () => {
 
   const PIPELINED = [...ONLY, "--start", "node pipelined.mjs {id}", "--", "node", "pipelined.mjs"];
 
-test.each([2, 60])("fails with %i blocking reads on one connection, and shows both workers' commands", async (reads) => {
-const { counterexample, said } = await run(`READS=${reads}`, PIPELINED);
-expect(counterexample?.message ?? said).toContain("left Redis total at 2 instead of 1");
-const writers = counterexample.timeline.filter(({ text }) => /^INCR/i.test(text)).map(({ process }) => process);
-expect(writers).toEqual(["worker-1", "worker-2"]);
-});
+  test.each([2, 60])(
+    "fails with %i blocking reads on one connection, and shows both workers' commands",
+    async (reads) => {
+      const { counterexample, said } = await run(`READS=${reads}`, PIPELINED);
+      expect(counterexample?.message ?? said).toContain("left Redis total at 2 instead of 1");
+      const writers = counterexample.timeline.filter(({ text }) => /^INCR/i.test(text)).map(({ process }) => process);
+      expect(writers).toEqual(["worker-1", "worker-2"]);
+    },
+  );
 
-test("a worker that times out during Holdfast's pause is not reported as crashed", async () => {
-const { exitCode, said } = await run("TIMEOUT_MS=2000", PIPELINED);
-expect([exitCode, said]).toEqual([2, expect.stringContaining("the pause made it time out")]);
-});
+  test("a worker that times out during Holdfast's pause is not reported as crashed", async () => {
+    const { exitCode, said } = await run("TIMEOUT_MS=2000", PIPELINED);
+    expect([exitCode, said]).toEqual([2, expect.stringContaining("the pause made it time out")]);
+  });
 
-test("a limit is a violation if its fault is named, and a repeat is none if the guarantee allows it", async () => {
+  test("a limit is a violation if its fault is named, and a repeat is none if the guarantee allows it", async () => {
     const named = await run("STYLE=lock-and-check", ["--only-faults", "redeliver,worker-stop", ...WORKER]);
     expect([named.exitCode, named.counterexample?.message]).toEqual([1, expect.stringContaining("had expired")]);
     const allowed = await run("STYLE=check", [...ONLY, "--guarantee", "at-least-once", ...WORKER]);
@@ -187,7 +190,7 @@ describe("the job of a request", () => {
   test("fails without a fault if it can run before its row is committed", async () => {
     const flags = ["--faults", "none", "--scenario", "order.mjs", ...ROLES];
     const { counterexample, said } = await run("STYLE=claim EARLY=1", flags);
-    expect(counterexample?.message ?? said).toMatch(/^When its job ran before it had ended, order /);
+    expect(counterexample?.message ?? said).toMatch(/^When its job ran before the request had finished, order /);
     expect((await run("STYLE=claim", flags)).exitCode).toBe(0);
   });
 });

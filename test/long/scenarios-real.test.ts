@@ -8,14 +8,14 @@ const only = (fault) => ["--only-faults", fault, "--recover-within", "2s"];
 
 describe.each([
   ["in virtual time", VIRTUAL],
-  ["on warm processes", []],
+  ["on real processes", []],
 ])("%s", (_, testbed) => {
   test.each([
-    ["later", NO_FAULTS, "Two calls of later at once left accounts.cents at 101 instead of 102."],
+    ["later", NO_FAULTS, "Two concurrent calls of later left accounts.cents at 101 instead of 102."],
     ["extend", NO_FAULTS, "left accounts.paid_until at (now + "],
     ["locked", NO_FAULTS, "left accounts.cents at 101 instead of 102"],
     ["pay", NO_FAULTS, "sent POST pay.example/charges once too often"],
-    ["buy", NO_FAULTS, "before the provider's answer, buy left orders.is_paid at false instead of true"],
+    ["buy", NO_FAULTS, "before the provider's response, buy left orders.is_paid at false instead of true"],
     ["transfer", only("reset"), "After a fault, transfer left accounts.cents"],
     ["graphql", only("reset"), "After a fault, graphql left accounts.cents at 100 instead of 101"],
     ["wedged", only("worker-kill"), "After a fault, wedged no longer works: it gets 409"],

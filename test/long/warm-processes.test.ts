@@ -20,13 +20,13 @@ test("a lock within the process holds for one process, and not for two", async (
 test("an action with state in memory is not tested, by name", async () => {
   const { exitCode, properties } = await makeService().play("remembered", ...FIXED, ...NO_FAULTS);
   expect(properties.filter(({ state }) => state !== "held")).toMatchObject([
-    { name: "remembered", message: expect.stringContaining("a reset does not reach") },
+    { name: "remembered", message: expect.stringContaining("Holdfast cannot reset") },
   ]);
   expect(exitCode).toBe(2);
 });
 
 test.each([
-  ["a reference", 3, "writes, too (tags)"],
+  ["a reference", 3, "writes while idle (tags)"],
   ["a schedule", 4, "One run changed tags"],
 ])(
   "a timer that writes during %s is named, and a cache that is filled once costs no schedule",
@@ -35,7 +35,7 @@ test.each([
     const { exitCode, said, leftOut, warnings } = await makeService().play("busy", ...flags);
     expect(exitCode, said).toBe(0);
     expect([...leftOut, ...warnings].join()).toContain(note);
-    expect(leftOut.join()).not.toContain("did not come");
+    expect(leftOut.join()).not.toContain("was never sent");
   },
 );
 
@@ -53,8 +53,7 @@ test("a race that ends the server behind a slow wrapper is a finding, and the se
     said,
   ).toEqual([
     expect.stringContaining("left accounts.cents at 101"),
-expect.stringMatching(/^When fragile and fragile overlapped, server ended .*TypeError/),
-    
+    expect.stringMatching(/^When fragile and fragile overlapped, server ended .*TypeError/),
   ]);
 });
 

@@ -6,7 +6,7 @@ import { type AppPlan, listRoles } from "../../program/plan.ts";
 import type { CommandIo } from "../io.ts";
 
 const REACHES_PROVIDERS =
-  "The search sends each request hundreds of times. With --network host, each of them reaches the real providers of payments and mail that your service calls, unless they have stand-ins.";
+  "The search sends each request hundreds of times. With --network host, each of them reaches the real payment and email providers that your service calls, unless you stub them.";
 
 /**
  * Resolves with true if the guard of Node processes must refuse all outside hosts, instead of a private network.
@@ -21,13 +21,13 @@ export async function checkNetwork(network: unknown, plan: AppPlan, { cwd, progr
   const unguarded = listUnguarded({ commands: listRoles(plan).map(({ command }) => command.join(" ")), cwd });
   if (unguarded.length === 0) {
     progress.note(
-      "This system allows no private network. So a guard keeps each Node process from outside hosts without a stand-in.",
+      "This system allows no private network. Instead, Holdfast blocks connections from Node processes to external hosts that have no stub.",
     );
     return true;
   }
   const reason = await findLauncher().then(() => "", messageOf);
   throw new UnavailableError(
-    `Only a Node service can be kept from outside hosts here, and not ${unguarded.join(", ")}. ${reason} ${REACHES_PROVIDERS}`,
+    `On this system, Holdfast can block external connections only for Node, and not for ${unguarded.join(", ")}. ${reason} ${REACHES_PROVIDERS}`,
     {
       code: "NO_PRIVATE_NETWORK",
     },

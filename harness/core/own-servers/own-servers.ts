@@ -87,7 +87,7 @@ export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, comma
   if (unsupported) {
     const { label, kind, variable } = unsupported;
     throw refuseOwnServer(
-      `${label} names a ${SERVER_NAMES[kind]} of yours in a form that cannot lead to the private server, so nothing was started. ` +
+      `${label} names a ${SERVER_NAMES[kind]} of yours in a form that cannot be redirected to the private server, so nothing was started. ` +
         `Leave it empty for this run: ${variable}= npx harness …`,
     );
   }
@@ -101,8 +101,8 @@ export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, comma
     const restored = addresses.find(({ file, endpoints }) => file && endpoints.length > 0 && loads(file));
     if (!restored) continue;
     throw refuseOwnServer(
-      `\`${line}\` loads a file over the variables of the run. ${restored.label} would then lead to your own ${SERVER_NAMES[restored.kind]}, so nothing was started. ` +
-        "Load the file so that set variables win, as dotenv and node --env-file do, or take the address out of it.",
+      `\`${line}\` loads a file that overrides this run's environment variables. ${restored.label} would then point to your own ${SERVER_NAMES[restored.kind]}, so nothing was started. ` +
+        "Load the file without overriding existing variables, as dotenv and node --env-file do, or take the address out of it.",
     );
   }
 }

@@ -103,7 +103,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     } catch {
       // The connection is refused all the same.
     }
-    return new Error(`Holdfast has stopped this connection: ${endpoint} is no server of the run.`);
+    return new Error(`Holdfast has stopped this connection: ${endpoint} is not one of this run's servers.`);
   }
 
   function readEndpoint({ host, port, path }: Destination): string {
@@ -120,7 +120,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     const isOutside = settings.refusesOutside && !/^(localhost:|\/)/.test(dial.endpoint);
     if (!isOwn && !isOutside) return undefined;
     const unreachable = () =>
-      Object.assign(new Error(`Holdfast has refused ${dial.endpoint}, which has no stand-in.`), {
+      Object.assign(new Error(`Holdfast has refused ${dial.endpoint}, which has no stub.`), {
         code: "ENETUNREACH",
       });
     return { refuse: () => (isOwn ? refuse(socket, kind, dial) : unreachable()) };

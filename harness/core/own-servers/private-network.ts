@@ -58,7 +58,7 @@ export async function findLauncher(): Promise<string[]> {
     reason = `${failure}. ${explainRefusal(failure)}`;
   }
   throw new UnavailableError(
-    `This system allows no private network. ${reason} With --network host, the run uses the network of this machine, and keeps only Node processes from your own Redis and PostgreSQL.`,
+    `This system allows no private network. ${reason} With --network host, the run uses the network of this machine, and only Node processes are blocked from your own Redis and PostgreSQL.`,
     { code: "NO_PRIVATE_NETWORK" },
   );
 }

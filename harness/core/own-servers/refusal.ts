@@ -25,12 +25,12 @@ export function describeRefusal(refusal: Refusal, addresses: readonly OwnAddress
   const written = labels.length === 0 && findWrittenAddress(refusal, cwd);
   return [
     `A program tried to connect to your own ${SERVER_NAMES[kind]} at ${endpoint}${labels.length > 0 ? ` (${labels.join(", ")})` : ""}.`,
-    "It was kept from it, and the run was stopped.",
+    "Holdfast blocked the connection and stopped the run.",
     caller && `The connection was opened at ${relative(cwd, caller)}.`,
     written && `The address may come from ${relative(cwd, written)}.`,
     labels.length > 0
-      ? "Let the program take the address from its environment: look for dotenv's `override`, or for the address in its code."
-      : `Let the program take the address from ${VARIABLES[kind]}.`,
+      ? "Make the program read the address from its environment: look for dotenv's `override`, or for the address in its code."
+      : `Make the program read the address from ${VARIABLES[kind]}.`,
     /^localhost:(5432|6379)$/.test(endpoint) &&
       "With `harness app --network private`, this address is the private server.",
   ]

@@ -53,8 +53,8 @@ export class JobSource implements ActionSource {
   /** What the verdict does not cover, for the report. */
   get leftOut(): string[] {
     return [
-      `what was taken for the queue (${this.facts?.sources.join(", ")})`,
-      ...(this.hosts.length === 0 ? ["calls to outside services, which need stand-ins (--scenario)"] : []),
+      `data assumed to belong to the queue (${this.facts?.sources.join(", ")})`,
+      ...(this.hosts.length === 0 ? ["calls to external services, which need stubs (--scenario)"] : []),
     ];
   }
 
@@ -73,10 +73,10 @@ export class JobSource implements ActionSource {
     const readAdded = await deliveries.beginAdding();
     await addJob(deployment);
     const added = await readAdded();
-if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
+    if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (added.names.length === 0)
       throw new UntestableJob(
-        "The command of --start stored nothing in the Redis or PostgreSQL of this run. Let it use REDIS_URL or DATABASE_URL.",
+        "The --start command stored nothing in this run's Redis or PostgreSQL. Make it use REDIS_URL or DATABASE_URL.",
       );
     const queued = await data.makeCheckpoint();
 
@@ -92,7 +92,7 @@ if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     );
     const waitedMs = performance.now() - offeredMs;
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
-if (sources.length === 0)
+    if (sources.length === 0)
       throw new UntestableJob(
         `No worker took the job, which is in ${added.names.slice(0, 5).join(", ")}. Check the name of the queue. For a slow worker, add --start-within.${processes.quoteOutput()}`,
       );
@@ -151,8 +151,8 @@ if (sources.length === 0)
     const changed = Object.keys(await player.readEffects()).filter((name) => !queueTables.includes(name));
     if (changed.length + keys.length === 0)
       throw new UntestableJob(
-        "The job changed no row and no key, and called no stand-in, so a second run would not show. " +
-          `Name its effect with --effect, or give it --postgres or the stand-ins of --scenario. If it sleeps before its work, add --background-within.${processes.quoteOutput()}`,
+        "The job changed no row and no key, and called no stub, so a duplicate run cannot be detected. " +
+          `Name its effect with --effect, or add --postgres, or stub its external calls with --scenario. If it sleeps before its work, add --background-within.${processes.quoteOutput()}`,
       );
     return {
       name: SCENARIO,

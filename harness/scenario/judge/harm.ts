@@ -16,7 +16,7 @@ const LABEL_COLUMNS = 2;
 const MAX_PAIRED_ROWS = 50;
 const COUNT_WORDS = ["not at all", "once", "twice", "three times"];
 const IDEMPOTENCY_KEY_ADVICE =
-  "Each call had another Idempotency-Key. Make it from a value that exists before the request.";
+  "Each call had a different Idempotency-Key. Derive the key from a value that exists before the request.";
 
 /** For each action, one table name per row that the action inserts. */
 export type InsertedTablesByAction = Readonly<Record<string, readonly string[]>>;
@@ -50,7 +50,7 @@ export function explainRuling(
     const { answer, waitedMs } = seen.probe!;
     return [
       `${subject} no longer works: it gets ${listStatuses([answer])}${waitedMs > 0 ? `, even ${formatDuration(waitedMs)} later` : ""}.`,
-      "Without the fault, the same call succeeds. Look for a lock without a TTL, or a connection that is never given back.",
+      "Without the fault, the same call succeeds. Look for a lock without a TTL, or a connection that is never returned to its pool.",
     ];
   }
   const changes = pairRows(nearest.data);
@@ -58,11 +58,11 @@ export function explainRuling(
     changes.length > 0
       ? (describeSuccessWithoutRows(isRedelivered(trial) ? [] : seen.answers, changes, additions) ??
         describeHarm(changes))
-      : `got ${listStatuses(seen.answers)}. One after the other, they get ${listStatuses(nearest.baseline.answers)}`;
+      : `got ${listStatuses(seen.answers)}. Sequentially, they get ${listStatuses(nearest.baseline.answers)}`;
   return [
     `${subject} ${harm}.`,
     ...(isRetried(trial) ? [describeTries(seen.answers, ruling)] : []),
-    `+ is this run, and - ${isRedelivered(trial) ? "one delivery" : `the nearest serial run (${describeOrder(nearest.order)})`}:`,
+    `+ marks this run, and - marks ${isRedelivered(trial) ? "one delivery" : `the closest sequential run (${describeOrder(nearest.order)})`}:`,
     ...describeDifferences([...nearest.data, ...nearest.statuses]),
     ...(changes.some(({ row }) => isRepeatedCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
       ? [IDEMPOTENCY_KEY_ADVICE]
@@ -89,16 +89,17 @@ function describeSuccessWithoutRows(
 }
 
 function describeSubject({ mode, actions: [first, second], failingHost }: Trial, job: string): string {
-  if (mode === "redelivered") return `Two workers had ${job} at the same time, and`;
-  if (mode === "redelivered-and-killed") return `One worker skipped ${job}, and the one that had it died. That`;
-  if (isRedelivered({ mode })) return `When ${job} came again after its end, it`;
-  if (mode === "overtaken") return `When its job ran before it had ended, ${first}`;
+  if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
+  if (mode === "redelivered-and-killed")
+    return `One worker skipped ${job}, and the worker that was running it died. That`;
+  if (isRedelivered({ mode })) return `When ${job} was redelivered after it had finished, it`;
+  if (mode === "overtaken") return `When its job ran before the request had finished, ${first}`;
   if (mode === "retried") return `After a fault, ${first}`;
-  if (mode === "refused") return `After an error of ${failingHost}, ${first}`;
+  if (mode === "refused") return `After an error from ${failingHost}, ${first}`;
   if (mode === "twice") return `A second call of ${first}, which is listed as idempotent,`;
-  if (mode === "early-callback") return `When its callback came before the provider's answer, ${first}`;
-  if (mode === "double-callback") return `When its callback came twice, ${first}`;
-  return first === second ? `Two calls of ${first} at once` : `${first} and ${second} at once`;
+  if (mode === "early-callback") return `When its callback arrived before the provider's response, ${first}`;
+  if (mode === "double-callback") return `When its callback was delivered twice, ${first}`;
+  return first === second ? `Two concurrent calls of ${first}` : `Concurrent calls of ${first} and ${second}`;
 }
 
 const listStatuses = (answers: readonly Answer[], between = " and "): string => answers.map(showStatus).join(between);
@@ -114,7 +115,7 @@ function describeTries(tries: readonly Answer[], { comparisons }: Ruling): strin
 function describeMissingEffects({ nearest, comparisons }: Ruling): string[] {
   const whole = comparisons.find(({ order }) => order.actions.length === 1);
   if (nearest.order.actions.length > 0 || !whole) return [];
-  return [`Compared with a whole call, it ${describeHarm(pairRows(whole.data))}.`];
+  return [`Compared with a complete call, it ${describeHarm(pairRows(whole.data))}.`];
 }
 
 export function describeOrder({ actions }: Order): string {
@@ -174,7 +175,7 @@ function describeChanges(changes: readonly Change[]): string {
   }
   const alike = changes.filter((change) => !change.expected).length;
   if (source === "calls")
-    return isExtra ? `sent ${table} ${COUNT_WORDS[alike] ?? `${alike} times`} too often` : `left out a ${table}`;
+    return isExtra ? `sent ${table} ${COUNT_WORDS[alike] ?? `${alike} times`} too often` : `omitted a ${table}`;
   if (isRepeat) return `stored the same row twice in ${table}`;
   return `left ${count(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
 }
@@ -206,18 +207,18 @@ function advise(trial: Trial, changes: readonly Change[], { comparisons, nearest
   const isRepeated = trial.actions.length === 1 && nearest.order.actions.length > 0;
   if (isRetried(trial) && comparisons.some(({ data }) => data.every(isRepeatedCall)))
     advice.push(
-      "Send the same Idempotency-Key with each try. If the outside service may get a call twice, add --guarantee at-least-once.",
+      "Send the same Idempotency-Key with each retry. If duplicate calls to the external service are acceptable, add --guarantee at-least-once.",
     );
   if (host !== undefined && changes.every(({ row }) => row.host === host))
-    advice.push(`That is a bug, unless ${host} only collects logs or metrics. Then add: ignore: ["${host}"]`);
+    advice.push(`That is a bug, unless ${host} only collects logs or metrics. In that case, add: ignore: ["${host}"]`);
   if (!isRepeated || !changes.every(({ row }) => row.table === table && row.source === "rows")) return advice;
   const isOnlyAddedTo = !nearest.baseline.tables[table]?.before?.length;
   if (isOnlyAddedTo && changes.every(({ row, expected }) => row.isExtra && !expected))
-    advice.push(`That is a bug, unless ${table} is a mere log. For a log, add: ignore: ["${table}"]`);
+    advice.push(`That is a bug, unless ${table} is only a log. For a log, add: ignore: ["${table}"]`);
   const [column] = first.columns;
   const countsTries = ({ row, expected, columns }: Change) =>
     columns.join() === column && [1, 2].includes(Number(row.cells[column!]) - Number(expected?.cells[column!]));
   if (changes.every(countsTries))
-    advice.push(`That is a bug, unless the column counts tries. Then add: ignore: ["${table}.${column}"]`);
+    advice.push(`That is a bug, unless the column counts attempts. In that case, add: ignore: ["${table}.${column}"]`);
   return advice;
 }

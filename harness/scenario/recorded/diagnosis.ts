@@ -54,19 +54,19 @@ export function explainUselessTests({ notes, statements, followed, statuses, req
   const reasons = requests === 0 ? explainNoRequests(notes) : [];
   if (statuses.size === 1 && statuses.has(404))
     reasons.push(
-      "Each writing request got 404. The application of the tests may have other paths than the started one, such as no prefix.",
+      "Every write request got 404, and Holdfast found no path prefix that works. Check that the started service has the routes that the tests call.",
     );
   if (rollbacks > 0) reasons.push(ROLLBACK_ADVICE);
   if (madeDatabases.size > 0 && followed.length === 0 && requests > 0)
     reasons.push(
-      `The tests made the database ${list(madeDatabases)}, and the service stayed on its own. It follows the tests only to a database that has at least half of its tables.`,
+      `The tests made the database ${list(madeDatabases)}, but the service kept its own database. Holdfast switches it only to a database that has at least half of the service's tables.`,
     );
   if (reasons.length > 0) return reasons.join(" ");
-  if (requests > 0) return "Name tests that change data.";
+  if (requests > 0) return "Choose tests that change data.";
   const unknown =
-    "no client that Holdfast knows has called the application. Let the tests send HTTP to the address in BASE_URL.";
+    "no supported test client called the application. Make the tests send HTTP requests to the address in BASE_URL.";
   return hasFailed
-    ? `Their output may say why. If they also fail without Holdfast, mend that first. Otherwise, ${unknown}`
+    ? `Their output may say why. If they also fail without Holdfast, fix that first. Otherwise, ${unknown}`
     : `They passed, but ${unknown}`;
 }
 
@@ -77,12 +77,12 @@ function explainNoRequests({ refused, mock }: Notes): string[] {
   return [
     ...(refused.length > 0
       ? [
-          `The tests found nothing at ${list(refused)}. If a variable of theirs has the service's address, add --env 'NAME={baseUrl}'.`,
+          `The tests could not connect to ${list(refused)}. If they read the service's address from a variable, add --env 'NAME={baseUrl}'.`,
         ]
       : []),
     ...(mock.length > 0
       ? [
-          `The server of ${list(mock)} was taken for a mock. If it is the application, make it in a file that is no test, or send to BASE_URL.`,
+          `The server of ${list(mock)} was assumed to be a mock. If it is the application, create it outside the test files, or send requests to BASE_URL.`,
         ]
       : []),
   ];
@@ -91,7 +91,7 @@ function explainNoRequests({ refused, mock }: Notes): string[] {
 export const guessWhyTestsFail = ({ statements }: TestFacts): string =>
   statements.rollbacks > 0
     ? "One cause may be that the tests roll their data back, because the service cannot see rows that are not committed."
-    : "One cause may be that a test patches its own process.";
+    : "Mocks in the test process may be one cause, because they do not affect the started service.";
 
 /** Lists the assumptions made during recording, because a wrong one can change the verdict. */
 export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestFacts): string[] => [
@@ -101,8 +101,12 @@ export const describeAssumptions = ({ notes: { forwarded, mock }, followed, dead
       ]
     : []),
   ...(followed.length > 0 ? [`The service was switched to the tests' own database (${list(followed)}).`] : []),
-  ...(forwarded.length > 0 ? [`Requests within the tests' own process went to the service (${list(forwarded)}).`] : []),
-  ...(mock.length > 0 ? [`A server of the tests was taken for a mock, and kept its requests (${list(mock)}).`] : []),
+  ...(forwarded.length > 0
+    ? [`The tests' in-process requests were forwarded to the service (${list(forwarded)}).`]
+    : []),
+  ...(mock.length > 0
+    ? [`A server in the tests was assumed to be a mock, so its requests were not forwarded (${list(mock)}).`]
+    : []),
 ];
 
 /** The summaries of Jest, Vitest and pytest, of Mocha, and of `node --test`. Where a runner also counts files, the tests come last. */

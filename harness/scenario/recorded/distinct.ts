@@ -116,7 +116,7 @@ export class DistinctRequests {
     else
       this.leaveOut(
         `${route} (further requests)`,
-        `A run keeps ${LIMITS.variants} requests of a route that differ only in their statements. Split the tests.`,
+        `Holdfast tests at most ${LIMITS.variants} variants of a route. Split the tests over several runs.`,
       );
   }
 
@@ -163,13 +163,13 @@ export class DistinctRequests {
   /** Returns false, and leaves the route out, if the request is beyond a limit. */
   private reserveCapacity({ route, body }: Exchange, used: number, most: number): boolean {
     if (!body) {
-      this.leaveOut(route, `Its body was not read whole, or has more than ${LIMITS.bodyBytes / 1e6} MB.`);
+      this.leaveOut(route, `The request body was incomplete or larger than ${LIMITS.bodyBytes / 1e6} MB.`);
       return false;
     }
     const bytes = this.keptBytes + (this.bodies.has(body) ? 0 : body.length);
     if (used >= most || bytes > LIMITS.allBodiesBytes) {
       const limit = `${most} requests, with ${LIMITS.allBodiesBytes / 1e6} MB in all`;
-      this.leaveOut(route, `A run keeps ${limit}. Split the tests.`);
+      this.leaveOut(route, `Holdfast records at most ${limit}. Split the tests over several runs.`);
       return false;
     }
     this.bodies.add(body);

@@ -150,7 +150,10 @@ export class Recorder {
     }
     for (const [route, status] of failures)
       if (!isRead(route.split(" ", 1)[0]!) && !requests.hasKept(route))
-        requests.leaveOut(route, `It succeeded beside other requests, but alone it got ${status || "no answer"}.`);
+        requests.leaveOut(
+          route,
+          `The request succeeded during the tests, where it overlapped with others. Sent alone, it got ${status || "no answer"}.`,
+        );
   }
 
   private async recordRequest(request: IncomingMessage, response: ServerResponse, go: () => void): Promise<void> {
@@ -187,7 +190,7 @@ export class Recorder {
     if (!hasEnded && !isRead(method))
       requests.leaveOut(
         exchange.route,
-        `It had not ended after ${MAX_IDLE_MS.write / 1_000} s in which the service rested.`,
+        `The response was still incomplete after the service had been idle for ${MAX_IDLE_MS.write / 1_000} s, as with a long poll.`,
       );
     if (!hasEnded) return;
     if (status === 404 && inRoute === 1 && sent.writes.length === 0 && this.notFound.length < MAX_NOT_FOUND)

@@ -117,12 +117,12 @@ export class TestsSource implements ActionSource {
   get leftOut(): string[] {
     const { refused, untestedWrites, failedTests, bookkeeping = [] } = this;
     return [
-      "races between different requests, unless they follow each other and change the same row (a scenario has them)",
-      "requests that repeat the statements of an earlier one, except the last success before a refusal",
+      "races between different requests, unless they follow each other and change the same row (use --scenario for those)",
+      "requests that repeat the statements of an earlier one, except the last success before a rejection",
       ...(untestedWrites.length > 0 ? [`writes that no tested request sent (${untestedWrites.join(", ")})`] : []),
-      ...(failedTests ? [`the further requests of ${failedTests} that failed`] : []),
+      ...(failedTests ? [`the remaining requests of ${failedTests} that failed`] : []),
       ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
-      ...(bookkeeping.length > 0 ? [`bookkeeping, which reading requests write, too (${bookkeeping.join(", ")})`] : []),
+      ...(bookkeeping.length > 0 ? [`bookkeeping data that GET requests also write (${bookkeeping.join(", ")})`] : []),
     ];
   }
 
@@ -329,7 +329,7 @@ export class TestsSource implements ActionSource {
 
     this.failedTests = failure && (counted ?? "tests");
     const summary = failure
-      ? `The tests ${failure} after ${seconds} s, and sent ${sent}. ${counted ?? "Some"} failed. ${guessWhyTestsFail(facts)} output/tests.log in the run's folder has their lines.`
+      ? `The tests ${failure} after ${seconds} s, and sent ${sent}. ${counted ?? "Some"} failed. ${guessWhyTestsFail(facts)} See output/tests.log in the run's folder.`
       : `The tests passed in ${seconds} s, and sent ${sent}.`;
     return { facts, summary };
   }

@@ -29,10 +29,10 @@ export function selectShardTasks(tasks: Task[], shard: Shard | undefined): Task[
 }
 
 const HIDDEN_STATE_MESSAGE =
-  "So the service keeps state that a reset does not reach, as in memory or on disk, or it acts by chance.";
+  "The service either behaves randomly, or keeps state that Holdfast cannot reset, for example in memory or on disk.";
 
 const JOB_WITHOUT_EFFECT_MESSAGE =
-  "After a reset, the job changed nothing that is compared. A worker may remember it in memory, or in a file or a database that is not the run's.";
+  "After the data was restored, the job had no visible effect. The worker may remember finished jobs in memory, in a file or in another database.";
 
 export class Coverage {
   /** For each scenario, the actions that could not be tested, each with its reason. */
@@ -76,7 +76,9 @@ export class Coverage {
 
   noteDrift(profiler: Profiler, action: string, drift: DriftError): void {
     if (drift instanceof RestoreFailedError) return void this.leaveOut(profiler, action, drift.message);
-    const advice = profiler.outline.recorded ? "" : " Switch that off for the run, or name mere bookkeeping in ignore.";
+    const advice = profiler.outline.recorded
+      ? ""
+      : " Disable that state for this run, or add irrelevant tables and columns to ignore.";
     this.leaveOut(profiler, action, `On the same data, it ${drift.message}. ${HIDDEN_STATE_MESSAGE}${advice}`);
   }
 
@@ -109,8 +111,8 @@ export class Coverage {
       const reason = outline.isJob
         ? JOB_WITHOUT_EFFECT_MESSAGE
         : outline.recorded
-          ? "It changes only what is not compared, such as keys with a TTL, times or tokens."
-          : `No action of the scenario "${outline.name}" changes a row, an outside service or a read, so nothing was tested. ${next}`;
+          ? "The request changes only data that is not compared, such as keys with a TTL, times or tokens."
+          : `No action of the scenario "${outline.name}" changes a row, calls a stub or affects observe, so nothing was tested. ${next}`;
       this.leaveOut(profiler, action, reason);
     }
   }
@@ -120,7 +122,7 @@ export class Coverage {
     for (const [action, { answer, hasEffect }] of profiler.profiles) {
       const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
       if (!works && !this.succeeded.has(qualify(profiler.outline.name, action)))
-        this.leaveOut(profiler, action, `It succeeded in no run. ${describeRefusal(answer)}`);
+        this.leaveOut(profiler, action, `The action never succeeded. ${describeRefusal(answer)}`);
     }
   }
 

@@ -23,7 +23,7 @@ export function findTestedProperty({ actions, mode }: Trial): string {
 }
 
 const EARLY_JOB_ADVICE =
-  "The request adds the job before its own data is stored. Add the job after the commit, or let it try again.";
+  "The request adds the job before its own data is stored. Add the job after the commit, or make the job retry.";
 
 export function findViolation(profiler: Profiler, judged: JudgedRun): Violation | undefined {
   const { run, ruling } = judged;
@@ -101,7 +101,7 @@ export const affectsOtherTables = ({ subjects }: Violation, other: Violation): b
 const FIXES: Readonly<Record<string, string>> = {
   INSERT: "a unique index with ON CONFLICT, or for a count, to lock a common row with FOR UPDATE before the read",
   UPDATE: "one UPDATE with its condition, or SELECT … FOR UPDATE in a transaction",
-  DELETE: "to go on only if the DELETE has removed a row",
+  DELETE: "to continue only if the DELETE has removed a row",
 };
 
 /** Names a pattern only if the statements show it: both requests have read the table of the paused write before either wrote it, and then both did. */

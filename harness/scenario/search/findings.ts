@@ -157,7 +157,7 @@ export class Findings {
   private noteUnrepeated(profiler: Profiler, { ruling }: JudgedRun, violation: Violation): void {
     if (profiler.runner.warm && ruling && profiler.isCausedByTimer(ruling))
       this.warnings.push(
-        `One run changed ${listChangedFields(ruling.nearest.data).join(", ")}, and its repeats did not (${violation.kind}). No action writes there, so that was taken for the work of a timer.`,
+        `One run changed ${listChangedFields(ruling.nearest.data).join(", ")}, and its repeats did not (${violation.kind}). No action writes that data, so Holdfast attributed the change to a background timer.`,
       );
     else this.seenOnce.push(violation);
   }
@@ -226,7 +226,7 @@ export class Findings {
 
   private warnOfFreshProcesses({ message }: Error): void {
     this.warnings.push(
-      `A finding came ${REPEATS + 1} times, but fresh processes could not try it: ${message.split("\n", 1)[0]}`,
+      `A finding occurred ${REPEATS + 1} times, but could not be retried on fresh processes: ${message.split("\n", 1)[0]}`,
     );
   }
 }

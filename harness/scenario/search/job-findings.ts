@@ -14,8 +14,8 @@ function adviseFix({ nearest }: Ruling, steps: readonly SeenCommand[]): string {
     ? "one statement, such as UPDATE … WHERE NOT done or an INSERT with a unique key"
     : "SET NX";
   if (nearest.data.some(({ source }) => source === "calls"))
-    return `Give the call an idempotency key that follows from the job. Or claim the work first by ${claim}; a crash can then lose the call.`;
-  return `Claim the work by ${claim}, and go on only if that succeeded.`;
+    return `Give the call an idempotency key derived from the job. Or first claim the work with ${claim}; a crash can then lose the call.`;
+  return `Claim the work with ${claim}, and continue only if that succeeded.`;
 }
 
 export function describeLock(profiler: Profiler, { schedule, run }: JudgedRun, ruling: Ruling): string {
@@ -25,23 +25,23 @@ export function describeLock(profiler: Profiler, { schedule, run }: JudgedRun, r
   const lock = findLock(steps);
   const fix = adviseFix(ruling, steps);
   if (mode === "redelivered-and-killed")
-    return "The second worker took the job for done, and told its queue so. Let it fail or try later, unless the work is really done.";
+    return "The second worker skipped the job but acknowledged it. Make the worker fail or retry later, unless the work is really complete.";
   if (!pause) {
-    if (!lock) return `Nothing stops a job that is already done, and a lock alone would not. ${fix}`;
+    if (!lock) return `The job is not idempotent, and a lock alone would not prevent a later redelivery. ${fix}`;
     const freed = mode === "redelivered-late" ? "has expired" : "is free again";
-    return `By then, ${lock.name} ${freed}. A lock stops a worker at the same time, but not one that comes afterwards. Check under the lock whether the job is done.`;
+    return `By then, ${lock.name} ${freed}. A lock prevents concurrent duplicates, but not a later redelivery. While holding the lock, check whether the job is already done.`;
   }
   const pausedAt = steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth);
   const step = withTitles(pause.at.command).replace(/ after .*| #\w+$/, "");
-  if (!lock) return `No lock keeps the second worker out while the first is before its ${step}. ${fix}`;
-  if (pause.name === LONG_PAUSE) return `The first worker went on after ${lock.name} had expired. ${fix}`;
+  if (!lock) return `No lock keeps the second worker out while the first is about to send its ${step}. ${fix}`;
+  if (pause.name === LONG_PAUSE) return `The first worker continued after ${lock.name} had expired. ${fix}`;
   if (pausedAt <= lock.takenAt)
-    return `The first worker had not yet taken ${lock.name}, and did not check again under it. Check after you have taken the lock.`;
+    return `The first worker had not yet taken ${lock.name}, and did not repeat its check afterwards. Check whether the job is done after you acquire the lock.`;
   if (pausedAt > lock.releasedAt)
     return `The first worker had released ${lock.name} before its ${step}, so the second took it. Release the lock last.`;
   if (run.outcome?.redelivery === "waited")
     return `The second worker waited while the first held ${lock.name}, and then did the work again. Its check must come after the lock, and must see what the first has committed.`;
-  return `The first worker held ${lock.name}, and that did not keep the second out. Check the name of the lock, and what the job does if it is refused.`;
+  return `The first worker held ${lock.name}, and that did not keep the second out. Check the name of the lock, and what the job does if it cannot acquire the lock.`;
 }
 
 export interface ToleratedFailure {

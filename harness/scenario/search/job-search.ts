@@ -24,8 +24,8 @@ export interface JobOptions {
 const MAX_KILLS = 2;
 
 const NOT_TAKEN_MESSAGE =
-  "No second worker took the job when it was put back. Give its role two processes, as with --workers 2 or --role 'worker:2=…'. If it has them, its queue may need more than the job's keys and rows.";
-const NO_EFFECT_MESSAGE = "The job wrote no row and no key, and called no stand-in, so a second run would not show.";
+  "No second worker took the job when it was redelivered. Start two worker processes, as with --workers 2 or --role 'worker:2=…'. If there are two already, restoring the job's keys and rows may not be enough for this queue.";
+const NO_EFFECT_MESSAGE = "The job wrote no row and no key, and called no stub, so a duplicate run cannot be detected.";
 
 /** Groups redelivery schedules, so that a tolerated failure is reported once per group. */
 const classifyRedelivery = (task: Pick<Task, "trial" | "faults">): string =>

@@ -195,7 +195,7 @@ export class Profiler {
     const { tables = [], databases = [] } = unrestored ?? {};
     if (databases.length > 0)
       throw new RestoreFailedError(
-        `The database ${databases[0]} was dropped and made again, so its earlier rows could not be put back. Empty its tables instead.`,
+        `The database ${databases[0]} was dropped and recreated, so its earlier rows could not be restored. Empty its tables instead.`,
       );
     if (tables.length === 0) return;
     const { reads, writes } = joinAccesses([
@@ -205,7 +205,7 @@ export class Profiler {
     const used = tables.filter((table) => overlap([toTableResource(table)], [...reads, ...writes]));
     if (used.length > 0)
       throw new RestoreFailedError(
-        `The rows of ${cut(used.join(", "), 200)} could not be put back. A table was dropped for good, renamed or given other columns, or was written with Holdfast's triggers off.`,
+        `The rows of ${cut(used.join(", "), 200)} could not be restored. A table was dropped, renamed or altered, or was written while Holdfast's triggers were disabled.`,
       );
   }
 
@@ -247,7 +247,9 @@ export class Profiler {
     if (warm && profiled.outcome.answers[0]!.status === 0) {
       // Restart, because the hanging request could hold a lock or write during a later schedule.
       await warm.restart();
-      throw new NoResponseError(`Even alone, it got no answer after ${formatDuration(profiled.timing.answerMs)}.`);
+      throw new NoResponseError(
+        `Even when sent alone, the request got no response within ${formatDuration(profiled.timing.answerMs)}.`,
+      );
     }
     if (warm && !this.outline.isJob && profiled.timing.backgroundMs > RECHECK_BACKGROUND_ABOVE_MS) {
       const again = await this.runProfilingTrial(action, profiled.commands);

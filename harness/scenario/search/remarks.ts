@@ -56,19 +56,19 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
   if (isRetried(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
     warn(
       `${played} failed`,
-      `After a fault, ${played} got ${seeming[0]!.status} and had no effect. That was taken for an error, because its body or Location differs from that of a success.`,
+      `After a fault, ${played} got ${seeming[0]!.status} and had no effect. Holdfast counted that response as an error, because its body or Location differs from that of a success.`,
     );
   const refused = answers.find((answer) => !answer.isBusy && nearest.order.answers?.includes(answer) === false);
   if (refused && !outline.recorded)
     warn(
       `${played} refused`,
-      `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. That was taken for the refusal of an optimistic lock.`,
+      `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. Holdfast assumed an optimistic-locking conflict.`,
     );
   const baselines = equal.map(({ baseline }) => baseline);
   for (const field of findRepeatedNoise(run.outcome!, baselines, masks.noise))
     warn(
       `repeats ${field}`,
-      `${played} left the same value twice in ${field}, and no serial run does. If it must be unique, as an invoice number must, that is a race.`,
+      `${played} left the same value twice in ${field}, and no sequential run does. If it must be unique, as an invoice number must, that is a race.`,
     );
   const rejected = nearest.baseline.answers.find((answer) => !isAccepted(answer));
   if (outline.recorded && rejected && nearest.statuses.length > 0 && answers.every(isAccepted))
@@ -80,7 +80,7 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
   if (bodies.length > 0)
     warn(
       played,
-      `${played} overlapped, and left the right state. But their answers differ from those of ${describeOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`,
+      `${played} overlapped, and left the right state. But their responses differ from those of ${describeOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`,
     );
   return blankSecretsIn(remarks);
 }
@@ -98,7 +98,7 @@ export function warnOfScenario(profiler: Profiler): string[] {
       : []),
     ...outline.ignore
       .filter((entry) => !matchesAnything(entry, profiler))
-      .map((entry) => `ignore has "${entry}", which is no table, column or host of this run. Check its spelling.`),
+      .map((entry) => `ignore has "${entry}", which matches no table, column or host in this run. Check its spelling.`),
   ];
 }
 
@@ -140,7 +140,7 @@ export function listUncompared(profilers: readonly Profiler[], masked: ReadonlyS
   );
   return [
     ...(unpaused.size > 0
-      ? [`pauses inside statements that copy, or commit within their own text (${[...unpaused].join(", ")})`]
+      ? [`pauses inside COPY, or inside SQL that contains its own COMMIT (${[...unpaused].join(", ")})`]
       : []),
     ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
     ...(profilers.some(writesUnreadKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
@@ -148,8 +148,8 @@ export function listUncompared(profilers: readonly Profiler[], masked: ReadonlyS
       ? [`keys in Redis that have a TTL${profilers[0]!.outline.isJob ? " of a day or less" : ""}`]
       : []),
     "the values of generated ids and past times",
-    ...(masked.size > 0 ? [`values that differ between equal runs (${[...masked].sort().join(", ")})`] : []),
-    ...(unasked.size > 0 ? [`what the idle service sends or writes, too (${[...unasked].join(", ")})`] : []),
+    ...(masked.size > 0 ? [`values that differ between identical runs (${[...masked].sort().join(", ")})`] : []),
+    ...(unasked.size > 0 ? [`data that the service also sends or writes while idle (${[...unasked].join(", ")})`] : []),
     ...(profilers.some(({ outline }) => outline.hosts.length > 0)
       ? ["reports to Sentry, OpenTelemetry and Elastic APM"]
       : []),

@@ -49,7 +49,7 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
     if (error instanceof RestoreFailedError)
       return unjudged({ ...(await runner.play(schedule, NO_HINTS, { isForReport: true })), gap: error.message });
     if (!(error instanceof DriftError || error instanceof NoResponseError)) throw error;
-    const gap = error instanceof DriftError ? `On the same data, a serial run ${error.message}.` : error.message;
+    const gap = error instanceof DriftError ? `On the same data, a sequential run ${error.message}.` : error.message;
     return unjudged({ ...(await profiler!.play(schedule, {}, { isForReport: true })), gap });
   }
 }

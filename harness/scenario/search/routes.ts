@@ -39,22 +39,25 @@ export function listRoutes(
       .split("\n", 1)[0]
       ?.replace(` of ${route}`, "")
       .replace(route, "it")
-      .replace(/^.* and .* at once/, "Both at once");
+      .replace(/^Concurrent calls of .* and .*? (?=left |got |stored |sent |made |omitted )/, "Together they ");
     if (harm) return { route, grade: found!.rank ? "wrong answers" : "wrong data", detail: harm };
     if (profiler.outline.isPairOnly || changesNothing(profiler)) return undefined;
     const isUnconfirmed = findings.unconfirmed.some(({ kind }) => kind === route);
     const reason =
-      coverage.findReason(profiler) ?? (isUnconfirmed ? "One run went wrong, but its repeats did not." : undefined);
+      coverage.findReason(profiler) ??
+      (isUnconfirmed ? "One run failed, but the failure could not be reproduced." : undefined);
     if (reason) return { route, grade: "left out", detail: reason };
     if (errors.has(profiler))
-      return { route, grade: "only an error", detail: `Two calls at once got ${errors.get(profiler)}.` };
+      return { route, grade: "only an error", detail: `Two concurrent calls got ${errors.get(profiler)}.` };
     const left = pending.filter((task) => task.profiler === profiler && !isRedelivered(task.trial));
     if (left.some(({ phase }) => phase === "itself")) return makePendingRow(route);
     if (left.length > 0 && tried[profiler.outline.name])
       return { route, grade: "held", detail: `No race found. Not yet tested: ${count(left.length, "fault")}.` };
     if (tried[profiler.outline.name]) return { route, grade: "held" };
     // Without an entry, the route belongs to another shard.
-    return profiler.outline.name in tried ? { route, grade: "left out", detail: "No pause was tried." } : undefined;
+    return profiler.outline.name in tried
+      ? { route, grade: "left out", detail: "The request could not be paused at its commands, so no race was tested." }
+      : undefined;
   };
   return profilers.flatMap((profiler) => {
     const [row, origin] = [gradeRoute(profiler), profiler.outline.recorded?.origin];
@@ -76,13 +79,13 @@ export const listUnprofiled = (outlines: Iterable<ScenarioOutline>): RouteRow[] 
 /** Explains why too few routes were tested for a pass. Returns undefined if at least three quarters were. */
 export function describeTooFewRoutes(routes: readonly RouteRow[]): string | undefined {
   const leftOut = routes.filter(({ grade }) => grade === "left out").length;
-  if (routes.length === 0) return "No request of the tests changed a row, or called a stand-in.";
+  if (routes.length === 0) return "No request of the tests changed a row or called a stub.";
   if (4 * leftOut <= routes.length) return undefined;
-  return `${leftOut} of ${routes.length} routes were left out, which is more than a quarter. The table of routes says why.`;
+  return `${leftOut} of ${routes.length} routes were not tested, which is more than a quarter. The table of routes says why.`;
 }
 
 export function warnOfErrors(routes: readonly RouteRow[]): string[] {
   const names = routes.filter(({ grade }) => grade === "only an error").map(({ route }) => route);
   if (names.length === 0) return [];
-  return [`Of two calls at once, one gets an error of 5xx, and the data stays right: ${names.join(", ")}.`];
+  return [`One of two concurrent calls gets a 5xx response, but the data stays correct: ${names.join(", ")}.`];
 }

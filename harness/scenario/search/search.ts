@@ -147,7 +147,7 @@ export class ScenarioSearch {
       const spentBeforeMs = runner.spentMs;
       for (const action of outline.actions) {
         if (this.isBudgetSpent()) return;
-        this.showProgress("running each action alone");
+        this.showProgress("running sequential baselines");
         await profiler.profileAction(action).catch((error: unknown) => {
           if (error instanceof NoResponseError) this.coverage.leaveOut(profiler, action, error.message);
           else if (error instanceof DriftError) this.coverage.noteDrift(profiler, action, error);
@@ -285,7 +285,7 @@ export class ScenarioSearch {
       this.tally.noteKnown([run.violation]);
       return void this.tally.markUntested(
         FIRST_PASS,
-        "A run without faults ends at a known finding, so nothing can be compared with it.",
+        "The sequential baseline itself hits a known finding, so other runs cannot be compared with it.",
       );
     }
     const { violation, stored, timeline } = run.timeline ? run : await show();
@@ -293,7 +293,7 @@ export class ScenarioSearch {
     else this.tally.markUntested(run.violation.property, describeUnconfirmed(run.violation));
   }
 
-  private showProgress(phase: "running each action alone" | "searching" | "confirming"): void {
+  private showProgress(phase: "running sequential baselines" | "searching" | "confirming"): void {
     const { onProgress, timeMs } = this.options;
     const { tally, pending, profilers, unprofiled, runner } = this;
     // An action that is not profiled yet is expected to need as many schedules as the others.
@@ -318,10 +318,13 @@ export class ScenarioSearch {
     if (!this.isEnded && unprofiled.size > 0)
       tally.markUntested(
         FIRST_PASS,
-        "The search ended before each action had run alone. Leave --time and --schedules out.",
+        "The search ended before it reached every action. Raise or remove --time and --schedules.",
       );
     if (!this.isEnded && !isCutShort && pending.firstPass.size > 0)
-      tally.markUntested(FIRST_PASS, `The time was over. ${describeNeededTime(pending.firstPass.size, spent)}`);
+      tally.markUntested(
+        FIRST_PASS,
+        `The time limit was reached. ${describeNeededTime(pending.firstPass.size, spent)}`,
+      );
     const routes = this.listRoutes();
     const tooFew = routes && (routes.length > 0 || !this.options.shard) && describeTooFewRoutes(routes);
     if (tooFew) tally.markUntested("routes", tooFew);
@@ -401,14 +404,14 @@ export class ScenarioSearch {
       this.faults.length > 0 && (this.options.shard || Object.keys(coverage.listTried(ATOMIC)).length > 0);
     const counted: [number, string][] = [
       [pending.firstPass.size, "with one pause or fault"],
-      [coverage.missed.size, "whose command did not come"],
+      [coverage.missed.size, "whose target command was never sent"],
       [pending.further.size, "with two pauses or an unlikely one, which need more --time"],
     ];
     return [
       ...counted.filter(([size]) => size > 0).map(([size, what]) => `${count(size, "schedule")} ${what}`),
       this.profilers[0]?.outline.isJob
-        ? "three deliveries, and orders that need two pauses"
-        : `orders that need three pauses, and ${hasFaults ? "two faults at once" : "faults"}`,
+        ? "three deliveries, and interleavings that need two pauses"
+        : `interleavings that need three pauses, and ${hasFaults ? "two simultaneous faults" : "faults"}`,
       ...this.jobs.listLeftOut(),
       ...((hasFaults && this.runner.warm?.faultsLeftOut) || []),
       ...this.runner.leftOut,
@@ -418,4 +421,4 @@ export class ScenarioSearch {
 }
 
 const describeUnconfirmed = ({ message }: Violation): string =>
-  `One run violated it, but a repeat did not: ${message.split("\n", 1)[0]}`;
+  `One run violated this property, but the violation could not be reproduced: ${message.split("\n", 1)[0]}`;

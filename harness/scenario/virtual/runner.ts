@@ -52,7 +52,7 @@ export class VirtualRunner implements ScenarioRunner {
     this.options = options;
     this.subject = subject;
     this.leftOut = [
-      `work that comes more than ${formatDuration(subject.recoverWithinMs ?? RECOVERY_MS)} after its request`,
+      `background work more than ${formatDuration(subject.recoverWithinMs ?? RECOVERY_MS)} after its request`,
     ];
     this.pool = [{ process: first, waiting: 0 }];
   }

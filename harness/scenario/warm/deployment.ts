@@ -150,7 +150,7 @@ export class Deployment {
     this.outside = new StubRouter({
       usesNodemailer: isInstalled("nodemailer", cwd) && listUnguarded({ commands, cwd }).length === 0,
       ...{ stubs: this.player.stubs, traffic, ports, folder, onUnstubbedHost },
-      fail: (error) => fail(toScenarioError("A stand-in failed", error, cwd)),
+      fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
     });
   }
 

@@ -15,7 +15,10 @@ export class Ports {
     const listener = net.createServer({ noDelay: true }, (socket) => onSocket(this.track(socket)));
     this.listeners.push(listener);
     await once(listener.listen(port, LOOPBACK), "listening").catch((cause: unknown) => {
-      throw new UnavailableError(`Port ${port} is taken. End what listens there.`, { code: "PORT_TAKEN", cause });
+      throw new UnavailableError(`Port ${port} is in use. Stop the process that listens on it.`, {
+        code: "PORT_TAKEN",
+        cause,
+      });
     });
     return (listener.address() as net.AddressInfo).port;
   }

@@ -139,7 +139,7 @@ export class Processes {
         onLine?.(name, line);
         this.printedCharacters += line.length + 1;
         if (this.printedCharacters < MAX_OUTPUT_CHARACTERS || signal.aborted) return;
-        const problem = `${name} has printed more than ${MAX_OUTPUT_CHARACTERS / 1e6} MB at once. Look for a loop, or lower its log level.`;
+        const problem = `${name} has printed more than ${MAX_OUTPUT_CHARACTERS / 1e6} MB within one schedule. Look for a loop, or lower its log level.`;
         fail(new UsageError(problem + quotedLines(member.runner!.lastLines())));
       },
       recorder: {
@@ -173,7 +173,10 @@ export class Processes {
       if (socket) member.host = socket.remoteAddress;
       socket?.destroy();
       if (socket || hasBeenIdle) break;
-      if (member.ends > 1) throw new CannotRestart(`${member.name} does not start a second time.${quote()}`);
+      if (member.ends > 1)
+        throw new CannotRestart(
+          `${member.name} failed to restart. Its start command must work more than once.${quote()}`,
+        );
       if (performance.now() > endMs)
         throw new UsageError(
           `${member.name} did not listen at the port in the variable PORT within ${formatDuration(limitMs)}. ` +

@@ -88,10 +88,10 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
   get leftOut(): string[] {
     return [
       this.options.plan.http
-        ? `work that comes more than ${formatDuration(this.backgroundWindowMs)} after its answer (--background-within)`
-        : `what the job does after a rest of more than ${formatDuration(this.backgroundWindowMs)} (--background-within)`,
+        ? `background work more than ${formatDuration(this.backgroundWindowMs)} after the response (--background-within)`
+        : `what the job does after being idle for more than ${formatDuration(this.backgroundWindowMs)} (--background-within)`,
       ...(this.unstubbedHosts.size > 0
-        ? [`calls to hosts without a stand-in, which were refused (${[...this.unstubbedHosts].join(", ")})`]
+        ? [`calls to hosts without a stub, which were refused (${[...this.unstubbedHosts].join(", ")})`]
         : []),
     ];
   }
@@ -99,7 +99,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
   get faultsLeftOut(): string[] {
     return [
       ...(this.whyNoKills ? [`kills, because ${this.whyNoKills}`] : []),
-      "faults at reads, restarts of servers, late answers, and failures long after a fault (--virtual has them, for Node)",
+      "faults at reads, server restarts, late responses, and failures long after a fault (--virtual tests these for Node)",
     ];
   }
 
@@ -126,7 +126,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       throw error;
     }
     if (scenario !== undefined && !this.running.checkpoints.has(scenario))
-      throw new DriftError("did not come again when the tests ran a second time");
+      throw new DriftError("was not sent again when the tests ran a second time");
     const { servers, startCpuMs } = deployment.processes;
     this.servers = servers.length;
     if (this.spentMs === 0 && startCpuMs > QUICK_START_MS && !options.killsSlowStarters)
@@ -189,7 +189,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
     const startMs = performance.now();
     if (options.isRepaired && !hints.waitsForLockExpiry)
       this.options.tell(
-        `${schedule.trial.actions[0]} went wrong after a fault. Waiting whether the service repairs that (--recover-within).`,
+        `${schedule.trial.actions[0]} left inconsistent state after a fault. Waiting to see if the service repairs it (shorten the wait with --recover-within).`,
       );
     try {
       const run = await running.deployment.runUntilAborted(() => this.playOn(running, schedule, hints, options));

@@ -119,7 +119,7 @@ export class StubRouter {
         place ?? [authority, `${authority}:80`, readHost(authority)].find((name) => this.stubPorts.has(name));
       if (wanted === undefined) {
         onUnstubbedHost(readHost(authority));
-        return void socket.end("HTTP/1.1 502 No stand-in\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+        return void socket.end("HTTP/1.1 502 No stub\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
       }
       if (method === "CONNECT") {
         socket.write("HTTP/1.1 200 OK\r\n\r\n");

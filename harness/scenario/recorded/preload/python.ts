@@ -30,8 +30,8 @@ def send(client, method, target, headers, body):
         connection.close()
 
 
-def send_for_httpx(client, request, body):
-    httpx = sys.modules[type(request).__module__.split(".")[0]]
+def send_for_httpx(client, request, body, module_name=None):
+    httpx = sys.modules[(module_name or type(request).__module__).split(".")[0]]
     answer, headers, content = send(client, request.method, request.url.raw_path.decode(), request.headers.items(), body)
     return httpx.Response(answer.status, headers=headers, stream=httpx.ByteStream(content), request=request)
 
@@ -51,7 +51,7 @@ def patch_starlette(module):
 
 def patch_httpx(module):
     async def handle(_, request):
-        return send_for_httpx("ASGITransport of HTTPX", request, await request.aread())
+        return send_for_httpx("ASGITransport of HTTPX", request, await request.aread(), module.__name__)
 
     module.ASGITransport.handle_async_request = handle
 

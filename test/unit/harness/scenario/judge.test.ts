@@ -274,13 +274,15 @@ test("drift is another status, a change that only some runs make, or an amount t
 test("a finding begins with the harm, and shows only the columns that matter", () => {
   const wide = (left) => outcome({ coupons: [{ code: "ONCE", a: 1, b: 2, c: 3, d: 4, left }] });
   expect(explain(wide(-1), wide(0), "together", ["a", "a"])).toEqual([
-    "Two calls of a at once left coupons.left at -1 instead of 0.",
-    "+ is this run, and - the nearest serial run (a alone):",
+    "Two concurrent calls of a left coupons.left at -1 instead of 0.",
+    "+ marks this run, and - marks the closest sequential run (a alone):",
     '- coupons: code="ONCE" a=1 left=0',
     '+ coupons: code="ONCE" a=1 left=-1',
   ]);
   const rows = (count) => outcome({ t: Array(count).fill({ n: 1 }) });
-  expect(explain(rows(2), rows(1), "together", ["a", "b"])[0]).toBe("a and b at once stored the same row twice in t.");
+  expect(explain(rows(2), rows(1), "together", ["a", "b"])[0]).toBe(
+    "Concurrent calls of a and b stored the same row twice in t.",
+  );
   expect(explain(rows(0), rows(500))[0]).toBe("After a fault, a left 500 rows too few in t.");
 });
 
@@ -301,7 +303,7 @@ test.each([true, false])(
     const [once, twice] = [run({ cents: 5 }), run({ cents: 5 }, { cents: 5 })];
     const ruling = judge(twice, [{ order: { mode: "serial", actions: ["pay"] }, outcomes: [once, once] }], RULES);
     const text = explainRuling({ scenario: "default", mode: "retried", actions: ["pay"] }, twice, ruling).join();
-    expect(text.includes("another Idempotency-Key")).toBe(hasIdempotencyKeys);
+    expect(text.includes("a different Idempotency-Key")).toBe(hasIdempotencyKeys);
   },
 );
 
@@ -312,7 +314,7 @@ test("a request that has barely begun is also compared with a whole one, and its
     outcomes: [one],
   }));
   const lines = explainRuling({ mode: "retried", actions: ["a"] }, seen, judge(seen, references, RULES));
-  expect(lines.at(-1)).toBe("Compared with a whole call, it left 2 rows too few in events.");
+  expect(lines.at(-1)).toBe("Compared with a complete call, it left 2 rows too few in events.");
 });
 
 test("the first line names each table that has a row twice", () => {
@@ -412,8 +414,8 @@ test("a success that has stored none of its rows says so", () => {
   const ruling = judge(rows(1), [{ order: { mode: "serial", actions, answers }, outcomes: [rows(2)] }], RULES);
   const explainWith = (added) =>
     explainRuling({ mode: "together", actions }, rows(1), ruling, { additions: { a: added } })[0];
-  expect(explainWith(["t"])).toBe("Two calls of a at once got 201 and 201, but one success stored nothing in t.");
-  expect(explainWith(["t", "t"])).toBe("Two calls of a at once left 1 row too few in t.");
+  expect(explainWith(["t"])).toBe("Two concurrent calls of a got 201 and 201, but one success stored nothing in t.");
+  expect(explainWith(["t", "t"])).toBe("Two concurrent calls of a left 1 row too few in t.");
 });
 
 test("wrong rows are a violation", () => {
@@ -421,15 +423,16 @@ test("wrong rows are a violation", () => {
 });
 
 test.each([
-["POST /posts/{}/like", ["ok", "ok"], "held"],
-["POST /graphql followUser (2)", [NOW, NOW + 5], "held"],
-["POST /posts/{}/likes", [{ id: 1 }, { id: 2 }], "wrong answers"],
-["POST /seats/{}/book", ["ok", "ok"], "wrong answers"],
-["POST /favorites/{}/coupon", ["ok", "ok"], "wrong answers"],
+  ["POST /posts/{}/like", ["ok", "ok"], "held"],
+  ["POST /graphql followUser (2)", [NOW, NOW + 5], "held"],
+  ["POST /posts/{}/likes", [{ id: 1 }, { id: 2 }], "wrong answers"],
+  ["POST /seats/{}/book", ["ok", "ok"], "wrong answers"],
+  ["POST /favorites/{}/coupon", ["ok", "ok"], "wrong answers"],
 ])("two successes of %s with the bodies %j and the right data are graded %s", (action, bodies, grade) => {
-const answers = bodies.map((body) => ({ ...answer(action, 200), body }));
-const baseline = { ...outcome({ rows: [{ n: 1 }] }), answers: [answers[0], answer(action, 409)] };
-const baselines = [{ order: { actions: [action, action], answers }, outcomes: [baseline, baseline] }];
-const gradeRows = (rows) => judge({ ...outcome({ rows }), answers }, baselines, { ...RULES, isRecordedRequest: true }).grade;
-expect([gradeRows([{ n: 1 }]), gradeRows([{ n: 2 }])]).toEqual([grade, "wrong data"]);
+  const answers = bodies.map((body) => ({ ...answer(action, 200), body }));
+  const baseline = { ...outcome({ rows: [{ n: 1 }] }), answers: [answers[0], answer(action, 409)] };
+  const baselines = [{ order: { actions: [action, action], answers }, outcomes: [baseline, baseline] }];
+  const gradeRows = (rows) =>
+    judge({ ...outcome({ rows }), answers }, baselines, { ...RULES, isRecordedRequest: true }).grade;
+  expect([gradeRows([{ n: 1 }]), gradeRows([{ n: 2 }])]).toEqual([grade, "wrong data"]);
 });
