@@ -9,7 +9,7 @@ import { nameValue } from "./summary/sweep.ts";
 
 export const benchmark: BuiltInReporter = {
   name: "benchmark",
-  summary: "Figures for benchmark actions as JSON, smaller is better",
+  summary: "JSON metrics for GitHub benchmark actions, smaller is better",
   writes: "benchmark.json",
   onResult: (result) => {
     const entries = entriesOf(result);

@@ -145,7 +145,7 @@ function renderCauses(causes: readonly ShownCause[], isInVerdict: boolean): stri
 function renderCause(cause: ShownCause, isInVerdict: boolean): string {
   const { arm, title, why, fix, inherent, findings, steps = [], replay } = cause;
   const [shown] = findings;
-  const limit = inherent ? " This is a limit of leases, and it does not fail the run." : "";
+  const limit = inherent ? " No lock with a TTL can prevent this, so it does not fail the run." : "";
   const said = [
     `**${inline(title)}${timesText(cause)}**: ${inline(arm, 60)}`,
     `${inline(why, 1000)}${limit}`,

@@ -21,7 +21,7 @@ const jobs = {
 
   /** This job does not check whether another job wrote in between. Jobs share a key with `--keys N`. */
   "read-modify-write": {
-    summary: "Reads a counter shared by its key, works, writes it back: two at once lose an update",
+    summary: "Reads a counter shared by its key, works, and writes it back, so concurrent jobs lose an update",
     async perform({ key, durationMs, signal, work, witness }) {
       const { value } = await witness.read(key);
       await work(durationMs, { signal });
@@ -31,7 +31,7 @@ const jobs = {
 
   /** A job like this needs no lock. */
   upsert: {
-    summary: "Works, then sets a row that follows from the job alone: done twice, it is the same row",
+    summary: "Works, then writes a row idempotently: running the job twice gives the same row",
     idempotent: true,
     async perform({ job, durationMs, signal, work, witness }) {
       await work(durationMs, { signal });
@@ -57,12 +57,12 @@ const jobs = {
       }
       const { accepted } = await witness.writeFenced(account, value + 1, fencingToken);
       if (!accepted)
-        throw new Error(`a later holder than that of fencing token ${fencingToken} has written to ${account}`);
+        throw new Error(`fencing token ${fencingToken} is stale: a later holder has written to ${account}`);
     },
   },
 
   "fails-once": {
-    summary: "Throws at its first delivery, after its work, and calls a webhook at the next",
+    summary: "Throws after its work on the first delivery, and calls a webhook on redelivery",
     async perform({ job, attempt, durationMs, signal, work, witness }) {
       await work(durationMs, { signal });
       if (attempt === 1) throw new Error(`${job} fails the first time`);

@@ -84,7 +84,7 @@ export async function runAgent(options: AgentOptions): Promise<number> {
   // On the signal, a running shard goes back into the queue. So closing does not take long.
   await worker.close();
   await ended.catch((error) => tell(`agent ${name}: ${messageOf(error)}`));
-  if (signal.aborted) tell(`agent ${name} ends, and has finished ${finished}`);
+  if (signal.aborted) tell(`agent ${name} is exiting after finishing ${finished}`);
   return finished;
 }
 
@@ -122,7 +122,7 @@ async function runShard(
   tell(`agent ${name}: ${shard}${job.attemptsStarted > 1 ? `, attempt ${job.attemptsStarted}` : ""}`);
   const startedAt = new Date().toISOString();
   const answer = await work.run(AbortSignal.any([signal, lost]), progressReporter(job, name));
-  if (lost.aborted) throw new Error(`agent ${name} was silent for too long: ${shard} is another's`);
+  if (lost.aborted) throw new Error(`agent ${name} timed out: ${shard} was reassigned`);
   if (signal.aborted) throw await putBack();
   const [cpu] = cpus();
   return {
@@ -137,7 +137,7 @@ function readOrder({ data }: BullmqJob, { read, bullmq }: AgentOptions): AgentWo
     return read(data);
   } catch (error) {
     if (!(error instanceof z.ZodError)) throw error;
-    throw new bullmq.UnrecoverableError(`this is no order that an agent can read: ${z.prettifyError(error)}`);
+    throw new bullmq.UnrecoverableError(`the agent cannot parse this task: ${z.prettifyError(error)}`);
   }
 }
 

@@ -154,7 +154,7 @@ class Collector<Answer> {
     const job = await this.queue.getJob(id);
     if (!job) {
       this.reject(
-        new UnavailableError(`The shard ${id} is no longer in the queue: somebody has emptied it. Run it again.`, {
+        new UnavailableError(`The shard ${id} is no longer in the queue, which was emptied during the run. Start the run again.`, {
           code: "SHARD_GONE",
         }),
       );
@@ -190,7 +190,7 @@ class Collector<Answer> {
   private giveUp({ id, failedReason }: BullmqJob): void {
     this.reject(
       new UnavailableError(
-        `Agents could not run the shard ${id}: ${failedReason ?? "for an unknown reason"}. What the others found is in the run folder.`,
+        `Agents could not run the shard ${id}: ${failedReason ?? "for an unknown reason"}. The results of the other shards are in the run folder.`,
         { code: "SHARD_FAILED" },
       ),
     );
@@ -222,7 +222,7 @@ class Collector<Answer> {
     const workers = await this.queue.getWorkersCount().catch(() => undefined);
     if (workers === 0) {
       this.options.tell(
-        `No agent takes shards from ${this.options.queue} yet. Start some of this version: harness agent --redis URL`,
+        `No agent takes shards from ${this.options.queue} yet. Start agents of the same Holdfast version: harness agent --redis URL`,
       );
     }
   }
@@ -246,7 +246,7 @@ class Collector<Answer> {
 /** The error for a Redis of the agents that cannot be used. */
 export const agentsUnavailable = (address: string, error: unknown): UnavailableError =>
   new UnavailableError(
-    `The Redis of the agents, ${address}, cannot be used: ${explained(messageOf(error).replace(/[.!]+$/, ""))}. ` +
+    `The agents' Redis server, ${address}, cannot be used: ${explained(messageOf(error).replace(/[.!]+$/, ""))}. ` +
       "Start it, or name another: harness agent --redis URL, and --agents URL for harness converge or explore.",
     { code: "AGENTS_REDIS", cause: error },
   );

@@ -10,13 +10,13 @@ export const agentOptions = {
     group,
     type: agentsUrl,
     examples: ["redis://queue.example:6379/3"],
-    summary: "Let agents on other machines run the schedules. This is the Redis of their queue (see harness agent)",
+    summary: "Let agents on other machines run the schedules. Takes the URL of the Redis server that has their queue (see harness agent)",
   }),
   shards: option({
     group,
     type: whole({ max: 10_000 }),
     whenAbsent: String(DEFAULT_SHARDS),
-    summary: "Number of parts for the agents",
+    summary: "Number of shards to distribute among the agents",
   }),
   agentQueue: option({
     group,

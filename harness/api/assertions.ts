@@ -74,7 +74,7 @@ function judgeProperties(result: Result, name: string | undefined): AssertionOut
   };
 }
 
-const ONLY_COST = "a run without faults measures cost, and cannot show that a lock holds";
+const ONLY_COST = "a run without faults measures cost, and cannot show that a lock is safe";
 
 /** Results that say whether a lock holds. */
 export type HoldResult = LockResult | MatrixResult | ExploreResult | SimulationResult;
@@ -92,7 +92,7 @@ export const holdResults = {
 export function judgeConvergence(result: ConvergeResult, name?: string): AssertionOutcome {
   const crdts = result.crdts.filter((crdt) => name === undefined || crdt.name === name);
   if (crdts.length === 0) return unknown(result, notTested(name, namesOf(result.crdts)));
-  if (result.mode === "zoo") return unknown(result, "a zoo shows what the oracles see, not that something converges");
+  if (result.mode === "zoo") return unknown(result, "a --zoo run tests Holdfast's own checks, and cannot show that a data type converges");
   if (result.properties?.some(isKnownViolation)) return judgeProperties(result, name);
   const broken = crdts.filter(({ failed }) => Object.keys(failed).length > 0);
   // Failures of other data types do not count.
@@ -137,7 +137,7 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): AssertionO
   if (cells.length === 0) return unknown(result, "no matrix case applies");
   return result.status === "interrupted"
     ? passedUnlessCutShort(result, "held")
-    : yes(result, "held in every matrix case");
+    : yes(result, "passed every matrix case");
 }
 
 function passedUnlessCutShort(result: Result, words: string): AssertionOutcome {
@@ -166,7 +166,7 @@ function ending(result: Result): string {
 }
 
 const notTested = (name: string | undefined, names: readonly string[]): string =>
-  name === undefined ? "nothing was run" : `"${name}" was not under test; there was ${list(names)}`;
+  name === undefined ? "nothing was run" : `"${name}" was not under test; the run tested ${list(names)}`;
 
 const namesOf = (things: readonly { name: string }[]): string[] => things.map(({ name }) => name);
 
@@ -185,13 +185,13 @@ export function resultOf<Kind extends Result["kind"]>(
   const { kind } = (received ?? {}) as { kind?: unknown };
   if (!kinds.some((one) => one === kind)) {
     const what = typeof kind === "string" ? `one of the kind ${kind}` : whatThisIs(received);
-    throw new UsageError(`${judge} judges a result of ${makers}; this is ${what}.`, { code: "BAD_RESULT" });
+    throw new UsageError(`${judge} expects a result of ${makers}, but got ${what}.`, { code: "BAD_RESULT" });
   }
   // Return the same object and not the parsed copy, because `runFolder` finds the folder by the object.
   try {
     resultSchema.parse(received);
   } catch (error) {
-    throw new UsageError(`${judge} judges a result of ${makers}; this one is not whole: ${messageOf(error)}.`, {
+    throw new UsageError(`${judge} expects a result of ${makers}, but this one is incomplete: ${messageOf(error)}.`, {
       code: "BAD_RESULT",
     });
   }

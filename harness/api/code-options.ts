@@ -43,7 +43,7 @@ export function givenOptions(given: { readonly cwd?: string | undefined }, calle
   const value: unknown = given;
   const plain = typeof value === "object" && value !== null && !Array.isArray(value) && !("then" in value);
   if (plain && !(value instanceof URL)) return { cwd: given.cwd ?? process.cwd() };
-  throw new UsageError(`${caller} takes its options as an object, such as { seed: 7 }; this is ${whatThisIs(value)}.`, {
+  throw new UsageError(`${caller} takes its options as an object, such as { seed: 7 }, but got ${whatThisIs(value)}.`, {
     code: "BAD_VALUE",
   });
 }

@@ -61,7 +61,7 @@ export function findHere(ref: CrdtRef, sha256: string | undefined, cwd: string):
   const { path } = findWorkload("crdt", argument, cwd).ref;
   if (sha256 !== undefined && hashOf(path) !== sha256) {
     throw new UnavailableError(
-      `${path} is not the file that the campaign is about: give every agent the same checkout.`,
+      `${path} differs from the file that the run tests: give every agent the same checkout.`,
       { code: "OTHER_MODULE" },
     );
   }
@@ -92,7 +92,7 @@ function loadBullmq(): Bullmq {
   try {
     return loadPackage<Bullmq>(bullmqPackage);
   } catch (error) {
-    throw new UnavailableError(`Agents share out their work by BullMQ, and ${messageOf(error)}`, {
+    throw new UnavailableError(`Agents distribute their work through BullMQ, but ${messageOf(error)}`, {
       code: "MISSING_PACKAGE",
       cause: error,
     });

@@ -49,7 +49,7 @@ export function tellBegin(begin: RunBegin, options: ReportOptions): void {
       writeOutput(output, folder, json ? io.stderr : io.stdout);
     };
     tell().catch((error: unknown) =>
-      io.stderr(`The reporter ${name} failed at the begin: ${withFullStop(messageOf(error))}\n`),
+      io.stderr(`The reporter ${name} failed at the start of the run: ${withFullStop(messageOf(error))}\n`),
     );
   }
 }
@@ -81,12 +81,12 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
     } catch (error) {
       isWhole = false;
       const stored = machineErrorOf(error) ? "" : " The result itself is stored.";
-      io.stderr(`The report ${name} could not be made: ${withFullStop(messageOf(error))}${stored}\n`);
+      io.stderr(`The report ${name} could not be generated: ${withFullStop(messageOf(error))}${stored}\n`);
     }
   }
   if (io.signal.aborted && !aborted)
     io.stderr(
-      "The run was complete and is stored; only its reports were interrupted: harness report makes them again.\n",
+      "The run finished and its result is stored, but report generation was interrupted. Run harness report to generate the reports.\n",
     );
   if (!json) printWritten(written, { reporters, folder, io });
   return isWhole;
@@ -195,7 +195,7 @@ function writeOutput(
 ): void {
   for (const [name, contents] of Object.entries(files)) {
     // A reporter writes into the run folder and nowhere else.
-    if (basename(name) !== name) throw new Error(`"${name}" is no plain file name`);
+    if (basename(name) !== name) throw new Error(`"${name}" is not a plain file name`);
     // An incomplete page would look like a complete one, and would take space that the result may need.
     writeAtomically(join(folder, name), contents);
   }

@@ -108,7 +108,7 @@ export function exitCodeOf(status: Status, isReported: boolean): number {
 type ResultSoFar<Kind extends Result["kind"]> = (reason: string) => ResultOf<Kind>;
 
 const STILL_RUNNING = "The run has not ended yet, or it was killed.";
-export const NOT_JUDGED = "The run was recorded, but it is not judged yet.";
+export const NOT_JUDGED = "The run was recorded, but its history has not been checked yet.";
 const SAVE_EVERY_MS = 5_000;
 
 /** A run in progress. A command gets its folder, supervisor and Redis from here. */

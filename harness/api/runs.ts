@@ -121,7 +121,7 @@ async function exploreSimulation(given: SimulationRunOptions | SimulationsRunOpt
   const listed = [simulation].flat().map((one) => (one instanceof URL ? fileURLToPath(one) + one.hash : one));
   const named = storedSimulationSchema.array().min(1).safeParse(listed).data;
   if (named === undefined)
-    throw new UsageError(`explore: simulation is the path of a file; this is ${whatThisIs(simulation)}.`, {
+    throw new UsageError(`explore: simulation must be a file path, but got ${whatThisIs(simulation)}.`, {
       code: "BAD_VALUE",
     });
   const words = ["explore", ...named.filter((one) => typeof one === "string")] as const;
@@ -196,7 +196,7 @@ export async function runApp(given: AppRunOptions): Promise<AppResult | Simulati
     command.some((word) => typeof word !== "string")
   ) {
     throw new UsageError(
-      `runApp needs the program as a list of words, such as { command: ["node", "worker.js"] }; this is ${JSON.stringify(command)}.`,
+      `runApp needs the program as an array of strings, such as { command: ["node", "worker.js"] }, but got ${JSON.stringify(command)}.`,
       { code: "BAD_VALUE" },
     );
   }
@@ -272,7 +272,7 @@ export async function compare(
 function comparedResult(side: unknown): Result {
   const { kind } = (side ?? {}) as { kind?: unknown };
   if (typeof kind === "string") return side as Result;
-  throw new UsageError(`compare takes two results, or the folders of two runs; this is ${whatThisIs(side)}.`, {
+  throw new UsageError(`compare takes two results, or the folders of two runs, but got ${whatThisIs(side)}.`, {
     code: "BAD_RESULT",
   });
 }
@@ -324,7 +324,7 @@ function read(counterexample: AnyContent | string | URL, cwd: string): { stored:
   }
   if (typeof counterexample !== "string" && !(counterexample instanceof URL)) {
     throw new UsageError(
-      `replay takes a counterexample, or where its file lies; this is ${whatThisIs(counterexample)}.`,
+      `replay takes a counterexample, or the path of its file, but got ${whatThisIs(counterexample)}.`,
       {
         code: "BAD_VALUE",
       },

@@ -21,7 +21,7 @@ export function findRunFolder(
   if (!existsSync(path)) {
     throw new UsageError(
       named === undefined
-        ? `There is no run in ${resolve(cwd, out)} yet. Make one with harness lock, or name a run's folder.`
+        ? `There is no run in ${resolve(cwd, out)} yet. Create one with harness lock, or name a run's folder.`
         : `There is no run at ${path}, nor one of that name in ${resolve(cwd, out)}.`,
       { code: "NO_RUN" },
     );
@@ -77,7 +77,7 @@ export function findResult(named: string, { cwd, out }: { cwd: string; out: stri
   const path = placeOf(file, { cwd, out });
   const text = statSync(path).isFile() ? readTextFile(path) : "";
   const result = isPage(text) ? pickFromPage(text, { named: file, path, number }) : readResult(path);
-  if (result.kind === "compare") throw impossible(`${named} is a comparison already; compare its runs, not itself.`);
+  if (result.kind === "compare") throw impossible(`${named} is already a comparison. Pass the two original runs instead.`);
   return { result, label: labelOf(named, path) };
 }
 
@@ -101,7 +101,7 @@ function findBesidePage(page: string, named: string, path: string): Result {
   const beside = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   if (beside !== undefined && page.includes(`Run ${beside.id},`)) return beside;
   const isCutOff = /<html/i.test(page) && !/<\/html>\s*$/i.test(page);
-  const why = isCutOff ? "The page is cut off." : "Only reports of runs from Holdfast 0.4 on have one.";
+  const why = isCutOff ? "The HTML file is truncated." : "Only run reports from Holdfast 0.4 or later embed their result.";
   throw new UsageError(
     `${named} has no result in it. ${why} Name the ${RESULT_FILE} of its run, or put that file beside it.`,
     { code: "NO_RESULT" },
@@ -135,7 +135,7 @@ export function newestOf(folder: string, isKind: (kind: string) => boolean): str
 function newestRun(folder: string): string {
   const newest = newestOf(folder, (kind) => kind !== "compare");
   if (newest !== undefined) return newest;
-  throw new UsageError(`There is no run in ${folder} yet. Make one with harness lock, or name a run's folder.`, {
+  throw new UsageError(`There is no run in ${folder} yet. Create one with harness lock, or name a run's folder.`, {
     code: "NO_RUN",
   });
 }

@@ -63,7 +63,7 @@ export function findWorkload(kind: WorkloadKind, text: string, folder: string): 
     .map((ending) => `${place}${ending}`)
     .find((name) => existsSync(join(folder, name)));
   const hint = file
-    ? ` The file here is written ./${file}.`
+    ? ` For the local file, write ./${file}.`
     : didYouMean(
         place,
         registries[kind].map(({ name }) => name),
@@ -152,7 +152,7 @@ export function addCall(
     refuse(`it is for JavaScript. A lock in another language defines with_lock (${GUIDE})`);
   return locks.map(({ text, place, isFile, options }) => {
     if (!isFile || isBridgedText({ place, options }) || callIn(options) !== undefined) return text;
-    if (Object.keys(options).length > 0) refuse(`only an adapter gets options. Write those of ${text} into the call`);
+    if (Object.keys(options).length > 0) refuse(`only adapters accept options. Put the options of ${text} in the call`);
     return `${place}(call=${call})`;
   });
 }
@@ -176,7 +176,7 @@ export function addRenewal(
   const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
   if (!locks.some((lock) => callIn(lock.options) || isBridgedText(lock)))
     throw new UsageError(
-      '--renews is for a lock with --call. An adapter says it itself: capabilities: { renewal: "auto" }.',
+      '--renews is for a lock with --call. An adapter declares renewal itself: capabilities: { renewal: "auto" }.',
       { code: "BAD_VALUE" },
     );
   return locks.map(({ text, place, options }) => {
@@ -266,7 +266,7 @@ function refuseUnknownOptions(
   const unknown = Object.keys(options).find((name) => known?.includes(name) === false);
   if (known === undefined || unknown === undefined) return;
   const what =
-    known.length === 0 ? `A ${kind} such as ${ref.name} takes none` : `${ref.name} takes ${known.join(", ")}`;
+    known.length === 0 ? `A ${kind} such as ${ref.name} takes no options` : `${ref.name} takes ${known.join(", ")}`;
   throw new UsageError(`--${kind} ${ref.name}: there is no option "${unknown}". ${what}.`, { code: "UNKNOWN_OPTION" });
 }
 
@@ -368,7 +368,7 @@ const looksLikeFile = (place: string): boolean =>
 function readOptions(inner: string): WorkloadOptions {
   const pairs = splitList(inner).map((pair) => {
     const [, key, value] = /^([A-Za-z_$][\w$-]*)\s*=\s*(.*)$/s.exec(pair) ?? [];
-    if (key === undefined || value === undefined) throw new UnitError(`"${pair}" is no option; write name=value.`);
+    if (key === undefined || value === undefined) throw new UnitError(`"${pair}" is not a valid option; write name=value.`);
     return [key, readValue(key, value.trim())] as const;
   });
   return Object.fromEntries(pairs);

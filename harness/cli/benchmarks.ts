@@ -136,7 +136,7 @@ const clockBenchmarks: readonly MicroBenchmark[] = [
     name: "clock/hlc-receive",
     group: "clock",
     unit: "ns",
-    summary: "Takes in the timestamp of a message",
+    summary: "Updates the clock with a received timestamp",
     prepare() {
       const clock = new HybridLogicalClock({ node: "fra", clock: steadyClock() });
       const remote = new HybridLogicalClock({ node: "cai", clock: steadyClock() });
@@ -158,7 +158,7 @@ const measureBenchmarks: readonly MicroBenchmark[] = [
     name: "measure/histogram-record",
     group: "measure",
     unit: "ns",
-    summary: `Records one latency of ${HISTOGRAM_OPERATIONS.toLocaleString("en")}, percentiles and encoding shared among them`,
+    summary: `Records one latency out of ${HISTOGRAM_OPERATIONS.toLocaleString("en")}, including the amortized cost of percentiles and encoding`,
     prepare() {
       const values = Float64Array.from(
         { length: HISTOGRAM_OPERATIONS },
@@ -182,7 +182,7 @@ function proxyBenchmarks(servers: BenchServers): readonly MicroBenchmark[] {
       name: "proxy/direct",
       group: "proxy",
       unit: "µs",
-      summary: "SET NX PX, to the server itself",
+      summary: "SET NX PX, directly to the server",
       prepare: async () => roundTrips((await servers.nodes(1))[0] as { host: string; port: number }),
     },
     {
@@ -291,7 +291,7 @@ async function prepareCycle(name: string, servers: BenchServers): Promise<Prepar
     warning: () =>
       failed === 0
         ? undefined
-        : `${failed} of ${number} acquisitions of ${name} failed; the figure holds their time too.`,
+        : `${failed} of ${number} acquisitions of ${name} failed; their time is included in the result.`,
     close: () => lock.close(),
   };
 }
@@ -317,7 +317,7 @@ function common({ name, family, needsPackage }: CrdtEntry, what: string) {
 function applies(entry: CrdtEntry): MicroBenchmark {
   return {
     ...common(entry, "apply"),
-    summary: `Applies one of ${CRDT_OPERATIONS} local operations, and shows the value`,
+    summary: `Applies one of ${CRDT_OPERATIONS} local operations, and reads the value`,
     async prepare() {
       const adapter = await loadEntry(entry);
       const operations = operationsFor(adapter.fields, 0);
@@ -337,7 +337,7 @@ function applies(entry: CrdtEntry): MicroBenchmark {
 function receives(entry: CrdtEntry): MicroBenchmark {
   return {
     ...common(entry, "receive"),
-    summary: `Receives the state of a peer with ${CRDT_OPERATIONS} operations of its own, and shows the value`,
+    summary: `Receives the state of a peer with ${CRDT_OPERATIONS} operations of its own, and reads the value`,
     async prepare() {
       const adapter = await loadEntry(entry);
       const [ours, theirs] = [filled(adapter, 0), filled(adapter, 1)];

@@ -133,7 +133,7 @@ function entryNamed(name: string): (typeof commandIndex)[number] {
   if (entry) return entry;
   const names = commandIndex.map((candidate) => candidate.name);
   const what = name.startsWith("-")
-    ? `The command comes first, and ${name} after it.`
+    ? `Put the command first, and ${name} after it.`
     : `There is no command "${name}".`;
   throw new UsageError(`${what}${didYouMean(name, names)}`, { code: "UNKNOWN_COMMAND" });
 }
@@ -207,10 +207,10 @@ async function unknownVariables(
       [...known].map((one) => one.slice(PREFIX)),
     );
     const hint = nearest === undefined ? "" : ` Did you mean HARNESS_${nearest}?`;
-    return `Warning: the environment has ${name}, and no command reads it.${hint}`;
+    return `Warning: the environment variable ${name} is not recognized.${hint}`;
   });
   const left = unknown.length - warnings.length;
-  return left > 0 ? [...warnings, `Warning: ${left} more such variables are not read either.`] : warnings;
+  return left > 0 ? [...warnings, `Warning: ${left} more variables are not recognized.`] : warnings;
 }
 
 const PREFIX = "HARNESS_".length;
@@ -290,7 +290,7 @@ function refuseMisplaced({ name, positionals = [] }: Command, words: readonly st
   const extra = words[most];
   if (extra !== undefined) {
     throw new UsageError(
-      `"${extra}" is one too many: harness ${name} takes ${most === 0 ? "options only" : positionals.map((one) => one.name).join(" ")}.`,
+      `Unexpected argument "${extra}": harness ${name} takes ${most === 0 ? "options only" : positionals.map((one) => one.name).join(" ")}.`,
       { code: "UNEXPECTED_ARGUMENT" },
     );
   }

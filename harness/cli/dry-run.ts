@@ -15,7 +15,7 @@ export function printPlan(
   }
   const { schema: _, kind: __, ...plan } = JSON.parse(json) as Record<string, unknown>;
   const lines = table(fieldsOf(plan, "\n"), io.width);
-  io.stdout(["The plan. Nothing was started, and --json prints all of it.", "", ...lines, ""].join("\n"));
+  io.stdout(["Dry run: nothing was started. Use --json to print the full plan.", "", ...lines, ""].join("\n"));
 }
 
 const MAX_ITEMS = 20;

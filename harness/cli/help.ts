@@ -6,9 +6,9 @@ import { commandIndex } from "./commands/index.ts";
 /** The commands of a first week. Each row fits into 80 columns. */
 const FIRST_COMMANDS: readonly Row[] = [
   ["lock", "Does a Redis lock prevent duplicates, and what does it cost?"],
-  ["converge", "Do replicas end with the same, right data? (CRDTs, Yjs, sync code)"],
+  ["converge", "Do replicas converge to the same, correct data? (CRDTs, Yjs, sync code)"],
   ["compare", "Did a change break or slow down anything? Takes two reports"],
-  ["app", "Does your service, worker or cron job survive faults and races?"],
+  ["app", "Does your service, worker or cron job survive faults and race conditions?"],
   ["explore", "What breaks your own lock, or a simulation that you wrote?"],
   ["replay", "Runs a finding again"],
   ["init", "Writes examples, or a workflow for CI"],
@@ -50,7 +50,7 @@ export function formatHelp(command: Command, summary: string, width: number, isF
     { title: "Modes", rows: (command.modes ?? []).map(([mode, text]): Row => [mode, text]) },
     { title: "Arguments", rows: positionals.map(positionalRow) },
     ...(firstOptions
-      ? [{ title: "Options of a first run", rows: firstOptions.map((key) => optionRow(key, options[key]!)) }]
+      ? [{ title: "Common options", rows: firstOptions.map((key) => optionRow(key, options[key]!)) }]
       : optionSections(command)),
   ];
   const column = columnOf(sections.flatMap(({ rows }) => rows));
@@ -107,8 +107,8 @@ function configurationHint({ options }: Command, width: number): string[] {
   const [anyKey] = Object.keys(options);
   if (anyKey === undefined || !("config" in options)) return [];
   const text =
-    `Every option can also be a variable (${variableName(anyKey)}) or a key in harness.config.ts. If it is set in several places, the flag ` +
-    "counts first, then the variable, then the file. --print-config shows each value and where it comes from.";
+    `Every option can also be an environment variable (${variableName(anyKey)}) or a key in harness.config.ts. If it is set in several places, the flag ` +
+    "takes precedence, then the variable, then the file. --print-config shows each value and where it comes from.";
   return ["", ...wrap(text, width)];
 }
 

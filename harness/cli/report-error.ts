@@ -22,7 +22,7 @@ export function reportError(thrown: unknown, runFolder: string | undefined): Err
   const where = path === undefined ? stack : `The stack is in ${path}.`;
   return {
     exitCode: 70,
-    text: printable(`This is a fault of harness itself: ${messageOf(thrown)}\n${where} Please report it.`),
+    text: printable(`Internal error in Holdfast: ${messageOf(thrown)}\n${where} Please report it.`),
   };
 }
 

@@ -28,7 +28,7 @@ export function watchSignals(
     const listener = () => {
       if (first === undefined) {
         first = name;
-        tell(`${name}: shutting down. What was recorded is kept. A second signal ends the run at once.`);
+        tell(`${name}: shutting down. The results so far are kept. A second signal exits immediately.`);
         controller.abort(new Error(`interrupted by ${name}`));
         return;
       }

@@ -36,15 +36,15 @@ export interface SearchFault {
 }
 
 const KEEPS_KEYS =
-  "Redis keeps its keys, and forgets its scripts. In the fault language, this name alone empties Redis.";
-const ONLY_IN_SEARCH = "The fault language does not have it. A simulation tries it only if `faults` names it.";
+  "Redis keeps its keys and loses its script cache. In a fault plan, the same name deletes all keys by default.";
+const ONLY_IN_SEARCH = "Not available in fault plans. A simulation injects this fault only if `faults` lists it.";
 
 /** A name here is a short form: `written` says what it means in the fault language. The order decides what a seed draws. */
 const table = {
   "worker-kill": {
     varies: "side",
     command: "unanswered",
-    effect: ({ isBefore }) => (isBefore ? "was killed before the command left" : "was killed before the reply came"),
+    effect: ({ isBefore }) => (isBefore ? "was killed before the command was sent" : "was killed before the reply came"),
     written: {},
   },
   "worker-stop": { varies: "length", effect: ({ length }) => `was paused for ${length}`, written: { ms: "for" } },
@@ -57,9 +57,9 @@ const table = {
   "delay-reply": { varies: "length", effect: ({ length }) => `the reply came ${length} late`, written: { ms: "base" } },
   "lose-reply": {
     command: "unanswered",
-    effect: () => "the command was carried out, but the connection broke before the reply",
+    effect: () => "the command was executed, but the connection broke before the reply",
     written: { name: "reset-after-apply" },
-    differs: "In the fault language, this name leaves the connection silent.",
+    differs: "In a fault plan, the same name leaves the connection open but unresponsive.",
   },
   reset: {
     // As in a real run, every request reaches the receiver. The jobs of --bullmq get one attempt, so a lost request would always lose a job.
@@ -67,7 +67,7 @@ const table = {
     command: "lost",
     effect: () => "the connection broke before the command arrived",
     written: { parameters: ["for=1ms"] },
-    differs: "The search breaks only the connection of the command, and not the others of its process.",
+    differs: "The search breaks only the command's connection, not the process's other connections.",
   },
   "worker-terminate": { effect: () => "got SIGTERM", written: { parameters: [`grace=${GRACE_MS / 1_000}s`] } },
   partition: {
@@ -119,7 +119,7 @@ const table = {
     command: "lost",
     effect: ({ length }) => `Redis restarted before the command arrived, and loaded its keys (LOADING) for ${length}`,
     written: { ms: "for" },
-    differs: "In virtual time, the fault language only answers LOADING, and closes no connection.",
+    differs: "In virtual time, a fault plan only makes Redis reply LOADING, and does not close connections.",
   },
   "redis-script-flush": { needs: "hash", effect: () => "Redis had forgotten its scripts (NOSCRIPT)", written: {} },
   "reset-handshake": {
@@ -127,14 +127,14 @@ const table = {
     command: "lost",
     effect: () => "its connections broke before the command arrived, and the next ones were reset in their handshake",
     written: { parameters: [`for=${DOWN_MS}ms`] },
-    differs: "The search resets one new connection for each that it broke, however late it comes.",
+    differs: "The search resets one new connection for each that it broke, however late the client reconnects.",
   },
   "replica-lag": {
     varies: "length",
     needs: "replicated",
     effect: ({ length }) => `the replicas fell behind for ${length}`,
     written: { name: "partition", parameters: ["target=node:2-node:1"], ms: "for" },
-    differs: "The search holds back every replica of the server that gets the command.",
+    differs: "The search delays every replica of the server that gets the command.",
   },
   "postgres-restart": {
     refusesConnections: true,
@@ -171,7 +171,7 @@ const table = {
     command: "lost",
     effect: () => "its connections broke before the command arrived, and the next ones were closed in their handshake",
     written: {},
-    differs: `${ONLY_IN_SEARCH} It is \`reset-handshake\` with an orderly close, as of a server that shuts down.`,
+    differs: `${ONLY_IN_SEARCH} It is \`reset-handshake\` with an orderly close, as when a server shuts down.`,
   },
   "managed-failover-closed": {
     isOptional: true,
@@ -186,7 +186,7 @@ const table = {
     needs: "redis",
     effect: () => "Redis failed over behind its address: open connections stayed on a replica (READONLY)",
     written: {},
-    differs: "A simulation must name it in `faults`.",
+    differs: "A simulation injects this fault only if `faults` lists it.",
   },
 } satisfies Record<string, SearchFault>;
 

@@ -22,7 +22,7 @@ export const shardOrderSchema = z.object({
 
 export type ShardOrder = z.infer<typeof shardOrderSchema>;
 
-const fileName = z.string().regex(/^counterexamples\/[\w.-]+$/, "is no file name of a counterexample");
+const fileName = z.string().regex(/^counterexamples\/[\w.-]+$/, "is not a valid counterexample file name");
 
 export const shardAnswerSchema = z.object({
   schema: z.literal("harness.shard-answer/1"),

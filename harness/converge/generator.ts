@@ -16,7 +16,7 @@ export function refuseOtherGenerator(generator: number | undefined): void {
   if (generator === undefined || (generator >= OLDEST_GENERATOR && generator <= GENERATOR)) return;
   const release = generator === 1 ? "commit acc76cc of Holdfast" : "the version of Holdfast that printed the seed";
   throw new UsageError(
-    `The seed belongs to schedule generator ${generator}. This version has generators ${OLDEST_GENERATOR} to ${GENERATOR}, which make other schedules of it. ` +
+    `The seed belongs to schedule generator ${generator}. This version has generators ${OLDEST_GENERATOR} to ${GENERATOR}, which produce different schedules from the same seed. ` +
       `To repeat a failure, run its file in counterexamples/ with harness replay, or use ${release}. For a new run, use --generator ${GENERATOR}.`,
     { code: "OTHER_GENERATOR" },
   );

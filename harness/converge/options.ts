@@ -50,7 +50,7 @@ const crdtArguments: ValueType<Readonly<Record<string, unknown>>> = {
       value = undefined;
     }
     if (typeof value === "object" && value !== null && !Array.isArray(value)) return value as Record<string, unknown>;
-    throw new UnitError(`${written} is no JSON object; write one such as '{"maxDriftMs":300000}'.`);
+    throw new UnitError(`${written} is not a JSON object; use a value such as '{"maxDriftMs":300000}'.`);
   },
 };
 
@@ -94,7 +94,7 @@ export const convergeOptions = {
   }),
   zoo: flag({
     group: tested,
-    summary: "Test the oracles with data types that are broken on purpose",
+    summary: "Test Holdfast's own checks (oracles) with deliberately broken data types",
   }),
   oracles: option({
     group: tested,
@@ -112,7 +112,7 @@ export const convergeOptions = {
   copies: flag({
     group: campaign,
     summary:
-      "Also open a save under a new id while the original lives on, as when a document is copied to another device",
+      "Also load a saved state under a new id while the original keeps running, as when a document is copied to another device",
   }),
   overlap: flag({
     group: campaign,
@@ -121,7 +121,7 @@ export const convergeOptions = {
   schedules: option({
     group: campaign,
     type: whole(),
-    whenAbsent: "as many as run in the time",
+    whenAbsent: "as many as fit into --time",
     summary: "How many schedules each data type runs",
   }),
   time: option({
@@ -141,7 +141,7 @@ export const convergeOptions = {
     group: campaign,
     type: whole(),
     whenAbsent: String(GENERATOR),
-    summary: "Version of the schedule generator that the seed belongs to. 2 is that of Holdfast 0.2",
+    summary: "Version of the schedule generator that the seed belongs to. Holdfast 0.2 used version 2",
   }),
   index: option({
     group: campaign,
@@ -157,7 +157,7 @@ export const convergeOptions = {
   journal: option({
     group: campaign,
     type: text("FILE"),
-    summary: "Write each step to this file before it runs, to find a step that ends the whole process",
+    summary: "Write each step to this file before it runs, to find a step that crashes the whole process",
   }),
 
   stepDeadline: option({

@@ -196,7 +196,7 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
         name,
         arm,
         state: "not tested",
-        message: "A replica joins only after the others agree. Fix that first.",
+        message: "Late joining is tested only after the other replicas converge. Fix that failure first.",
       };
     return weighEvidence({ name, arm }, findSupport(crdt, name, passed));
   });

@@ -10,11 +10,11 @@ export const isIdOfRegion = (id: string, region: string): boolean =>
 export function findFlawOfNames(names: readonly string[]): string | undefined {
   for (const [index, name] of names.entries()) {
     if (!NAME.test(name))
-      return `"${name}" is no name of a region: use a letter, then up to 15 letters, digits, - or _.`;
+      return `"${name}" is not a valid region name: use a letter, then up to 15 letters, digits, - or _.`;
     if (name === "new" || (name === "server" && index > 0))
       return `"${name}" is the id of ${name === "new" ? "a replica that joins late" : "the server, which comes first"}: use another name.`;
     const other = names.find((one, at) => at !== index && isIdOfRegion(name, one));
-    if (other === name) return `"${name}" is given twice: each region needs a name of its own.`;
+    if (other === name) return `"${name}" is given twice: each region needs a unique name.`;
     if (other) return `"${name}" could be the id of ${other} after it has lost its data: use another name.`;
   }
   return undefined;

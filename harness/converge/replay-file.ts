@@ -73,7 +73,7 @@ export function parseReplayFile(text: string, where: string): ReplayFile | Forma
     throw new UsageError(
       isOther
         ? `${where} is a counterexample of another version (${found}); this version of holdfast reads up to ${REPLAY_SCHEMA}. Use the version that wrote it, or a newer one.`
-        : `${where} is no counterexample of holdfast: its "schema" is ${JSON.stringify(found)}, not "${REPLAY_SCHEMA}".`,
+        : `${where} is not a Holdfast counterexample: its "schema" is ${JSON.stringify(found)}, not "${REPLAY_SCHEMA}".`,
       { code: "BAD_REPLAY" },
     );
   }

@@ -148,14 +148,14 @@ function warningsOf({ name, path }: CrdtRef, { broken, interrupted, readsClock }
   const clock =
     readsClock && isOwn
       ? [
-          `${name} reads the clock of this machine (Date.now), which is the same for all replicas. So clocks that go wrong were not tested. Use context.clock.now().`,
+          `${name} reads the clock of this machine (Date.now), which is the same for all replicas. Clock skew was therefore not tested. Use context.clock.now().`,
         ]
       : [];
   if (broken === 0 || interrupted) return clock;
   const what = `${broken} schedule${broken === 1 ? "" : "s"}`;
   return [
     ...clock,
-    `${name}: ${what} hung or ended their thread; what else such a schedule would have shown is unknown.`,
+    `${name}: ${what} hung or crashed their thread, so their remaining steps were not tested.`,
   ];
 }
 

@@ -69,7 +69,7 @@ function refuseEndless({ schedules, schedulesPerSecond }: Estimate, search: Exha
   const time = years >= 1 ? `${readable(years)} years` : `${Math.round(seconds / 86_400)} days`;
   throw new UsageError(
     `A search to depth ${search.depth} would be about ${readable(schedules)} schedules with ${search.regions} regions: ` +
-      `${time} at ${Math.round(schedulesPerSecond)}/s on ${threads} threads. Choose a smaller depth, fewer regions, or a limit of time.`,
+      `${time} at ${Math.round(schedulesPerSecond)}/s on ${threads} threads. Choose a smaller depth, fewer regions, or a time limit.`,
     { code: "ENDLESS_SEARCH" },
   );
 }
@@ -129,12 +129,12 @@ function hungWarnings({ name }: CrdtRef, { length }: Findings["broken"]): string
   if (length === 0) return [];
   const [what, parts] = length === 1 ? ["one schedule", "the part"] : [`${length} schedules`, "the parts"];
   return [
-    `${name}: ${what} hung or ended their thread; ${parts} of the space after that, and what else such a schedule would have shown, are not covered.`,
+    `${name}: ${what} hung or crashed their thread. Their remaining steps, and ${parts} of the search space after them, were not tested.`,
   ];
 }
 
 const howFar = (partsWhole: number): string =>
-  `${partsWhole} of ${PARTS} parts of the space were searched to their end, the others only to where the search ended`;
+  `${partsWhole} of ${PARTS} parts of the search space were searched completely, the others only partly`;
 
 const ALPHABETS: Readonly<Record<ExhaustiveOptions["alphabet"], string>> = {
   standard:
@@ -151,11 +151,11 @@ function notesOf(search: ExhaustiveOptions, reports: readonly ExhaustiveReport[]
   const names = sum(reports, ({ prunedNames }) => prunedNames);
   return [
     `${search.alphabet} alphabet: ${ALPHABETS[search.alphabet]}: ${reports[0]?.rootEvents ?? 0} events at the root`,
-    `${orders} branches were left out: another order of events that do not touch each other stands for them`,
+    `${orders} branches were skipped: they only reorder independent events`,
     search.symmetry
-      ? `${names} branches were left out: they rename the regions of others; what depends on the order of ids is not covered`
+      ? `${names} branches were skipped: they only rename regions, so behaviour that depends on the order of ids is not covered`
       : "regions were not renamed: the order of ids is covered",
-    "nothing was tried beyond a failure; longer schedules, other keys and values are not covered",
+    "schedules stop at their first failure; longer schedules, other keys and values are not covered",
   ];
 }
 

@@ -85,12 +85,12 @@ function listAssumptions({ crdt: { name, evidence = {} } }: CrdtRun): Assumption
   const assumptions: Assumption[] = [];
   const refusals = evidence["exceptions taken for a drift guard"];
   if (typeof refusals === "number") {
-    const message = `${name} threw an error about time while the clocks differed (${count(refusals)} times). That was taken for a drift guard. Otherwise it would be a crash.`;
+    const message = `${name} threw an error about time while the clocks differed (${count(refusals)} times). Holdfast assumed that this is a clock drift guard, and did not count it as a crash.`;
     assumptions.push({ name: "drift guard", message, override: "maxClockSkewMs" });
   }
   const changes = evidence["changes taken for the work of a sync"];
   if (typeof changes === "number") {
-    const message = `A sync of ${name} put other values into the view of the only writer (in ${count(changes)} schedules). They were taken for ids, times or corrections of a server. Otherwise they would violate "own writes".`;
+    const message = `A sync of ${name} changed values in the only writer's view (in ${count(changes)} schedules). Holdfast assumed that these are ids, times or corrections from a server, and did not count them as violations of "own writes".`;
     assumptions.push({ name: "values from a sync", message, override: "syncChangesView" });
   }
   return assumptions;
@@ -102,7 +102,7 @@ function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[]
       ? `A restore of the server loses data: ${example}.`
       : `${action}() can be lost: ${example}. ${LOST_UPDATE_FIX} losesNoUpdate makes a lost update a violation.`,
   );
-  if (writesLate) messages.push("The server writes late, so it may forget a write that it has not acknowledged.");
+  if (writesLate) messages.push("The server persists asynchronously, so it may lose a write that it has not acknowledged.");
   return messages.map((message) => ({ arm: name, message }));
 }
 
@@ -126,7 +126,7 @@ function fewerThanAsked(runs: readonly Pick<CrdtRun, "crdt">[]): string {
     .flatMap(({ crdt: { name, schedules, schedulesAsked } }) =>
       schedulesAsked === undefined || schedules >= schedulesAsked
         ? []
-        : [` Of the ${count(schedulesAsked)} schedules of ${name} that were asked for, ${count(schedules)} ran.`],
+        : [` Of the ${count(schedulesAsked)} schedules of ${name} that were requested, ${count(schedules)} ran.`],
     )
     .join("");
 }
@@ -172,8 +172,8 @@ export function findingsOf({ mode, crdts }: Pick<ConvergeRun, "mode" | "crdts">)
 
 function survivorOf({ name, mutant, schedules }: ConvergeRun["crdts"][number]): Findings {
   if (mutant?.killed === true) return [];
-  const message = `${name} is broken (${mutant?.wrongThought ?? "on purpose"}) and was not found out in ${schedules} schedules.`;
-  return [{ check: "zoo", class: "broken on purpose, and not found out", arm: name, count: 1, evidence: [], message }];
+  const message = `${name} is broken (${mutant?.wrongThought ?? "on purpose"}) and was not detected in ${schedules} schedules.`;
+  return [{ check: "zoo", class: "broken on purpose, and not detected", arm: name, count: 1, evidence: [], message }];
 }
 
 function brokenOf({ name, failed, failures }: ConvergeRun["crdts"][number]): Findings {

@@ -55,7 +55,7 @@ export function describeIssues({ issues }: SchemaIssues): string {
   const place = first.path.map(String).join(".");
   const wanted = first.message
     .replace(/^Invalid (input|option): /, "")
-    .replace(/^Invalid input$/, "not one of its kinds");
+    .replace(/^Invalid input$/, "not one of the allowed variants");
   const missing = / received undefined$/.test(wanted);
   const problem = missing && place !== "" ? `${place} is missing` : `${place === "" ? "it" : place}: ${wanted}`;
   const others = issues.length - 1;

@@ -8,7 +8,7 @@ export function packageRoot(from: string = dirname(fileURLToPath(import.meta.url
   const manifest = join(from, "package.json");
   if (existsSync(manifest) && nameIn(manifest) === "holdfast") return from;
   const above = dirname(from);
-  if (above === from) throw new Error("The package.json of holdfast was not found above its own code.");
+  if (above === from) throw new Error("Holdfast cannot find its own package.json. Reinstall the package.");
   return packageRoot(above);
 }
 

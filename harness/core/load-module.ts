@@ -76,8 +76,8 @@ const STANDARD_DECORATOR = /\bClass(Method|Getter|Setter|Field|Accessor)?Decorat
 export function refuseStandardDecorators(path: string): void {
   if (JAVASCRIPT.test(path) || !STANDARD_DECORATOR.test(readFileSync(path, "utf8"))) return;
   throw new Error(
-    "it has a decorator of the present standard. Here, TypeScript is translated with the older decorators (experimentalDecorators), which " +
-      "do something else. Compile the file, and name the .js file",
+    "it uses a standard (TC39) decorator, but Holdfast compiles TypeScript with legacy decorators (experimentalDecorators), which " +
+      "behave differently. Compile the file, and name the .js file",
   );
 }
 

@@ -32,9 +32,9 @@ export function parseRedisUrl(text: string, flag = "--redis"): NodeAddress {
     case "":
       if (/^\s*(\.{0,2}\/|unix:)|\.sock(et)?\s*$/.test(text))
         throw refuse(`a socket is written unix://${resolve(text.trim().replace(/^unix:/, ""))}`);
-      throw refuse(`it names no scheme; write redis://${redactRedisUrl(text.trim())}`);
+      throw refuse(`it has no scheme; write redis://${redactRedisUrl(text.trim())}`);
     default:
-      throw refuse(`${scheme}:// is not a scheme of Redis`);
+      throw refuse(`${scheme}:// is not a Redis URL scheme`);
   }
 }
 
@@ -63,9 +63,9 @@ function parseTcp(rest: string, hasTlsScheme: boolean, refuse: Refuse): NodeAddr
   try {
     url = new URL(`redis://${rest}`);
   } catch {
-    throw refuse("it is no valid address (special characters in a password must be percent-encoded: %40 for @)");
+    throw refuse("it is not a valid address (special characters in a password must be percent-encoded: %40 for @)");
   }
-  if (url.hash) throw refuse("# must be written as %23 in a password, and means nothing elsewhere");
+  if (url.hash) throw refuse("# must be written as %23 in a password, and is not allowed elsewhere");
   if (url.hostname === "") throw refuse("it names no host");
   if (url.port === "0") throw refuse("0 is not a port");
   const query = queryOf(url.searchParams, refuse);
@@ -118,7 +118,7 @@ function queryOf(parameters: URLSearchParams, refuse: Refuse): ReadonlyMap<strin
   for (const [key, value] of query) {
     if (OF_OTHER_CLIENTS.test(key)) continue;
     const values = PARAMETERS.get(key);
-    if (!values) throw refuse(`?${key} is not known; these are: ${[...PARAMETERS.keys()].join(", ")}`);
+    if (!values) throw refuse(`?${key} is unknown; the supported parameters are: ${[...PARAMETERS.keys()].join(", ")}`);
     if (!values.test(value)) throw refuse(`"${value}" is no value of ?${key}`);
   }
   return query;
@@ -127,7 +127,7 @@ function queryOf(parameters: URLSearchParams, refuse: Refuse): ReadonlyMap<strin
 function database(path: string, query: ReadonlyMap<string, string>, refuse: Refuse): number {
   const text = query.get("db") ?? path;
   if (text === "") return 0;
-  if (!/^\d{1,6}$/.test(text)) throw refuse(`the database is a number, not "${text}"`);
+  if (!/^\d{1,6}$/.test(text)) throw refuse(`the database must be a number, not "${text}"`);
   return Number(text);
 }
 

@@ -9,8 +9,8 @@ const REFUSALS: Readonly<Record<string, string>> = {
   EDQUOT: "the quota is used up",
   EFBIG: "the file would be too large",
   EROFS: "the file system is read-only",
-  EACCES: "harness may not write there",
-  EPERM: "harness may not write there",
+  EACCES: "permission denied",
+  EPERM: "permission denied",
   EMFILE: "this process has too many files open (ulimit -n)",
   ENFILE: "this machine has too many files open",
   ENOENT: "a folder in its path does not exist",
@@ -44,7 +44,7 @@ function notWritten(path: string, cause: unknown, elsewhere = otherFolder(path))
   const code = codeOf(cause) ?? "";
   return new StorageError(
     `${path} could not be written: ${REFUSALS[code] ?? messageOf(cause)} (${code}). ` +
-      `Make room there, or name ${elsewhere}. What was recorded before stays readable.`,
+      `Free some space, or name ${elsewhere}. What was recorded before stays readable.`,
     cause,
   );
 }

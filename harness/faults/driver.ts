@@ -122,7 +122,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     try {
       // A plan cannot know whether faults that wait for events overlap. Healing the second one would restore the settings of the first, which would then never end.
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
-        throw new Error(`the server has another ${fault.name} already`);
+        throw new Error(`the server already has an active ${fault.name}`);
       begun.add(fault);
       const injection = await injectFault(definition, system, fault);
       inForce.set(fault, injection);
@@ -176,7 +176,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     if (first === "ended") {
       await unwatch(fault);
       if (signal.aborted || (isControl && awaitsCommand(fault))) return;
-      record(fault, "inject", now(), { error: `it waits for ${eventText(fault)}, which never came` });
+      record(fault, "inject", now(), { error: `its trigger, ${eventText(fault)}, never occurred` });
       return;
     }
     if (afterMs > 0) await sleepUnlessAborted(afterMs, signal);

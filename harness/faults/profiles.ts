@@ -72,7 +72,7 @@ const defaultProfile: FaultProfile = {
 export const faultProfiles: readonly FaultProfile[] = [
   {
     name: "none",
-    summary: "Nothing goes wrong: measures cost only and says nothing about safety",
+    summary: "No faults: measures cost only and says nothing about safety",
     minRoundMs: 0,
     text: () => "",
   },
@@ -119,7 +119,7 @@ export const faultProfiles: readonly FaultProfile[] = [
   },
   {
     name: "chaos",
-    summary: "Faults, targets, times and parameters drawn from the seed, anew for each round",
+    summary: "Random faults, targets, times and parameters, derived from the seed for each round",
     minRoundMs: 500,
     text: (roundMs) => `random(faults=${Math.max(3, Math.round(roundMs / 1_500))})`,
   },

@@ -11,7 +11,7 @@ function workerFault(
 /** Stops a worker process, as a long garbage collection, a paused virtual machine or a closed laptop does. */
 export const workerStop = workerFault({
   name: "worker-stop",
-  summary: "The worker process is stopped (SIGSTOP) and goes on later, as after a long pause of the machine",
+  summary: "The worker process is stopped (SIGSTOP) and resumes later, as after a long pause of the machine",
   lasts: true,
   effects: () => ({ worker: "stopped" }),
   style: { colour: "worker", pattern: "hatch" },
@@ -62,11 +62,11 @@ export const workerKill = workerFault({
 /** Ends a worker as a deployment does: SIGTERM, some time to finish, then SIGKILL. */
 export const workerTerminate = workerFault({
   name: "worker-terminate",
-  summary: "The worker is told to end (SIGTERM), killed after a grace period, and replaced, as in a rolling deployment",
+  summary: "The worker is asked to shut down (SIGTERM), killed after a grace period, and replaced, as in a rolling deployment",
   parameters: {
     grace: {
       type: "duration",
-      summary: "Time that it has to finish its jobs before it is killed",
+      summary: "Time that the worker has to finish its jobs before it is killed",
       default: "5s",
       min: 0,
     },
@@ -87,8 +87,8 @@ export const workerClock = workerFault({
   summary: "The worker's wall clock is wrong by an offset, steps, or runs fast or slow",
   parameters: {
     offset: { type: "signed-duration", summary: "Difference from true time while the fault lasts" },
-    step: { type: "signed-duration", summary: "One step, added to the present difference" },
-    speed: { type: "number", summary: "Seconds that pass per true second", min: 0, max: 1000 },
+    step: { type: "signed-duration", summary: "A single clock jump, added to the current offset" },
+    speed: { type: "number", summary: "Clock speed, in seconds per real second", min: 0, max: 1000 },
   },
   needsOwnWorker: true,
   lasts: true,
@@ -109,7 +109,7 @@ const numberOf = (value: number | string | undefined) => (value === undefined ? 
 export const workerSlow = workerFault({
   name: "worker-slow",
   aliases: ["slow"],
-  summary: "The worker shares the processor with threads that only compute",
+  summary: "The worker competes for the CPU with busy threads",
   parameters: {
     threads: { type: "integer", summary: "How many such threads", default: "2", min: 1, max: 64 },
   },

@@ -53,7 +53,7 @@ export async function readHistoryFiles(files: readonly string[], merged: boolean
  * happen. undefined: nothing is missing.
  */
 export function whatIsMissing({ header, torn, events }: StoredHistory): string | undefined {
-  if (events === 0) return "The history is empty, so this run cannot be judged again";
+  if (events === 0) return "The history is empty, so this run cannot be checked again";
   const incomplete = "The history is incomplete";
   if (!header) return `${incomplete}: its first line is missing`;
   if (torn.length > 0) return `${incomplete}: its last line was cut off`;

@@ -218,7 +218,7 @@ function traceGaps({ name, rounds }: TracedLock): string[] {
   const totalNs = sum(gaps, ({ detail }) => Number(detail?.forNs));
   const times = gaps.length === 1 ? "once" : `${gaps.length} times`;
   return [
-    `The command trace of ${name} was interrupted ${times}, for ${duration(totalNs)} in all. This happens when a server ends. The keys of locks that were held in this time were not judged.`,
+    `The command trace of ${name} was interrupted ${times}, for ${duration(totalNs)} in all. This happens when a server stops. The keys of locks that were held in this time were not checked.`,
   ];
 }
 
@@ -236,6 +236,6 @@ function traceDelays({ name, rounds }: TracedLock): string[] {
   const worstNs = known.reduce((most, lateNs) => Math.max(most, lateNs), 0);
   const unknown = commands.length - known.length;
   const late = `The command trace of ${name} was read up to ${duration(worstNs)} late. This happens on a busy machine, and changes nothing in the result: the times of the commands come from the clocks of the servers.`;
-  const withoutTime = `For ${unknown} of ${commands.length} commands in the trace of ${name}, the time is not known: the clock of a server jumped, or they were read more than ${duration(MAX_LATE_NS)} late. The checks did not use their times against the lock.`;
+  const withoutTime = `For ${unknown} of ${commands.length} commands in the trace of ${name}, the time is not known: the clock of a server jumped, or they were read more than ${duration(MAX_LATE_NS)} late. The checks ignored these times.`;
   return [...(worstNs > LATE_NS ? [late] : []), ...(unknown > 0 ? [withoutTime] : [])];
 }

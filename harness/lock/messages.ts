@@ -82,15 +82,15 @@ export function endFromOutside(worker: number, { signal, stderr }: WorkerExit): 
   if (/heap out of memory/.test(stderr)) {
     return new UnavailableError(
       `Worker ${worker} ran out of memory: Node ended it when its heap was full. Whether the lock, the job or the number of jobs ` +
-        "filled it is not known. Run with fewer jobs at once (--concurrency, --rate), or with a larger heap " +
+        "filled it is not known. Run with fewer concurrent jobs (--concurrency, --rate), or with a larger heap " +
         "(NODE_OPTIONS=--max-old-space-size=4096). If it still happens, look for a memory leak in the lock.",
       { code: "WORKER_DIED" },
     );
   }
   if (signal === undefined || !FROM_OUTSIDE.has(signal)) return undefined;
   return new UnavailableError(
-    `Worker ${worker} was ended from outside of the run (${signal}). Start the run again; if nobody ended the worker, ` +
-      "look whether the system did (dmesg, out of memory), and run with fewer workers (--workers).",
+    `Worker ${worker} was killed externally (${signal}). Start the run again; if nobody killed the worker, ` +
+      "check whether the system did (dmesg, out of memory), and run with fewer workers (--workers).",
     { code: "WORKER_DIED" },
   );
 }

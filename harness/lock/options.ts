@@ -90,13 +90,13 @@ export const lockOptions = {
     type: rate,
     default: "1200/min",
     examples: ["1200", "20/s", "max"],
-    summary: "How many jobs arrive. Without a unit: per minute. max: as many as possible, to measure only cost",
+    summary: "Job arrival rate, per minute unless a unit is given. max: as fast as possible, which measures only cost",
   }),
   duration: option({
     group: load,
     type: duration(),
     default: formatDurationMs(DEFAULT_DURATION_MS),
-    summary: "How long jobs arrive, with each lock, in all rounds together",
+    summary: "Total duration of the load for each lock, summed over all rounds",
   }),
   rounds: option({
     group: load,
@@ -115,7 +115,7 @@ export const lockOptions = {
     type: keys,
     default: "per-job",
     summary:
-      "Number of keys that the jobs share. per-job: each job has another key. With --rate max, workers compete for them",
+      "Number of keys that the jobs share. per-job: each job has its own key. With --rate max, workers compete for them",
   }),
   hold: option({
     group: load,
@@ -133,7 +133,7 @@ export const lockOptions = {
     group: load,
     type: sweep,
     examples: ["rate", "workers=1,2,4,8", "keys=1,8,64"],
-    summary: "Measure without faults at each value of rate, workers or keys. rate alone rises until the backlog grows",
+    summary: "Measure without faults at each value of rate, workers or keys. Without values, the rate rises until the backlog grows",
   }),
   job: option({ group: load, type: text("NAME|FILE"), default: "webhook", summary: "What a job does" }),
   jobTime: option({
@@ -160,25 +160,25 @@ export const lockOptions = {
   }),
   renews: flag({
     group: lock,
-    summary: "The lock of --call, or in another language, renews its key while a job runs, and fails if it does not",
+    summary: "Declare that the lock (with --call, or in another language) renews its key while a job runs. The test then fails if the lock is never renewed",
   }),
   check: listOption({
     variable: "HARNESS_CHECK_FILE",
     group: lock,
     type: text("FILE"),
     examples: ["./my-check.ts"],
-    summary: "A module with checks of your own. Each is judged as one more property",
+    summary: "A module with checks of your own. Each is reported as an additional property",
   }),
   control: flag({
     group: lock,
     default: "true",
-    summary: "Do not run the jobs without a lock. The run can then fail, but not pass",
+    summary: "Skip the baseline without a lock. The run can then fail, but cannot pass",
   }),
   ttl: option({
     group: lock,
     type: duration(),
     default: "15s",
-    summary: "Lease of the lock: after this time, Redis deletes it",
+    summary: "The lock's TTL (its lease): Redis deletes the key after this time",
   }),
   renewEvery: option({
     group: lock,
@@ -191,7 +191,7 @@ export const lockOptions = {
     group: lock,
     type: duration(),
     whenAbsent: "the default of the client, often none",
-    summary: "Time limit for one Redis command of the lock",
+    summary: "Timeout for each Redis command that the lock sends",
   }),
   fencing: option({
     group: lock,
@@ -206,7 +206,7 @@ export const lockOptions = {
     type: oneOf("lock", "own"),
     whenAbsent:
       "lock with one server, if the faults only add latency, pause Redis or hit workers at set times; else own",
-    summary: "own: the queue has a separate server without faults. lock: it is on the server of the lock",
+    summary: "own: the queue has a separate server without faults. lock: the queue shares the lock's server",
   }),
   visibility: option({
     group: queue,
@@ -236,7 +236,7 @@ export const lockOptions = {
     group: queue,
     type: oneOf("leave", "drop"),
     default: "leave",
-    summary: "If the lock is refused. leave: the queue delivers the job again. drop: the worker acknowledges it",
+    summary: "What to do with a job if the lock is refused. leave: the queue delivers the job again. drop: the worker acknowledges it",
   }),
 
   jitter: option({
@@ -244,7 +244,7 @@ export const lockOptions = {
     type: faultSize(),
     whenAbsent: formatDurationMs(DEFAULT_SIZES.jitter),
     examples: ["50ms", "0"],
-    summary: "Network jitter: 99 % of the replies of Redis are at most this late. 0: no jitter",
+    summary: "Network jitter: the p99 of the delay added to Redis replies. 0: no jitter",
   }),
   pause: option({
     group: trouble,
@@ -258,7 +258,7 @@ export const lockOptions = {
     type: faultSize({ signed: true }),
     whenAbsent: formatDurationMs(DEFAULT_SIZES.clockOffset),
     examples: ["5min", "-5s", "0"],
-    summary: "How far the clock of one worker is ahead, or with a minus behind. 0: all clocks are right",
+    summary: "Offset of one worker's clock; a negative value sets it behind. 0: no offset",
   }),
   faults: listOption({
     group: trouble,
@@ -267,14 +267,14 @@ export const lockOptions = {
     whenAbsent: "default; none for --rate max",
     examples: ["none", "redis-pause(every=10s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)", "plan.yaml"],
     summary:
-      "What goes wrong: a profile, faults with parameters, or a YAML or JSON file. With this option, there are no trials",
+      "The faults to inject: a profile, faults with parameters, or a YAML or JSON file. This option turns off the additional built-in tests (trials)",
   }),
   trace: option({
     group: trouble,
     type: oneOf("auto", "on", "off"),
     default: "auto",
     summary:
-      "Record the commands of the lock. auto: only with faults, and with --redis by the proxy in place of MONITOR",
+      "Record the commands of the lock. auto: only with faults, and through the proxy with --redis, to avoid MONITOR",
   }),
   virtual: flag({
     group: load,
@@ -338,7 +338,7 @@ export const lockOptions = {
   }),
   redisBin: redisBinOption(servers),
 
-  seed: option({ group: load, type: seed, whenAbsent: "random", summary: "Seed of everything random in the plan" }),
+  seed: option({ group: load, type: seed, whenAbsent: "random", summary: "Random seed for the plan" }),
 } as const;
 
 export type LockValues = OptionValues<typeof lockOptions>;
@@ -381,20 +381,20 @@ const rules: readonly Rule[] = [
   ({ sweep, faults, preset, trace }) => {
     const hasFaults = faults.length > 0 && faults.join() !== "none";
     const other = hasFaults ? "--faults" : preset ? "--preset" : trace === "on" ? "--trace on" : undefined;
-    return sweep && other && `--sweep measures cost, without faults and without a trace: leave out ${other}.`;
+    return sweep && other && `--sweep measures cost, without faults and without a trace: remove ${other}.`;
   },
   (values) => {
     const other = values.sweep ? "--sweep" : values.rate === "max" ? "--rate max" : undefined;
     const size = SIZE_NAMES.find((name) => values[name] !== undefined);
-    return other && size && `${other} measures cost, without faults: leave out --${flagName(size)}, or ${other}.`;
+    return other && size && `${other} measures cost, without faults: remove --${flagName(size)}, or ${other}.`;
   },
   ({ sweep, remoteWorkers }) =>
-    sweep && remoteWorkers > 0 ? "--sweep starts new workers for each step: leave out --remote-workers." : undefined,
+    sweep && remoteWorkers > 0 ? "--sweep starts new workers for each step: remove --remote-workers." : undefined,
   ({ sweep, rate }) =>
-    sweep?.of === "rate" && rate === "max" ? "--sweep rate sends jobs at a rate: leave out --rate max." : undefined,
+    sweep?.of === "rate" && rate === "max" ? "--sweep rate sends jobs at a rate: remove --rate max." : undefined,
   ({ sweep, keys }) =>
     sweep?.of === "rate" && keys !== "per-job"
-      ? "--sweep rate sends jobs at a rate, each with a key of its own: leave out --keys. For a hot key, use --sweep workers=1,2,4,8 --keys 1."
+      ? "--sweep rate sends jobs at a rate, each with a key of its own: remove --keys. For a hot key, use --sweep workers=1,2,4,8 --keys 1."
       : undefined,
   ({ rate, duration }) =>
     rate !== "max" && rate.perMinute * duration < 60_000
@@ -402,19 +402,19 @@ const rules: readonly Rule[] = [
       : undefined,
   ({ redis, redisBin }) =>
     redis.length > 0 && redisBin !== undefined
-      ? "--redis uses servers that run already and --redis-bin starts some: give one of the two."
+      ? "--redis uses existing servers, and --redis-bin starts new ones: use only one of them."
       : undefined,
   ({ remoteWorkers, workers }) =>
     remoteWorkers > workers
-      ? `--remote-workers ${remoteWorkers} are more than there are workers: raise --workers ${workers}.`
+      ? `--remote-workers ${remoteWorkers} exceeds the number of workers: raise --workers ${workers}.`
       : undefined,
   ({ remoteWorkers }, given) => {
     const key = remoteWorkers === 0 ? (["joinHost", "joinPort", "joinToken"] as const).find(given) : undefined;
-    return key === undefined ? undefined : `--${flagName(key)} is about hosts that join: add --remote-workers.`;
+    return key === undefined ? undefined : `--${flagName(key)} applies only to remote workers: add --remote-workers.`;
   },
   ({ remoteWorkers, rate }) =>
     remoteWorkers > 0 && rate === "max"
-      ? "--rate max measures cost, and the network delay to another host would be measured, too: leave out --remote-workers, or give a rate."
+      ? "--rate max measures cost, and the network delay to another host would be measured, too: remove --remote-workers, or give a rate."
       : undefined,
   ({ remoteWorkers, redis }) =>
     remoteWorkers > 0 && redis.some(({ tls }) => tls)
@@ -422,25 +422,25 @@ const rules: readonly Rule[] = [
       : undefined,
   ({ redis, redisBin, runtime }) =>
     runtime === "docker" && (redis.length > 0 || redisBin !== undefined)
-      ? `--runtime docker starts servers in containers, and ${redis.length > 0 ? "--redis names servers that run already" : "--redis-bin names a program of this machine"}: give one of the two.`
+      ? `--runtime docker starts servers in containers, and ${redis.length > 0 ? "--redis selects existing servers" : "--redis-bin selects a local executable"}: use only one of them.`
       : undefined,
   ({ redis }, given) =>
     redis.length > 0 && given("topology")
-      ? "--topology says which servers the run starts, and --redis names servers that run already: give one of the two."
+      ? "--topology says which servers the run starts, and --redis selects existing servers: use only one of them."
       : undefined,
   ({ allowFaultsOnExternal, redis }) =>
     allowFaultsOnExternal && redis.length === 0
-      ? "--allow-faults-on-external is about servers named by --redis, and there is none."
+      ? "--allow-faults-on-external requires --redis."
       : undefined,
   ({ commandTimeout, ttl }) =>
     commandTimeout !== undefined && commandTimeout >= ttl
-      ? `--command-timeout ${formatDurationMs(commandTimeout)} is no shorter than the TTL of ${formatDurationMs(ttl)}: ` +
-        "the lease would be over before the client gives up. Use a timeout well below the TTL."
+      ? `--command-timeout ${formatDurationMs(commandTimeout)} is not shorter than the TTL of ${formatDurationMs(ttl)}: ` +
+        "the lease would expire before the client gives up. Use a timeout well below the TTL."
       : undefined,
   ({ renewEvery, ttl }) =>
     renewEvery !== undefined && renewEvery >= ttl
-      ? `--renew-every ${formatDurationMs(renewEvery)} is no shorter than the TTL of ${formatDurationMs(ttl)}: the lease would ` +
-        "be over before it is renewed. A third of the TTL leaves time for a second try."
+      ? `--renew-every ${formatDurationMs(renewEvery)} is not shorter than the TTL of ${formatDurationMs(ttl)}: the lease would ` +
+        "expire before it is renewed. A third of the TTL leaves time for a retry."
       : undefined,
   ({ duration, rounds }) =>
     duration / rounds < shortestRoundMs
@@ -462,19 +462,19 @@ const rules: readonly Rule[] = [
   },
   ({ rate, faults }) =>
     rate === "max" && faults.length > 0 && faults.join() !== "none"
-      ? "--rate max measures cost only and runs without faults: leave out --faults, or give a rate."
+      ? "--rate max measures cost only and runs without faults: remove --faults, or give a rate."
       : undefined,
   ({ rate, trace }) =>
     rate === "max" && trace === "on"
-      ? "--rate max measures cost, and a trace of every command would be part of it: leave out --trace on, or give a rate."
+      ? "--rate max measures cost, and a trace of every command would distort it: remove --trace on, or give a rate."
       : undefined,
   (values, given) => {
     const key = hasHotKeys(values) ? undefined : (["hold", "retryAfter"] as const).find(given);
-    return key && `--${flagName(key)} is about workers that compete for keys: add --rate max --keys 1.`;
+    return key && `--${flagName(key)} applies only to workers that compete for keys: add --rate max --keys 1.`;
   },
   ({ hold, ttl }) =>
     hold !== undefined && hold >= ttl
-      ? `--hold ${formatDurationMs(hold)} is no shorter than the TTL of ${formatDurationMs(ttl)}: lower --hold, or raise --ttl.`
+      ? `--hold ${formatDurationMs(hold)} is not shorter than the TTL of ${formatDurationMs(ttl)}: lower --hold, or raise --ttl.`
       : undefined,
   ({ hold, duration, rounds }) =>
     hold !== undefined && hold * HOLDS_A_ROUND > duration / rounds
@@ -483,25 +483,25 @@ const rules: readonly Rule[] = [
       : undefined,
   ({ lock, rate }) =>
     rate !== "max" && lock.some((name) => name === "none" || name === "none-literal")
-      ? `--lock ${lock.find((name) => name === "none" || name === "none-literal")} is a control, which every run has beside the locks: name a lock, such as set-nx.`
+      ? `--lock ${lock.find((name) => name === "none" || name === "none-literal")} is a baseline, which every run already includes: name a lock, such as set-nx.`
       : undefined,
   ({ queueOn, topology }) =>
     queueOn === "lock" && (topology === "redlock" || topology === "cluster")
-      ? `--queue-on lock is for one server; with --topology ${topology} the queue has a server of its own: leave out --queue-on.`
+      ? `--queue-on lock is for one server; with --topology ${topology} the queue has a server of its own: remove --queue-on.`
       : undefined,
   ({ remoteWorkers, topology }) =>
     remoteWorkers > 0 && topology === "cluster"
-      ? "A cluster redirects to addresses of this machine, which --remote-workers cannot reach: give one of the two."
+      ? "A cluster redirects to addresses of this machine, which --remote-workers cannot reach: use only one of them."
       : undefined,
   ({ virtual }, given) => {
     const real = onlyReal.find(given);
     return virtual && real !== undefined
-      ? `--virtual simulates servers, network and workers: leave out --${flagName(real)}, or --virtual.`
+      ? `--virtual simulates servers, network and workers: remove --${flagName(real)}, or --virtual.`
       : undefined;
   },
   ({ lock }) => {
     const twice = lock.find((name, index) => lock.indexOf(name) !== index);
-    return twice === undefined ? undefined : `--lock ${twice} is given twice: each lock needs a name of its own.`;
+    return twice === undefined ? undefined : `--lock ${twice} is given twice: each lock needs a unique name.`;
   },
   ({ lock }) => (lock.length === 0 ? "There is no lock to test: give --lock NAME or a file." : undefined),
 ];
@@ -543,7 +543,7 @@ export function refuseImpossible(values: LockValues, origins: Origins): void {
   const given = (key: keyof LockValues) => isGiven(origins[key]);
   const { of, values: swept } = values.sweep ?? {};
   if (of && swept && origins[of]?.kind === "flag")
-    throw impossible(`--sweep ${of}=... gives the values of --${of}: leave out --${of}.`);
+    throw impossible(`--sweep ${of}=... gives the values of --${of}: remove --${of}.`);
   for (const value of swept ?? [undefined]) {
     for (const rule of rules) {
       const problem = rule(atSweptValue(values, value), given);

@@ -72,7 +72,7 @@ export async function findContainer(
       image: IMAGE,
       network: system.platform === "linux" ? "host" : "published",
     };
-    onProgress(`Using ${name} with the image ${IMAGE} (fetched now if it is not there)`);
+    onProgress(`Using ${name} with the image ${IMAGE} (pulled now if it is missing)`);
     const version = await imageVersion(system, container);
     if (typeof version === "string") reasons.push(`${name}: ${version}`);
     else return { how: "container", ...version, ...writeWrappers(system, container, cache), env: {}, container };

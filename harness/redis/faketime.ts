@@ -40,7 +40,7 @@ export async function faketimeEnvironment(
   const unavailable = (why: string) =>
     new UnavailableError(
       `The fault redis-faketime needs libfaketime: ${why}. Get it with: sudo apt-get install libfaketime ` +
-        "(Fedora: sudo dnf install libfaketime), or use redis-clock, which moves the keys of a server instead of its clock.",
+        "(Fedora: sudo dnf install libfaketime), or use redis-clock, which shifts the keys' expiry times instead of the server's clock.",
       { code: "NO_FAKETIME" },
     );
   try {
@@ -91,7 +91,7 @@ export async function prepareFaketime(options: FindFaketimeOptions): Promise<str
   for (const path of [folder, library]) chmodSync(path, 0o755);
   const env = { ...system.env, ...WALL_CLOCK_ONLY, LD_PRELOAD: library, FAKETIME: "+60" };
   hasPassedSleepCheck ||= (await system.run("sh", ["-c", SLEEP_CHECK], { env })).exitCode === 0;
-  if (!hasPassedSleepCheck) throw new Error(`a program cannot sleep with ${original}`);
+  if (!hasPassedSleepCheck) throw new Error(`sleep() does not work with ${original}`);
   return library;
 }
 

@@ -84,7 +84,7 @@ async function findEngine(options: FindRedisOptions, system: FindSystem): Promis
   const container = await findContainer(system, options.cache ?? cacheFolder(system.env), options.onProgress);
   if (typeof container !== "string") return container;
   throw new UnavailableError(
-    `--runtime docker: ${container}. Install Docker or Podman and start it, or leave the option out: servers then run as processes.`,
+    `--runtime docker: ${container}. Install Docker or Podman and start it, or remove the option: servers then run as processes.`,
     { code: "NO_ENGINE" },
   );
 }
@@ -97,7 +97,7 @@ async function findNamed(system: FindSystem, named: string, optionName: string):
   if (!server) {
     const wanted = candidates.length > 1 ? `holds neither ${SERVER_NAMES.join(" nor ")}` : "is not an executable file";
     throw new UsageError(
-      `${source} ${named} ${wanted}. Give the path of a redis-server, or of the folder it lies in.`,
+      `${source} ${named} ${wanted}. Give the path of a redis-server, or of its folder.`,
       {
         code: "BAD_REDIS_BIN",
       },
@@ -141,7 +141,7 @@ function notFoundMessage(tried: readonly string[]): string {
   return [
     `No Redis was found (${OLDEST_VERSION} or later is needed). Tried:`,
     ...tried.map((line) => `  - ${line}`),
-    "Get one with the line for your system, or name one you have with --redis-bin PATH:",
+    "Install Redis with the command for your system, or select an existing binary with --redis-bin PATH:",
     ...WAYS_TO_GET_REDIS.map((line) => `  ${line}`),
   ].join("\n");
 }

@@ -55,7 +55,7 @@ export async function externalNode(
   // The certificate is the server's, not the proxy's. An IP address is no name that TLS could ask for.
   const certified = direct.tls && !isIP(direct.host) ? { tlsServerName: direct.host } : {};
   const address = network ? { ...without, ...certified, ...(await network.addNode({ name, upstream })) } : direct;
-  const refuse = () => Promise.reject(new Error(`${name} is not a server of this run: it cannot be stopped`));
+  const refuse = () => Promise.reject(new Error(`${name} is an external server: it cannot be stopped`));
   return { ...node, owned: false, address, pause: refuse, resume: refuse };
 }
 
@@ -97,7 +97,7 @@ export async function untilInStep(primary: RedisNodeHandle, replicas: readonly R
       const wanted = await primary.admin.info("replication");
       if (isInStep(await admin.info("replication"), wanted)) break;
       if (performance.now() > deadline) {
-        throw new Error(`${name} is not in step with ${primary.name} after ${SYNC_TIMEOUT_MS / 1000} s`);
+        throw new Error(`${name} is not in sync with ${primary.name} after ${SYNC_TIMEOUT_MS / 1000} s`);
       }
       await sleep(10);
     }

@@ -177,13 +177,13 @@ export async function fetchPrograms(
     if (fresh.length === 0) throw new Error(`no package was found for ${missing.join(", ")}`);
     await fetch(fresh);
   }
-  throw new Error("shared libraries are still missing after all that was downloaded");
+  throw new Error("shared libraries are still missing after downloading the dependencies");
 }
 
 async function findOffer(recipe: Recipe<object>, apt: Apt, onProgress: (line: string) => void): Promise<Offer> {
   let found = await recipe.choose(apt);
   if (found === undefined) {
-    onProgress("This machine has no package lists yet: fetching some of our own");
+    onProgress("This machine has no package lists yet: fetching a private copy");
     mustWork("apt-get update", await apt.updatePrivately());
     found = await recipe.choose(apt);
   }

@@ -4,7 +4,7 @@ import type { ArmFigures, Latency, LockResult } from "./lock-schema.ts";
 /** HdrHistogram's log format, version 1.3. It is made from the result, which has the latencies of all steps of a sweep. */
 export const histogramLog = {
   name: "hlog",
-  summary: "The latencies of a lock run as a log of HdrHistogram, for its plotters",
+  summary: "The latencies of a lock run as an HdrHistogram log, for plotting tools",
   file: "latencies.hlog",
   write: writeHistogramLog,
 } as const;

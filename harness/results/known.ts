@@ -73,7 +73,7 @@ export function explainKnownOnly({ properties = [] }: Pick<Result, "properties">
   const names = [...new Set(properties.flatMap(({ name, state }) => (state === "violated" ? `"${name}"` : [])))];
   const untestedReasons = new Set(properties.flatMap((row) => (row.state === "not tested" ? row.message : [])));
   const which = names.length <= 3 ? names.join(", ") : count(names.length, "property", "properties");
-  return [`No new finding. Still violated, as is known: ${which}.`, ...untestedReasons].join(" ");
+  return [`No new finding. Known violations remain: ${which}.`, ...untestedReasons].join(" ");
 }
 
 /** Reports show the evidence of the first finding. */

@@ -35,19 +35,19 @@ export const shardText = ({ index, count }: Shard): string => `${index + 1}/${co
  */
 export function completeShards<Part extends { shard: Shard; source: string }>(parts: readonly Part[]): Part[] {
   const [first] = parts;
-  if (!first) throw new UsageError("There is nothing to merge: name the folders of the parts.", { code: "NO_RUN" });
+  if (!first) throw new UsageError("There is nothing to merge: name the folders of the shards.", { code: "NO_RUN" });
   const { count } = first.shard;
   const byIndex = new Map<number, Part>();
   for (const part of parts) {
     if (part.shard.count !== count) {
       throw bad(
-        `${first.source} is part ${shardText(first.shard)} and ${part.source} is part ${shardText(part.shard)}. The number of parts must be the same.`,
+        `${first.source} is shard ${shardText(first.shard)} and ${part.source} is shard ${shardText(part.shard)}. The number of shards must be the same.`,
       );
     }
     const twin = byIndex.get(part.shard.index);
     if (twin) {
       throw bad(
-        `Part ${shardText(part.shard)} is there twice: ${twin.source} and ${part.source}. Leave one of them out.`,
+        `Shard ${shardText(part.shard)} is given twice: ${twin.source} and ${part.source}. Remove one of them.`,
       );
     }
     byIndex.set(part.shard.index, part);

@@ -26,7 +26,7 @@ const ALLOWED: Readonly<Record<keyof TestRedisOptions, readonly string[] | "stri
 /** @throws UsageError */
 export function readOptions(given: unknown): Options {
   if (typeof given !== "object" || given === null || Array.isArray(given)) {
-    throw refusal(`its options are an object such as { server: "real" }, not ${JSON.stringify(given)}.`);
+    throw refusal(`its options must be an object such as { server: "real" }, not ${JSON.stringify(given)}.`);
   }
   const entries = Object.entries(given).filter(([, value]) => value !== undefined);
   for (const [name, value] of entries) {
@@ -49,7 +49,7 @@ export function readOptions(given: unknown): Options {
     ...Object.fromEntries(entries),
   };
   if (options.server === "simulated" && options.topology !== "single") {
-    throw refusal(`the topology ${options.topology} needs real servers. Leave out server: "simulated".`);
+    throw refusal(`the topology ${options.topology} needs real servers. Remove server: "simulated".`);
   }
   checkLogin(options);
   return options;
@@ -58,7 +58,7 @@ export function readOptions(given: unknown): Options {
 function checkLogin({ username, password }: Options): void {
   if (password !== undefined && !/^\P{Cc}+$/u.test(password)) {
     throw refusal(
-      "the password is empty, or has a control character such as a line break. Give another, or leave it out.",
+      "the password is empty, or has a control character such as a line break. Give another, or remove it.",
     );
   }
   if (username === undefined) return;
@@ -83,5 +83,5 @@ export function readDurationMs(duration: unknown): number {
   }
   if (typeof ms === "number" && ms >= 0) return Math.ceil(ms);
   const given = typeof duration === "number" ? duration : JSON.stringify(duration);
-  throw refusal(`advanceClock takes a number of ms from 0 on, or a text such as "10s", not ${given}.`);
+  throw refusal(`advanceClock takes a non-negative number of ms, or a string such as "10s", not ${given}.`);
 }

@@ -30,7 +30,7 @@ export const LONGEST_MS = 2 ** 31 - 1;
 /** Reads the argument of `fault`. Throws `UsageError`, which points at what is wrong. */
 export function readFaults(text: unknown, context: FaultContext): TestedFault[] {
   const entries = typeof text === "string" ? parseEntries({ name: "testRedis", text }) : [];
-  if (entries.length === 0) throw refusal(`fault takes a text such as "black-hole", not ${JSON.stringify(text)}.`);
+  if (entries.length === 0) throw refusal(`fault takes a string such as "black-hole", not ${JSON.stringify(text)}.`);
   return entries.map((entry) => readFault(entry, context));
 }
 
@@ -40,12 +40,12 @@ function readFault(entry: FaultEntry, context: FaultContext): TestedFault {
   const given = (name: string) =>
     Object.hasOwn(definition.parameters, name) ? undefined : entry.arguments.find((one) => one.name.text === name);
   const timed = given("at") ?? given("every");
-  if (timed) throw planError(timed.name, `a fault starts when the test calls fault(): leave out ${timed.name.text}=.`);
+  if (timed) throw planError(timed.name, `a fault starts when the test calls fault(): remove ${timed.name.text}=.`);
   if (definition.name === "redis-sleep" && !given("for")) {
     throw planError(entry.name, "redis-sleep cannot be healed early, and needs a duration: redis-sleep(for=2s).");
   }
   if (client && definition.group !== "network") {
-    throw planError(entry.name, `${definition.name} meets every client: call redis.fault() instead.`);
+    throw planError(entry.name, `${definition.name} affects every client: call redis.fault() instead.`);
   }
   const aimed = entry.arguments.find(({ name }) => name.text === "target" || name.text === "a");
   if (aimed && client) throw planError(aimed.name, `this fault targets ${client} already: call redis.fault() instead.`);
@@ -74,13 +74,13 @@ function readFault(entry: FaultEntry, context: FaultContext): TestedFault {
 function possibleFault({ name }: FaultEntry, { servers, tellsServersApart, options }: FaultContext): FaultDefinition {
   const fault = findFault(name, faultRegistry) as FaultDefinition;
   if (fault.group === "worker") {
-    throw planError(name, `${fault.name} acts on a worker process, and testRedis starts none. harness app does.`);
+    throw planError(name, `${fault.name} acts on a worker process, and testRedis starts none. Use harness app.`);
   }
-  if (fault.needs) throw planError(name, `${fault.name} needs a server that is started for it. harness lock has one.`);
+  if (fault.needs) throw planError(name, `${fault.name} needs a specially configured server. Use harness lock.`);
   if (fault.effects({}).takesKeys === "failover" && options.topology !== "single" && !tellsServersApart) {
     throw planError(name, `${fault.name} needs several loopback addresses, and this system has only 127.0.0.1.`);
   }
   const definition = servers.definitionOf(fault);
   if (definition) return definition;
-  throw planError(name, `the simulated Redis cannot do ${fault.name}. It needs testRedis({ server: "real" }).`);
+  throw planError(name, `the simulated Redis does not support ${fault.name}. It needs testRedis({ server: "real" }).`);
 }

@@ -19,7 +19,7 @@ export async function testRedis(options: TestRedisOptions = {}): Promise<TestRed
   async function fault([faults, second]: unknown[], client?: string): Promise<TestFault> {
     // `map` passes an index.
     if (second !== undefined && typeof second !== "number") {
-      throw refusal('fault takes one text, with all faults and their parameters: "refuse(for=1s), redis-flush".');
+      throw refusal('fault takes one string, with all faults and their parameters: "refuse(for=1s), redis-flush".');
     }
     const faultIds = await call("fault", id, faults, client);
     return {
@@ -31,7 +31,7 @@ export async function testRedis(options: TestRedisOptions = {}): Promise<TestRed
   async function heal(given?: unknown): Promise<void> {
     // As a hook it gets the context of the test runner, which is no mistake.
     if (typeof given === "string" || "hasFired" in Object(given)) {
-      throw refusal("redis.heal() heals every fault. To heal one, call heal() of what fault() has returned.");
+      throw refusal("redis.heal() heals every fault. To heal one, call heal() on the object that fault() returned.");
     }
     await call("heal", id, undefined);
   }

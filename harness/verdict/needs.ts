@@ -3,7 +3,7 @@ export type Needs = Readonly<Record<string, string>>;
 
 export const NEVER_GRANTED = "The lock was never granted.";
 const NOTHING_CHANGED =
-  "No operation changed a value. See that view() or value() shows what the operations do. An adapter gets the name of its own operation in `field`.";
+  "No operation changed a value. Check that view() or value() shows what the operations do. An adapter gets the name of its own operation in `field`.";
 
 /**
  * What must have happened for each property to hold. A property needs all of its units.
@@ -15,15 +15,15 @@ export const NEEDS = {
     "contested acquires":
       "No two workers asked for the same lock. Use stronger faults, such as `--faults default`, or fewer keys (--keys).",
   },
-  "lock: keys": { grants: "The command trace shows the key of no grant." },
+  "lock: keys": { grants: "The command trace contains no key for any acquired lock." },
   "lock: renewal": { "long jobs": "No job held the lock for longer than its lease." },
   "lock: progress": {
     grants: NEVER_GRANTED,
     "grants after a refusal":
-      "No worker got the lock after it had been refused or kept waiting. See whether the release frees the key, or use a longer --duration.",
+      "No worker got the lock after it had been refused or kept waiting. Check that the release frees the key, or use a longer --duration.",
   },
   "lock: progress without rivals": { grants: NEVER_GRANTED },
-  "lock: fencing": { tokens: "The lock declares fencing tokens, and no grant had one." },
+  "lock: fencing": { tokens: "The lock declares fencing tokens, but no acquire returned one." },
   "lock: jobs": { jobs: "No job was done." },
   "lock: no crash": { calls: "No worker called the lock." },
   "lock: own check": { grants: NEVER_GRANTED },
@@ -36,15 +36,15 @@ export const NEEDS = {
   "simulation: check": { evaluations: "Its check never ran." },
   "simulation: situation": {
     occurrences:
-      "No schedule reached this situation. Give the search more --time, or let the simulation bring it about.",
+      "No schedule reached this situation. Give the search more --time, or change the simulation to trigger it.",
   },
 
   // Services.
   "app: guarantee": { jobs: "No job had an effect." },
-  "app: recovery": { probes: "No work came after a fault. Give the jobs new names each time that they are added." },
+  "app: recovery": { probes: "No new job ran after a fault. Give the jobs new names each time that they are added." },
   "app: crash steps": { "crash points": "No step of a job was tested." },
   "app: check": { checks: "The command of --check never ran." },
-  "app: answers": { requests: "No request came to APP_URL." },
+  "app: answers": { requests: "No request reached APP_URL." },
   "app: ownership": { locks: "No worker took a lock." },
   "app: no incident": {
     "signs of work": "No worker had an effect, answered a request with success, or wrote to Redis.",
@@ -52,10 +52,10 @@ export const NEEDS = {
 
   // Scheduled jobs.
   "app: ticks": {
-    ticks: "No tick had an effect.",
-    "later runs": "Only one tick had an effect, so the job may never run again.",
+    ticks: "No cron tick had an effect.",
+    "later runs": "Only one cron tick had an effect, so the job may never run again.",
   },
-  "app: recovery of ticks": { probes: "The run ended before it had tested a tick after a fault." },
+  "app: recovery of ticks": { probes: "The run ended before it had tested a cron tick after a fault." },
 
   // Scenarios.
   "scenario: serializable": { pairs: "Some pairs of actions never ran concurrently." },
@@ -78,16 +78,16 @@ export const NEEDS = {
   },
   "replicas: no lost update": {
     "concurrent pairs":
-      "No two concurrent actions were judged. That needs two replicas beside a server, and enough schedules.",
+      "No two concurrent actions were checked. That needs two replicas in addition to any server, and enough schedules.",
   },
   "replicas: check at rest": { "checks at rest": NOTHING_CHANGED },
   "replicas: each action": {
-    actions: "An action never ran to its end. Give it something to pick from, or run more schedules.",
+    actions: "An action never ran to completion. Give it something to pick from, or run more schedules.",
   },
   "replicas: order": { "placed items": "No item was inserted. Run more schedules." },
   "replicas: undo": { undos: "Nothing was undone. Run more schedules." },
-  "replicas: invariants": { "guarded operations": "No decrement and no claim was accepted." },
-  "replicas: garbage collection": { collections: "No schedule came to its last collection. Run more schedules." },
+  "replicas: invariants": { "guarded operations": "No counter decrement or unique-key claim was accepted." },
+  "replicas: garbage collection": { collections: "No schedule reached its final garbage collection. Run more schedules." },
   "replicas: no crash": { operations: "No operation was accepted." },
   "replicas: earlier release": { events: "No step ran." },
 } as const satisfies Record<string, Needs>;

@@ -49,7 +49,7 @@ export function describeTerms({ arms }: LockResult): string[] {
   const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(nameColumn);
   const wrapper = ` Holdfast calls ${enumerate(wrapped)} through a wrapper (--call or using), whose time is part of "Worker CPU".`;
   return [
-    `For every lock in JavaScript, the commands of one turn of the event loop leave in one write.${wrapped.length > 0 ? wrapper : ""}`,
+    `For every lock in JavaScript, commands from the same event loop iteration are batched into one socket write.${wrapped.length > 0 ? wrapper : ""}`,
   ];
 }
 
@@ -57,8 +57,8 @@ function describeCeiling({ arms, plan }: LockResult): string {
   const heldMs = arms.flatMap(({ hotKeys }) => hotKeys?.meanHoldMs ?? []);
   const range = [...new Set([Math.min(...heldMs), Math.max(...heldMs)].map(formatMs))].join(" to ");
   const measured =
-    heldMs.length === 0 ? "" : ` With late timers, a hold of ${formatDuration(plan.hotKeys?.holdMs)} took ${range}.`;
-  return `The ceiling is the rate of grants if no time passed between two holds.${measured}`;
+    heldMs.length === 0 ? "" : ` Because timers fire late, holding the lock for ${formatDuration(plan.hotKeys?.holdMs)} actually took ${range}.`;
+  return `The ceiling is the acquisition rate if the lock passed between holders instantly.${measured}`;
 }
 
 /** Says which locks the workers had to ask again, and by which rule. */
@@ -70,7 +70,7 @@ export function describeRetries(
   if (retried.size === 0) return [];
   const pause = `${formatDuration(0.5 * afterMs)} to ${formatDuration(1.5 * afterMs)}`;
   return [
-    `If acquire returns without a grant, the worker retries after a random ${pause} (--retry-after). Waits inside a lock are no retries.`,
+    `If acquire returns without the lock, the worker retries after a random ${pause} (--retry-after). Waits inside a lock do not count as retries.`,
   ];
 }
 
@@ -79,7 +79,7 @@ const UNFAIR = 0.8;
 
 function nameUnfair(arms: readonly ArmResult[]): string[] {
   const unfair = arms.filter(({ hotKeys }) => (hotKeys?.fairness ?? 1) < UNFAIR);
-  if (unfair.length > 3) return [`Unfair, with an index below ${UNFAIR}: ${enumerate(unfair.map(nameColumn))}.`];
+  if (unfair.length > 3) return [`Unfair, with a fairness index below ${UNFAIR}: ${enumerate(unfair.map(nameColumn))}.`];
   return unfair.map((arm) => {
     const share = `${formatNumber(100 * (arm.hotKeys?.fairness ?? 0))} %`;
     return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for at least ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
@@ -91,7 +91,7 @@ function nameEmptyRounds(arms: readonly ArmResult[]): string[] {
   return arms.flatMap((arm) => {
     const empty = arm.rounds.filter(({ cyclesPerSecond }) => cyclesPerSecond === 0).length;
     if (empty === 0) return [];
-    return `With ${nameColumn(arm)}, no worker finished a hold in ${formatNumber(empty)} of ${plural(arm.rounds.length, "round")}.`;
+    return `With ${nameColumn(arm)}, no worker acquired and released the lock in ${formatNumber(empty)} of ${plural(arm.rounds.length, "round")}.`;
   });
 }
 
@@ -103,7 +103,7 @@ function nameBottlenecks({ arms, plan }: LockResult): string[] {
   return [...groupBy(limited, ({ what }) => what)].map(([what, own]) => {
     const names = own.length > 3 ? plural(own.length, "lock") : enumerate(own.map(({ name }) => name));
     const example = own.length > 1 ? `with ${own[0]!.name}, ` : "";
-    return `The ${what} was the limit for ${names}: ${example}${own[0]!.why}.`;
+    return `The ${what} was the bottleneck for ${names}: ${example}${own[0]!.why}.`;
   });
 }
 

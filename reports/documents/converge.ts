@@ -72,7 +72,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
       {
         id: "examples",
         title: worst ? "Other counterexamples" : "Counterexamples",
-        lead: "Each one was shrunk as far as time allowed.",
+        lead: "Each counterexample was shrunk as far as time allowed.",
         blocks: [
           { causes: examples.first.filter(isOther).map(exampleOf) },
           ...folded("More of the same kinds", examples.others.filter(isOther)),
@@ -92,7 +92,7 @@ function agreementSections(result: ConvergeResult): Section[] {
     const counts = Object.entries(agreement?.schedulesByRounds ?? {}).map(
       ([rounds, schedules]) => [plural(Number(rounds), "round"), schedules] as const,
     );
-    const title = `${visible(name, 60)}: schedules by the rounds until all agreed`;
+    const title = `${visible(name, 60)}: schedules by the number of sync rounds needed to converge`;
     return agreement ? [{ picture: () => countBars(`agreement-${index}`, title, note, counts) }] : [];
   });
   return [{ id: "agreement", title: "Time to agree", blocks: [{ list: sentences }, ...charts] }];
@@ -119,7 +119,7 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[
         },
       ]
     : [];
-  const lead = `For each fault, both ran the same ${plural(schedules, "schedule")} of ${plural(writes, "write")}.`;
+  const lead = `For each fault, both data types ran the same ${plural(schedules, "schedule")} of ${plural(writes, "write")}.`;
   return [{ id: "baseline", title: "Schedules that lost an update", lead, blocks: [{ table }, ...story] }];
 }
 
@@ -238,11 +238,11 @@ function countsOf({ name, sometimes, histogram }: Counted, index: number): Block
     picture: () => countBars(`${id}-${index}`, `${visible(name, 60)}: ${title}`, note, counts),
   });
   return [
-    block("sometimes", "situations met", "A pass says nothing about what never happened.", met),
+    block("sometimes", "situations met", "A pass does not cover situations that never occurred.", met),
     block(
       "kinds",
       "events by kind",
-      "What the schedules were made of. “Nothing to do” are events that met nothing, such as a delivery without a message.",
+      "The events in the schedules. “Nothing to do” counts events that had no effect, such as a delivery with no pending message.",
       kinds,
     ),
   ];
@@ -250,20 +250,20 @@ function countsOf({ name, sometimes, histogram }: Counted, index: number): Block
 
 const kindWords: Readonly<Record<string, string>> = {
   operation: "an operation of the data type",
-  clock: "a step of a wall clock",
+  clock: "a wall clock jump",
   send: "a message sent",
   deliver: "a message delivered",
   again: "a message delivered again, or late",
   lose: "a message lost",
   cut: "a link broken",
   heal: "a link healed",
-  restart: "a restart from what was saved",
+  restart: "a restart from saved state",
   amnesia: "a loss of everything",
   collect: "a collection of garbage",
   forward: "a message passed on by a third region",
   backup: "a backup made",
-  restore: "a return to an old backup",
-  copy: "a save opened under a new id",
+  restore: "a restore from an old backup",
+  copy: "a saved state loaded under a new id",
 };
 
 function together(crdts: readonly ConvergeCrdt[]): Counted {

@@ -25,7 +25,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
         title: worst ? "Other findings" : "What was found",
         // The terminal has a line for each limit.
         notInTerminal: others.every(({ inherent }) => inherent),
-        lead: worst && "The first defect is not in this list. It stands with the verdict.",
+        lead: worst && "The first defect is shown with the verdict, not in this list.",
         blocks: [{ causes: others.map((defect) => causeOfDefect(result, defect)) }],
       },
       {
@@ -97,8 +97,8 @@ export const worstDefect = ({ defects }: ExploreResult): ExploredDefect | undefi
 function triedSentence({ tried }: ExploreResult): string {
   const { schedules, takeOverOrders, lastNewOrder } = tried;
   return (
-    `${plural(schedules, "schedule")} ran, with ${plural(takeOverOrders, "different order")} of who got the lock after whom; ` +
-    `the last new one came with schedule ${formatNumber(lastNewOrder)}.`
+    `${plural(schedules, "schedule")} ran, with ${plural(takeOverOrders, "different order")} of lock acquisition; ` +
+    `the last new one appeared in schedule ${formatNumber(lastNewOrder)}.`
   );
 }
 
@@ -139,5 +139,5 @@ function foundSentence({
 function neededFaults(needed: number, injected: number): string {
   if (needed === 0) return "This happens without any fault.";
   if (needed >= injected) return "No other fault is needed.";
-  return `The search had injected ${injected} faults, and this needs ${needed === 1 ? "one" : needed} of them.`;
+  return `The search had injected ${injected} faults, and the failure needs ${needed === 1 ? "one" : needed} of them.`;
 }

@@ -95,7 +95,7 @@ function measures(result: LockResult): Measure[] {
     },
     {
       label: "that any lock has",
-      hint: "after a planned kill, or an acknowledgement whose result is unknown",
+      hint: "after an injected crash, or an acknowledgement whose result is unknown",
       part: true,
       cell: ({ jobs }) => count(jobs.inherentDuplicates, false),
       shown: ({ jobs }) => jobs.inherentDuplicates > 0,
@@ -144,7 +144,7 @@ function measures(result: LockResult): Measure[] {
     { label: "Acquire / release P50, as multiples", part: true, cell: multiples, shown: hasMultiples },
     {
       label: "First call to grant P99",
-      hint: "of a job, with all its refusals; without jobs that never got the lock",
+      hint: "per job, including refused attempts; excludes jobs that never got the lock",
       cell: ({ role, grant }) => (role === "lock" && grant ? plain(formatPercentile(grant, "p99Ms")) : quiet()),
       shown: ({ role, grant }) => role === "lock" && (grant?.count ?? 0) > 0,
     },
@@ -168,7 +168,7 @@ function measures(result: LockResult): Measure[] {
     },
     {
       label: "Redis commands per job",
-      hint: "of the lock, with those that its scripts call",
+      hint: "sent by the lock, including commands inside its scripts",
       cell: (arm) => (arm.role === "control" ? quiet() : plain(formatNumber(commandsPerJob(arm), 2))),
       shown: (arm) => arm.role === "lock" && commandsPerJob(arm) !== undefined,
     },
@@ -180,7 +180,7 @@ function measures(result: LockResult): Measure[] {
 const outsideFaults: Measure[] = [
   {
     label: "P50 outside pauses",
-    hint: "outside pauses, stops, and the bursts after them",
+    hint: "excluding Redis pauses, worker pauses and the bursts after them",
     part: true,
     article: `~${article.with.acquireP50Ms} ms`,
     cell: (arm) => latency(arm, arm.acquireOutsideFaults.p50Ms),
@@ -199,25 +199,25 @@ const outsideFaults: Measure[] = [
 const contention: Measure[] = [
   {
     label: "Waited for the lock, P50 / max",
-    hint: "jobs that were not granted at their first try, from its call to the grant",
+    hint: "from the first attempt to the acquisition, for jobs whose first attempt failed",
     cell: ({ contention: own }) => spread(own?.waits),
     shown: ({ contention: own }) => (own?.waits.count ?? 0) > 0,
   },
   {
     label: "Until the next grant, P50 / max",
-    hint: "from the end of a hold to the next grant, when another worker had been refused the key",
+    hint: "from one holder's release to the next acquisition, when another worker had been refused the key",
     cell: ({ contention: own }) => spread(own?.nextGrants),
     shown: ({ contention: own }) => (own?.nextGrants.count ?? 0) > 0,
   },
   {
     label: "Split votes",
-    hint: "several workers asked for a free key at once, and none got it",
+    hint: "several workers asked for a free key concurrently, and none got it",
     cell: ({ contention: own }) => (own === undefined ? quiet() : plain(formatNumber(own.splitVotes))),
     shown: ({ contention: own }) => (own?.splitVotes ?? 0) > 0,
   },
   {
     label: "Redis commands per hold, mean / most",
-    hint: "on the node that got most of them",
+    hint: "on the busiest node",
     cell: ({ contention: own }) => {
       const commands = own?.commandsPerHold ?? undefined;
       if (commands === undefined || commands.holds === 0) return quiet();
@@ -227,7 +227,7 @@ const contention: Measure[] = [
   },
   {
     label: "Expired before the grant arrived",
-    hint: "the lease was over when the worker got the answer, after a pause that no lock can notice",
+    hint: "the lease had expired when the worker got the answer, after a pause that no lock can notice",
     cell: ({ contention: own }) => (own === undefined ? quiet() : plain(formatNumber(own.unseenDeadGrants))),
     shown: ({ contention: own }) => (own?.unseenDeadGrants ?? 0) > 0,
   },
@@ -273,7 +273,7 @@ export const roundsTable = ({ arms }: LockResult): Table => ({
     "Acquire P50",
     "P99",
     "Response P99",
-    "Done in the load, jobs/min",
+    "Done during the load, jobs/min",
     "Starts late, P99",
   ],
   align: "lrrrrrrrrr",

@@ -81,7 +81,7 @@ export function lockDocument(result: LockResult): ReportDocument {
       {
         id: "latency",
         title: "Latency by percentile",
-        lead: "Each step to the right shows requests that are ten times rarer.",
+        lead: "Each step to the right is a higher percentile, with a tenth as many requests above it.",
         blocks: [{ picture: () => latencies(result, timedArms(result)) }],
       },
       { id: "advice", title: "Advice", blocks: advice(result) },

@@ -29,7 +29,7 @@ export function matrixDocument(result: MatrixResult): ReportDocument {
       {
         id: "on-purpose",
         title: "Broken on purpose",
-        lead: `These locks prove the checks: each of them must break somewhere.${honest.length === 0 ? ` ${signs}` : ""}`,
+        lead: `These deliberately broken locks validate the checks: each must fail at least one case.${honest.length === 0 ? ` ${signs}` : ""}`,
         blocks: gridOf(result, broken),
       },
       { id: "self-test", title: "Self-test", blocks: selfTest.length > 0 ? [{ table: selfTestTable(selfTest) }] : [] },

@@ -125,7 +125,7 @@ export function counterexampleBlocks(
   if (schedule.startMs !== undefined)
     faults.push(`Start: the clocks began at ${new Date(schedule.startMs).toISOString()}.`);
   if (!isApp && schedule.faults.some((fault) => writeFault(fault) !== fault.name))
-    faults.push(`The schedule in the fault language: ${schedule.faults.map(writeFault).join(", ")}`);
+    faults.push(`The schedule as a fault plan: ${schedule.faults.map(writeFault).join(", ")}`);
   return [
     ...(faults.length > 0 ? [{ list: faults }] : []),
     { table: lanesOf(timeline, place) },

@@ -104,7 +104,7 @@ function describeRedelivery({ config }: LockResult, { points }: Sweep): string[]
   const isRedelivered = ({ jobs }: SweepPoint) => jobs.offered > 0 && jobs.skipped > jobs.dropped;
   if (!points.some(isRedelivered)) return [];
   return [
-    `A job whose key is taken waits until the queue delivers it again, after ${visible(String(config.visibility))} (--visibility). The times and the backlog have this wait. With --rate max, workers wait as the lock does.`,
+    `A job whose key is taken waits until the queue delivers it again, after ${visible(String(config.visibility))} (--visibility). The times and the backlog include this wait. With --rate max, workers wait as the lock does.`,
   ];
 }
 
@@ -114,8 +114,8 @@ function nameLimitsOfKnees(sweep: Sweep): string[] {
     if (!knee?.failedPerSecond) return [];
     const [limit, name] = [findLimitOfKnee(sweep, knee), nameColumn(point!)];
     if (limit)
-      return `${name} at ${nameValue("rate", knee.failedPerSecond)}: the ${limit.what} was the limit: ${limit.why}.`;
-    return `${name}: a job takes up a worker's slot while it waits for the lock, so more workers or a higher concurrency may hold more.`;
+      return `${name} at ${nameValue("rate", knee.failedPerSecond)}: the ${limit.what} was the bottleneck: ${limit.why}.`;
+    return `${name}: a job takes up a worker's slot while it waits for the lock, so more workers or a higher concurrency may sustain a higher rate.`;
   });
 }
 
@@ -127,7 +127,7 @@ function nameLimitedPoints({ plan }: LockResult, sweep: Sweep): string[] {
     });
     return [...groupBy(limited, ({ what }) => what)].map(
       ([what, own]) =>
-        `The ${what} was the limit for ${nameColumn(points[0]!)} with ${enumerate(own.map(({ at }) => at))}. With ${own[0]!.at}, ${own[0]!.why}.`,
+        `The ${what} was the bottleneck for ${nameColumn(points[0]!)} with ${enumerate(own.map(({ at }) => at))}. With ${own[0]!.at}, ${own[0]!.why}.`,
     );
   });
 }

@@ -182,7 +182,7 @@ export function describeEvent(event: Evidence): string {
         "carries out the effect",
         "the effect is done",
         `the effect was refused${suffix(outcome)}`,
-        "the effect may be done",
+        "the job may have taken effect",
       );
     case "ack":
       return byPhase(
@@ -252,7 +252,7 @@ function describeTrace(detail: TraceDetail | undefined, worker: string): string 
     case "gap":
       return `was not watched for ${formatDuration(detail.forNs / 1e6)}`;
     default:
-      return "is seen by the trace";
+      return "appears in the command trace";
   }
 }
 

@@ -72,7 +72,7 @@ export function causeCards(causes: readonly ShownCause[], id: string): Markup {
 
 function card(cause: ShownCause, place: string, open: boolean): Markup {
   const { arm, title, why, fix, inherent, id = place } = cause;
-  const limit = inherent && " This is a limit of leases, and it does not fail the run.";
+  const limit = inherent && " No lock with a TTL can prevent this, so it does not fail the run.";
   return html`<article class="finding${inherent && " inherent"}" id="${id}" aria-labelledby="${id}-title"><h3 id="${id}-title">${title}${timesText(cause)}</h3><p class="why"><strong>${name(arm)}</strong> ${why}${limit}</p>${causePicture(cause, open, why)}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${fix}</p>`}</article>`;
 }
 

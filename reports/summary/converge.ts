@@ -318,7 +318,7 @@ export function neverMet(result: ConvergeResult): string[] {
     const what = enumerate(missing.map(([never]) => visible(never, 120)));
     gaps.set(what, [...(gaps.get(what) ?? []), visible(name, 60)]);
   }
-  return [...gaps].map(([what, names]) => `${enumerate(names)}: not tested, because it never happened that ${what}.`);
+  return [...gaps].map(([what, names]) => `${enumerate(names)}: not tested, because there was no schedule in which ${what}.`);
 }
 
 /**
@@ -338,7 +338,7 @@ export function exhaustiveSentences(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, exhaustive }) => {
     if (exhaustive === undefined) return [];
     const { depth, schedules, pruned, exhausted, estimatedSchedules, symmetry, notes } = exhaustive;
-    const covered = `${visible(name, 60)}: ${exhausted ? "every" : "not every"} schedule of up to ${plural(depth, "event")} was run: ${formatNumber(schedules)}${estimatedSchedules === undefined ? "" : ` of about ${formatNumber(estimatedSchedules)}`}, with ${formatNumber(pruned)} more pruned as equal to one of them. ${exhausted ? "The space is exhausted." : "The space is not exhausted."}`;
+    const covered = `${visible(name, 60)}: ${exhausted ? "every" : "not every"} schedule of up to ${plural(depth, "event")} was run: ${formatNumber(schedules)}${estimatedSchedules === undefined ? "" : ` of about ${formatNumber(estimatedSchedules)}`}, with ${formatNumber(pruned)} more pruned as equal to one of them. ${exhausted ? "The space is exhausted." : "The search space was not fully covered."}`;
     return [
       covered,
       ...(symmetry

@@ -25,7 +25,7 @@ export function describeShallowSearch({
   // A shard has only its part of the first pass.
   if (covered && !shard && covered.kindsCovered < covered.kinds) {
     const share = `${formatNumber(covered.kindsCovered)} of ${plural(covered.kinds, "kind")} of command`;
-    return `That says little: it tried every fault at ${share}. Give it more --schedules.`;
+    return `Coverage is low: the search tried every fault at ${share}. Give it more --schedules.`;
   }
   const [, one = 0, ...deeper] = schedulesByFaults;
   if (one === 0 || deeper.some((count) => count > 0)) return undefined;
@@ -53,7 +53,7 @@ function describeCommands({ covered, isApp, shards }: SimulationResult): string 
   const { faults, variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
   const ofKinds =
     kindsCovered === kinds
-      ? "left out no kind of command"
+      ? "covered every kind of command"
       : `did not finish ${plural(kinds - kindsCovered, "kind")} of command`;
   const some = commandsCovered === 1 ? "one of them" : `each of ${plural(commandsCovered, "command")}`;
   const isAimed = COMMAND_FAULTS.some((name) => faults?.includes(name) && SEARCH_FAULTS[name].needs);

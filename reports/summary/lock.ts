@@ -25,7 +25,7 @@ export function headline(result: LockResult): string {
     const { power, doubts = [], properties = [] } = result;
     const untested = namesIn("not tested", properties);
     return power !== null && !power.enough && doubts.length === 0
-      ? "No verdict: this run had too little power to see a lock break."
+      ? "No verdict: this run could not have detected a broken lock."
       : untested === ""
         ? "No verdict."
         : `Not tested: ${untested}.`;
@@ -91,7 +91,7 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
     : worst.why;
   const ttl =
     tooShort && advice.suggestedTtlMs !== null
-      ? ` For the jobs of this run, take --ttl ${ttlOption(advice.suggestedTtlMs)} or more.`
+      ? ` For the jobs of this run, use --ttl ${ttlOption(advice.suggestedTtlMs)} or more.`
       : "";
   return {
     why: `${visible(worst.arm, 60)}: ${visible(`${why} ${capital(worst.findings[0].message)}`, 1500)}`,
@@ -125,7 +125,7 @@ export function trialSentences(result: LockResult): string[] {
 
 function exploredSentence({ arm, schedules, mistakes, harmless, command }: ExploredLock): string {
   const found = mistakes.length === 0 ? "No check failed" : `Found: ${visible(mistakes.join(". "), 600)}`;
-  const said = schedules === 0 ? "no schedule ran in the time" : `${plural(schedules, "schedule")}. ${found}`;
+  const said = schedules === 0 ? "no schedule ran within the time limit" : `${plural(schedules, "schedule")}. ${found}`;
   return `Virtual time, ${visible(arm, 60)}: ${said}.${harmless ? ` ${visible(harmless, 600)}` : ""} To search longer: ${visible(command, 600)}`;
 }
 
@@ -142,9 +142,9 @@ function isSeenElsewhere({ findings }: LockResult, { arm, defect }: TrialResult)
 }
 
 const onRealProcesses = {
-  broke: "It happened on real processes, too.",
-  held: "It was not seen on real processes.",
-  unknown: "It could not be replayed on real processes.",
+  broke: "The defect occurred on real processes, too.",
+  held: "The defect was not seen on real processes.",
+  unknown: "The defect could not be replayed on real processes.",
 };
 
 function realTrialSentences(result: LockResult): string[] {
@@ -159,7 +159,7 @@ function realTrialSentences(result: LockResult): string[] {
       return `From virtual time${who}: ${visible(defect.title)}. ${onRealProcesses[verdict]} ${visible(doubt, 600)}`.trimEnd();
     if (verdict === "unknown") return `${name}${who}: no verdict. ${visible(doubt, 600)}`.trimEnd();
     if (scenario === "slow-network") {
-      if (verdict === "broke") return `${name}${who}: the lock made a mistake.`;
+      if (verdict === "broke") return `${name}${who}: the lock failed.`;
       const kept =
         outlivedLeases === 0
           ? "the lock was kept for a longer job"
@@ -228,8 +228,8 @@ function boundsSentence({ arm, faultWindows, jobs, jobsInFlightDuringFaults }: B
     return `${name}: duplicates in ${formatNumber(faultWindows.withDuplicates)} of ${plural(faultWindows.n, "fault window")}, ${formatNumber(jobsInFlightDuringFaults.duplicated)} of ${plural(jobsInFlightDuringFaults.n, "job")} in flight during one.`;
   }
   return (
-    `${name}: none of ${plural(faultWindows.n, "fault window")} showed a duplicate, which leaves room for up to ${formatShare(faultWindows.upper95)} of such windows (one-sided 95 %). ` +
-    `Jobs in flight during one: 0 of ${formatNumber(jobsInFlightDuringFaults.n)}, up to ${formatShare(jobsInFlightDuringFaults.upper95)}; all jobs: 0 of ${formatNumber(jobs.n)}, up to ${formatShare(jobs.upper95)}, if jobs were independent, which jobs hit by one pause are not.`
+    `${name}: none of ${plural(faultWindows.n, "fault window")} showed a duplicate, so at most ${formatShare(faultWindows.upper95)} of such windows would (one-sided 95% confidence). ` +
+    `Jobs in flight during a fault: 0 of ${formatNumber(jobsInFlightDuringFaults.n)}, upper bound ${formatShare(jobsInFlightDuringFaults.upper95)}; all jobs: 0 of ${formatNumber(jobs.n)}, upper bound ${formatShare(jobs.upper95)}. Both bounds assume independent jobs, but jobs hit by the same pause are correlated.`
   );
 }
 
@@ -268,10 +268,10 @@ function describeWorth(result: LockResult): string {
     duplicated > 0 &&
     `Without a lock, the queue's redeliveries made ${plural(duplicated, "job")} run twice. Such jobs need a lock, or must be idempotent.`;
   const meeting = productPerKey
-    ? `Different jobs share a key: on average, a job meets ${formatNumber(productPerKey, 4)} others on the busiest one. ${rule(productPerKey)}`
+    ? `Different jobs share a key: on average, a job overlaps ${formatNumber(productPerKey, 4)} others on the busiest key. ${rule(productPerKey)}`
     : !again &&
       product !== null &&
-      `No two jobs shared a key. If all did, a job would meet ${formatNumber(product, 3)} others on average. ${rule(product)} This counts no jobs that a queue delivers again.`;
+      `No two jobs shared a key. If all did, a job would overlap ${formatNumber(product, 3)} others on average. ${rule(product)} This excludes redelivered jobs.`;
   return [again, meeting].filter(Boolean).join(" ");
 }
 
@@ -322,7 +322,7 @@ export function footnotes(result: LockResult): string[] {
   const late = lockArms(result).filter(({ starts }) => starts.dropped > starts.droppedInFaults);
   for (const arm of late) {
     notes.push(
-      `${visible(arm.name, 60)}: ${plural(arm.starts.dropped - arm.starts.droppedInFaults, "job")} could not be offered in time outside the faults: this machine was too slow for the load.`,
+      `${visible(arm.name, 60)}: ${plural(arm.starts.dropped - arm.starts.droppedInFaults, "job")} could not be enqueued on time while no fault was active: this machine was too slow for the load.`,
     );
   }
   notes.push(...harmSentences(result), ...changedDefaultSentences(result), ...comparisonSentences(result));
@@ -333,8 +333,8 @@ export function footnotes(result: LockResult): string[] {
 function comparisonSentences({ plan: { rounds }, advice: { roundsForComparison: needed } }: LockResult): string[] {
   if (needed === 0) return [];
   return rounds >= needed
-    ? [`With ${plural(rounds, "round")} this result can be compared with another (it takes ${needed}).`]
-    : [`A comparison with another result takes ${plural(needed, "round")}; this result has ${rounds}.`];
+    ? [`With ${plural(rounds, "round")} this result can be compared with another (the minimum is ${needed}).`]
+    : [`A comparison with another result requires ${plural(needed, "round")}; this result has ${rounds}.`];
 }
 
 /** An idempotent job may run twice: its duplicates are counted, and its rows show whether any harm was done. */
@@ -345,8 +345,8 @@ function harmSentences({ arms }: LockResult): string[] {
   const harmed = counted.reduce((total, { jobs }) => total + (jobs.harmedRows ?? 0), 0);
   const state =
     harmed === 0
-      ? "every row is as one execution leaves it, unharmed: such a job needs no lock"
-      : `${plural(harmed, "row")} did not end as one execution leaves them`;
+      ? "every row is the same as after a single execution, so this job needs no lock"
+      : `${plural(harmed, "row")} differed from the result of a single execution`;
   return [
     `The job is idempotent: ${plural(duplicated, "job")} ran twice or more with and without the lock together, and ${state}.`,
   ];
@@ -359,7 +359,7 @@ function changedDefaultSentences(result: LockResult): string[] {
       const instead = libraryDefault === null ? "which has no default" : `instead of ${String(libraryDefault)}`;
       return visible(`${option} ${String(used)}, ${instead} (${why})`, 200);
     });
-    return [`${visible(name, 60)} is not run with all defaults of its library: ${changes.join("; ")}.`];
+    return [`${visible(name, 60)} runs with non-default library options: ${changes.join("; ")}.`];
   });
 }
 
@@ -380,8 +380,8 @@ function recoverySentences({ arms, faults }: Pick<LockResult, "arms" | "faults">
       times.length > 1 && times[0] !== times.at(-1)
         ? `${formatDuration(times[0] ?? null)} to ${formatDuration(times.at(-1) ?? null)}`
         : formatDuration(times[0] ?? null);
-    const again = times.length === 0 ? "" : `grants flowed again ${range} after it (${plural(times.length, "time")})`;
-    const lost = never === 0 ? "" : `${again === "" ? "" : "; "}${plural(never, "time")} no grant came any more`;
+    const again = times.length === 0 ? "" : `acquisitions resumed ${range} after it (${plural(times.length, "time")})`;
+    const lost = never === 0 ? "" : `${again === "" ? "" : "; "}${plural(never, "time")} acquisitions never resumed`;
     return { topic: "Recovery", text: `After ${visible(fault, 60)}, ${visible(arm, 60)}: ${again}${lost}.` };
   });
 }

@@ -40,7 +40,7 @@ export function matrixSentences(result: MatrixResult): string[] {
       : []),
     ...(unjudged.length > 0 && unjudged.length < locks.length ? [`Nothing is known of ${names(unjudged)}.`] : []),
   ];
-  if (unjudged.length === locks.length) return ["Nothing was judged, so nothing is known of any lock."];
+  if (unjudged.length === locks.length) return ["No case reached a verdict for any lock."];
   const { unknown } = cellCounts(result);
   if (unknown > 0) sentences.push(`${plural(unknown, "cell has", "cells have")} no verdict.`);
   return sentences;
@@ -105,7 +105,7 @@ function honestSentences(result: MatrixResult): string[] {
     .filter((lock) => lock.cells.some(isJudged));
   if (own.length === 0) return [];
   const held = own.filter((lock) => !lock.cells.some(isBad));
-  if (held.length === own.length) return [`${plural(own.length, "lock")} held wherever a verdict was reached.`];
+  if (held.length === own.length) return [`${plural(own.length, "lock")} passed wherever a verdict was reached.`];
   const partly = held.some((lock) => lock.cells.some(({ verdict }) => verdict === "unknown"));
   const failed = own
     .filter((lock) => !held.includes(lock))

@@ -60,7 +60,7 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
 const REST_OF_RUN: PropertyRow = {
   name: "the rest of the run",
   state: "not tested",
-  detail: "A property that held until the interruption may still break.",
+  detail: "A check that had passed until the interruption could still fail in a full run.",
   causes: [],
   evidence: [],
   limits: [],

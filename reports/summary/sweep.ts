@@ -46,7 +46,7 @@ export function findLimitOfKnee({ points, knees = [] }: Sweep, { arm, failedPerS
   if (failed === undefined) return undefined;
   const measured = findBottleneck(failed);
   if (measured) return measured;
-  if (failed.role === "control") return { what: "harness", why: "its queue and workers do no more" };
+  if (failed.role === "control") return { what: "harness", why: "the most that its queue and workers can handle" };
   const control = points.find(({ role }) => role === "control");
   const withoutLock = knees.find((knee) => knee.arm === control?.name)?.failedPerSecond ?? Number.POSITIVE_INFINITY;
   if (withoutLock > SAME_KNEE * failed.value) return undefined;

@@ -29,7 +29,7 @@ function speakOfFindings(result: Result): SpokenVerdict {
   const found = listNewFindings(result);
   return {
     word: undefined,
-    headline: visible(`New, beside the known findings: ${enumerate([...new Set(found.map(describeKey))])}.`, 400),
+    headline: visible(`New, in addition to the known findings: ${enumerate([...new Set(found.map(describeKey))])}.`, 400),
     reason: found[0]?.message,
   };
 }
@@ -112,7 +112,7 @@ const NEXT_AFTER_BASELINE =
   "Next: `npx harness init` writes my-replicas.ts, a template for testing your own sync code.";
 
 /** Readers might take exit code 0 to mean that all locks held. */
-const exitCodeSentence = "This does not fail the command. With `--fail-on`, it can.";
+const exitCodeSentence = "This does not fail the command. Use `--fail-on` to change that.";
 
 /** Whether the reason adds anything to the headline. It does not if replicas failed, or if the zoo has a verdict. */
 function saysMore({ status, crdts }: Extract<Result, { kind: "converge" }>): boolean {

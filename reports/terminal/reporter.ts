@@ -158,7 +158,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
   const { arm, why, fix, inherent, findings, steps, consequences, example, replay, test } = cause;
   const [{ message }] = findings;
   const sign = inherent ? paint.quiet("•") : paint.tone("bad", "✗");
-  const limit = inherent ? " This is a limit of leases, and it does not fail the run." : "";
+  const limit = inherent ? " No lock with a TTL can prevent this, so it does not fail the run." : "";
   const title = paragraph(
     paint.strong(`${visible(arm, 60)}: ${visible(cause.title)}${timesText(cause)}`),
     width,

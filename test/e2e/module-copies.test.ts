@@ -91,7 +91,7 @@ test("a package is evaluated once for each worker, so it draws no random numbers
 });
 
 test.each([
-  ["decorator.ts", /^Error: \S+ could not be loaded: it has a decorator of the present standard/],
+  ["decorator.ts", /^Error: \S+ could not be loaded: it uses a standard \(TC39\) decorator/],
   ["syntax.ts", /^Error: \S+ could not be loaded: [^/]*\(line 1\)$/],
 ])("a module that cannot be translated is named once: %s", (name, message) => {
   expect(resultOf(name)).toEqual({ counts: expect.stringMatching(message), isRestored: true });

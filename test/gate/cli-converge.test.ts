@@ -81,7 +81,7 @@ describe("a wrong one fails, with counterexamples", () => {
     const mended = readFileSync(path, "utf8").replaceAll("broken/tombstones-not-merged", "or-set");
     writeFileSync(join(folder, "mended.json"), mended);
     const { stdout, exitCode } = await harness("replay", "mended.json");
-    expect(stdout).toContain("no longer fails by");
+    expect(stdout).toContain("no longer fails with");
     expect(exitCode).toBe(0);
   });
 });
@@ -131,15 +131,15 @@ test("a user's own type, with its options", async () => {
 
 test.each([
   [["--crdt", "documnet"], 'Did you mean "document"?'],
-  [["--regions", "1"], "1 is too small: the least is 2."],
+  [["--regions", "1"], "1 is too small: the minimum is 2."],
   [["--regions", "cairo"], "give a number, or 2 to 9 names"],
-  [["--depth", "3"], "--depth is about --exhaustive: add it."],
-  [["--no-symmetry"], "--no-symmetry is about --exhaustive: add it."],
-  [["--exhaustive", "--ops", "3"], "--ops is about random schedules"],
-  [["--exhaustive", "--zoo"], "give one of the two"],
-  [["--index", "3", "--time", "3s"], "leave out --schedules and --time"],
-  [["--shard", "3/2"], "is no part; write 2/5"],
-  [["--crdt-args", "[1]"], "is no JSON object"],
+  [["--depth", "3"], "--depth requires --exhaustive."],
+  [["--no-symmetry"], "--no-symmetry requires --exhaustive."],
+  [["--exhaustive", "--ops", "3"], "--ops applies only to random schedules"],
+  [["--exhaustive", "--zoo"], "use only one of them"],
+  [["--index", "3", "--time", "3s"], "remove --schedules and --time"],
+  [["--shard", "3/2"], "is not a valid shard; write 2/5"],
+  [["--crdt-args", "[1]"], "is not a JSON object"],
   [["--time", "10"], '"10" has no unit'],
 ])("%j is refused", async (args, message) => {
   const { stderr, exitCode } = await harness("converge", ...args);

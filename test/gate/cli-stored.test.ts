@@ -103,7 +103,7 @@ describe("report", () => {
 
   test.each([
     [["report", "nowhere"], "There is no run at"],
-    [["report", "--out", "empty"], "Make one with harness lock"],
+    [["report", "--out", "empty"], "Create one with harness lock"],
     [["report", "--reporter", "termnal"], 'Did you mean "terminal"?'],
     [["check"], "There is no plan at"],
   ])("%j is refused", async (args, message) => {
@@ -154,7 +154,7 @@ describe("replay", () => {
     const { stdout } = await harness("lock", "--faults", "latency(base=5ms)", "--dry-run", "--json");
     writeFileSync(join(folder, "plan.json"), stdout.replace(/"base": ?5/, '"base": "slow"'));
     const { stderr, exitCode } = await harness("replay", "plan.json", "--out", "refused");
-    expect(stderr).toContain('The fault f1 (latency) of the plan is wrong: base must be a number of ms, not "slow".');
+    expect(stderr).toContain('The fault f1 (latency) of the plan is invalid: base must be a number of ms, not "slow".');
     expect([exitCode, existsSync(join(folder, "refused"))]).toEqual([64, false]);
   });
 

@@ -57,12 +57,12 @@ describe("first contact", () => {
 describe("what is wrong is said, with 64, and nothing is started", () => {
   test.each([
     [["lokc"], 'There is no command "lokc". Did you mean "lock"?'],
-    [["--seed", "7"], "The command comes first, and --seed after it."],
+    [["--seed", "7"], "Put the command first, and --seed after it."],
     [["lock", "--tll", "3s"], 'Did you mean "--ttl"?'],
     [["lock", "--ttl", "15"], '--ttl 15: "15" has no unit; write 15s or 15ms.'],
     [["lock", "--ttl", "0s"], "--ttl 0s: 0s is too short"],
-    [["lock", "--ttl=-5s"], "a duration here has no sign"],
-    [["lock", "--workers", "four"], '"four" is no whole number'],
+    [["lock", "--ttl=-5s"], "this duration cannot have a sign"],
+    [["lock", "--workers", "four"], '"four" is not a whole number'],
     [["lock", "--faults", "redis-puase(for=2s)"], 'Did you mean "redis-pause"?'],
     [["lock", "--faults", "redis-pause(at=4s, for=2s)"], "The shortest --duration that fits 3 rounds is 18s."],
     [["lock", "--faults", "nowhere.yaml"], "--faults nowhere.yaml cannot be read"],
@@ -76,7 +76,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     [["lock", "--faults", faults, "--queue", "streams(foo=1)", "--dry-run"], 'there is no option "foo"'],
     [["lock", "--faults", faults, "--job", "webhok"], 'Did you mean "webhook"?'],
     [["lock", "--faults", faults, "--job-time", "recorded(nowhere.txt)"], "recorded(nowhere.txt) cannot be read"],
-    [["lock", "--redis", "redis://localhost", "--faults", faults], "redis-pause would hurt others"],
+    [["lock", "--redis", "redis://localhost", "--faults", faults], "redis-pause would affect other clients"],
     [["lock", "--rate", "max", "--faults", faults], "runs without faults"],
     [["lock", "--lock", "bullmq", "--keys", "10"], "--lock bullmq locks single jobs"],
     [["list", "lokcs"], 'Did you mean "locks"?'],
@@ -101,7 +101,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     ]);
     // The superuser may write there, and sees only then that it cannot be done.
     expect(stderr).toMatch(
-      /^(--out|Results cannot be written to) \/proc\/foo: .* Name (a folder that can|another folder)/,
+      /^(--out|Results cannot be written to) \/proc\/foo: .* Name (a writable folder|another folder)/,
     );
     expect(exitCode).toBe(64);
   });
@@ -144,9 +144,9 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
 describe("a module that does not come back from being loaded", () => {
   test.each([
     ["--lock", "await new Promise(() => {});", /^--lock: .*module\.mjs .*a top-level await that never resolves/],
-    ["--lock", "process.exit(3);", /^--lock: .*module\.mjs ends its process while it is loaded \(exit code 3\)/],
-    ["--reporter", "process.exit(0);", /^--reporter: .*module\.mjs ends its process while it is loaded/],
-    ["--config", "process.exit(0);", /module\.mjs ends its process while it is loaded/],
+    ["--lock", "process.exit(3);", /^--lock: .*module\.mjs exits its process while loading \(exit code 3\)/],
+    ["--reporter", "process.exit(0);", /^--reporter: .*module\.mjs exits its process while loading/],
+    ["--config", "process.exit(0);", /module\.mjs exits its process while loading/],
   ])("%s of %j is refused by its name, 64", async (flag, code, said) => {
     writeFileSync(join(folder, "module.mjs"), code);
     const { exitCode, stderr } = await harness(["lock", "--dry-run", flag, "./module.mjs"]);
@@ -198,7 +198,7 @@ describe("what could not be written is noticed", () => {
       "export const onResult = () => ({ files: { 'blocked.txt': 'x' } });",
       "blocked.txt could not",
     ],
-    ["throws", "export const onResult = () => { throw new Error('no'); };", "could not be made: no."],
+    ["throws", "export const onResult = () => { throw new Error('no'); };", "could not be generated: no."],
     ["never settles", "export const onResult = () => new Promise(() => {});", "a promise that never settles"],
   ])("a report that %s", async (_what, code, said) => {
     const run = ["converge", "--crdt", "pn-counter", "--schedules", "10", "--quiet"];
@@ -214,7 +214,7 @@ describe("what could not be written is noticed", () => {
     writeFileSync(join(folder, "reporter.mjs"), "export const onResult = () => { throw new Error('no'); };");
     const run = ["converge", "--crdt", "pn-counter", "--schedules", "10", "--quiet"];
     const { exitCode, stderr } = await harness([...run, "--reporter", "./reporter.mjs"]);
-    expect(stderr).toContain("could not be made: no.");
+    expect(stderr).toContain("could not be generated: no.");
     expect(exitCode).toBe(69);
   });
 });

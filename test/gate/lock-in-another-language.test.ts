@@ -20,7 +20,7 @@ test.each([
   [["explore", "--lock", REDIS_PY], {}, "only JavaScript runs in virtual time"],
   [["lock", "--lock", REDIS_PY, "--faults", "worker-clock(offset=+1s)"], {}, "worker-clock acts inside a worker"],
   [["lock", "--lock", "lock.go"], { "lock.go": "" }, "(bridge=true)"],
-  [["lock", "--lock", "lock.py"], { "lock.py": "" }, "does not name REDIS_URL"],
+  [["lock", "--lock", "lock.py"], { "lock.py": "" }, "does not mention REDIS_URL"],
 ])("%j is refused, with the way", async (args, files, said) => {
   expect(await refusalOf(args, files)).toContain(said);
 });

@@ -21,7 +21,7 @@ test("a module is judged by the processor time that it uses, not by the time tha
     {},
     {
       cannotLoad:
-        `${loops} never finishes loading: it has used 2 s of processor time and still runs. ` +
+        `${loops} never finishes loading: it has used 2 s of CPU time and still runs. ` +
         "Look for an endless loop.",
     },
   ]);
@@ -30,7 +30,7 @@ test("a module is judged by the processor time that it uses, not by the time tha
 test("so is createLock", async () => {
   const path = moduleOf("export function createLock() { for (;;) {} }");
   expect(await probeModule(path, { limits, lockOptions: {} })).toEqual({
-    noLock: `createLock of ${path} does not return: it has used 2 s of processor time and still runs. Look for an endless loop`,
+    noLock: `createLock of ${path} does not return: it has used 2 s of CPU time and still runs. Look for an endless loop`,
   });
 });
 

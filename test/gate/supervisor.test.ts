@@ -120,7 +120,7 @@ describe("the supervisor", () => {
   it("is missed when it ends by itself", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
     process.kill(supervisor.pid, "SIGKILL");
-    expect((await supervisor.lost).message).toMatch(/was ended from outside \(SIGKILL\)/);
+    expect((await supervisor.lost).message).toMatch(/was killed externally \(SIGKILL\)/);
     // The orchestrator takes its place.
     const child = spawnOwned(supervisor, "sleep", ["60"], { stdio: "ignore" });
     const folder = makeOwnedFolder(supervisor);

@@ -131,7 +131,7 @@ test("advanceClock goes beyond a week, and never back", async () => {
     .exec();
   await redis.advanceClock("31d");
   expect([await client.get("month"), await client.get("year")]).toEqual([null, "1"]);
-  await expect(redis.advanceClock("-5s")).rejects.toThrow('from 0 on, or a text such as "10s", not "-5s"');
+  await expect(redis.advanceClock("-5s")).rejects.toThrow('a non-negative number of ms, or a string such as "10s", not "-5s"');
 });
 
 test("advanceClock names the fault that keeps it from the keys, and works during the others", async () => {
@@ -155,8 +155,8 @@ test("arguments that would be ignored are refused", async () => {
   const other = await redis.client();
   const fault = await redis.fault("redis-oom");
   for (const one of [fault, "redis-oom"]) await expect(redis.heal(one)).rejects.toThrow("heals every fault");
-  for (const at of [redis, other]) await expect(at.fault("refuse", { for: "1s" })).rejects.toThrow("takes one text");
-  await expect(other.fault("redis-pause")).rejects.toThrow("meets every client: call redis.fault()");
+  for (const at of [redis, other]) await expect(at.fault("refuse", { for: "1s" })).rejects.toThrow("takes one string");
+  await expect(other.fault("redis-pause")).rejects.toThrow("affects every client: call redis.fault()");
   await expect(clientOf(redis).set("a", "1")).rejects.toThrow(/^OOM/);
   // As a hook, it gets the context of the test runner.
   await redis.heal({ task: {} });
@@ -187,13 +187,13 @@ test.each([
   ["blackhole", 'Did you mean "black-hole"?'],
   ["latency(bse=1ms)", 'Did you mean "base"?'],
   ["lose-reply(cmd=GET)", "nth, at, every, for, on, after, target."],
-  ["refuse(at=1s)", "leave out at="],
+  ["refuse(at=1s)", "remove at="],
   ["refuse(on=grant)", "on=command(SET)"],
   ["worker-kill", "testRedis starts none"],
-  ["redis-busy", "the simulated Redis cannot do redis-busy"],
+  ["redis-busy", "the simulated Redis does not support redis-busy"],
   ["partition(target=client:2)", "there is no client:2"],
   ["refuse, redis-oom, redis-oom", "node:1 has redis-oom already"],
-  ["", "takes a text"],
+  ["", "takes a string"],
 ])("the fault %j is refused, and nothing is left in effect", async (text, message) => {
   const redis = await start({ server: "simulated" });
   await expect(redis.fault(text)).rejects.toThrow(message);

@@ -123,7 +123,7 @@ test.each(["", "# later\n", "---\n"])(
 
 test("a configuration with a name that is not read gets a warning", () => {
   expect(unreadConfigFiles(saved("harness.config.toml", "").folder)).toEqual([
-    expect.stringContaining(".toml is not read"),
+    expect.stringContaining(".toml is ignored"),
   ]);
   expect(unreadConfigFiles(saved("harness.config.schema.json", "").folder)).toEqual([]);
 });

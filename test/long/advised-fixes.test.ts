@@ -31,7 +31,7 @@ describe.each([
   ["plain PEXPIRE", "Compare the token and extend the key in one Lua script"],
   ["late renewal", "Renew after a third of the TTL"],
   ["renewal in seconds", "Renew with PEXPIRE"],
-  ["renewal keeps the TTL", "Give the key its whole TTL anew"],
+  ["renewal keeps the TTL", "Reset the key's full TTL"],
   ["renewal outlives a failed release", "Stop the renewals of a key before you send its release"],
   ["no wait for the job", "it must wait for it"],
   ["plain DEL after 30 s", "Compare the token and delete the key in one Lua script"],

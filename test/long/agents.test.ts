@@ -110,7 +110,7 @@ test("two of four agents are lost at work, one comes back late: the result is th
   // Its answer comes when its part has long been another's: nobody takes it.
   const answers = await answersOf(result.id);
   stopped.kill("SIGCONT");
-  await until(() => stopped.said().includes("is another's") || stopped.said().includes("Missing lock"));
+  await until(() => stopped.said().includes("was reassigned") || stopped.said().includes("Missing lock"));
   expect(await answersOf(result.id)).toEqual(answers);
   const latest = join(cwd, "harness-results", "latest");
   expect(readdirSync(join(latest, "shards"))).toHaveLength(6);
@@ -153,7 +153,7 @@ test("an agent whose file is another one takes nothing into the result", async (
   const cwd = machine();
   const other = startAgent("other", { cwd: machine(`${mine}\n// changed`) });
   const { exitCode, stderr } = await startCampaign(cwd);
-  expect(stderr).toContain("is not the file that the campaign is about");
+  expect(stderr).toContain("differs from the file that the run tests");
   expect(exitCode).toBe(69);
   other.kill();
 });
@@ -202,9 +202,9 @@ test.each([
     69,
     "redis://:***@127.0.0.1:1, cannot be used: nothing listens there (connect ECONNREFUSED 127.0.0.1:1). Start it, or name another: ",
   ],
-  [["converge", "--agents", "redis://127.0.0.1:1"], 64, "say how many with --schedules"],
+  [["converge", "--agents", "redis://127.0.0.1:1"], 64, "set it with --schedules"],
   [["converge", "--agents", "redis://127.0.0.1:1", "--schedules", "9", "--time", "3s"], 64, "leave out --time"],
-  [["converge", "--shards", "3"], 64, "--shards is about --agents: add it."],
+  [["converge", "--shards", "3"], 64, "--shards requires --agents."],
   [["converge", "--agents", "redis://127.0.0.1:1", "--schedules", "9"], 69, "cannot be used"],
 ])("%j is refused", async (args, code, message) => {
   const cwd = folderForTest();

@@ -200,7 +200,7 @@ describe("two stored results", () => {
     [[], "harness compare needs BASE"],
     [["nowhere", "base"], "There is no result at"],
     [["base", "base", "--threshold", "p98=3"], "there is no such metric. Did you mean"],
-    [["base", "base", "--threshold", "p99"], "write one such as acquire.p99=15"],
+    [["base", "base", "--threshold", "p99"], "use a value such as acquire.p99=15"],
     [["base", "base", "--pairs", "4"], "works only with --run or --calibrate"],
   ])("%j is refused", async (args, message) => {
     const cwd = stored({ base: lockResult() });

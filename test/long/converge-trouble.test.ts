@@ -64,7 +64,7 @@ describe("a replica that misbehaves", () => {
     expect(failures[0].steps.map(({ kind }: { kind: string }) => kind)).toContain("deliver");
     expect(failed.CRASH).toBeGreaterThanOrEqual(failures.length);
     expect(exhaustive.exhausted).toBe(false);
-    expect(warnings.join()).toMatch(/\d schedules hung or ended their thread; the parts of the space after that/);
+    expect(warnings.join()).toMatch(/\d schedules hung or crashed their thread\. Their remaining steps, and the parts of the search space after them/);
     const stored = join(folder, "harness-results/latest", failures[0].file);
     expect(JSON.parse(readFileSync(stored, "utf8")).steps).toHaveLength(failures[0].eventsAfter);
   });
@@ -96,7 +96,7 @@ describe("a replica that misbehaves", () => {
     const [failure] = await failuresOf(bad("answers", "--schedules", "20", "--json"));
     expect(failure).toMatchObject({
       oracle: "CRASH",
-      expected: "receive() returns undefined or the code of a refusal",
+      expected: "receive() returns undefined or an error code",
       actual: "receive() returned {taken: true}",
     });
   });
@@ -122,7 +122,7 @@ describe("a replica that misbehaves", () => {
     expect(stderr).toContain("was not written");
     expect(existsSync(test)).toBe(false);
     const text = await bad("drifts", "--schedules", "40");
-    expect(text.stdout).toMatch(/FAILED +\S+: the same steps gave another result/);
+    expect(text.stdout).toMatch(/FAILED +\S+: the same steps gave a different result/);
   });
 
   test.runIf(existsSync("/dev/full"))(

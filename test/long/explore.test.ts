@@ -133,7 +133,7 @@ test.each([
   ["DEL in the retry", "DEL does not check"],
   ["script without a check in the retry", "DEL does not check"],
   ["DEL in the retry under a long lease", "DEL does not check"],
-  ["counted tokens", "Both had the same token"],
+  ["counted tokens", "Both holders had the same token"],
 ])("the search builds the schedule in which a warning does harm: %s", async (mistake, cause) => {
   expect(await aimedDefects(`one-mistake.mjs(mistake=${mistake})`)).toMatchObject([
     { tag: "ownership: deleted", needsExactTiming: false, diagnosis: { cause: expect.stringContaining(cause) } },
@@ -141,7 +141,7 @@ test.each([
 });
 
 test.each([
-  ["one token", "ownership: deleted", "Both had the same token", "exclusion: broken promise"],
+  ["one token", "ownership: deleted", "Both holders had the same token", "exclusion: broken promise"],
   ["renewal without a TTL", "renewal: ran out", "left its old TTL", "exclusion: broken promise"],
 ])("%s is one defect, with what follows from it", async (mistake, tag, cause, consequence) => {
   const file = `one-mistake.mjs(mistake=${mistake})`;
@@ -202,7 +202,7 @@ test("a lock that does not exist is bad usage, and leaves no folder behind", asy
   expect(exitCode).toBe(64);
   expect(stderr).toContain("set-nx");
   const queue = await startHarness(["explore", "--lock", "bullmq"], cwd);
-  expect(queue.stderr).toContain("bullmq is the lock inside a queue");
+  expect(queue.stderr).toContain("bullmq is a queue's built-in lock");
   expect(queue.exitCode).toBe(64);
 });
 

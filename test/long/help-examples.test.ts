@@ -115,5 +115,5 @@ async function listensUntilStopped(example: string, env: Record<string, string>)
     child.kill("SIGTERM");
   }
   const { exitCode, stderr } = await child;
-  expect(`${example}: ${exitCode} ${stderr}`).toBe(`${example}: 0 Listening. Ctrl-C ends it.`);
+  expect(`${example}: ${exitCode} ${stderr}`).toBe(`${example}: 0 Listening. Press Ctrl-C to stop.`);
 }

@@ -203,7 +203,7 @@ test("a host that is lost ends the run; what was recorded is kept", async () => 
   await until(() => said.includes("jobs/s"));
   host.kill("SIGKILL");
   const { exitCode, stderr } = await run;
-  expect(stderr).toContain("is gone: its connection ended");
+  expect(stderr).toContain("disconnected");
   expect(exitCode).toBe(69);
   expect((await readStoredRun(latestRun(cwd))).armRounds.length).toBeGreaterThan(0);
 });
@@ -220,7 +220,7 @@ test("who does not know the token is sent away", async () => {
     ["worker", "--join", `127.0.0.1:${port}`, "--join-token", "wrong"],
     cwd,
   );
-  expect(stderr).toContain("the token is not that of this run");
+  expect(stderr).toContain("the token does not match this run");
   expect(exitCode).toBe(69);
   run.kill("SIGINT");
   expect((await run).exitCode).toBe(130);

@@ -125,6 +125,6 @@ test("the API takes the call, and the test that it writes fails until the lock i
 
 test("a module with several addresses is refused", async () => {
   const { all, exitCode } = await harness([...search, ...withLock], { servers: 2 });
-  expect(all).toMatch(/several addresses of its own.*Write an adapter/s);
+  expect(all).toMatch(/several addresses.*Write an adapter/s);
   expect(exitCode).toBe(64);
 });

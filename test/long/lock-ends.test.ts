@@ -100,11 +100,11 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
     [
       "a worker",
       /lock\/worker\/entry\.js/,
-      " was ended from outside of the run (SIGKILL). Start the run again; if nobody ended the worker",
+      " was killed externally (SIGKILL). Start the run again; if nobody killed the worker",
     ],
-    ["a Redis", /\/node-1\//, "The Redis server node:1 was ended from outside of the run (SIGKILL)."],
-    ["the witness", /\/witness\//, "The Redis server witness was ended from outside of the run (SIGKILL)."],
-    ["the proxy", /\/faults\/proxy\/[^ ]*entry\.js/, "The proxy between workers and servers was ended from outside"],
+    ["a Redis", /\/node-1\//, "The Redis server node:1 was killed externally (SIGKILL)."],
+    ["the witness", /\/witness\//, "The Redis server witness was killed externally (SIGKILL)."],
+    ["the proxy", /\/faults\/proxy\/[^ ]*entry\.js/, "The proxy between workers and servers was killed externally"],
   ])("kill -9 of %s: said by its name, exit code 69, and nothing left", async (_what, program, said) => {
     const { harness, cwd, pid, ownFolder } = await startRun();
     process.kill(processOf(pid, program), "SIGKILL");
@@ -129,7 +129,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
     process.kill(Number(supervisor), "SIGKILL");
     const { exitCode, stderr } = await harness;
     expect(stderr).toContain(
-      "The supervisor of this run, the process that cleans up after it, was ended from outside (SIGKILL).",
+      "The supervisor of this run, the process that cleans up after it, was killed externally (SIGKILL).",
     );
     expect(exitCode).toBe(69);
     await until(gone(pid, ownFolder));
@@ -172,7 +172,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
       ];
       const { exitCode, stderr } = await startHarness(["lock", "--out", disk, ...load], cwd);
       expect(stderr).toMatch(
-        /disk\/.* could not be written: there is no space left \(ENOSPC\)\. Make room there, or name another folder with --out/,
+        /disk\/.* could not be written: there is no space left \(ENOSPC\)\. Free some space, or name another folder with --out/,
       );
       expect(stderr).not.toContain("    at ");
       expect(exitCode).toBe(69);
@@ -199,7 +199,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
       ]) {
         const { exitCode, stderr } = await startHarness([...args, "--out", disk], cwd);
         expect(stderr, args[0]).toMatch(
-          /disk\/\S+ could not be written: there is no space left \(ENOSPC\)\. Make room/,
+          /disk\/\S+ could not be written: there is no space left \(ENOSPC\)\. Free some space/,
         );
         expect(stderr, args[0]).not.toContain("    at ");
         expect(exitCode, args[0]).toBe(69);

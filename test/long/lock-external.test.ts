@@ -91,7 +91,7 @@ async function untilOwnKeysAreGone(): Promise<void> {
 
 test.each([
   ["sends no password", "login=none", /NOAUTH.*Its client sends no password\. Pass on `username` and `password`/],
-  ["sends a wrong one", "login=wrong", /WRONGPASS.*Its client sends another login/],
+  ["sends a wrong one", "login=wrong", /WRONGPASS.*Its client sends different credentials/],
 ])("a lock whose client %s is told so before the load, exit 64", async (_, mistake, said) => {
   const lock = `${resolve("test/fixtures/locks/connects-wrongly.ts")}(${mistake})`;
   const cwd = folderForTest();
@@ -252,12 +252,12 @@ describe("on a server of somebody else", () => {
       return stdout.replaceAll(/\s+/g, " ");
     };
     const found = await doctor();
-    expect(found).toContain("3 keys of 2 runs that were killed, or still go on:");
+    expect(found).toContain("3 keys of 2 runs that were killed, or are still running:");
     expect(found).toContain(`${old} 2 keys ${other} 1 key`);
     expect(found).toContain(`harness doctor --redis URL --remove-keys-of ${old} --remove-keys-of ${other}`);
     const removed = await doctor("--remove-keys-of", old);
     expect(removed).toContain(`removed 2 keys of ${old}`);
-    expect(removed).toContain(`1 key of a run that was killed, or still goes on: ${other} 1 key`);
+    expect(removed).toContain(`1 key of a run that was killed, or is still running: ${other} 1 key`);
     expect(await doctor("--remove-keys-of", other)).toContain("; no keys of earlier runs");
     await expectUntouched();
   });
@@ -277,7 +277,7 @@ describe("on a server of somebody else", () => {
     async (fault) => {
       const url = `redis://:${ENCODED}@127.0.0.1:${server.port}`;
       const { exitCode, stderr } = await startHarness(["lock", "--redis", url, "--faults", fault], folderForTest());
-      expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(/would hurt others/) });
+      expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(/would affect other clients/) });
       expect(stderr).not.toContain(PASSWORD);
     },
   );

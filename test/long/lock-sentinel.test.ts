@@ -26,7 +26,7 @@ describe("sentinels say who the primary is", () => {
     // Nobody takes a server for dead before it has been silent for a second.
     expect(kill!.grantsAgainAfterMs).toBeGreaterThan(900);
     expect(run.result.arms.every(({ jobs }) => jobs.lost === 0)).toBe(true);
-    expect(await report(run)).toMatch(/grants flowed again [\d.]+ s after it/);
+    expect(await report(run)).toMatch(/acquisitions resumed [\d.]+ s after it/);
   });
 
   test("writes that no replica got: two hold one key, and the failover is named", async () => {

@@ -166,7 +166,7 @@ describe("a user's lock", () => {
   test("a createLock that never resolves: its name within seconds, 64, nothing left", async () => {
     const harness = startHarness(["lock", ...quick, "--lock", fixture("never-made.ts")], folderForTest());
     const { exitCode, stderr } = await harness;
-    expect(stderr).toMatch(/^createLock of .*never-made\.ts had not come back after 10 s\. Look for a promise/m);
+    expect(stderr).toMatch(/^createLock of .*never-made\.ts had not returned after 10 s\. Look for a promise/m);
     expect(exitCode).toBe(64);
     await until(() => leftovers(harness.pid!).length === 0);
   });
@@ -196,7 +196,7 @@ describe("a user's lock", () => {
       [bin, ...args, "--lock", fixture("fills-the-heap.ts"), "--json"],
       { cwd, reject: false, env: { NODE_OPTIONS: "--max-old-space-size=120" } },
     );
-    expect(stderr).toMatch(/^Worker 1 ran out of memory: .* Run with fewer jobs at once/m);
+    expect(stderr).toMatch(/^Worker 1 ran out of memory: .* Run with fewer concurrent jobs/m);
     expect(exitCode).toBe(69);
     const { status, findings } = readResult(latestRun(cwd)) as LockResult;
     expect(status).toBe("interrupted");

@@ -121,7 +121,7 @@ describe("jobs", () => {
 });
 
 test.each([
-  [["--lock", "bullmq", "--queue", "streams"], "use --queue bullmq, or leave --queue out"],
+  [["--lock", "bullmq", "--queue", "streams"], "use --queue bullmq, or remove --queue"],
   [["--queue", "bullmq", "--ack", "inside"], "Use --ack after, or --queue bullmq-manual"],
   [["--lock", "redlock-5"], "needs 5 independent Redis nodes"],
 ])("%j is refused before anything starts", async (args, message) => {

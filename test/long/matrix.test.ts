@@ -63,7 +63,7 @@ describe("harness matrix", () => {
       cwd,
     );
     expect(exitCode).toBe(2);
-    expect(stdout).toMatch(/^UNKNOWN +Nothing was judged/m);
+    expect(stdout).toMatch(/^UNKNOWN +No case reached a verdict/m);
     expect(stdout).toContain("No case applies, such as set-nx in hole-1-of-5: ");
   });
 
@@ -147,5 +147,5 @@ test("parts of a matrix are one table, with every cell's history; one that ran t
   const [one] = readdirSync(join(cwd, "parts/one")).filter((name) => name !== "latest");
   cpSync(join(cwd, "parts/one", one!, "cells"), join(cwd, "parts/two", two!, "cells"), { recursive: true });
   const conflict = await startHarness(["merge", "parts"], cwd);
-  expect(conflict).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("ran in two parts") });
+  expect(conflict).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("appears in two shards") });
 });

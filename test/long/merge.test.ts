@@ -52,9 +52,9 @@ test("parts of a campaign, merged from the artifacts of a CI, are the whole", as
 test.each([
   [["merge"], "needs DIR"],
   [["merge", "nowhere"], "There is no result in"],
-  [["matrix", "--shard", "1/2"], "Give every part the same --seed"],
-  [["converge", "--shard", "1/2"], "Give every part the same --seed"],
-  [["converge", "--shard", "1/2", "--seed", "7", "--zoo"], "--shard splits random schedules"],
+  [["matrix", "--shard", "1/2"], "Give every shard the same --seed"],
+  [["converge", "--shard", "1/2"], "Give every shard the same --seed"],
+  [["converge", "--shard", "1/2", "--seed", "7", "--zoo"], "cannot be sharded"],
 ])("%j is refused", async (args, message) => {
   const cwd = folderForTest();
   const { stderr, exitCode } = await startHarness(args, cwd);
@@ -67,7 +67,7 @@ test("a whole campaign is no part of one", async () => {
   const cwd = folderForTest();
   await startHarness(["converge", "--schedules", "20", "--seed", "7"], cwd);
   const { stderr, exitCode } = await startHarness(["merge", "harness-results"], cwd);
-  expect(stderr).toContain("is a whole campaign");
+  expect(stderr).toContain("is a complete campaign");
   expect(exitCode).toBe(64);
 });
 
@@ -78,7 +78,7 @@ test("lock runs are no parts of a whole: refused, with what there is instead", a
     writeFileSync(join(cwd, name, "result.json"), JSON.stringify({ ...lockResult(), id: name }));
   }
   const { exitCode, stderr } = await startHarness(["merge", "one", "two"], cwd);
-  expect(stderr).toContain("Results of kind lock cannot be merged: they are no parts of a whole.");
+  expect(stderr).toContain("Results of kind lock cannot be merged: they are not shards.");
   expect(stderr).toContain("harness worker --join");
   expect(exitCode).toBe(64);
 });

@@ -71,7 +71,7 @@ describe("a server of somebody else", () => {
     await node!.admin.set(`${keyPrefix}last`, "ours");
     await topology.stop();
     expect((await server.admin.keys("*")).sort()).toEqual([...others].sort());
-    await expect(node!.pause()).rejects.toThrow("not a server of this run");
+    await expect(node!.pause()).rejects.toThrow("an external server");
   });
 
   it("is used in its own database, the others are left alone", async () => {

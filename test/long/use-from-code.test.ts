@@ -107,8 +107,8 @@ test("a run without faults shows neither", async () => {
   const cost = await runLock({ faults: "none", duration: "1s", rounds: 1, jobTime: "5ms", workers: 1 });
   expect(() => expect(cost).toHold()).toThrow("measures cost");
   expect(() => expect(cost).not.toHold()).toThrow("measures cost");
-  expect(() => expect(runLock).toHold()).toThrow("toHold judges a result of runLock");
-  expect(() => expect(cost).toConverge()).toThrow("toConverge judges a result of converge; this is one of the kind lock");
+  expect(() => expect(runLock).toHold()).toThrow("toHold expects a result of runLock");
+  expect(() => expect(cost).toConverge()).toThrow("toConverge expects a result of converge, but got one of the kind lock");
 });
 `,
     );

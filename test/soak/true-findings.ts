@@ -26,7 +26,7 @@ const trueFindings: readonly TrueFindings[] = [
     scenarios: ["slow-job"],
     locks: ["set-nx-fenced"],
     checks: ["lost work", "duplicates"],
-    why: "a fence keeps a late writer out only after the next one has written",
+    why: "a fencing token blocks a late writer only after the next holder has written",
   },
   {
     scenarios: ["pause-before-check", "late-replies"],

@@ -12,13 +12,13 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "tie-keeps-local": [
     "clocks",
-    "Two writes with the same timestamp hardly ever happen, and then what is here may stay",
+    "Timestamp ties are rare, so the local value can win them",
     "DIVERGED",
     "NOT-COMMUTATIVE",
   ],
   "tie-takes-remote": [
     "clocks",
-    "With the same timestamp, what has just come in is the newer one",
+    "On a timestamp tie, the incoming value is the newer one",
     "DIVERGED",
     "NOT-COMMUTATIVE",
   ],
@@ -35,27 +35,27 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "hlc-never-receives": [
     "clocks",
-    "The clock stamps what is written here, and reading a message is not writing",
+    "Only local writes need to advance the clock, not received messages",
     "HLC-RECEIVE",
   ],
   "receive-ignores-remote": [
     "clocks",
-    "Receiving is an event like any other, so the clock ticks, and the sender's time is the sender's business",
+    "Receiving a message only needs to tick the clock, and can ignore the sender's timestamp",
     "HLC-RECEIVE",
   ],
   "receive-resets-counter": [
     "clocks",
-    "The clock has just taken over a new time, so counting starts anew",
+    "The logical counter can restart at zero whenever the clock adopts a remote time",
     "HLC-RECEIVE",
   ],
   "receive-ignores-wall-clock": [
     "clocks",
-    "On receiving, the greater of the two clocks counts, as with Lamport's, and the own wall clock comes in with the next write",
+    "On receiving, the maximum of the two logical clocks is enough, and the wall clock can wait until the next write",
     "HLC-RECEIVE",
   ],
   "drift-by-absolute-value": [
     "clocks",
-    "A stamp that is far off is suspicious in either direction, so an old message is refused as well",
+    "A timestamp that is far off is suspicious in either direction, so an old message is refused as well",
     "HLC-DRIFT",
   ],
   "drift-refused-too-late": [
@@ -65,7 +65,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "counter-overflow": [
     "clocks",
-    "Some bits are enough for the counter, as it starts anew with every millisecond",
+    "A few bits are enough for the logical counter, because it resets every millisecond",
     "HLC-REGRESSED",
     "HLC-RECEIVE",
   ],
@@ -90,9 +90,9 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "The greater of two values is the later one, so per region the greater difference is kept",
     "LOST-UPDATE",
   ],
-  "remote-slot-wins": ["counters", "What comes in is newer than what is here", "LOST-UPDATE"],
+  "remote-slot-wins": ["counters", "Incoming state is always newer than local state", "LOST-UPDATE"],
   "forgets-n": ["counters", "Merging the increments is enough, and the decrements need no merge", "LOST-UPDATE"],
-  "shallow-merge": ["documents", "Spreading the one object over the other merges them", "LOST-UPDATE", "DOUBLE-COUNT"],
+  "shallow-merge": ["documents", "Object spread is enough to merge two states", "LOST-UPDATE", "DOUBLE-COUNT"],
   "id-reused": [
     "counters",
     "A replica that lost its disk can come back under its old name, as the others will tell it what it knew",
@@ -100,32 +100,32 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "two-phase-set": [
     "sets",
-    "A set of what was added and a set of what was removed, and the removed ones are not shown",
+    "One set of added elements and one of removed elements are enough, even if an element is added again",
     "ADD-LOST",
   ],
   "tag-by-time": ["sets", "The region and the time make a tag unique", "ADD-LOST"],
   "tag-without-region": ["sets", "A number that counts up makes every add unique", "ADD-LOST"],
   "removes-only-own-tags": [
     "sets",
-    "A region may take back what it added itself, and what others added is theirs",
+    "A remove only needs to cover the elements that the same region added",
     "RESURRECTED",
   ],
-  "no-tombstone": ["sets", "What is removed from the set is removed from the state", "RESURRECTED"],
+  "no-tombstone": ["sets", "A removed element can be deleted from the state without a tombstone", "RESURRECTED"],
   "tombstones-not-merged": [
     "sets",
-    "Tombstones keep old messages away from the one who removed, and the others need none",
+    "Only the replica that removed an element needs its tombstone",
     "RESURRECTED",
     "NOT-COMMUTATIVE",
   ],
-  "tombstones-not-saved": ["sets", "Only what is in the set needs to be on the disk", "RESURRECTED", "LIVE-RELOAD"],
+  "tombstones-not-saved": ["sets", "Only the set's current elements need to be saved, not its tombstones", "RESURRECTED", "LIVE-RELOAD"],
   "sequence-not-saved": [
     "sets",
-    "The counter for tags belongs to the process, and a new process has a new one",
+    "The tag counter can start from zero after a restart",
     "ADD-LOST",
   ],
   "collects-too-early": [
     "collection",
-    "A tombstone that this replica has written and sent has done its work",
+    "A tombstone can be deleted as soon as it has been sent",
     "RESURRECTED",
     "NOT-COMMUTATIVE",
   ],
@@ -137,7 +137,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "collects-by-live-members": [
     "collection",
-    "A region that cannot be reached must not stop the collection, so only those that can be are asked",
+    "Garbage collection can ignore unreachable regions",
     "RESURRECTED",
     "NOT-COMMUTATIVE",
   ],
@@ -149,7 +149,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "forgets-what-it-collected": [
     "collection",
-    "Every region has seen the tombstone, so nobody can send the add any more, old messages in flight apart",
+    "Once every region has seen a tombstone, no delayed message can bring the element back",
     "RESURRECTED",
     "NOT-COMMUTATIVE",
   ],
@@ -165,7 +165,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "A snapshot is the state, and copying it for every message would be a waste",
     "INPUT-MUTATED",
   ],
-  "drops-one-sided-keys": ["documents", "Walking over the own keys covers all there is to merge", "LOST-UPDATE"],
+  "drops-one-sided-keys": ["documents", "A merge only needs to iterate over the local keys", "LOST-UPDATE"],
   "json-key-order": [
     "documents",
     "States that are equal have the same JSON, so texts can be compared instead",
@@ -176,7 +176,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   "prototype-keys": ["documents", "An object literal is a map from strings to values", "LOST-UPDATE", "CAUSALITY"],
   "sort-by-locale": [
     "sets",
-    "Names are compared as people compare them, in the order of their language",
+    "Locale-aware comparison orders names the same way on every replica",
     "ADD-LOST",
     "RESURRECTED",
   ],
@@ -189,7 +189,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "delta-buffer-cleared": [
     "deltas-and-operations",
-    "Once a delta is acknowledged it can leave the buffer, whoever it was that acknowledged it",
+    "A delta can leave the buffer as soon as any one peer acknowledges it",
     "LOST-UPDATE",
     "DELTA-FULL",
   ],
@@ -200,7 +200,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "acknowledged-for-ever": [
     "deltas-and-operations",
-    "What a region has acknowledged it has, so nobody needs to send it again",
+    "A region never loses data that it has acknowledged, so that data never needs resending",
     "ADD-LOST",
     "DIVERGED",
   ],
@@ -213,25 +213,25 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "remove-before-add-dropped": [
     "deltas-and-operations",
-    "Removing what is not there does nothing, so such a remove needs no further thought",
+    "A remove of an element that has not arrived yet can be ignored",
     "RESURRECTED",
     "NOT-COMMUTATIVE",
   ],
   "buffer-lost-at-restart": [
     "deltas-and-operations",
-    "What waits for its causes was not applied yet, so it is no part of the state that is saved",
+    "Buffered operations that wait for their dependencies need not be saved",
     "ADD-LOST",
     "RESURRECTED",
   ],
   "version-before-applying": [
     "deltas-and-operations",
-    "What was received is known, so the version may say so even if it still waits in the buffer",
+    "The version can include operations that are buffered but not yet applied",
     "ADD-LOST",
     "RESURRECTED",
   ],
   "batch-in-map-order": [
     "deltas-and-operations",
-    "The operations of one message belong together, so they can be kept by kind and applied kind by kind",
+    "The operations in a message can be grouped by kind and applied out of order",
     "RESURRECTED",
   ],
   "reset-applied-again": [
@@ -241,19 +241,19 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "forwarder-replaces-origin": [
     "deltas-and-operations",
-    "Who passes a message on is its sender, so its operations carry the sender's id",
+    "Forwarded operations can carry the forwarder's id instead of the author's",
     "DOUBLE-COUNT",
     "LOST-UPDATE",
   ],
   "local-check-on-stock": ["counters", "There is stock as far as this region can see, so it may be sold", "NEGATIVE"],
   "transfer-applied-twice": [
     "counters",
-    "A transfer is a message that says how much to add, and what arrives is added",
+    "A quota transfer can be added every time that its message arrives",
     "RIGHTS",
   ],
   "deletion-without-timestamp": [
     "documents",
-    "What is deleted is gone, so there is nothing left to put a timestamp on",
+    "A deletion needs no timestamp",
     "RESURRECTED",
   ],
   "view-without-state": [
@@ -267,7 +267,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "A new item gets the number halfway between its neighbours, and the items are sorted by it",
     "INTERLEAVED",
   ],
-  "undo-of-anybody": ["lists", "The log has everything that was done, so an undo takes back its last entry", "UNDO"],
+  "undo-of-anybody": ["lists", "An undo can revert the last log entry, whoever wrote it", "UNDO"],
   "move-as-erase-and-insert": ["lists", "Moving an item means erasing it here and inserting it there", "DOUBLE-COUNT"],
   "tree-with-circles": [
     "lists",

@@ -54,12 +54,12 @@ export function playPolicies(): PlayedPolicies {
     id: "6",
     title: "One story, six policies",
     setting: [
-      "The story of scene 1 once more, under what databases do. Here both clocks are right, and a third region, Virginia, " +
+      "Scene 1 again, with the conflict policies of real databases. Here both clocks are right, and a third region, Virginia, " +
         "stays connected to Frankfurt: it sells nothing, and gives Frankfurt a majority. The mug's home is Frankfurt.",
     ],
     outcomes: ADAPTERS.map(playPolicy),
     moral:
-      "Accept everywhere and lose something, refuse somewhere, ask somebody each time, or use types that merge: there is " +
+      "A database can accept all writes and lose some, refuse writes in some regions, coordinate every write, or use CRDTs. There is " +
       "no fifth way. One database may well use three of them, for different tables.",
   };
 }

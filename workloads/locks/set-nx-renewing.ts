@@ -31,7 +31,7 @@ const setNxRenewing: LockModule = {
         const tookMs = nowMs() - askedAtMs;
         if (tookMs >= ttlMs) {
           client.releaseIfOwner(redisKey(key), token).catch(() => {});
-          const error = new Error(`the grant came ${Math.round(tookMs)} ms after it was asked for: its lease is over`);
+          const error = new Error(`the acquire took ${Math.round(tookMs)} ms, so its lease has already expired`);
           return { outcome: "indeterminate", error };
         }
         renewals.begin({ key, token, ttlMs }, { askedAtMs, everyMs: renewEveryMs ?? ttlMs / 3 });

@@ -87,19 +87,19 @@ const bullmqChanges: readonly ChangedDefault[] = [
     option: "stalledInterval",
     libraryDefault: 30_000,
     used: "the lock duration",
-    why: "in the proportion of the defaults",
+    why: "same ratio as the defaults",
   },
   {
     option: "attempts",
     libraryDefault: 1,
     used: ATTEMPTS,
-    why: "a job that was left comes again, as often as needed",
+    why: "an unacknowledged job is redelivered as often as needed",
   },
   {
     option: "backoff",
     libraryDefault: 0,
     used: "the visibility timeout",
-    why: "a job that was left comes again after it",
+    why: "an unacknowledged job is redelivered after this delay",
   },
 ];
 
@@ -145,7 +145,7 @@ function createWorker(context: QueueContext): QueueConsumer {
         },
       });
       handle(delivery).then(() => {
-        if (!acknowledged) reject(new LeftJobError(`${job.data.job} was left by its handler`));
+        if (!acknowledged) reject(new LeftJobError(`${job.data.job} was left unacknowledged by its handler`));
       }, reject);
     });
   }
@@ -280,7 +280,7 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
   async function renew(job: BullmqJob, token: string): Promise<void> {
     try {
       const renewed = await job.extendLock(token, settings.lockDuration);
-      if (renewed !== 1) onEvent?.({ event: "lock lost", job: job.id, message: "the job's lock is no longer its own" });
+      if (renewed !== 1) onEvent?.({ event: "lock lost", job: job.id, message: "the worker no longer owns the job's lock" });
     } catch (error) {
       onEvent?.({ event: "error", job: job.id, message: (error as Error).message });
     }

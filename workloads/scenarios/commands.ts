@@ -35,7 +35,7 @@ export const lateReplyOrphan: Scenario = {
   name: "late-reply-orphan",
   summary:
     "Replies take 50 ms under a command timeout of 20 ms, so Redis sets keys for acquires that have already failed",
-  correctLock: "Such keys are released or expire, and every job is done in the end",
+  correctLock: "The keys of failed acquires are released or expire, and every job is done in the end",
   notApplicable: firstOf(needsOwnAcquire, needsRedis, needsCommandTimeout),
   plan: () => ({
     workers: 2,
@@ -83,7 +83,7 @@ export const delayedDelete: Scenario = {
   }),
   reach: [
     {
-      name: "a release that was called in time was under way until another held the key",
+      name: "a timely release was delayed until another worker held the key",
       reached(round) {
         const holds = holdWindowsOf(round);
         return callsOf(round, "release").some((release) => {
@@ -186,7 +186,7 @@ interface Applied {
 function resetAfterApply({ name, what, operation, shows, fault, isAboutTokens = false }: Applied): Scenario {
   return {
     name,
-    summary: `The connection breaks after Redis has carried out ${what} and before the reply, so the client sends it again`,
+    summary: `The connection breaks after Redis has executed ${what} and before the reply, so the client sends it again`,
     correctLock: `The repeated command does no harm: ${shows}`,
     notApplicable: isAboutTokens
       ? firstOf(needsOwnAcquire, needsRedis, needsFencing)
@@ -273,7 +273,7 @@ function scriptsForgotten({ name, summary, fault, parameters = [], forMs }: Forg
     }),
     reach: [
       {
-        name: "the scripts were forgotten within a hold that was released afterwards",
+        name: "the script cache was lost between an acquire and its release",
         reached(round) {
           const releases = callsOf(round, "release");
           return withinHold(round, fault).some(({ hold }) =>

@@ -126,7 +126,7 @@ export const overrunRelease: Scenario = {
   reach: [
     outlivedTtl,
     {
-      name: "a late release was called while the next one held the key",
+      name: "a late release was called while the next worker held the key",
       reached(round, { ttlMs }) {
         const holds = holdWindowsOf(round);
         return callsOf(round, "release").some((release) => {

@@ -10,8 +10,8 @@ const wrongClock = ({ isBridged }: ScenarioLock): string[] =>
 export const article: Scenario = {
   name: "article",
   summary:
-    "The load and the faults of the article: 4 workers, 1,200 jobs a minute, jitter, a Redis pause of 2 s, a stopped worker, a wrong clock",
-  correctLock: "Every job has its effect once",
+    "The default load and faults: 4 workers, 1,200 jobs a minute, jitter, a Redis pause of 2 s, a stopped worker, a wrong clock",
+  correctLock: "Every job takes effect exactly once",
   plan: (lock) => ({
     workers: 4,
     concurrency: 16,
@@ -38,7 +38,7 @@ const ENOUGH = 40;
 export const contention: Scenario = {
   name: "contention",
   summary: `Four workers compete for ${KEYS} keys, under jitter, a Redis pause of 700 ms and error replies; the clock of one is a minute ahead`,
-  correctLock: "At most one worker holds a key at a time, and an error reply is not taken for a grant",
+  correctLock: "At most one worker holds a key at a time, and an error reply is not treated as a successful acquire",
   notApplicable: needsOwnAcquire,
   plan: (lock) => ({
     workers: 4,
@@ -64,7 +64,7 @@ export const contention: Scenario = {
   reach: [
     {
       name: `${ENOUGH} times a key went from one holder to the next`,
-      usualReason: "Look whether the lock keeps its key after a release, or waits long between two tries.",
+      usualReason: "Check whether the lock keeps its key after a release, or waits long between retries.",
       reached(round) {
         const holds = holdWindowsOf(round);
         return holds.length - new Set(holds.map(({ key }) => key)).size >= ENOUGH;
@@ -92,7 +92,7 @@ export const sameKey: Scenario = {
   }),
   reach: [
     {
-      name: "99 asked while the first one held the key",
+      name: "99 jobs requested the key while the first job held it",
       reached(round) {
         const [first] = holdWindowsOf(round);
         const asked = callsOf(round, "acquire").filter(({ execution }) => execution !== first?.execution);
@@ -141,7 +141,7 @@ export const ownRedelivery: Scenario = {
 export const jobThrows: Scenario = {
   name: "job-throws",
   summary: "Each job throws an error at its first delivery, while it holds its lock with a TTL of 5 s",
-  correctLock: "The lock is released at once, and the job gets it when it is delivered again",
+  correctLock: "The lock is released immediately, and the job gets it when it is delivered again",
   plan: () => ({
     ...quick,
     workers: 2,

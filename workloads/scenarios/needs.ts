@@ -7,14 +7,14 @@ type Need = (lock: ScenarioLock) => string | undefined;
 export const needsRenewal: Need = ({ capabilities }) =>
   capabilities.renewal === "auto" || capabilities.tellsLoss === false
     ? undefined
-    : "it is about locks that renew themselves";
+    : "it applies only to locks that renew themselves";
 
 /** For locks that renew themselves, or that their holder renews. */
 export const needsSomeRenewal: Need = (lock) =>
   lock.capabilities.renewal === "none" && needsRenewal(lock) !== undefined ? "nobody can renew it" : undefined;
 
 export const needsNoRenewal: Need = ({ capabilities }) =>
-  capabilities.renewal === "auto" ? "it is about locks that are not renewed" : undefined;
+  capabilities.renewal === "auto" ? "it applies only to locks that are not renewed" : undefined;
 
 /** For scenarios in which a holder outlives its TTL. */
 export const needsTtl: Need = ({ capabilities }) =>
@@ -23,17 +23,17 @@ export const needsTtl: Need = ({ capabilities }) =>
     : undefined;
 
 export const needsQuorum: Need = ({ capabilities }) =>
-  capabilities.nodes > 1 ? undefined : "it is about locks on independent nodes";
+  capabilities.nodes > 1 ? undefined : "it applies only to locks on independent nodes";
 
 export const needsOneServer: Need = ({ capabilities }) =>
-  capabilities.nodes > 1 ? "it is about locks on one server" : undefined;
+  capabilities.nodes > 1 ? "it applies only to locks on one server" : undefined;
 
 export const needsFencing: Need = ({ capabilities }) =>
-  capabilities.fencing === "none" ? "it is about fencing tokens, and this lock has none" : undefined;
+  capabilities.fencing === "none" ? "it tests fencing tokens, and this lock has none" : undefined;
 
 export const needsCommandTimeout: Need = ({ capabilities }) =>
   capabilities.commandTimeout === "none" || capabilities.commandTimeout === "unsent"
-    ? "its client has no time limit for a command that was sent"
+    ? "its client has no timeout for a command that was sent"
     : undefined;
 
 export const needsSentinel: Need = ({ capabilities }) =>
@@ -41,16 +41,16 @@ export const needsSentinel: Need = ({ capabilities }) =>
 
 /** For scenarios that delay or lose the lock's own commands. */
 export const needsRedis: Need = ({ capabilities }) =>
-  capabilities.usesRedis === false ? "it is about commands to Redis, and this lock sends none" : undefined;
+  capabilities.usesRedis === false ? "it tests Redis commands, and this lock sends none" : undefined;
 
 /** For scenarios in which jobs compete for a key. The lock inside a queue has one key for each job. */
 export const needsOwnAcquire: Need = ({ queue }) =>
-  queue === undefined ? undefined : "its lock is inside the queue, one for each job, and nobody else can ask for it";
+  queue === undefined ? undefined : "it is the queue's built-in job lock, which other jobs cannot request";
 
 export const needsQueue =
   (name: string): Need =>
   ({ queue }) =>
-    queue === name ? undefined : `it is about the lock inside the queue ${name}`;
+    queue === name ? undefined : `it applies only to the built-in lock of the queue ${name}`;
 
 /** Combines needs. The result gives the reason of the first need that is not met. */
 export const firstOf =

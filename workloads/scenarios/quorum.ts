@@ -13,8 +13,8 @@ function hole(nodes: 1 | 3, commandTimeoutMs?: number): Scenario {
     summary: `${nodes} of five nodes ${nodes === 1 ? "does" : "do"} not answer for 6.5 s${limit}`,
     correctLock:
       nodes === 1
-        ? "Four nodes are a majority: jobs go on, and nothing hangs"
-        : "Without a majority no lock is granted: every acquire ends in time, and jobs go on when the nodes answer again",
+        ? "Four nodes are a majority: jobs continue, and nothing hangs"
+        : "Without a majority no lock is granted: every acquire ends in time, and jobs resume when the nodes answer again",
     notApplicable: commandTimeoutMs === undefined ? needsQuorum : firstOf(needsQuorum, needsCommandTimeout),
     plan: () => ({
       workers: 2,
@@ -100,7 +100,7 @@ export const nodeAmnesia = splitView({
   name: "node-amnesia",
   summary: "One of five nodes restarts without its data while two clients reach different majorities",
   correctLock:
-    "A node that lost its data must stay away for longer than the TTL: without fencing tokens no lock can help here",
+    "A node that lost its data must stay down for longer than the TTL: without fencing tokens no lock can help here",
   fault: "redis-restart(target=node:3, at=1.2s)",
   faultName: "redis-restart",
 });
@@ -128,7 +128,7 @@ export const herd: Scenario = {
   }),
   reach: [
     {
-      name: "four asked for one key at once",
+      name: "four clients requested one key concurrently",
       reached(round) {
         const calls = callsOf(round, "acquire");
         return calls.some(

@@ -28,7 +28,7 @@ export function withinHold(round: ArmRound, fault: string): { window: Window; ho
 /** A fault of this name was in force while an acquire waited for its answer. */
 export function faultDuringAcquire(fault: string): ReachCondition {
   return {
-    name: `${fault} was in force while an acquire waited for its answer`,
+    name: `${fault} was active while an acquire waited for its answer`,
     reached(round) {
       const calls = callsOf(round, "acquire");
       return windowsOf(round, fault).some((window) => calls.some((call) => overlap(call, window)));
@@ -37,7 +37,7 @@ export function faultDuringAcquire(fault: string): ReachCondition {
 }
 
 export const outlivedTtl: ReachCondition = {
-  name: "a hold outlived its TTL",
+  name: "a lock was held for longer than its TTL",
   reached: (round, { ttlMs }) => holdWindowsOf(round).some((hold) => lengthMs(hold) > ttlMs),
 };
 

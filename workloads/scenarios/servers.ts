@@ -23,7 +23,7 @@ const LAG_MS = 600;
  * that does not use Redis always meets this condition. If the trace does not show the key, a grant is enough.
  */
 const promotedWasAsked: ReachCondition = {
-  name: "a lock was asked for at the primary that the sentinels promoted",
+  name: "a lock was requested from the primary that the sentinels promoted",
   reached(round) {
     if (keepsLocksElsewhere(round)) return true;
     const holds = holdWindowsOf(round);
@@ -71,7 +71,7 @@ export const failoverLostWrite: Scenario = {
   }),
   reach: [
     {
-      name: "a lock that was granted after the cut of the link was held when the primary died",
+      name: "a lock that was granted after replication was cut was held when the primary died",
       reached(round) {
         const holds = holdWindowsOf(round);
         return windowsOf(round, "redis-failover").some((cut) => {
@@ -190,7 +190,7 @@ export const outage: Scenario = {
 export const redisStop: Scenario = {
   name: "redis-stop",
   summary: "Redis is stopped for 1.3 s, longer than the TTL of 1 s, under a command timeout of 100 ms",
-  correctLock: "No two workers hold a key, nothing hangs, and every job is done after Redis goes on",
+  correctLock: "No two workers hold a key, nothing hangs, and every job is done after Redis resumes",
   plan: () => ({
     workers: 2,
     concurrency: 4,

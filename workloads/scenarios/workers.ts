@@ -23,7 +23,7 @@ export const killHolder: Scenario = {
 
 export const killBetween: Scenario = {
   name: "kill-between",
-  summary: "A worker is killed after Redis has carried out the first command of its acquire, and before the reply",
+  summary: "A worker is killed after Redis has executed the first command of its acquire, and before the reply",
   correctLock: "The key expires, and every job is done",
   notApplicable: firstOf(needsOwnAcquire, needsRedis),
   plan: () => ({
@@ -65,7 +65,7 @@ export const rollingDeploy: Scenario = {
   name: "rolling-deploy",
   summary: "One worker after the other gets SIGTERM in the middle of its jobs, and has 3 s to finish",
   correctLock:
-    "Running jobs finish and release their locks, other workers take over, and every job has its effect once",
+    "Running jobs finish and release their locks, other workers take over, and every job takes effect exactly once",
   plan: () => ({
     workers: 3,
     concurrency: 2,
@@ -88,7 +88,7 @@ function bullmq(name: string, summary: string, faultName: string, fault: string)
   return {
     name,
     summary,
-    correctLock: "Every job has its effect once, and none after its lock was lost",
+    correctLock: "Every job takes effect exactly once, and never after its lock was lost",
     notApplicable: needsQueue("bullmq"),
     plan: () => ({
       workers: 2,

@@ -10,8 +10,8 @@ export interface ShippedSimulation {
 export const simulationRegistry: readonly ShippedSimulation[] = [
   {
     name: "rate-limiter",
-    summary: "Two HTTP servers share a limit of requests",
-    bug: "It reads the counter, and writes it in a second command",
+    summary: "Two HTTP servers share a rate limit",
+    bug: "The server reads the counter, and writes it in a second command",
   },
   {
     name: "leader-election",
@@ -21,7 +21,7 @@ export const simulationRegistry: readonly ShippedSimulation[] = [
   {
     name: "idempotency-key",
     summary: "A payment API charges once, however often a client retries",
-    bug: "Only Redis knows the key, and the payment provider does not",
+    bug: "Only Redis knows the idempotency key, and the payment provider does not",
   },
   {
     name: "cache-aside",
@@ -42,16 +42,16 @@ export const simulationRegistry: readonly ShippedSimulation[] = [
   {
     name: "queue-after-commit",
     summary: "An API stores a user in PostgreSQL, and queues a mail in Redis",
-    bug: "It queues the job before the COMMIT, so the worker may find no user",
+    bug: "The API queues the job before the COMMIT, so the worker may find no user",
   },
   {
     name: "cache-and-row",
     summary: "Redis caches a row of PostgreSQL, and a transaction changes it",
-    bug: "It invalidates before the COMMIT, so a read caches the old row again",
+    bug: "The writer invalidates the cache before the COMMIT, so a read caches the old row again",
   },
   {
     name: "outbox",
     summary: "Relays publish the events of a transactional outbox in PostgreSQL",
-    bug: "They read on from the highest id, but ids are not committed in their order",
+    bug: "The relays resume from the highest id seen, but ids can commit out of order",
   },
 ];

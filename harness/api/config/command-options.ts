@@ -30,7 +30,7 @@ const metricThreshold: ValueType<MetricThreshold> = {
   parse(written) {
     const [, metric = "", percent = ""] = /^\s*([\w.]+)\s*=\s*(\d+(?:\.\d+)?)\s*%?\s*$/.exec(written) ?? [];
     if (metric === "")
-      throw new UnitError(`"${written}" is no threshold; write one such as acquire.p99=15, in per cent.`);
+      throw new UnitError(`"${written}" is not a valid threshold; use a value such as acquire.p99=15, in percent.`);
     if (Number(percent) <= 0) throw new UnitError(`${written}: a threshold must be greater than 0.`);
     return { metric, share: Number(percent) / 100 };
   },
@@ -83,7 +83,7 @@ export const compareOptions = {
     group: runs,
     type: seed,
     whenAbsent: "random",
-    summary: "Seed of the rounds. Both sides of a pair have the same",
+    summary: "Seed of the rounds. Both sides of a pair use the same seed",
   }),
 } as const satisfies OptionTable;
 
@@ -118,7 +118,7 @@ export const exploreOptions = {
     type: duration(),
     default: "10s",
     summary:
-      "Processor time for the search, of all cores together. For a lock, the aimed schedules run in full in any case",
+      "CPU time for the search, summed over all cores. For a lock, the targeted schedules always run in full",
   }),
   schedules: option({
     group: "Search",
@@ -178,10 +178,10 @@ export const matrixOptions = {
   }),
   selfTest: flag({
     group: tested,
-    summary: "Test the checks: they must find the mistakes of broken locks, and nothing in sound locks",
+    summary: "Test Holdfast's own checks: they must detect the deliberately broken locks, and pass the correct ones",
   }),
   repeat: option({ group: course, type: whole({ max: 1_000 }), default: "1", summary: "How often each cell runs" }),
-  seed: option({ group: course, type: seed, whenAbsent: "random", summary: "Seed of everything random in the plans" }),
+  seed: option({ group: course, type: seed, whenAbsent: "random", summary: "Random seed for the plans" }),
   sideBySide: option({
     group: course,
     type: whole({ max: 256 }),
@@ -203,6 +203,6 @@ export const matrixOptions = {
   failOn: listOption({
     group: course,
     type: oneOf("broke", "hung", "unknown"),
-    summary: "End with exit code 1 if a cell has this verdict. Locks that are broken on purpose do not count",
+    summary: "Exit with code 1 if a cell has this verdict. Locks that are broken on purpose do not count",
   }),
 } as const;

@@ -15,7 +15,7 @@ export const commonOptions = {
     group,
     type: text("NAME|FILE"),
     default: ["terminal", "html"],
-    summary: "Reports to make: names, or a module of your own",
+    summary: "Reports to generate: names, or a module of your own",
   }),
   config: option({
     group,
@@ -37,7 +37,7 @@ export const knownOptions = {
     group,
     type: text("FILE"),
     whenAbsent: `${KNOWN_FILE}, if the working folder has it`,
-    summary: "The known findings, which do not fail the run. With none, all findings do",
+    summary: "File of known findings, which do not fail the run. With none, every finding fails the run",
   }),
 } as const;
 

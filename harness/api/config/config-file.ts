@@ -49,7 +49,7 @@ export function unreadConfigFiles(folder: string): string[] {
   }
   return names
     .filter((name) => /^(harness|holdfast)\.config(\.\w+)?(\.txt)?$/i.test(name))
-    .map((name) => `Warning: ${name} is not read. A configuration is named harness.config.ts, .js, .json or .yaml.`);
+    .map((name) => `Warning: ${name} is ignored. A configuration file must be named harness.config.ts, .js, .json or .yaml.`);
 }
 
 /** Options that are not allowed in a configuration file. */
@@ -178,7 +178,7 @@ function explain(issue: z.core.$ZodIssue): string {
     return `there is no option "${place === "" ? key : `${place}.${key}`}".${elsewhere(key, section) ?? didYouMean(key, known)}`;
   }
   if (place === "") return "it must be an object, such as { lock: { workers: 4 } }.";
-  return `${place} must be a text, a number, true or false${issue.code === "invalid_union" ? ", or a list of them" : ""}.`;
+  return `${place} must be a string, a number, true or false${issue.code === "invalid_union" ? ", or a list of them" : ""}.`;
 }
 
 /** A hint for an option that is at the wrong level, or is written like a flag. */
@@ -188,7 +188,7 @@ function elsewhere(key: string, section: OptionTable | undefined): string | unde
     if (meant) return ` It is written ${name}: { ${fileKey(...meant)}: ... }.`;
   }
   const common = section && Object.keys(commonOptions).find((option) => option === key || flagName(option) === key);
-  return common === undefined ? undefined : ` ${common} stands at the top, beside the commands.`;
+  return common === undefined ? undefined : ` ${common} belongs at the top level, not under a command.`;
 }
 
 /** The option that a key of the file is for. */

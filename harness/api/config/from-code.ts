@@ -40,7 +40,7 @@ function textOf(value: unknown, isDuration: boolean, name: string): string {
   if (typeof value === "number" && isDuration) return Number.isFinite(value) ? formatDurationMs(value) : String(value);
   if (typeof value === "object" && value !== null) return JSON.stringify(value);
   if (["string", "number", "boolean"].includes(typeof value)) return String(value);
-  throw new UsageError(`${name} is ${value === null ? "null" : `a ${typeof value}`}: leave it out, or give a value.`, {
+  throw new UsageError(`${name} is ${value === null ? "null" : `a ${typeof value}`}: remove it, or give a value.`, {
     code: "BAD_VALUE",
   });
 }

@@ -28,7 +28,7 @@ const ELSEWHERE = "another file with --emit-test";
 export function checkTestFile(path: string | undefined): void {
   if (path === undefined) return;
   if (existsSync(path)) {
-    throw new UsageError(`--emit-test: ${path} exists already. Name a new file, so that no test is lost.`, {
+    throw new UsageError(`--emit-test: ${path} already exists and will not be overwritten. Choose a new file name.`, {
       code: "FILE_EXISTS",
     });
   }
@@ -56,7 +56,7 @@ export function emitTests(
     );
   });
   if (tests.length === 0)
-    return `${status === "failed" ? "No failure can be repeated" : "Nothing failed"}, so ${path} was not written.\n`;
+    return `${status === "failed" ? "No failure is reproducible" : "Nothing failed"}, so ${path} was not written.\n`;
   const write = () => {
     makeFolders(dirname(path));
     writeAtomically(path, markSecretsInFile(formatTestFile(testFile, tests)));

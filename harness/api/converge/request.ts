@@ -112,7 +112,7 @@ function crdtsOf(
     const isSound = crdtRegistry.some(({ name, expected }) => name === text && expected === "correct");
     if (zoo && isSound) {
       throw impossible(
-        `--zoo works only with CRDTs that are broken on purpose, and ${text} is none of them. Name one that begins with broken/ (\`harness list crdts\`), or leave out --zoo.`,
+        `--zoo works only with CRDTs that are broken on purpose, and ${text} is not one of them. Name one that begins with broken/ (\`harness list crdts\`), or remove --zoo.`,
       );
     }
     const options = { ...crdtArgs, ...own };
@@ -124,12 +124,12 @@ function crdtsOf(
 }
 
 const AGENTS_REFUSE = {
-  exhaustive: "agents run parts of random campaigns",
-  zoo: "agents run parts of random campaigns",
-  index: "one schedule alone has no parts",
-  shard: "it makes the parts itself",
+  exhaustive: "agents run only random schedules",
+  zoo: "agents run only random schedules",
+  index: "a single schedule cannot be sharded",
+  shard: "the run is sharded automatically",
   journal: "agents write no journal",
-  time: "with a time limit, the schedules of a part depend on the machine",
+  time: "with a time limit, the schedules of a shard depend on the machine",
   threads: "each agent has its own --threads",
 } as const;
 
@@ -139,37 +139,37 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
   const isAskedFor = (key: keyof ConvergeValues) => isGiven(key) && origins[key]?.kind !== "file";
   const { exhaustive, zoo, index, crdt, agents } = values;
   const problem = [
-    exhaustive && zoo ? "--exhaustive and --zoo are two ways to search: give one of the two." : undefined,
+    exhaustive && zoo ? "--exhaustive and --zoo are different search modes: use only one of them." : undefined,
     ...(["depth", "alphabet", "symmetry"] as const).map((key) =>
       !exhaustive && isAskedFor(key)
-        ? `--${key === "symmetry" ? "no-symmetry" : key} is about --exhaustive: add it.`
+        ? `--${key === "symmetry" ? "no-symmetry" : key} requires --exhaustive.`
         : undefined,
     ),
     ...(["ops", "schedules", "index", "shard", "copies", "overlap"] as const).map((key) =>
       exhaustive && isGiven(key)
-        ? `--${key} is about random schedules, and --exhaustive has none: leave it out.`
+        ? `--${key} applies only to random schedules: remove it, or remove --exhaustive.`
         : undefined,
     ),
     ...(["shards", "agentQueue"] as const).map((key) =>
-      agents === undefined && isAskedFor(key) ? `--${flagName(key)} is about --agents: add it.` : undefined,
+      agents === undefined && isAskedFor(key) ? `--${flagName(key)} requires --agents.` : undefined,
     ),
     ...(["exhaustive", "zoo", "index", "shard", "journal", "time", "threads"] as const).map((key) =>
-      agents !== undefined && isGiven(key) ? `--agents: ${AGENTS_REFUSE[key]}: leave out --${key}.` : undefined,
+      agents !== undefined && isGiven(key) ? `--agents: ${AGENTS_REFUSE[key]}: remove --${key}.` : undefined,
     ),
     agents !== undefined && !isGiven("schedules")
-      ? "--agents share out a number of schedules: say how many with --schedules."
+      ? "--agents requires a fixed number of schedules: set it with --schedules."
       : undefined,
     index !== undefined && (isGiven("schedules") || isGiven("time"))
-      ? "--index runs one schedule alone: leave out --schedules and --time."
+      ? "--index runs a single schedule: remove --schedules and --time."
       : undefined,
     isGiven("shard") && zoo
-      ? "--shard splits random schedules; the zoo stops at the first that finds a mutant: leave it out."
+      ? "--zoo stops at the first schedule that detects each bug, so it cannot be sharded: remove --shard."
       : undefined,
-    isGiven("shard") && index !== undefined ? "--index runs one schedule alone: leave out --shard." : undefined,
+    isGiven("shard") && index !== undefined ? "--index runs a single schedule: remove --shard." : undefined,
     isGiven("shard") && !isGiven("seed")
-      ? "--shard runs a part of one campaign, and a part without --seed would belong to another campaign. Give every part the same --seed."
+      ? "--shard requires --seed, so that all shards split the same schedules. Give every shard the same --seed."
       : undefined,
-    index !== undefined && crdt.length > 1 ? "--index is a schedule of one CRDT: name one with --crdt." : undefined,
+    index !== undefined && crdt.length > 1 ? "--index selects a schedule of one CRDT: name one with --crdt." : undefined,
     crdt.length === 0 ? "There is no CRDT to test: give --crdt NAME or a file." : undefined,
   ].find((text) => text !== undefined);
   if (problem !== undefined) throw impossible(problem);

@@ -81,7 +81,7 @@ export async function makeExploreRequest(
   );
   if (lock!.queue) {
     throw impossible(
-      `${lock!.name} is the lock inside a queue, which cannot be searched yet. \`harness matrix --lock ${lock!.name}\` tests it.`,
+      `${lock!.name} is a queue's built-in lock, which cannot be searched yet. \`harness matrix --lock ${lock!.name}\` tests it.`,
     );
   }
   const subject = await subjectOf(lock!, await findChecks(values.check, baseFolder(origins.check, context)));
@@ -89,17 +89,17 @@ export async function makeExploreRequest(
   const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect, subject.checks !== undefined);
   // The faults of a schedule wait for certain commands. Without `defect`, a lock that sends other commands would pass untried.
   if (!defect !== !schedule)
-    throw impossible("The options schedule and defect need each other. `harness explore` writes a test that has both.");
+    throw impossible("The options schedule and defect must be used together. `harness explore` writes a test that has both.");
   if (schedule) planOf(schedule, subject);
   if (origins.faults?.kind === "flag" || origins.faults?.kind === "code")
-    throw impossible("--faults is for a simulation. For a lock, name the faults to leave out with --skip-faults.");
+    throw impossible("--faults is for a simulation. For a lock, name the faults to skip with --skip-faults.");
   for (const key of ["shard", "agents", "shards"] as const)
     if (origins[key]?.kind === "flag" || origins[key]?.kind === "code")
       throw impossible(
-        `--${key} is for simulations: the search of a lock has no parts. Leave it out, or name a simulation.`,
+        `--${key} is for simulations: a lock search cannot be sharded. Remove it, or name a simulation.`,
       );
   if (values.schedules !== undefined && isGiven(origins.time))
-    throw impossible("--schedules and --time both say when the search ends: give one of the two.");
+    throw impossible("--schedules and --time both limit the search: use only one of them.");
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
     ...(await resolveRequest("explore", exploreTable, options, context, { seed })),
@@ -320,7 +320,7 @@ interface TestedDefect {
 export const makeDefectTest = ({ title, schedule, defect, ...options }: TestedDefect): RegressionTest => ({
   title,
   comment: [
-    "This plays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.",
+    "This replays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.",
   ],
   timeoutMs: 120_000,
   ...callExplore(options, { schedule: writtenSchedule(schedule), defect }),

@@ -56,7 +56,7 @@ export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<
     const about = tested.subjects.length > 1 ? `${subject}: ` : "";
     return `  ${visible(about + describeKey(key), 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
   });
-  const next = request.reason === "" ? "Write the reasons into the file, and commit it." : "Commit the file.";
+  const next = request.reason === "" ? "Add a reason for each finding to the file, and commit it." : "Commit the file.";
   return `Added ${plural(added.length, "known finding")} to ${shown}:\n${lines.join("")}${next}\n`;
 }
 
@@ -82,7 +82,7 @@ async function searchOn(
   const schedules = timeMs === undefined ? search?.schedules : undefined;
   const supervisor = await startSupervisor({ runId: `accept-${process.pid}-${Date.now().toString(36)}` });
   const startedMs = performance.now();
-  io.progress.note(`Searching ${visible(subject, 200)} for the findings behind the first one.`);
+  io.progress.note(`Searching ${visible(subject, 200)} for further findings that the first one may hide.`);
   try {
     const { passedOver = [] } = await searchVirtually(simulation, {
       ...search,

@@ -16,14 +16,14 @@ const entrySchema = z.strictObject({
   command: z.enum(KEYED_COMMANDS),
   subject: z.string().min(1).describe("The command of the program, or the name of the simulation, lock or data type"),
   property: z.string().min(1),
-  kind: z.string().min(1).optional().describe("One way in which the property breaks. Absent: any"),
+  kind: z.string().min(1).optional().describe("The kind of violation to accept. If omitted, all kinds are accepted"),
   faults: z
     .array(z.string().regex(/^[^+\s][^+]*(\+\s*[^+\s][^+]*)*$/, "write the name of a fault, or several as a + b"))
     .min(1)
     .optional()
-    .describe(`Each fault with which it breaks. "a + b": both together. "${NO_FAULT}", or absent: any, also no fault`),
-  example: z.string().optional().describe("What a run has seen. Only for the reader"),
-  reason: z.string().optional().describe("Why it is accepted. Reports show it"),
+    .describe(`The faults under which the violation is accepted. "a + b" means both together. "${NO_FAULT}", or omitting the field, accepts it with or without any fault`),
+  example: z.string().optional().describe("The message that the run reported, for information only"),
+  reason: z.string().optional().describe("Why the finding is accepted. Shown in reports"),
 });
 
 export const knownFileSchema = z.strictObject({

@@ -274,7 +274,7 @@ function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorklo
     const needed = queueOfLock(lock);
     if (needed === undefined || needed === queue.entry?.name) continue;
     throw impossible(
-      `--lock ${lock.ref.name} is the lock inside the queue ${needed}: use --queue ${needed}, or leave --queue out.`,
+      `--lock ${lock.ref.name} is the built-in lock of the queue ${needed}: use --queue ${needed}, or remove --queue.`,
     );
   }
   return queue;
@@ -285,7 +285,7 @@ function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[])
   const lock = locks.find((one) => queueOfLock(one) !== undefined);
   if (lock === undefined || keys === "per-job") return;
   throw impossible(
-    `--lock ${lock.ref.name} locks single jobs, and not keys that several jobs share. Leave out --keys ${keys}, or use another lock.`,
+    `--lock ${lock.ref.name} locks single jobs, and not keys that several jobs share. Remove --keys ${keys}, or use another lock.`,
   );
 }
 
@@ -294,7 +294,7 @@ function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers 
   const path = arms.find(({ lock }) => isBridged(lock))?.lock.path;
   if (path === undefined) return;
   if (remoteWorkers > 0)
-    throw impossible(`${path} is in another language, and runs only on this machine. Leave out --remote-workers.`);
+    throw impossible(`${path} is in another language, and runs only on this machine. Remove --remote-workers.`);
   if (proxied && redis.some(({ tls, tlsSkipsVerification }) => tls && !tlsSkipsVerification))
     throw impossible(
       `The client of ${path} would check the certificate of --redis against the address of the fault proxy. Use --faults none, or a server without TLS.`,
@@ -409,8 +409,8 @@ function refuseEncrypted(plan: LockPlan, externalServers: readonly NodeAddress[]
     .find((fault) => awaitsCommand(fault) || faultNamed(fault.name)?.readsCommands);
   if (!blind) return;
   throw impossible(
-    `${blind.name} must read commands, and this is not possible with TLS (rediss://). ` +
-      "Use faults on bytes and connections, or a server without TLS.",
+    `${blind.name} must read commands, which is not possible with TLS (rediss://). ` +
+      "Use byte-level or connection-level faults, or a server without TLS.",
   );
 }
 
@@ -434,7 +434,7 @@ function refuseOnToxiproxy(
     const { name } = fault;
     if (awaitsCommand(fault)) {
       throw impossible(
-        `A Toxiproxy server cannot tell when ${name} is to start, because it does not read commands. Leave out --toxiproxy, or use another event.`,
+        `A Toxiproxy server cannot tell when ${name} is to start, because it does not read commands. Remove --toxiproxy, or use another event.`,
       );
     }
     if (faultNamed(name)?.group === "network") {
@@ -447,6 +447,6 @@ function refuseOnToxiproxy(
 export function refuseNotSimulated(plan: LockPlan): void {
   const what = notSimulated(plan);
   if (what === undefined) return;
-  const advice = what === SPEED_OF_CODE ? "add --keys 1" : "leave it out";
+  const advice = what === SPEED_OF_CODE ? "add --keys 1" : "remove it";
   throw impossible(`${what} cannot be simulated: ${advice}, or run without --virtual.`);
 }

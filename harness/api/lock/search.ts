@@ -87,7 +87,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
     for (const lock of locks) {
       await searchLock(lock).catch((error: unknown) => {
         // A lock that cannot be simulated is judged without the search.
-        if (!signal.aborted) found.warnings.push(`${lock.name} was not tried in virtual time: ${messageOf(error)}`);
+        if (!signal.aborted) found.warnings.push(`${lock.name} was not tested in virtual time: ${messageOf(error)}`);
       });
     }
   })();
@@ -129,7 +129,7 @@ export async function markLocksThatDoNotExclude(
   for (const lock of locks) {
     // A lock that cannot be simulated stays as the run has judged it.
     if (!(await letsRivalsIn(await subjectOf(lock), owner).catch(() => false))) continue;
-    const message = `This run gave ${lock.name} no chance to fail. In virtual time, it let two workers hold one key without any fault: ${writeCommand(lock, result.seed, io)}`;
+    const message = `The real-time run did not expose a defect in ${lock.name}. In virtual time, it let two workers hold one key without any fault: ${writeCommand(lock, result.seed, io)}`;
     rows.push({ arm: lock.name, name: "mutual exclusion", state: "not tested", message });
   }
   if (rows.length === 0) return result;

@@ -87,7 +87,7 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
   if (resumed !== undefined) refuseBesideResume(options);
   if (values.shard !== undefined && !isGiven(origins.seed)) {
     throw new UsageError(
-      "--shard runs a part of one matrix, and a part without --seed would belong to another matrix. Give every part the same --seed.",
+      "--shard requires --seed, so that all shards split the same matrix. Give every shard the same --seed.",
       { code: "IMPOSSIBLE" },
     );
   }
@@ -163,7 +163,7 @@ function refuseBesideResume({ origins }: MatrixFlags): void {
     ["lock", "call", "renews", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const
   ).find((key) => isGiven(origins[key]));
   if (beside === undefined) return;
-  throw new UsageError(`--resume uses the plan of the earlier run. Leave out --${flagName(beside)}.`, {
+  throw new UsageError(`--resume uses the plan of the earlier run. Remove --${flagName(beside)}.`, {
     code: "IMPOSSIBLE",
   });
 }
@@ -171,7 +171,7 @@ function refuseBesideResume({ origins }: MatrixFlags): void {
 function refuseBesideSelfTest({ origins }: MatrixFlags): void {
   const beside = (["lock", "call", "renews", "scenario"] as const).find((key) => isGiven(origins[key]));
   if (beside === undefined) return;
-  throw new UsageError(`--self-test has its own locks and cases: leave out --${beside}.`, { code: "IMPOSSIBLE" });
+  throw new UsageError(`--self-test has its own locks and cases: remove --${beside}.`, { code: "IMPOSSIBLE" });
 }
 
 /** The expected verdicts of a self-test. Undefined for a normal matrix. */
@@ -226,7 +226,7 @@ export function findScenarios(names: readonly string[]): readonly Scenario[] {
 function refuseTwice(kind: string, names: readonly string[]): void {
   const twice = names.find((name, index) => names.indexOf(name) !== index);
   if (twice !== undefined) {
-    throw new UsageError(`--${kind} ${twice} is given twice. Leave one of them out.`, { code: "IMPOSSIBLE" });
+    throw new UsageError(`--${kind} ${twice} is given twice. Remove one of them.`, { code: "IMPOSSIBLE" });
   }
 }
 
@@ -237,7 +237,7 @@ export function describeMatrix(
 ): string {
   const lines = [
     ...wrap(
-      `${cells.length} cells: ${locks.length} locks x ${scenarios.length} cases, as far as they apply, ${plan.repeat} x each, ${sideBySide} side by side; seed ${plan.seed}.`,
+      `${cells.length} cells: ${locks.length} locks x ${scenarios.length} cases, where applicable, ${plan.repeat} x each, ${sideBySide} in parallel; seed ${plan.seed}.`,
       width,
     ),
     "",

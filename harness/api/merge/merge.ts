@@ -41,7 +41,7 @@ export function readMergeInputs(named: readonly string[], cwd: string): MergeInp
   const folders = named.flatMap((name) => {
     const found = runFoldersBelow(resolve(cwd, name), DEEPEST);
     if (found.length > 0) return found;
-    throw new UsageError(`There is no result in ${resolve(cwd, name)}, nor in the folders below it.`, {
+    throw new UsageError(`There is no result in ${resolve(cwd, name)} or its subfolders.`, {
       code: "NO_RUN",
     });
   });
@@ -83,7 +83,7 @@ function runFoldersBelow(folder: string, depth: number): string[] {
 }
 
 const INSTEAD_OF_LOCK =
-  " One run on several machines is harness lock --remote-workers N with harness worker --join; to compare two runs, use harness compare BASE HEAD.";
+  " To spread one run over several machines, use harness lock --remote-workers N with harness worker --join; to compare two runs, use harness compare BASE HEAD.";
 
 /** Joins results of one kind into one. */
 export async function mergeResults(
@@ -97,7 +97,7 @@ export async function mergeResults(
   if (kind === "matrix") return await mergeMatrix(inputs as MergeInput<"matrix">[], options, io);
   if (kind === "simulation") return await mergeSimulations(inputs as MergeInput<"simulation">[], options, io);
   throw new UsageError(
-    `Results of kind ${kind} cannot be merged: they are no parts of a whole. Only shards of converge, of matrix and of simulations can be merged.${kind === "lock" ? INSTEAD_OF_LOCK : ""}`,
+    `Results of kind ${kind} cannot be merged: they are not shards. Only shards of converge, of matrix and of simulations can be merged.${kind === "lock" ? INSTEAD_OF_LOCK : ""}`,
     { code: "BAD_SHARDS" },
   );
 }
@@ -157,7 +157,7 @@ function runOf(folder: string, result: ConvergeResult, source: string): Converge
   const files = names.map((name) => {
     const path = join(folder, name);
     if (existsSync(path)) return [name, readText(path)] as const;
-    throw new UsageError(`${source} names the counterexample ${name}, which is not there: copy the whole folder.`, {
+    throw new UsageError(`${source} names the counterexample ${name}, which is missing: copy the whole folder.`, {
       code: "NO_FILE",
     });
   });
@@ -249,7 +249,7 @@ function unite(parts: readonly MatrixPart[], cells: readonly Cell[]): Map<string
       const other = ranIn.get(cell.id);
       if (other) {
         throw new UsageError(
-          `The cell ${cell.id} ran in two parts, ${other.source} and ${part.source}: which of the two counts is not known.`,
+          `The cell ${cell.id} appears in two shards, ${other.source} and ${part.source}. Merge only the shards of one run.`,
           { code: "BAD_SHARDS" },
         );
       }

@@ -48,7 +48,7 @@ export function mergedShard({ shard, result: { id, startedAt, durationMs, enviro
 
 export const isWhole = (source: string, what: string): UsageError =>
   new UsageError(
-    `${source} is a whole ${what}, and no part of one: nothing is to be merged with it. Parts are run with --shard 1/n to n/n.`,
+    `${source} is a complete ${what}, not a shard, so it cannot be merged. Create shards with --shard 1/n to n/n.`,
     { code: "BAD_SHARDS" },
   );
 
@@ -56,6 +56,6 @@ export function readText(file: string): string {
   try {
     return readTextFile(file);
   } catch {
-    throw new UsageError(`${file} is not there: merging needs the whole folder of each run.`, { code: "NO_FILE" });
+    throw new UsageError(`${file} is missing: merging needs the whole folder of each run.`, { code: "NO_FILE" });
   }
 }

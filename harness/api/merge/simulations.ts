@@ -147,7 +147,7 @@ function joinSearch(parts: readonly SearchedShard[], whole: Whole, folder: RunFo
     status,
     statusReason:
       status === "interrupted"
-        ? `${plural(unfinished.length, "shard")} did not end: ${unfinished.slice(0, 8).join(", ")}. Run them again.`
+        ? `${plural(unfinished.length, "shard")} did not finish: ${unfinished.slice(0, 8).join(", ")}. Run them again.`
         : reasonOf(merged, "search"),
     replay: first.counterexample?.replay ?? whole.replay,
   };

@@ -27,7 +27,7 @@ export function describeLock(module: Record<string, unknown>, path: string, call
     }
     return {
       refusal:
-        `--lock: ${path} is no adapter, so say how to call it. By the names of its parameters: --call ${shellLiteral(proposal)}. ` +
+        `--lock: ${path} is not an adapter, so say how to call it. Its parameter names suggest: --call ${shellLiteral(proposal)}. ` +
         `Check the unit of the TTL (ttlMs or ttlSeconds), ${OR_AN_ADAPTER}`,
     };
   }

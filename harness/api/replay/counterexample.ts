@@ -111,9 +111,9 @@ export function judgeReplay(
 ): Pick<ConvergeRun, "status" | "statusReason"> {
   if (oracle !== "") {
     const other = oracle === before ? "" : `. Before, it failed by ${before}`;
-    return { status: "failed", statusReason: `The schedule still fails by ${oracle}${other}.` };
+    return { status: "failed", statusReason: `The schedule still fails with ${oracle}${other}.` };
   }
   if (eventsAfter === 0)
-    return { status: "unknown", statusReason: "The counterexample has no steps: nothing was tried." };
-  return { status: "passed", statusReason: `The schedule no longer fails by ${before}.` };
+    return { status: "unknown", statusReason: "The counterexample has no steps, so nothing was tested." };
+  return { status: "passed", statusReason: `The schedule no longer fails with ${before}.` };
 }

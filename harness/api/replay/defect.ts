@@ -42,10 +42,10 @@ export function outcomeOf({ tag, title }: FoundDefect, result: LockResult, plan:
     return `It happens ${result.simulated ? "again" : `${where}, too`}: ${title}.`;
   const missed = result.faults.filter(({ injectedAtMs }) => injectedAtMs === null).map(({ id }) => id);
   const why = faultsOf(plan).some((fault) => missed.includes(fault.id) && awaitsCommand(fault))
-    ? " A fault did not happen, because the lock did not send the command that it waits for."
+    ? " A fault was not injected, because the lock never sent the command that triggers it."
     : result.simulated
       ? ""
-      : " If the lock is unchanged, it may happen in another run, because real delays vary.";
+      : " If the lock is unchanged, the defect may appear in another run, because real delays vary.";
   return (
     `In this run, the defect did not happen ${where}: ${title}.${why} ` +
     "To check a changed lock, run the regression test of the defect, or search again with `harness explore`."

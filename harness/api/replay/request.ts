@@ -26,7 +26,7 @@ import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stor
 const { redis, redisBin, runtime, allowFaultsOnExternal, virtual } = lockOptions;
 const real = flag({
   group: "Servers",
-  summary: "Run a defect of harness explore on a real Redis, and say whether it happens there, too",
+  summary: "Replay a defect from harness explore on a real Redis, and report whether it reproduces",
 });
 
 const inspect = flag({
@@ -35,13 +35,13 @@ const inspect = flag({
 });
 const inspectPort = option({
   group: "Debugging",
-  summary: "The port on 127.0.0.1 at which --inspect waits; 0 is any free one",
+  summary: "Debugger port on 127.0.0.1 for --inspect. 0 picks a free port",
   type: whole({ min: 0, max: 65_535 }),
   default: "9229",
 });
 const breakAtFaults = flag({
   group: "Debugging",
-  summary: "As --inspect, and stop at each call whose command meets a fault",
+  summary: "Like --inspect, but also break at each call whose command is hit by a fault",
 });
 
 export const replayTable = {
@@ -51,7 +51,7 @@ export const replayTable = {
   allowFaultsOnExternal,
   virtual,
   real,
-  network: { ...appOptions.network, group: "Servers", whenAbsent: "that of the stored run" },
+  network: { ...appOptions.network, group: "Servers", whenAbsent: "same as the stored run" },
   inspect,
   inspectPort,
   break: breakAtFaults,
@@ -73,7 +73,7 @@ export async function makeReplay(
   const output = await outputRequest(options, context);
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
   checkTestFile(emitTest);
-  if (values.real && values.virtual) throw impossible("--real and --virtual exclude each other: give one.");
+  if (values.real && values.virtual) throw impossible("--real and --virtual are mutually exclusive: use only one of them.");
   const { kind, path } = findStored(named, cwd);
   if (values.real && kind !== "simulation" && !defectOf(path)) {
     throw impossible(
@@ -86,18 +86,18 @@ export async function makeReplay(
     throw impossible("--inspect-port needs --inspect or --break: add one.");
   if (debugging && kind !== "simulation")
     throw impossible(
-      `--inspect and --break need the counterexample.json of a simulation, and ${named ?? path} is not one. Leave them out.`,
+      `--inspect and --break need the counterexample.json of a simulation, and ${named ?? path} is not one. Remove them.`,
     );
   if (debugging && values.real)
-    throw impossible("--inspect and --break need virtual time, which stands still at a breakpoint: leave out --real.");
+    throw impossible("--inspect and --break need virtual time, which stops at a breakpoint: remove --real.");
   const redisBin = pathOf(values.redisBin, origins.redisBin, context);
   if (values.network === "private" && kind !== "simulation" && kind !== "app plan")
     throw impossible(
-      `--network private is for a service or a simulation, and ${named ?? path} is neither. Leave it out.`,
+      `--network private is for a service or a simulation, and ${named ?? path} is neither. Remove it.`,
     );
   switch (kind) {
     case "simulation":
-      if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: leave out --redis.");
+      if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: remove --redis.");
       return replayInNetwork(
         {
           ...output,
@@ -111,7 +111,7 @@ export async function makeReplay(
     case "replicas":
       return counterexampleReplay(path, { ...output, emitTest }, cwd);
     case "app plan":
-      if (values.virtual) throw impossible("A run of harness app has real processes: leave out --virtual.");
+      if (values.virtual) throw impossible("This harness app run used real processes: remove --virtual.");
       return await (await import("./app.ts")).appReplay(path, options, context);
     case "converge plan":
       return convergePlanReplay(path, { ...output, emitTest }, cwd);
@@ -127,7 +127,7 @@ function replayInNetwork(request: ReplayRequest, cwd: string): PreparedRun {
   };
   if (needs.isPrivate && (request.debugging || request.real?.runtime === "docker"))
     throw impossible(
-      "This replay has a private network, which neither a debugger nor a container can join. If its setup reaches no server of yours, add --network host.",
+      "This replay has a private network, which neither a debugger nor a container can join. If its setup does not connect to any of your own servers, add --network host.",
     );
   return { ...simulationReplay(request, cwd), record: (io) => recordInNetwork("counterexample", request, io, needs) };
 }
@@ -194,7 +194,7 @@ async function lockPlanReplay(
       const recorded = await recordLockRun(request, io);
       const remarks: string[] = [];
       if (defect && recorded.result.status !== "interrupted") remarks.push(outcomeOf(defect, recorded.result, plan));
-      if (defect?.inherent) remarks.push("This is a limit of leases, and `harness explore` does not count it.");
+      if (defect?.inherent) remarks.push("No lock with a TTL can prevent this, so `harness explore` does not count it as a defect.");
       return { ...recorded, remarks };
     },
   };

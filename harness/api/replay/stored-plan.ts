@@ -67,15 +67,15 @@ function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExte
     throw impossible("This plan ran on servers that Holdfast did not start. Name them with --redis URL.");
   }
   if (plan.topology !== "external" && redis.length > 0) {
-    throw impossible(`This plan starts its own servers (topology ${plan.topology}): leave out --redis.`);
+    throw impossible(`This plan starts its own servers (topology ${plan.topology}): remove --redis.`);
   }
   if (redis.length > 0 && redisBin !== undefined) {
-    throw impossible("--redis uses servers that run already and --redis-bin starts some: give one of the two.");
+    throw impossible("--redis uses existing servers, and --redis-bin starts new ones: use only one of them.");
   }
   const harmful = faultsOf(plan).find(({ name }) => faultNamed(name)?.needsOwnServer)?.name;
   if (redis.length > 0 && !allowFaultsOnExternal && harmful !== undefined) {
     throw impossible(
-      `${harmful} would hurt others on servers that the run does not own. Allow it with --allow-faults-on-external.`,
+      `${harmful} would affect other clients of an external Redis server. Allow it with --allow-faults-on-external.`,
     );
   }
   const nodes = topologyNamed(plan.topology)?.nodes ?? redis.length;
@@ -99,7 +99,7 @@ function refuseWrongFaults(plan: LockPlan): void {
     if (!description)
       throw refused(`The plan has a fault "${fault.name}", which this version of Holdfast does not know.`);
     const [mistake] = mistakesOfFault(fault, description);
-    if (mistake) throw refused(`The fault ${fault.id} (${fault.name}) of the plan is wrong: ${mistake}.`);
+    if (mistake) throw refused(`The fault ${fault.id} (${fault.name}) of the plan is invalid: ${mistake}.`);
     if (!plan.proxied && (awaitsCommand(fault) || networkFaults.some(({ name }) => name === description.name)))
       throw refused(`The fault ${fault.id} (${fault.name}) needs the proxy, but the plan has "proxied": false.`);
   }

@@ -57,7 +57,7 @@ export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Ma
 function findOrdered({ name, sha256 }: SimulationOrder["simulations"][number], cwd: string): NamedSimulation {
   const simulation = findSimulation(name, cwd);
   if (isShipped(name) || (isShared(simulation, cwd) && hashOf(simulation.file) === sha256)) return simulation;
-  const problem = isShared(simulation, cwd) ? "is not the file that the search is about" : `is outside ${cwd}`;
+  const problem = isShared(simulation, cwd) ? "differs from the file that the search tests" : `is outside ${cwd}`;
   throw new UnavailableError(`${simulation.file} ${problem}: start every agent in the same checkout.`, {
     code: "OTHER_MODULE",
   });

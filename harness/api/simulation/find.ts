@@ -46,7 +46,7 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
   if (!statSync(file, { throwIfNoEntry: false })?.isFile()) {
     const hint = /[.]/.test(text) ? "" : didYouMean(text, names);
     throw new UsageError(
-      `There is no simulation "${text}": ${file} is not a file.${hint} \`harness list simulations\` shows the shipped ones.`,
+      `There is no simulation "${text}": ${file} is not a file.${hint} \`harness list simulations\` shows the built-in ones.`,
       {
         code: "NO_FILE",
       },

@@ -20,11 +20,11 @@ export function readAgents({ values, origins }: SimulationOptions): Agents | und
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue, schedules } = values;
   if (!address) {
     const misplaced = (["shards", "agentQueue"] as const).find(isAskedFor);
-    if (misplaced) throw impossible(`--${flagName(misplaced)} is about --agents: add it.`);
+    if (misplaced) throw impossible(`--${flagName(misplaced)} requires --agents.`);
     return undefined;
   }
-  if (values.shard) throw impossible("--agents: it makes the parts itself: leave out --shard.");
-  if (isAskedFor("cores")) throw impossible("--agents: each agent has its own --threads: leave out --cores.");
+  if (values.shard) throw impossible("--agents shards the run automatically: remove --shard.");
+  if (isAskedFor("cores")) throw impossible("--agents: each agent has its own --threads: remove --cores.");
   return { address, queue, shards: Math.min(shards, schedules ?? shards) };
 }
 

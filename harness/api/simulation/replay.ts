@@ -58,10 +58,10 @@ export function simulationReplay(
   const { simulation, known } = readCounterexample(path, cwd);
   const { property, ...schedule } = known;
   if (real && property === NO_BUSY_LOOP)
-    throw impossible("A busy loop is only counted in virtual time. Replay this counterexample without --real.");
+    throw impossible("A busy loop is only detected in virtual time. Replay this counterexample without --real.");
   const isWarm = Boolean(simulation.app?.warm);
   if (isWarm && debugging)
-    throw impossible("A debugger joins only a replay in virtual time. Leave --inspect and --break out.");
+    throw impossible("A debugger can attach only to a replay in virtual time. Remove --inspect and --break.");
   const shown = relative(cwd, path);
   const request = {
     ...output,
@@ -99,11 +99,11 @@ export function simulationReplay(
           Object.assign(struck, { place: same?.place, caller: same?.caller });
         }
         const why = virtual.violation
-          ? `It happens in virtual time. ${describeDifference(schedule.faults)} timeline.txt in the run's folder has this run.`
-          : "It no longer happens in virtual time either.";
+          ? `The violation reproduces in virtual time. ${describeDifference(schedule.faults)} See timeline.txt in the run's folder for this run's events.`
+          : "The violation no longer happens in virtual time either.";
         // Another violation in a real run may come from a slow machine, and does not confirm this one.
         const other = observed.violation?.property === property ? undefined : observed.violation;
-        const before = other ? `The run stopped before, at "${other.property}": ${other.message} ` : "";
+        const before = other ? `The run stopped earlier, at "${other.property}": ${other.message} ` : "";
         const checked = observed.checked.filter((name) => name !== other?.property);
         return judgeReplay(
           schedule,
@@ -118,8 +118,8 @@ export function simulationReplay(
 
 /** Why a real run may lack a violation of virtual time. */
 function describeDifference(faults: readonly CommandFault[]): string {
-  const timing = "Real delays vary, so another run may show it.";
+  const timing = "Real delays vary, so another run may reproduce the violation.";
   return faults.some(({ name }) => SEARCH_FAULTS[name].refusesConnections)
-    ? `${timing} But here, a server that is down accepts a connection and closes it. A real one refuses it, and clients may react otherwise to that.`
+    ? `${timing} In this replay, a server that is down accepts a connection and closes it. A real one refuses it, and clients may react differently.`
     : timing;
 }

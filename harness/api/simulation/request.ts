@@ -44,7 +44,7 @@ export function readShard({
 }): Shard | undefined {
   if (shard && seed === undefined)
     throw impossible(
-      "--shard runs a part of one search, and a part without --seed would belong to another search. Give every part the same --seed.",
+      "--shard requires --seed, so that all shards split the same search. Give every shard the same --seed.",
     );
   return shard;
 }
@@ -66,7 +66,7 @@ export async function makeSimulationRequest(
   const seed = values.seed ?? known?.seed ?? randomInt(2 ** 32);
   const faults = values.faults.filter((name) => name !== "none");
   if (faults.length > 0 && faults.length < values.faults.length)
-    throw impossible("--faults none stands alone: leave it out, or the others.");
+    throw impossible("--faults none cannot be combined with other faults.");
   return {
     ...(await resolveRequest(`explore ${shellQuote(simulation.name)}`, simulationTable, options, context, { seed })),
     simulation,

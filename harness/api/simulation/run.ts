@@ -194,7 +194,7 @@ export function recordExplored(
       const routes = soFar.listRoutes?.();
       const result = { ...unfinished(reason), ...(routes?.length && { routes }) };
       if (!result.isWarm || !stored.counterexample) return result;
-      const warning = `The search is incomplete, and its findings have not yet been repeated on fresh processes. ${reason}`;
+      const warning = `The search is incomplete, and its findings have not yet been reproduced on fresh processes. ${reason}`;
       return { ...result, status: "failed", warnings: [warning], replay: stored.counterexample.replay };
     };
     run.begin(cutShort, { updatesPage: Boolean(request.simulation.app?.warm) });
@@ -253,7 +253,7 @@ export function reasonOf(
     return `"${violated.name}" is violated${where}.`;
   }
   if (open)
-    return mode === "real" ? "It did not happen on real processes and a real Redis." : `"${open.name}" was not tested.`;
+    return mode === "real" ? "The violation did not happen on real processes and a real Redis." : `"${open.name}" was not tested.`;
   if (properties.some(isKnownViolation)) return explainKnownOnly({ properties });
   return mode === "search"
     ? `All checks passed in ${plural(schedules, "schedule")}${limits.length > 0 ? ", apart from the failures listed as not guaranteed" : ""}.`

@@ -68,7 +68,7 @@ function recordSuite(request: SuiteRequest, io: CommandIo): Promise<RecordedRun<
   return recordRun({ kind: "simulation", request, io }, async (run) => {
     const results = members.map(
       (member, index): SuiteMember => ({
-        ...beginResult({ ...member, seed, shard, mode: "search" }, run, "Its search has not begun."),
+        ...beginResult({ ...member, seed, shard, mode: "search" }, run, "The search has not started."),
         folder: `${SUITE_FOLDER}/${index + 1}-${basename(member.simulation.name)
           .replace(/[^\w.-]/g, "-")
           .slice(0, 80)}`,
@@ -102,7 +102,7 @@ async function searchMember(
   const unknown: SimulationResult = {
     ...result,
     status: "unknown",
-    statusReason: "It could not be run.",
+    statusReason: "The simulation could not be run.",
     properties: [{ name: CAN_RUN, state: "not tested", message: messageOf(error) }],
   };
   run.storing(() => folder.writeResult(unknown));

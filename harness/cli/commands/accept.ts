@@ -13,25 +13,25 @@ export const command = defineCommand({
   name: "accept",
   positionals: [runFolderArgument],
   options: {
-    known: { ...knownOptions.known, whenAbsent: `that of the run, or ${KNOWN_FILE}`, summary: "The file to add to" },
+    known: { ...knownOptions.known, whenAbsent: `the file that the run used, or ${KNOWN_FILE}`, summary: "The known-findings file to update" },
     reason: option({ group, type: text("TEXT"), summary: "Why the findings are accepted" }),
     time: option({
       group,
       type: duration(),
-      whenAbsent: "twice that of the run",
-      summary: "For a simulation and app --virtual: processor time to search for the findings behind the first one",
+      whenAbsent: "twice the run's search time",
+      summary: "For a simulation and app --virtual: CPU time to search for further findings that the first one may hide",
     }),
     out,
     config,
     printConfig,
   },
   examples: [
-    { command: "accept", does: "lets the findings of the latest run no longer fail a run" },
+    { command: "accept", does: "accepts the latest run's findings, so that they do not fail later runs" },
     { command: "accept --reason 'The receiver drops repeated mails'", does: "also says why" },
   ],
   async run({ options: { values, origins }, positionals: [named], file }, io) {
     const context = { cwd: io.cwd, file };
-    if (values.known === "none") throw impossible("--known none names no file to add to. Name one, or leave it out.");
+    if (values.known === "none") throw impossible("--known none gives no file to update. Pass a file name, or remove the option.");
     const request = {
       folder: findRunFolder(named, { cwd: io.cwd, out: pathOf(values.out, origins.out, context) }),
       path: pathOf(values.known, origins.known, context),

@@ -22,7 +22,7 @@ export const command = defineCommand({
       group,
       type: redisUrl,
       default: "redis://127.0.0.1:6379",
-      summary: "The Redis of the queue, the same as in --agents of harness converge or explore",
+      summary: "The Redis server that has the work queue. Use the same URL as in --agents of harness converge or explore",
     }),
     agentQueue: agentOptions.agentQueue,
     name: option({ group, type: word, whenAbsent: "host name and process", summary: "Name of the agent in results" }),
@@ -36,13 +36,13 @@ export const command = defineCommand({
       group,
       type: duration(),
       default: "30s",
-      summary: "After this time without an answer, another agent gets the part. All agents need the same value",
+      summary: "Reassign a shard if its agent is unresponsive for this long. All agents need the same value",
     }),
     untilIdle: option({
       group,
       type: duration(),
       whenAbsent: "until a signal",
-      summary: "End when there was nothing to do for this time",
+      summary: "Exit after being idle for this long",
     }),
     config: commonOptions.config,
     printConfig: commonOptions.printConfig,
@@ -50,7 +50,7 @@ export const command = defineCommand({
   },
   examples: [
     { command: "agent --redis redis://127.0.0.1:6379", does: "runs until Ctrl-C" },
-    { command: "agent --until-idle 5m --threads 2", does: "ends when there is nothing left to do" },
+    { command: "agent --until-idle 5m --threads 2", does: "exits when there is nothing left to do" },
   ],
   async run({ options: { values } }, io) {
     const { bullmq, connection } = await openAgentsQueue(values.redis);

@@ -12,7 +12,7 @@ export const command = defineCommand({
   positionals: [
     {
       name: "COMMAND",
-      summary: "After --: the command that starts one worker. With --role, it may be left out",
+      summary: "After --: the command that starts one worker. With --role, it is optional",
       many: true,
     },
   ],
@@ -34,7 +34,7 @@ export const command = defineCommand({
   examples: [
     {
       command: "app --virtual --request 'POST /orders/{id}' --effect 'charged (\\S+)' -- node server.js",
-      does: "checks that a Node service carries out each request once",
+      does: "checks that a Node service processes each request once",
     },
     {
       command: `app --virtual --bullmq invoices --data '{"invoice":"{id}"}' --effect 'sent (\\S+)' -- node worker.js`,
@@ -42,7 +42,7 @@ export const command = defineCommand({
     },
     {
       command: "app --tests 'pytest tests/api' -- python server.py",
-      does: "finds races between the requests of your API tests, in any language. With PostgreSQL, add --postgres",
+      does: "finds race conditions between the requests of your API tests, in any language. With PostgreSQL, add --postgres",
     },
     {
       command: "app --virtual --due '0 3 * * *' --effect 'sent report' -- node cron.js",

@@ -20,7 +20,7 @@ export const command = defineCommand({
   positionals: [
     {
       name: "NAME",
-      summary: "Names of benchmarks, or the first parts of names, such as lock or crdt/document. Default: all",
+      summary: "Names of benchmarks, or name prefixes, such as lock or crdt/document. Default: all",
       many: true,
     },
   ],

@@ -75,10 +75,10 @@ function runToCheck(named: string | undefined, { out: folder, io }: { out: strin
   const other = newestOf(resolve(io.cwd, folder), hasHistory);
   const what = `${basename(found)} is a run of kind ${kind}, which has no history to check`;
   if (named !== undefined || other === undefined) {
-    const next = other === undefined ? "Make a run that has one with harness lock" : `Name another, such as ${other}`;
+    const next = other === undefined ? "Run harness lock to record one" : `Name another, such as ${other}`;
     throw new UsageError(`${what}. ${next}.`, { code: "NO_HISTORY" });
   }
-  io.stderr(`${what}. So this checks ${basename(other)}, the newest run that has one.\n`);
+  io.stderr(`${what}. Checking ${basename(other)}, the newest run that has one.\n`);
   return other;
 }
 
@@ -86,7 +86,7 @@ function refuseRunInParts(folder: string): void {
   const stored = readResult(folder);
   if (stored.kind !== "lock" || ((stored.parts?.done ?? 1) === 1 && !stored.sweep)) return;
   throw impossible(
-    `${basename(folder)} has the history of one part only. A new result would lose the figures of the other parts. Leave out --write.`,
+    `${basename(folder)} has the history of one part only. Overwriting the result would lose the figures of the other parts. Remove --write.`,
   );
 }
 
@@ -98,7 +98,7 @@ async function recheckAny(
 ): Promise<AppResult | LockResult | MatrixResult> {
   const stored = readResult(folder);
   if (checks && stored.kind !== "lock")
-    throw impossible(`--check is for runs of a lock, and this is of kind ${stored.kind}.`);
+    throw impossible(`--check applies only to lock runs, but this run is of kind ${stored.kind}.`);
   if (stored.kind === "matrix") return await recheckMatrix(folder, stored);
   if (stored.kind === "app") {
     const plan = readStoredPlan(join(folder, PLAN_FILE), "app", (value) => appPlanSchema.parse(value));

@@ -41,10 +41,10 @@ export const command = defineCommand({
     color: flag({ group, default: "true", summary: "No colours (NO_COLOR and FORCE_COLOR count too)" }),
   },
   examples: [
-    { command: "doctor", does: "checks this machine; fetches a private Redis if there is none" },
+    { command: "doctor", does: "checks this machine; downloads a private copy of Redis if there is none" },
     {
       command: "doctor --redis redis://127.0.0.1:6379",
-      does: "also checks your server, and looks for keys of killed runs",
+      does: "also checks your server, and looks for keys left by killed runs",
     },
     { command: "doctor --json", does: "prints the same as JSON" },
   ],
@@ -74,7 +74,7 @@ function refuseUnknownRuns(runs: readonly string[], redis: readonly NodeAddress[
   const unknown = runs.find((run) => !isRunName(run));
   if (unknown !== undefined) {
     throw new UsageError(
-      `--remove-keys-of ${unknown}: this is not the name of a run. A name is like lock-20260131T120005Z-3f9a1c. harness doctor --redis URL lists the runs that left keys.`,
+      `--remove-keys-of ${unknown}: this is not the name of a run. A run name looks like lock-20260131T120005Z-3f9a1c. harness doctor --redis URL lists the runs that left keys.`,
       { code: "BAD_VALUE" },
     );
   }
@@ -122,7 +122,7 @@ async function examineExternal(
       if (search.runs.length === 0) {
         const none = search.isWhole
           ? "no keys of earlier runs"
-          : `no keys of earlier runs among those seen in ${SEARCH_LIMIT_MS / 1000} s`;
+          : `no keys of earlier runs among those scanned in ${SEARCH_LIMIT_MS / 1000} s`;
         return { topic: "server", state: "fine", text: [...said, none].join("; "), facts };
       }
       return { topic: "server", state: "mind", text: `${said.join("; ")}\n${leftoversText(search)}`, facts };
@@ -138,9 +138,9 @@ function leftoversText({ runs, isWhole }: LeftoverSearch): string {
   const shown = runs.slice(0, MAX_SHOWN);
   const more = runs.length - shown.length;
   const total = runs.reduce((sum, { keys }) => sum + keys, 0);
-  const seen = isWhole ? "" : ` (as far as was seen in ${SEARCH_LIMIT_MS / 1000} s)`;
+  const seen = isWhole ? "" : ` (among the keys scanned in ${SEARCH_LIMIT_MS / 1000} s)`;
   return [
-    `${keysOf(total)} of ${runs.length === 1 ? "a run that was killed, or still goes on" : `${runs.length} runs that were killed, or still go on`}${seen}:`,
+    `${keysOf(total)} of ${runs.length === 1 ? "a run that was killed, or is still running" : `${runs.length} runs that were killed, or are still running`}${seen}:`,
     ...shown.map(({ run, keys }) => `  ${run}  ${keysOf(keys)}`),
     ...(more > 0 ? [`  and ${more} more`] : []),
     `If ${runs.length === 1 ? "it is" : "they are"} over: harness doctor --redis URL ${shown.map(({ run }) => `--remove-keys-of ${run}`).join(" ")}`,
@@ -172,7 +172,7 @@ function examineMachine(): DoctorFinding {
   return {
     topic: "machine",
     state: tight ? "mind" : "fine",
-    text: tight ? `${text}: four workers and two Redis servers will get into each other's way` : text,
+    text: tight ? `${text}: four workers and two Redis servers will compete for CPU` : text,
     facts: { cores, freeMb, platform: process.platform },
   };
 }
@@ -182,7 +182,7 @@ export async function examinePorts(mayUse: (host: string) => Promise<void> = lis
   try {
     await mayUse("127.0.0.1");
   } catch (error) {
-    return { topic: "ports", state: "missing", text: `no port of 127.0.0.1 can be listened on: ${messageOf(error)}` };
+    return { topic: "ports", state: "missing", text: `cannot listen on any port of 127.0.0.1: ${messageOf(error)}` };
   }
   try {
     await mayUse("127.0.1.2");
@@ -192,8 +192,8 @@ export async function examinePorts(mayUse: (host: string) => Promise<void> = lis
       topic: "ports",
       state: "mind",
       text:
-        `free ports on 127.0.0.1, but not on 127.0.1.2 (${messageOf(error)}): workers are told apart by ports of their own, ` +
-        "and faults on the connections of replicas and sentinels, such as redis-failover, are refused",
+        `free ports on 127.0.0.1, but not on 127.0.1.2 (${messageOf(error)}): workers are identified by separate ports, ` +
+        "and faults on the connections of replicas and sentinels, such as redis-failover, are unavailable",
     };
   }
 }

@@ -10,7 +10,7 @@ export const command = defineCommand({
     {
       name: "FILE",
       summary:
-        "Simulations: files, names of shipped ones, or folders and patterns with *.sim.* files. Default: test --lock",
+        "Simulations: files, names of built-in ones, or folders and patterns with *.sim.* files. Default: test --lock",
       many: true,
     },
   ],
@@ -18,7 +18,7 @@ export const command = defineCommand({
   examples: [
     { command: "explore --lock ./my-lock.ts", does: "tests your lock for ten seconds" },
     { command: "explore --lock redlock-5 --time 1m", does: "tests a library for one minute" },
-    { command: "explore broken/rate-limiter", does: "finds the bug in a shipped simulation" },
+    { command: "explore broken/rate-limiter", does: "finds the bug in a built-in simulation" },
   ],
   async run({ options, positionals, file }, io) {
     if (positionals.length > 0) {

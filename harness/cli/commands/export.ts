@@ -76,7 +76,7 @@ const isOfHistory = (format: (typeof formats)[number]): format is ExportFormat =
 async function readWholeHistory(folder: string, io: CommandIo): Promise<WholeHistory> {
   const { armRounds, header, torn } = await readHistoryOfAnyVersion(folder);
   for (const { file, line } of torn)
-    io.stderr(`The last line of ${file} (line ${line}) is incomplete, and is left out.\n`);
+    io.stderr(`The last line of ${file} (line ${line}) is incomplete, and was skipped.\n`);
   return { header, events: armRounds.flatMap((armRound) => armRound.events) };
 }
 

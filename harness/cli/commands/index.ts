@@ -17,31 +17,31 @@ const loaded = async (module: Promise<{ command: unknown }>): Promise<Command> =
 export const commandIndex: readonly CommandEntry[] = [
   {
     name: "app",
-    summary: "Does your service, worker or cron job survive faults and races? Runs it unchanged",
+    summary: "Tests your unmodified service, worker or cron job for race conditions and fault tolerance",
     group: "Run",
     load: () => loaded(import("./app.ts")),
   },
   {
     name: "lock",
-    summary: "Does a lock hold? Runs the same jobs with and without the lock, under the same faults",
+    summary: "Tests and benchmarks a Redis lock: runs the same jobs with and without it, under the same faults",
     group: "Run",
     load: () => loaded(import("./lock.ts")),
   },
   {
     name: "matrix",
-    summary: "Which lock holds in which case? Makes a table, with the evidence for each mistake",
+    summary: "Tests several locks against several failure cases, and prints a table with evidence for each failure",
     group: "Run",
     load: () => loaded(import("./matrix.ts")),
   },
   {
     name: "explore",
-    summary: "What breaks a lock, or any code on Redis? Searches schedules in virtual time, without a server",
+    summary: "Searches for fault schedules that break a lock or other Redis code, in virtual time and without a server",
     group: "Run",
     load: () => loaded(import("./explore.ts")),
   },
   {
     name: "converge",
-    summary: "Do replicas end up with the same, right data? Runs thousands of schedules, and checks each step",
+    summary: "Tests whether replicas converge to the same, correct data, across thousands of schedules",
     group: "Run",
     load: () => loaded(import("./converge.ts")),
   },
@@ -53,14 +53,14 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "compare",
-    summary: "Compares two results, or runs two configurations or builds in turns",
+    summary: "Compares two results, or runs two configurations or builds interleaved",
     group: "Run",
     load: () => loaded(import("./compare.ts")),
   },
   {
     name: "agent",
     summary:
-      "Takes parts of convergence runs and of simulations from a queue, and runs them. Any number of machines can help",
+      "Runs shards of converge runs and simulations from a shared queue, on any number of machines",
     group: "Run",
     load: () => loaded(import("./agent.ts")),
   },
@@ -90,13 +90,13 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "accept",
-    summary: "Writes the findings of a run into a file, so that only new ones fail later runs",
+    summary: "Records a run's findings as known, so that only new findings fail later runs",
     group: "Look",
     load: () => loaded(import("./accept.ts")),
   },
   {
     name: "report",
-    summary: "Makes the reports of stored runs again",
+    summary: "Regenerates the reports of stored runs",
     group: "Look",
     load: () => loaded(import("./report.ts")),
   },
@@ -108,7 +108,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "merge",
-    summary: "Joins the results of several machines (--shard) into one",
+    summary: "Merges the results of several machines (--shard) into one",
     group: "Look",
     load: () => loaded(import("./merge.ts")),
   },

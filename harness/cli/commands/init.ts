@@ -22,24 +22,24 @@ export const command = defineCommand({
     {
       name: "SIMULATION",
       summary:
-        "Write this shipped simulation, and nothing else. `scenario` is a service with a race, and its scenario. A language is a lock in it, and its bridge",
+        "Write only this example: a built-in simulation, `scenario` (a service with a race condition, and its scenario), or a language (a lock in that language, and its bridge)",
       choices: [...simulationRegistry.map(({ name }) => name), "scenario", ...languages],
     },
   ],
   options: {
     dir: option({ group, type: text("DIR"), default: ".", summary: "Folder to write to" }),
-    fromApp: flag({ group, summary: "Write the latest run of harness app as a simulation, and nothing else" }),
+    fromApp: flag({ group, summary: "Write only a simulation, based on the latest run of harness app" }),
     ci: flag({
       group,
-      summary: "Write a workflow for GitHub that repeats your latest runs and compares base and head, and nothing else",
+      summary: "Write only a GitHub Actions workflow that repeats your latest runs and compares base and head",
     }),
     force: flag({ group, summary: "Replace existing files" }),
   },
   examples: [
     { command: "init", does: "writes into this folder; existing files do not change" },
     { command: "init --dir locks-under-test", does: "into another" },
-    { command: "init rate-limiter", does: "writes a simulation and its program, to begin your own with" },
-    { command: "init scenario", does: "writes a small service with a race, and its scenario" },
+    { command: "init rate-limiter", does: "writes a simulation and its program, as a template for your own" },
+    { command: "init scenario", does: "writes a small service with a race condition, and its scenario" },
     { command: "init python", does: "writes a lock in Python, and the bridge that runs it" },
   ],
   async run({ options: { values, origins }, positionals: [simulation] }, io) {
@@ -73,7 +73,7 @@ export const command = defineCommand({
     })) {
       if (!files.some(({ contents }) => contents.includes(`from "${name}"`))) continue;
       if (canResolve(name, folder) && isNamed(name, folder)) continue;
-      io.stdout(`\nThe examples import ${name}, which this package does not name: npm i -D ${source}\n`);
+      io.stdout(`\nThe examples import ${name}, which is not in your package.json: npm i -D ${source}\n`);
     }
     if (values.fromApp)
       io.stdout(`\nNext: npx harness explore ${shellQuote(`./${relative(io.cwd, join(folder, files[0]!.path))}`)}\n`);
@@ -96,7 +96,7 @@ export const command = defineCommand({
     }
     io.stdout("\nNext: npx harness lock, and npx harness converge\n");
     if (application !== undefined) {
-      io.stdout(`Your package has workers of a queue. Can they do a job twice? ${application}\n`);
+      io.stdout(`Your package has queue workers. To test whether they can run a job twice: ${application}\n`);
     }
     return 0;
   },
@@ -104,7 +104,7 @@ export const command = defineCommand({
 
 const noRun = (commands: string, cwd: string): UsageError =>
   new UsageError(
-    `There is no run of ${commands} in ${cwd} yet, from which to take the options. Make one without --out, such as: npx harness app --virtual --request 'GET /' -- npm start`,
+    `There is no run of ${commands} in ${cwd} yet, so there are no options to copy. Create one without --out, such as: npx harness app --virtual --request 'GET /' -- npm start`,
     { code: "NO_RUN" },
   );
 

@@ -19,7 +19,7 @@ export const command = defineCommand({
     },
   ],
   options: {
-    step: flag({ group, summary: "Wait for Enter after each step. q ends it" }),
+    step: flag({ group, summary: "Wait for Enter after each step. Press q to quit" }),
     json: flag({ group, summary: "One JSON document" }),
     color: flag({ group, default: "true", summary: "No colours (NO_COLOR and FORCE_COLOR count too)" }),
   },

@@ -53,7 +53,7 @@ const listings: Readonly<Record<string, Listing>> = {
     load: async () => (await import("../../redis/topologies/shapes.ts")).topologies,
   },
   checks: {
-    summary: "Checks that a history goes through",
+    summary: "Checks that are applied to a run's history",
     load: async () => (await import("../../lock/checks/registry.ts")).checkRegistry,
     text: (checks, width) => (checks as readonly Check[]).flatMap((check) => [...checkText(check, width), ""]),
   },
@@ -153,8 +153,8 @@ function faultTexts(faults: readonly FaultDescription[], width: number): string[
 }
 
 export const machineNeeds: Readonly<Record<MachineNeed, string>> = {
-  faketime: "takes libfaketime, which is fetched on Debian and Ubuntu",
-  "small-disk": "takes root, to mount a small disk",
+  faketime: "requires libfaketime, which is downloaded on Debian and Ubuntu",
+  "small-disk": "requires root, to mount a small disk",
 };
 
 function faultText(fault: FaultDescription, width: number): string[] {
@@ -164,7 +164,7 @@ function faultText(fault: FaultDescription, width: number): string[] {
     `target: ${targets.join(" or ")}`,
     lasts ? "lasts" : "happens at one instant",
     ...(topologies ? [`takes --topology ${topologies.join(" or ")}`] : []),
-    ...(needsOwnServer ? ["only on servers that the run owns"] : []),
+    ...(needsOwnServer ? ["only on servers that the run starts itself"] : []),
     ...(needs === undefined ? [] : [machineNeeds[needs]]),
   ];
   const rows = Object.entries(parameters).map(([key, parameter]): [string, string] => {

@@ -13,13 +13,13 @@ export const command = defineCommand({
     { command: "lock --workers 4 --rate 1200", does: "tests the default lock, in about a minute" },
     {
       command: "lock --ttl 500ms --job-time 'constant(3s)' --duration 15s",
-      does: "jobs take longer than the lock lasts: see how it fails",
+      does: "shows how a lock fails when jobs outlast its TTL",
     },
     {
       command: "lock --jitter 50ms --pause 1s --clock-offset 1m --dry-run",
-      does: "prints the plan for other sizes of the default faults",
+      does: "prints the plan with different settings for the default faults",
     },
-    { command: "lock --sweep rate", does: "finds the highest rate that is held, with and without the lock" },
+    { command: "lock --sweep rate", does: "finds the highest sustained rate, with and without the lock" },
     {
       command: "lock --faults 'redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)' --dry-run",
       does: "prints the plan for faults that you choose, and starts nothing",

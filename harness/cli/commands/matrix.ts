@@ -7,12 +7,12 @@ export const command = defineCommand({
   name: "matrix",
   options: matrixTable,
   examples: [
-    { command: "matrix --lock set-nx --lock redlock-5", does: "tests two locks in every case that fits them" },
+    { command: "matrix --lock set-nx --lock redlock-5", does: "tests two locks in every case that applies to them" },
     {
       command: "matrix --lock set-nx --lock set-nx-fenced --scenario slow-job --scenario pause-after-grant",
       does: "shows what a fencing token prevents",
     },
-    { command: "matrix --self-test", does: "tests the checks with broken and sound locks" },
+    { command: "matrix --self-test", does: "tests the checks with broken and correct locks" },
     { command: "matrix --resume harness-results/latest", does: "runs the missing cells of an interrupted matrix" },
   ],
   async run({ options, file }, io) {

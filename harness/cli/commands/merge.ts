@@ -9,7 +9,7 @@ export const command = defineCommand({
   positionals: [
     {
       name: "DIR",
-      summary: "The run folders of all parts, or folders that contain them",
+      summary: "The run folders of all shards, or folders that contain them",
       required: true,
       many: true,
     },
@@ -18,9 +18,9 @@ export const command = defineCommand({
   examples: [
     {
       command: "merge part-1 part-2 part-3",
-      does: "joins three parts that ran with --shard 1/3 to 3/3 and the same --seed",
+      does: "merges three shards that ran with --shard 1/3 to 3/3 and the same --seed",
     },
-    { command: "merge artifacts --reporter terminal,markdown", does: "joins all parts below a folder" },
+    { command: "merge artifacts --reporter terminal,markdown", does: "merges all shards under a folder" },
   ],
   async run({ options, positionals, file }, io) {
     const inputs = readMergeInputs(positionals, io.cwd);

@@ -9,7 +9,7 @@ const group = "Proxy";
 
 export const command = defineCommand({
   name: "proxy",
-  note: "If npx or an npm script started it, it ends with them. Start it with setsid if it should stay.",
+  note: "If started by npx or an npm script, the proxy exits when its parent does. Use setsid to keep it running.",
   untilSignal: true,
   options: {
     host: option({ group, type: text("HOST"), default: "127.0.0.1", summary: "Address of the API" }),
@@ -24,8 +24,8 @@ export const command = defineCommand({
       type: text("FILE"),
       summary: "File with the proxies to start, in the format of Toxiproxy's -config",
     }),
-    seed: option({ group, type: seed, default: "1", summary: "Seed of everything random in the faults" }),
-    anyAddress: flag({ group, summary: "Allow proxies to listen on other addresses than loopback" }),
+    seed: option({ group, type: seed, default: "1", summary: "Random seed for the faults" }),
+    anyAddress: flag({ group, summary: "Allow proxies to listen on non-loopback addresses" }),
     quiet: commonOptions.quiet,
   },
   examples: [
@@ -40,7 +40,7 @@ export const command = defineCommand({
       const server = await runProxyServer({ supervisor, host, port, seed: chosen, anyAddress, config });
       io.stdout(`${server.url}\n`);
       for (const { name, listen, upstream } of server.proxies) io.stdout(`${name}  ${listen} -> ${upstream}\n`);
-      if (!values.quiet) io.stderr("Listening. Ctrl-C ends it.\n");
+      if (!values.quiet) io.stderr("Listening. Press Ctrl-C to stop.\n");
       const died = await Promise.race([server.died, aborted(io.signal)]);
       await server.close();
       if (died) throw died;

@@ -42,7 +42,7 @@ export const command = defineCommand({
   ],
   async run({ options: { values } }, io) {
     const { join, slots, name, wait, quiet } = values;
-    if (join === undefined) throw new UsageError("harness worker needs to know which run: --join HOST:PORT.");
+    if (join === undefined) throw new UsageError("harness worker needs the address of a run: --join HOST:PORT.");
     if (values.joinToken === undefined) {
       throw new UsageError("The token is missing. The run printed it. Set it in the variable HARNESS_JOIN_TOKEN.");
     }

@@ -35,7 +35,7 @@ export function makeSimulationFile({ options, command }: GivenToApp, cwd: string
 
 export default defineSimulation(
   async (sim) => {
-    // Stand-ins for other services go here: sim.service("pay.example", () => Response.json({ ok: true }));
+    // Stubs for other services go here: sim.service("pay.example", () => Response.json({ ok: true }));
 
     // This starts the program, gives it work under faults, and judges it as harness app does.
     await simulateApp(sim, {

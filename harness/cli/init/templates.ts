@@ -11,7 +11,7 @@ export interface Template {
 
 const configuration = `import { defineConfig } from "holdfast";
 
-// If an option is set in several places, a flag counts first, then a HARNESS_* variable, then this file.
+// If an option is set in several places, a flag takes precedence, then a HARNESS_* variable, then this file.
 // \`harness lock --print-config\` shows every value and where it comes from.
 export default defineConfig({
   lock: {

@@ -122,7 +122,7 @@ function listCompareSteps(subjects: readonly Subject[], { folder, install, build
       runHarness(subject.compared ?? subject.gate, `--reporter terminal,html --out "$out/${side}"`, subject);
     return script(
       `out="$PWD/harness-results/${subject.id}"`,
-      "# A side may fail. The comparison decides.",
+      "# Either run may fail. The comparison sets the exit code.",
       `(cd ${inBase(folder)} && ${runSide("base")}) || true`,
       `${runSide("head")} || true`,
       'cp "$out/head/latest/report.html" "$out/head.html"',

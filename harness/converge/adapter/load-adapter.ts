@@ -40,7 +40,7 @@ async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAda
     try {
       const created = Promise.resolve(create(ref.options ?? {}, source));
       const adapter = await withinTime(CREATE_LIMIT_MS, created, () => {
-        throw new Error(`its promise was still open after ${CREATE_LIMIT_MS / 1_000} s`);
+        throw new Error(`its promise was still pending after ${CREATE_LIMIT_MS / 1_000} s`);
       });
       return isApplication ? ((await adaptApplication(adapter, ref)) as CrdtAdapter) : checkAdapter(adapter, ref.path);
     } catch (error) {
@@ -245,16 +245,16 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
       if (typeof verdict === "string") problems.push(verdict);
     }
     if (parsed.data.server && parsed.data.encodings.some(({ kind }) => kind === "operations")) {
-      problems.push('encodings: of kind "operations" go to all, and a client tells its server alone');
+      problems.push('encodings: the kind "operations" is broadcast to all replicas, but a client sends only to its server');
     }
     if (parsed.data.writesLate && !parsed.data.server)
-      problems.push("writesLate: is about a server, so add server: true");
+      problems.push("writesLate: requires a server, so add server: true");
     for (const field of parsed.data.fields) {
       if (repeats(field as Field))
-        problems.push(`fields.${field.name}.fresh: gives equal values, and all must be different`);
+        problems.push(`fields.${field.name}.fresh: returns duplicate values, but they must be unique`);
     }
     if (parsed.data.fields.length === 0 && (parsed.data.operations ?? []).length === 0) {
-      problems.push("it has neither fields nor operations of its own, so that there is nothing to do with it");
+      problems.push("it declares no fields and no operations, so there is nothing to test");
     }
   }
   if (parsed.success && problems.length === 0) {
@@ -267,7 +267,7 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
   }
   const got = typeof adapter === "object" && adapter !== null ? "" : ` (it gave ${show(adapter)})`;
   throw new UsageError(
-    `${where} gives no CRDT adapter${got}:\n${problems.map((problem) => `  - ${problem}`).join("\n")}\nSee CrdtAdapter in holdfast's types.`,
+    `${where} does not export a valid CRDT adapter${got}:\n${problems.map((problem) => `  - ${problem}`).join("\n")}\nSee CrdtAdapter in holdfast's types.`,
     { code: "BAD_ADAPTER" },
   );
 }

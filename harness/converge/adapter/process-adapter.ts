@@ -43,7 +43,7 @@ export interface ProcessAdapterOptions {
  * @throws UsageError when the process does not say what it is
  */
 export function processAdapter({ command, cwd }: ProcessAdapterOptions): CrdtAdapter {
-  if (command.length === 0) throw new UsageError("A process for replicas needs a command.", { code: "BAD_ADAPTER" });
+  if (command.length === 0) throw new UsageError("A replica process needs a command.", { code: "BAD_ADAPTER" });
   const line = new Line(command, cwd);
   const [answer] = line.ask([["hello"]]);
   const { adapter, can } = readDeclaration(answer, command.join(" "));
@@ -84,7 +84,7 @@ function readDeclaration(answer: unknown, command: string): Declaration {
   const parsed = declarationSchema.safeParse(answer);
   if (!parsed.success) {
     const problems = parsed.error.issues.map(({ path, message }) => `${path.join(".") || "it"}: ${message}`).join("; ");
-    throw new UsageError(`The replicas' process (${command}) does not say what it is: ${problems}.`, {
+    throw new UsageError(`The replicas' process (${command}) sent an invalid description: ${problems}.`, {
       code: "BAD_ADAPTER",
     });
   }
@@ -317,7 +317,7 @@ function makePipes(...paths: readonly string[]): void {
     execFileSync("mkfifo", ["-m", "600", ...paths]);
   } catch (error) {
     throw new UnavailableError(
-      `Replicas in another process need named pipes, and mkfifo did not make any: ${messageOf(error)}`,
+      `Replicas in another process need named pipes, but mkfifo failed: ${messageOf(error)}`,
       { code: "NO_PIPES", cause: error },
     );
   }

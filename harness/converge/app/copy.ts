@@ -14,7 +14,7 @@ function copy(value: unknown, usesJson: boolean, depth: number, ancestors: Set<u
   if (depth < CYCLE_CHECK_DEPTH) return copyObject(value, usesJson, depth + 1, undefined);
   const path = ancestors ?? new Set();
   if (path.has(value))
-    throw new TypeError("the value refers to itself. A view, a message and a save must be plain data");
+    throw new TypeError("the value has a circular reference. A view, a message and a saved state must be plain data");
   const copied = copyObject(value, usesJson, depth + 1, path.add(value));
   path.delete(value);
   return copied;

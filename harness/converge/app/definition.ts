@@ -72,7 +72,7 @@ type Problem = [member: string, problem: string];
 
 function findShapeProblem(given: unknown): Problem | undefined {
   if (typeof given !== "object" || given === null)
-    return ["defineReplicas", `defineReplicas needs an object with create, actions and view, and got ${show(given)}.`];
+    return ["defineReplicas", `defineReplicas needs an object with create, actions and view, but got ${show(given)}.`];
   const known = Object.keys(definitionSchema.shape);
   const unknown = Object.keys(given).find((key) => !known.includes(key));
   if (unknown !== undefined) {
@@ -108,7 +108,7 @@ function findSyncProblem(definition: ReplicasDefinition): Problem | undefined {
     if (definition[member] && !definition[partner]) return [member, `\`${member}\` needs \`${partner}\` beside it.`];
   }
   if (definition.network?.repeatsRequests && !definition.server)
-    return ["repeatsRequests", "`repeatsRequests` needs a `server`. Messages of `send` arrive twice without it."];
+    return ["repeatsRequests", "`repeatsRequests` needs a `server`. Messages from `send` are duplicated even without this option."];
   // `server` and `receive` can be combined, because a server may push messages to its clients.
   const own = definition.server ? "server" : "receive";
   const [way, other] = (["yjs", "automerge", "loro", "state", own] as const).filter((member) => definition[member]);
@@ -119,7 +119,7 @@ function findSyncProblem(definition: ReplicasDefinition): Problem | undefined {
     ];
   if (other !== undefined) return [other, `\`${way}\` and \`${other}\` are two ways to sync. Keep one.`];
   return definition.sync && way !== own
-    ? ["sync", `With \`${way}\`, Holdfast syncs the replicas itself. Leave out \`sync\`.`]
+    ? ["sync", `With \`${way}\`, Holdfast syncs the replicas itself. Remove \`sync\`.`]
     : undefined;
 }
 
@@ -144,7 +144,7 @@ export async function adaptApplication(
   const { network = {}, sync, server } = definition;
   const refuse = (): never => {
     throw new UsageError(
-      `${name} uses defineReplicas, and these steps are those of an adapter. Search again with harness converge.`,
+      `${name} uses defineReplicas, but these steps were recorded with an adapter. Search again with harness converge.`,
       { code: "STALE_COUNTEREXAMPLE" },
     );
   };

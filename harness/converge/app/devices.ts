@@ -95,7 +95,7 @@ export class Devices implements DeviceHost {
       from ? definition[from.member]!(from.saved, context) : definition[maker]!(context),
     );
     if (Object(device.app) !== device.app)
-      throw definitionError(path, member, `${member}() must return an object, and it returned ${show(device.app)}.`);
+      throw definitionError(path, member, `${member}() must return an object, but it returned ${show(device.app)}.`);
     device.isUp = true;
     if (transfer?.prepare && !this.application.profile)
       await this.callAndWait(device, transfer.member, () => transfer.prepare!(device.app));
@@ -275,7 +275,7 @@ export class Devices implements DeviceHost {
       throw definitionError(
         this.application.path,
         "server",
-        `A client gives api.${name}() a function, which no network carries. Let the server call \`send\`, and add \`receive\`.`,
+        `A client gives api.${name}() a function, which cannot be sent over a network. Let the server call \`send\`, and add \`receive\`.`,
       );
     // If the network duplicates a request, the client receives only the response to the first copy.
     const isCopy = request.hasArrived === true;
@@ -317,7 +317,7 @@ export class Devices implements DeviceHost {
   private send(device: Device, message: unknown, to: unknown): void {
     const { world } = this;
     if (!this.application.definition.receive)
-      throw new TypeError("send() needs a member `receive`, which takes the message");
+      throw new TypeError("send() needs a `receive` function to handle the message");
     if (this.isCutOff(device)) return;
     const payload: Payload = { kind: "message", body: copyMessage(message) };
     // When `send` is used as an event listener, its second argument can be anything. Only a string is treated as a receiver.
@@ -326,7 +326,7 @@ export class Devices implements DeviceHost {
       nameReplica(index, world),
     );
     if (!isForAll && !ids.includes(to))
-      throw new TypeError(`send() got the receiver ${show(to)}, and the ids are ${ids.join(", ")}`);
+      throw new TypeError(`send() got the unknown receiver ${show(to)}; the valid ids are ${ids.join(", ")}`);
     if (isForAll) this.broadcasts.push([device.index, payload]);
     else this.hasAddressedMessages = true;
     for (const [index, id] of ids.entries()) {

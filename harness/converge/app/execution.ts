@@ -146,7 +146,7 @@ export class Execution {
       case "restart":
         return this.restart(this.find(step.region));
       default:
-        return this.refuse("it is a step of an adapter, and the file uses defineReplicas");
+        return this.refuse("it was recorded with an adapter, but the file uses defineReplicas");
     }
   }
 

@@ -15,13 +15,13 @@ export function describeApplication({ adapter, hasServer, fifo, causal, survives
   ];
   const leftOut = [
     !save && "restarts (add save and load)",
-    !check && !checkAtRest && "rules of your own for views on which all agree (add check or checkAtRest)",
+    !check && !checkAtRest && "your own invariants on converged views (add check or checkAtRest)",
     hasServer && !saveServer && "restarts of the server (add saveServer and loadServer)",
     saveServer && !restoreServer && "a server that is restored from a backup (add restoreServer)",
-    hasServer && !network?.repeatsRequests && "requests that the network repeats (network.repeatsRequests)",
+    hasServer && !network?.repeatsRequests && "duplicated requests (network.repeatsRequests)",
     receive && !losesMessages && network?.survivesLoss === undefined && "lost messages (add sync)",
     maxClockSkewMs !== undefined && `clocks that differ by more than ${maxClockSkewMs} ms (maxClockSkewMs)`,
-    syncChangesView && "what a sync does to the view of the only writer (syncChangesView)",
+    syncChangesView && "whether a sync changes the only writer's view (syncChangesView)",
   ];
   return {
     actions,

@@ -37,7 +37,7 @@ export async function checkFinalState(execution: Execution): Promise<void> {
   world.cuts = 0;
   for (const { clock } of world.regions) clock.ms = world.latestMs;
   if (stepLog) stepLog.isFinal = true;
-  stepLog?.beginExchange("the final exchange begins: all sync without faults, until nothing changes");
+  stepLog?.beginExchange("the final exchange begins: all replicas sync without faults, until nothing changes");
   const exchange = new FullSync(execution);
   const healedAtMs = devices.all[0]!.process.wallMs();
   const hadDiffered = !agree(devices.replicas);
@@ -81,7 +81,7 @@ async function checkAtRest({ devices, world, history }: Execution): Promise<void
 export async function performFullSync(execution: Execution, step: RecordedStep): Promise<true> {
   const { stepLog, time, replicas } = execution.devices;
   execution.beginStep(step);
-  stepLog?.beginExchange("all sync without faults, until nothing changes");
+  stepLog?.beginExchange("all replicas sync without faults, until nothing changes");
   const hasAgreed = await syncUntilIdle(execution);
   if (stepLog) stepLog.isExchanging = false;
   if (hasAgreed) execution.history.recordFullSync(replicas[0]!.view, time.listTimers().length > 0);
@@ -119,7 +119,7 @@ export async function syncUntilViewsAgree(
 }
 
 /** Thrown to abandon a mid-schedule sync that never becomes idle. Only the final sync reports that as a failure. */
-const NEVER_IDLE = new Error("The replicas do not come to rest");
+const NEVER_IDLE = new Error("The replicas never become idle");
 /** A mid-schedule sync gives up on diverged views after this many rounds without a change. */
 const MIDWAY_ROUNDS = 3;
 
@@ -293,7 +293,7 @@ class FullSync {
     const perRound = MESSAGES_PER_ROUND * all.length ** 2;
     for (let count = 0, idle = 0; mail.inFlightCount > 0 && idle < waiting + IDLE_POLLS * all.length; count++) {
       if (this.exceedsRoundLimit(Math.max(count / perRound, mail.inFlightCount / all.length ** 2) - waiting))
-        this.failAsNeverIdle(`${count} messages have arrived, and each leads to another`);
+        this.failAsNeverIdle(`${count} messages have arrived, and each triggers another`);
       const message = mail.inFlight[0]!;
       const { body, request } = network.open(message);
       const before = seen.size + execution.changes;
@@ -318,7 +318,7 @@ class FullSync {
     const { execution } = this;
     if (this.when === "midway") throw NEVER_IDLE;
     execution.isIdle = true;
-    execution.world.fail("NO-QUIESCENCE", execution.devices.replicas[0]!.index, "the replicas come to rest", actual);
+    execution.world.fail("NO-QUIESCENCE", execution.devices.replicas[0]!.index, "the replicas become idle", actual);
     throw SCHEDULE_FAILED;
   }
 }

@@ -47,7 +47,7 @@ async function checkSequentialHistory(execution: Execution): Promise<void> {
     world.coverage.noteLimit({ kind: "restore", actions: records.length, example });
     return;
   }
-  const sentence = `as in a calm run of the same actions, ${showBeside(expected, view)}`;
+  const sentence = `as in the sequential baseline of the same actions, ${showBeside(expected, view)}`;
   world.fail("CALM-RUN", index, sentence, showBeside(view, expected));
 }
 

@@ -111,7 +111,7 @@ function report(
     Array.isArray(losesNoUpdate) ? losesNoUpdate.includes(step.name) : losesNoUpdate,
   );
   if (forbidden) {
-    const expected = `${forbidden.device.id}'s ${forbidden.choices.describe()} counts, as it does in turn: ${sequentialViews}`;
+    const expected = `${forbidden.device.id}'s ${forbidden.choices.describe()} takes effect, as it does sequentially: ${sequentialViews}`;
     world.fail("CONCURRENT-LOSS", index, expected, showBeside(view, serial[0]!.views[0]));
     return;
   }

@@ -71,7 +71,7 @@ export class Choices {
   private pickItem<Item>(given: Iterable<Item>): Item {
     if (!(Symbol.iterator in Object(given)))
       throw new TypeError(
-        `pick needs a list, and got ${given instanceof Promise ? "a promise. Await it first" : (nameItem(given) ?? "an object")}`,
+        `pick needs a list, but got ${given instanceof Promise ? "a promise. Await it first" : (nameItem(given) ?? "an object")}`,
       );
     const items: readonly Item[] = Array.isArray(given) ? given : [...given];
     const name = this.recorded?.name;
@@ -88,7 +88,7 @@ export class Choices {
 
   private pickNumber(least: number, most: number): number {
     if (!Number.isInteger(least) || !Number.isInteger(most))
-      throw new TypeError(`pick.int needs two whole numbers, and got ${show(least)} and ${show(most)}`);
+      throw new TypeError(`pick.int needs two whole numbers, but got ${show(least)} and ${show(most)}`);
     const count = Math.min(most - least + 1, Number.MAX_SAFE_INTEGER);
     const index = this.drawIndex(count, count);
     this.made.push({ index, name: String(least + index) });

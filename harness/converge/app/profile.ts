@@ -58,7 +58,7 @@ export async function profileApplication(
   }).enable();
   const { devices } = await play(exerciseDefinition).finally(() => hook.disable());
   if (real || devices.waitedInRealTime) {
-    const problem = `The application waits for ${real?.what ?? "work outside its thread"}, whose timing Holdfast cannot control. Give it a storage in memory, and let it talk through \`send\` or \`api\`.`;
+    const problem = `The application waits for ${real?.what ?? "work outside its thread"}, whose timing Holdfast cannot control. Use in-memory storage, and communicate through \`send\` or \`api\`.`;
     throw definitionError(devices.application.path, devices.waitedInRealTime ?? "create", problem, real?.place);
   }
   let hasExpiringData = false;
@@ -90,7 +90,7 @@ async function exerciseDefinition(execution: Execution): Promise<void> {
     other.process.hasRun = true;
     await execution.settle();
     if (execution.world.mail.pastCount === pastCount && !same(other.view, before) && same(other.view, writer.view)) {
-      const problem = `${name}() at one replica changed the view of another without a message, so they share their data. Let create() make its own, or name the database by \`storageName\`.`;
+      const problem = `${name}() at one replica changed the view of another without a message, so they share their data. Give each replica separate storage in create(), or name the database with \`storageName\`.`;
       throw definitionError(path, "create", problem);
     }
   }
@@ -139,7 +139,7 @@ function throwIfDefinitionError({ world: { failure }, devices }: Execution, hasB
   const lacksPrivate = isCodingError && /private (member|method)/.test(error.message);
   if (!((isCodingError && isInFile) || lacksPrivate || (!hasBegun && failure.oracle === "CRASH"))) return;
   const hint = lacksPrivate
-    ? " A copy has no private fields: send and save plain data."
+    ? " Private fields are not copied: send and save plain data."
     : !hasBegun && error === undefined && definition.receive
       ? " A replica gets messages only after create() has ended: do not wait there for the first sync."
       : "";

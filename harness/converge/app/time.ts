@@ -110,6 +110,6 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   }
 
   get network(): never {
-    throw new Error("Replicas have no sockets. They talk through send and api");
+    throw new Error("Replicas cannot open sockets. Use send and api to communicate");
   }
 }

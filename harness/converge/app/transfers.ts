@@ -47,7 +47,7 @@ function transferYjs(find: FindDocument, Y: typeof import("yjs")): StateTransfer
         if (doc instanceof Y.Doc) return;
         throw new TypeError(
           "clientID" in Object(doc)
-            ? 'The Y.Doc is of another copy of Yjs than the package "yjs" beside this file. Install one copy, or write `state` and `merge` with yours'
+            ? 'The Y.Doc comes from a different copy of Yjs than the package "yjs" beside this file. Install one copy, or write `state` and `merge` with yours'
             : "`yjs` must return the Y.Doc of the application",
         );
       }),

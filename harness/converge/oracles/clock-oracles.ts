@@ -94,10 +94,10 @@ export function refusalOfGuard(error: unknown, world: World, region: Region, rem
 
 const hlcDrift: ClockOracle = {
   name: "HLC-DRIFT",
-  title: "its guard against clock drift failed",
+  title: "its clock drift guard failed",
   tier: "step",
   summary:
-    "A receive accepted a stamp further ahead of the wall clock than the guard allows, or refused one that was not",
+    "A replica accepted a timestamp beyond the allowed clock drift, or refused one within it",
   judge({ act, remote, before, wallMs, maxDriftMs, refusal }) {
     if (act !== "receive" || remote === undefined) return undefined;
     const ahead = remote.l - wallMs;
@@ -120,16 +120,16 @@ const hlcDrift: ClockOracle = {
 
 const hlcReceive: ClockOracle = {
   name: "HLC-RECEIVE",
-  title: "its clock did not move on with a stamp that it received",
+  title: "its clock did not advance past a received timestamp",
   tier: "step",
   summary:
-    "After a receive the clock is not above both the remote stamp and its own last one, or is below the wall clock",
+    "After receiving a message, the logical clock is not above both the remote and the previous local timestamp, or is behind the wall clock",
   judge({ act, remote, before, after, wallMs, refusal }) {
     if (act !== "receive" || remote === undefined || refusal !== undefined) return undefined;
     const isAbove = compareStamps(after, remote) > 0 && compareStamps(after, before) > 0;
     if (isAbove && after.l >= wallMs) return undefined;
     return {
-      expected: `a stamp above the remote ${showStamp(remote)} and the own ${showStamp(before)}, not below the wall clock ${wallMs}`,
+      expected: `a timestamp above the remote ${showStamp(remote)} and the local ${showStamp(before)}, not below the wall clock ${wallMs}`,
       actual: showStamp(after),
     };
   },
@@ -137,16 +137,16 @@ const hlcReceive: ClockOracle = {
 
 const hlcRegressed: ClockOracle = {
   name: "HLC-REGRESSED",
-  title: "its clock went back or stood still",
+  title: "its clock went backwards or did not advance",
   tier: "step",
-  summary: "A hybrid logical clock went back, or stood still where a write needed a stamp of its own",
+  summary: "A hybrid logical clock went backwards, or did not advance for a new write",
   judge({ act, before, after, mustAdvance, refusal }) {
     if (refusal !== undefined) return undefined;
     const order = compareStamps(after, before);
     const strictly = act === "operation" && mustAdvance;
     if (order > 0 || (order === 0 && !strictly)) return undefined;
     return {
-      expected: `${strictly ? "a stamp above" : "no stamp below"} ${showStamp(before)}, the last one of this clock`,
+      expected: `${strictly ? "a timestamp above" : "no timestamp below"} ${showStamp(before)}, this clock's previous timestamp`,
       actual: `${showStamp(after)}${act === "load" ? " after the restart" : ""}`,
     };
   },

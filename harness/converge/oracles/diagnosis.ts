@@ -27,7 +27,7 @@ type Rule = (failure: ConvergeFailure, needed: readonly ConvergeStep[]) => Likel
 /** These oracles see the cause itself. */
 const SEEN: Readonly<Record<string, LikelyCause>> = {
   [NOT_REPEATABLE]: {
-    cause: "The type depends on something besides its steps.",
+    cause: "The data type is not deterministic: the same steps gave different results.",
     fix: "Take ids, times and random numbers from `context`, keep no state in the module, and settle each promise only when its work is done.",
   },
   "REJECT-MUTATED": {
@@ -35,7 +35,7 @@ const SEEN: Readonly<Record<string, LikelyCause>> = {
     fix: "Check the whole message before you change anything, or work on a copy.",
   },
   "INPUT-MUTATED": {
-    cause: "A replica wrote to an object of a message or an operation.",
+    cause: "A replica mutated an object that belongs to a message or an operation.",
     fix: "Copy what you take out of a message or an operation, and what you put into a message.",
   },
 };
@@ -49,28 +49,28 @@ const earlyAcknowledgement: Rule = (_, needed) => {
   return needed.some(({ kind, region }) => kind === "restore" && region === 0)
     ? {
         cause: `${cause}, and came back from a backup without it.`,
-        fix: "Let clients send again what a restored server lacks. If the server never goes back to an old backup, declare `survivesOldBackups: false`.",
+        fix: "Make clients resend the writes that a restored server lacks. If the server never goes back to an old backup, declare `survivesOldBackups: false`.",
       }
-    : { cause: `${cause}, and lost it in a restart.`, fix: "Acknowledge a write only when save() has it." };
+    : { cause: `${cause}, and lost it in a restart.`, fix: "Acknowledge a write only after it is included in save()." };
 };
 
 const overlappingCalls: Rule = (_, needed) =>
   needed.some(({ overlaps }) => overlaps) && {
-    cause: "It happens only when the two calls overlap.",
+    cause: "The failure happens only when the two calls overlap.",
     fix: "Do not wait between reading the state and writing it, or let the calls of a replica run one after the other.",
   };
 
 const copiedSave: Rule = (_, needed) =>
   needed.some(({ kind }) => kind === "copy") && {
-    cause: "It needs a save that is opened under another id.",
-    fix: "Let load() take the author from `context.id`, and let counters and clocks go on from the save.",
+    cause: "The failure requires a saved state that is loaded under another id.",
+    fix: "In load(), take the author from `context.id`, and resume counters and clocks from the saved state.",
   };
 
 const clockNotSaved: Rule = ({ oracle, steps, failedAt }) =>
   oracle === "HLC-REGRESSED" &&
   steps[failedAt]?.kind === "restart" && {
-    cause: "After the restart, the clock is behind the last stamp that it gave out.",
-    fix: "Save the last stamp, and let load() continue from it.",
+    cause: "After the restart, the clock is behind the last timestamp that it issued.",
+    fix: "Save the last timestamp, and let load() continue from it.",
   };
 
 /** One write and a clock step: there is no rival whose stamp could explain the loss. */
@@ -89,14 +89,14 @@ const lostAfterClockStep: Rule = ({ oracle, steps, failedAt }, needed) => {
   );
 };
 
-const TAKE_SAVED_STAMP = "Take over the saved stamp as it is. A drift guard is for the stamps of other replicas.";
+const TAKE_SAVED_STAMP = "Restore the saved timestamp unchanged. A drift guard is for the timestamps of other replicas.";
 
 const changedByRestart: Rule = ({ oracle, steps, failedAt }, needed) => {
   const restarts = [steps[failedAt], ...needed].some((step) => step?.kind === "restart");
   if (!restarts && oracle !== "LIVE-RELOAD") return undefined;
   return {
     cause: "A replica that was saved and loaded behaves differently from one that was not.",
-    fix: "Let load(save()) give back the same replica, with what does not show: clocks, counters for tags, tombstones and buffers.",
+    fix: "Make load(save()) restore the whole replica, including hidden state: clocks, tag counters, tombstones and buffers.",
   };
 };
 
@@ -105,7 +105,7 @@ const undeclaredDefault: Rule = ({ fieldType, expected, actual, steps, failedAt,
   expected.endsWith(" is (absent)") &&
   (valueAtStart.includes(actual) || steps[failedAt]?.kind === "operation") &&
   !steps.some(({ kind, text }) => kind === "operation" && text.includes(" sets ")) && {
-    cause: `The field shows ${actual}, and nobody wrote it.`,
+    cause: `The field shows ${actual}, but no replica wrote that value.`,
     fix: `If this is its default, declare \`default: ${actual}\`.`,
   };
 
@@ -133,7 +133,7 @@ const tie: Rule = ({ oracle, fieldType }, needed) => {
   const differs = oracle === "DIVERGED" || oracle === "NOT-COMMUTATIVE";
   if (!isTie || !differs || (fieldType !== "register" && fieldType !== "map")) return undefined;
   return {
-    cause: `Both writes have the stamp (${one.l}, ${one.c}), and the winner depends on who merges.`,
+    cause: `Both writes have the timestamp (${one.l}, ${one.c}), and the winner depends on who merges.`,
     fix: "Break ties by something that is the same on both sides, such as the id of the writer.",
   };
 };
@@ -151,7 +151,7 @@ const staleVersion: Rule = ({ oracle, expected }) =>
   oracle === "NO-QUIESCENCE" &&
   expected.includes("because version()") && {
     cause: "Two replicas have the same version and different values.",
-    fix: "Let version() change with everything that changes what a replica shows.",
+    fix: "Make version() change whenever the replica's value changes.",
   };
 
 const RULES: readonly Rule[] = [
@@ -189,39 +189,39 @@ const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
 /** By the faults in the counterexample of an application. An overlap or an overtaking can be a side effect of needed steps, so neither is called needed. */
 const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   overlap: {
-    cause: "In it, two calls overlap.",
+    cause: "In this counterexample, two calls overlap.",
     fix: "Do not wait between reading the state and writing it, or let the calls of a replica run one after the other.",
   },
   restart: {
     cause: "It needs a restart.",
-    fix: "Save what does not show, too: clocks, counters, tombstones, and changes that are not sent yet.",
+    fix: "Save hidden state too: clocks, counters, tombstones, and changes that are not sent yet.",
   },
   "server restart": {
-    cause: "It needs a restart of the server.",
-    fix: "Answer only when the change is saved, and save what does not show, too: counters, and the ids of applied changes.",
+    cause: "The failure requires a server restart.",
+    fix: "Reply only after the change is saved, and save hidden state too: counters, and the ids of applied changes.",
   },
   restore: {
-    cause: "It needs a server that is restored from a backup.",
-    fix: "Give a restored server a new epoch, and let a client that sees one start its cursor again.",
+    cause: "The failure requires a server that is restored from a backup.",
+    fix: "Give a restored server a new epoch, and make clients reset their cursor when the epoch changes.",
   },
   "repeated request": {
-    cause: "It needs a request that arrives twice.",
+    cause: "The failure requires a request that arrives twice.",
     fix: "Give each change an id, and let the server ignore an id that it has applied.",
   },
   duplicate: {
-    cause: "It needs a message that arrives twice.",
-    fix: "Ignore what was applied before. If your transport never repeats a message, declare `network: { survivesDuplicates: false }`.",
+    cause: "The failure requires a message that arrives twice.",
+    fix: "Ignore messages that were already applied. If your transport never repeats a message, declare `network: { survivesDuplicates: false }`.",
   },
   loss: {
-    cause: "It needs a lost message.",
+    cause: "The failure requires a lost message.",
     fix: "Keep a change until it is confirmed, and make it safe to send it again.",
   },
   clock: {
-    cause: "It needs clocks that differ or step back.",
+    cause: "The failure requires clocks that differ or step back.",
     fix: "Do not order changes by the wall clock alone. If your clocks stay within a limit, declare `maxClockSkewMs`.",
   },
   reordering: {
-    cause: "In it, a message overtakes an earlier one.",
+    cause: "In this counterexample, a message overtakes an earlier one.",
     fix: 'If your transport keeps the order, declare `network: { order: "fifo" }`, or "causal" for a relay.',
   },
 };
@@ -232,21 +232,21 @@ export const LOST_UPDATE_FIX =
 /** What to look at in a member that should have brought a change to a replica. */
 function adviseOnMember(member: string): string {
   if (member === "sync")
-    return "Let sync() send and fetch every change, also one with the same time or number as its cursor.";
+    return "Make sync() send and fetch every change, even one whose time or sequence number equals the cursor.";
   if (member === "merge" || member === "receive")
-    return `Let ${member}() change the replica itself: its result is not used.`;
+    return `${member}() must mutate the replica: its return value is ignored.`;
   return `Keep all shared data in the document that ${member}() returns.`;
 }
 
 function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
   const { needs = [], syncsBy = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
   if (oracle === "CONCURRENT-LOSS")
-    return { cause: "Neither writer had seen the other action, and one of them is lost.", fix: LOST_UPDATE_FIX };
+    return { cause: "Two actions were concurrent, and one of them was lost.", fix: LOST_UPDATE_FIX };
   if (shrinkingCutShort) return undefined;
   if (oracle === "CALM-RUN" && needs.includes("clock") && !needs.some((name) => name !== "clock" && BY_FAULT[name])) {
     return {
-      cause: "A write loses to one that its writer had seen, because their clocks differ.",
-      fix: "Give a write a later stamp than any that its replica has seen, as a hybrid logical clock does.",
+      cause: "A newer write lost to an older write that it should have replaced, because the writers' clocks differ.",
+      fix: "Give a write a later timestamp than any that its replica has seen, as a hybrid logical clock does.",
     };
   }
   // The steps do not say which of several faults is handled wrongly.
@@ -255,19 +255,19 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Like
     return { cause: faults.map(({ cause }) => cause).join(" "), fix: faults.map(({ fix }) => fix).join(" ") };
   if (oracle === "DIVERGED" && eventsAfter <= 1) {
     return {
-      cause: "It needs no conflict and no fault.",
-      fix: [...syncsBy.map(adviseOnMember), "Leave out of the view what only one replica has."].join(" "),
+      cause: "The failure occurs without any conflict or fault.",
+      fix: [...syncsBy.map(adviseOnMember), "Remove replica-local data from the view."].join(" "),
     };
   }
   if (oracle === "CALM-RUN") {
     return {
-      cause: "It needs no conflict and no fault, only another timing of the syncs.",
-      fix: "Look at what a sync does with several changes at once, and with one that is made while it runs.",
+      cause: "The failure depends only on when the syncs run, not on a conflict or a fault.",
+      fix: "Check how a sync handles a batch of changes, and a change that is made during the sync.",
     };
   }
   if (oracle !== "SYNC-CHANGED") return undefined;
   return {
-    cause: `No other replica has acted.${steps.some(({ kind }) => kind === "wait") ? " It needs time to pass." : ""}`,
+    cause: `No other replica has acted.${steps.some(({ kind }) => kind === "wait") ? " The failure requires time to pass." : ""}`,
     fix: hasServer
       ? "Keep local changes until the sync has confirmed them. If the server rightly refuses or removes data, declare `syncChangesView: true`."
       : "Compare what the writer shows with what it sends, and with what comes back. An echo or an older state must not change its view.",

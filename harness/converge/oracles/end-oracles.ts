@@ -8,7 +8,7 @@ const liveReload: LawOracle = {
   name: "LIVE-RELOAD",
   title: "a replica differs after it was saved and loaded",
   tier: "deep",
-  summary: "A replica shows or holds something else than the same replica saved and loaded",
+  summary: "A replica's value or state changes when it is saved and loaded",
   *judge(copies) {
     for (const region of copies.ids.keys()) {
       const finding = yield* reloadRegion(copies, region);
@@ -30,7 +30,7 @@ export function* reloadRegion(copies: ReplicaCopies, region: number): Task<LawVi
 
 const deltaFull: LawOracle = {
   name: "DELTA-FULL",
-  title: "the same operations give another result in another encoding",
+  title: "the same operations give a different result in another encoding",
   tier: "deep",
   summary: "Copies of one replica get the same operations in different encodings, and differ afterwards",
   *judge(copies) {
@@ -52,7 +52,7 @@ function* judgePair(copies: ReplicaCopies, from: number, to: number): Task<LawVi
     if (refusal !== undefined) {
       return {
         region: to,
-        expected: `${way(encoding)} takes it: its causes are there`,
+        expected: `${way(encoding)} accepts the message, because its dependencies have arrived`,
         actual: `refused with ${refusal}`,
       };
     }
@@ -82,9 +82,9 @@ function* messages(copies: ReplicaCopies, from: number, to: number): Task<(reado
 
 const notIdempotent: LawOracle = {
   name: "NOT-IDEMPOTENT",
-  title: "a message that is taken twice changes something",
+  title: "a duplicate message changes the replica",
   tier: "deep",
-  summary: "A message changes something when it is taken the second time, or a replica when it takes its own state",
+  summary: "Merging is not idempotent: a replica changes when it receives a duplicate message or its own state",
   *judge(copies) {
     for (const region of copies.regions()) {
       const finding = yield* again(
@@ -137,7 +137,7 @@ const notCommutative: LawOracle = {
   name: "NOT-COMMUTATIVE",
   title: "the order of merges makes a difference",
   tier: "deep",
-  summary: "Two replicas that merge each other, or a third that takes both in either order, end differently",
+  summary: "Merging is not commutative: merging two states in different orders gives different results",
   *judge(copies) {
     for (const [one, other] of copies.pairs()) {
       const finding = yield* mergeEachOther(copies, one, other);
@@ -188,7 +188,7 @@ const notAssociative: LawOracle = {
   name: "NOT-ASSOCIATIVE",
   title: "the grouping of merges makes a difference",
   tier: "deep",
-  summary: "Merging a with b, then c, ends differently than merging a with what b and c made together",
+  summary: "Merging is not associative: merge(merge(a, b), c) differs from merge(a, merge(b, c))",
   *judge(copies) {
     for (const [one, other, third] of copies.triples()) {
       if (![one, other, third].every((region) => copies.isSettled(region))) continue;
@@ -270,10 +270,10 @@ const diverged: EndOracle = {
 
 const noQuiescence: EndOracle = {
   name: "NO-QUIESCENCE",
-  title: "replicas in sync differ, or never come to rest",
+  title: "synced replicas differ, or never stop changing",
   tier: "end",
   summary:
-    "Two replicas are in sync by version and show different values, or a second exchange of the same still changes something",
+    "Two replicas have the same version but different values, or repeating a sync still changes a replica",
   judge: (facts) => (facts.moment === "after the second round" ? changedAgain(facts) : differentInSync(facts)),
 };
 
@@ -299,7 +299,7 @@ function changedAgain({ replicas }: EndFacts): EndViolation | undefined {
     if (value !== valueBefore && !same(value, valueBefore)) {
       return {
         region,
-        expected: `${id} still shows ${showBeside(valueBefore, value)} after a second exchange of the same`,
+        expected: `${id} still shows ${showBeside(valueBefore, value)} after a repeated sync`,
         actual: showBeside(value, valueBefore),
         about: differentField(valueBefore, value),
       };
@@ -307,7 +307,7 @@ function changedAgain({ replicas }: EndFacts): EndViolation | undefined {
     if (state !== stateBefore && !same(state, stateBefore)) {
       return {
         region,
-        expected: `${id} keeps its state in a second exchange of the same: ${showBeside(stateBefore, state)}`,
+        expected: `${id} keeps its state in a repeated sync: ${showBeside(stateBefore, state)}`,
         actual: showBeside(state, stateBefore),
       };
     }
@@ -319,14 +319,14 @@ const growth: EndOracle = {
   name: "GROWTH",
   title: "garbage is never collected",
   tier: "deep",
-  summary: "Tombstones are left after a collection when every region has seen everything",
+  summary: "Tombstones remain after garbage collection, although every region has seen every operation",
   judge({ moment, replicas }) {
     if (moment !== "after the collection") return undefined;
     const full = replicas.find(({ tombstones }) => tombstones !== undefined && tombstones > 0);
     if (full === undefined) return undefined;
     return {
       region: replicas.indexOf(full),
-      expected: `no tombstones at ${full.id} after a collection with a cut that covers everything`,
+      expected: `no tombstones at ${full.id} after a garbage collection that covers all operations`,
       actual: `${full.tombstones}`,
     };
   },

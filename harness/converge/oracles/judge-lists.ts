@@ -109,7 +109,7 @@ export function judgePlace(world: World, region: Region, cell: Cell, { kind, ind
   const canonical = world.written[world.truth.count - 1];
   if (same(item, canonical)) return true;
   const { label, field } = cell.group;
-  const what = `${show(canonical)} stands at ${index} of ${label}, where it was ${kind === "move" ? "moved" : "inserted"}`;
+  const what = `${show(canonical)} is at ${index} of ${label}, where it was ${kind === "move" ? "moved" : "inserted"}`;
   world.fail("ORDER", region.index, what, show(shown), field.name);
   return false;
 }
@@ -185,7 +185,7 @@ function judgeCell(world: World, cell: Cell, alsoBackwards: boolean): boolean {
     const [at, nextAt] = [places.get(first)!, places.get(second)!];
     const between = items.slice(at + 1, nextAt).map((item) => byItem.get(item));
     if (nextAt > at && !between.some((other) => other && standsStill(other))) continue;
-    const expected = `${cell.group.label} has ${show(second)} right behind ${show(first)}: ${own.author} typed them so, and nobody typed in between`;
+    const expected = `${cell.group.label} has ${show(second)} directly after ${show(first)}: ${own.author} typed them in that order, and nobody typed in between`;
     world.fail("INTERLEAVED", 0, expected, show(shown), cell.group.field.name);
     return false;
   }

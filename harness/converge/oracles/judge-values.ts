@@ -66,7 +66,7 @@ function judgeKept(world: World, { index, view }: Region, before: unknown): bool
     if (vanished === undefined) continue;
     world.coverage.met(SITUATION.vanished);
     if (group.field.mayVanish) continue;
-    const expected = `${group.label} still shows ${show(vanished)}: no operation that came took it away`;
+    const expected = `${group.label} still shows ${show(vanished)}: no received operation removed it`;
     world.fail("VANISHED", index, expected, shown === ABSENT ? "nothing" : show(shown), group.field.name);
     return false;
   }
@@ -245,7 +245,7 @@ function isAllOf(shown: unknown, values: readonly unknown[]): boolean {
 function judgeMapKeys(world: World, region: number, { name, groups }: FieldGroups, shown: unknown): boolean {
   const strange = unexpectedKey(shown, groups, world);
   if (strange === undefined) return true;
-  world.fail("RESURRECTED", region, `${name} shows no key but those written`, `the key ${show(strange)}`, name);
+  world.fail("RESURRECTED", region, `${name} shows only keys that were written`, `the key ${show(strange)}`, name);
   return false;
 }
 
@@ -333,10 +333,10 @@ function judgeTree(world: World, region: number, cell: Cell, shown: unknown): bo
   for (const [node] of pairs) {
     const last = pathUp(node, parents).at(-1)!;
     if (last === "") continue;
-    if (parents.has(last)) return fail("CIRCLE", `${label} has ${show(node)} somewhere below its top`);
+    if (parents.has(last)) return fail("CIRCLE", `${label} has ${show(node)} somewhere under its root`);
     if (!known.isErased(last))
       return fail("LOST-UPDATE", `${label} has ${show(last)}, below which ${show(node)} stands`);
-    return fail("RESURRECTED", `${label} does not have ${show(node)}, since ${show(last)} above it was erased`);
+    return fail("RESURRECTED", `${label} does not have ${show(node)}, since its ancestor ${show(last)} was erased`);
   }
   if (parents.size !== pairs.length) return fail("DOUBLE-COUNT", `${label} has each node once`);
   for (const [node, parent] of pairs) {

@@ -20,15 +20,15 @@ export const REFUSED = "REFUSED";
 const RUNNER_ORACLES: readonly Oracle[] = [
   {
     name: NOT_REPEATABLE,
-    title: "the same steps gave another result when they ran again",
+    title: "the same steps gave a different result when repeated",
     tier: "end",
-    summary: "A schedule that had failed ran again, and passed or failed in another way",
+    summary: "A failed schedule passed, or failed differently, when it was repeated",
   },
   {
     name: REFUSED,
-    title: "a replica refuses what the others send in the end",
+    title: "a replica still refuses messages in the final exchange",
     tier: "end",
-    summary: "In the final exchange, a replica still refuses a message when it has everything else",
+    summary: "In the final exchange, a replica still refuses a message after it has received all the others",
   },
   {
     name: "REJECT-MUTATED",
@@ -44,34 +44,34 @@ const RUNNER_ORACLES: readonly Oracle[] = [
   },
   {
     name: "ORDER",
-    title: "an item of a list stands at a wrong place",
+    title: "a list item is at the wrong position",
     tier: "step",
-    summary: "An item does not stand where it was put, or two items stand in another order than before or elsewhere",
+    summary: "A list item is not where it was inserted, or the order of two items differs over time or between replicas",
   },
   {
     name: "INTERLEAVED",
-    title: "passages that two people typed at one place are mixed",
+    title: "text typed concurrently at one position is interleaved",
     tier: "end",
-    summary: "Two people typed at one place at the same time, and their passages are mixed item by item",
+    summary: "Two users typed concurrently at the same position, and their text is interleaved",
   },
   {
     name: "CIRCLE",
-    title: "nodes of a tree hang below each other in a circle",
+    title: "a tree contains a cycle",
     tier: "step",
-    summary: "A node of a tree hangs below itself",
+    summary: "A tree node is its own ancestor",
   },
   {
     name: "UNDO",
-    title: "an undo did not take back exactly the last own operation",
+    title: "an undo did not revert exactly the last local operation",
     tier: "step",
     summary:
-      "An undo took back somebody else's work, more than one operation, or nothing, or put an item back at another place",
+      "An undo reverted another replica's work, several operations or nothing, or restored an item at the wrong position",
   },
   {
     name: "VANISHED",
-    title: "something vanishes while messages are missing",
+    title: "data disappears while messages are missing",
     tier: "step",
-    summary: "What a replica showed is gone while messages are missing, and no operation that came took it away",
+    summary: "Data disappears from a replica while messages are missing, although no received operation removed it",
   },
   {
     name: "NEGATIVE",
@@ -81,13 +81,13 @@ const RUNNER_ORACLES: readonly Oracle[] = [
   },
   {
     name: "RIGHTS",
-    title: "more rights were given out than there are",
+    title: "a bounded counter allocated more than its value",
     tier: "step",
-    summary: "The rights held and in flight exceed the value of a bounded counter",
+    summary: "The decrement rights held by replicas or in transit exceed the bounded counter's value",
   },
   {
     name: "UNIQUENESS",
-    title: "one key was given out twice",
+    title: "a unique key was assigned twice",
     tier: "step",
     summary: "Two claims of one key were both accepted",
   },
@@ -104,11 +104,11 @@ const APP_ORACLES: readonly Oracle[] = [
     name: "SYNC-CHANGED",
     title: "the only writer no longer sees what it wrote",
     tier: "step",
-    summary: "With defineReplicas: only one replica has acted, and a sync or a restart took back what it showed",
+    summary: "With defineReplicas: only one replica has acted, and a sync or a restart reverted its changes",
   },
   {
     name: "CALM-RUN",
-    title: "actions in turn end otherwise than without faults",
+    title: "sequential actions give a different result under faults",
     tier: "end",
     summary:
       "With defineReplicas: no two actions were concurrent, but their sequential baseline ends with a different view",
@@ -118,19 +118,19 @@ const APP_ORACLES: readonly Oracle[] = [
     title: "all replicas lose one of two concurrent updates",
     tier: "end",
     summary:
-      "With defineReplicas and losesNoUpdate: an action leaves no trace, although it matters in both serial orders",
+      "With defineReplicas and losesNoUpdate: one of two concurrent actions has no effect, although it has one in both sequential orders",
   },
   {
     name: "REST-CHECK",
-    title: "the view at rest failed its check",
+    title: "the final view failed its check",
     tier: "end",
     summary: "With defineReplicas: checkAtRest() threw or returned false",
   },
   {
     name: "LATE-JOINER",
-    title: "a replica that joins late gets another view",
+    title: "a replica that joins late gets a different view",
     tier: "end",
-    summary: "With defineReplicas: a new replica syncs at the end, and shows something else than the others",
+    summary: "With defineReplicas: a new replica syncs at the end, and its view differs from the others",
   },
 ];
 

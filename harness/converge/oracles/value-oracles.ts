@@ -58,7 +58,7 @@ const doubleCount: ValueOracle = {
   title: "a sum is wrong, or an item shows twice",
   tier: "step",
   summary:
-    "An item shows twice, or a sum looks as if an amount counted twice. A lost amount of the other sign can look the same",
+    "An item appears twice, or a sum suggests that an amount was counted twice. A lost amount of the opposite sign can look the same",
   explains(mismatch) {
     if (mismatch.repeated) return true;
     return (mismatch.type === "counter" || mismatch.type === "bounded-counter") && countsTooMuch(mismatch);
@@ -83,7 +83,7 @@ const resurrected: ValueOracle = {
   title: "it shows what was removed or never added",
   tier: "step",
   summary:
-    "Something shows although a known removal saw everything that put it there, or although nothing put it there",
+    "An element is present although it was never added, or the replica has received its removal",
   explains({ type, shown, expected, known }) {
     if (type === "set") return shown === true;
     if (type === "list") {
@@ -103,15 +103,15 @@ const addLost: ValueOracle = {
   name: "ADD-LOST",
   title: "something that was added is missing",
   tier: "step",
-  summary: "An element is missing although a known add was seen by no known remove",
+  summary: "An element is missing although the replica received an add that no remove had observed",
   explains: ({ type, shown }) => type === "set" && shown === false,
 };
 
 const causality: ValueOracle = {
   name: "CAUSALITY",
-  title: "an older write shows over a newer one",
+  title: "an older write overrides a newer one",
   tier: "step",
-  summary: "An older write shows over a newer one that saw it",
+  summary: "An older write overrides a causally later write",
   explains: ({ type, shown, expected, known }) =>
     (type === "register" || type === "map") &&
     shown !== ABSENT &&
@@ -128,7 +128,7 @@ const lostUpdate: ValueOracle = {
   name: "LOST-UPDATE",
   title: "an update was lost",
   tier: "step",
-  summary: "A known operation has no effect, and no known operation explains why",
+  summary: "An operation that the replica received has no effect, and no other operation supersedes it",
   explains: () => true,
 };
 

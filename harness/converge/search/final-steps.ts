@@ -60,7 +60,7 @@ export class FinalSteps implements FinalExchangeHooks {
   }
 
   collected({ index, id }: Region): void {
-    const text = `${id} collects garbage, now that all have seen everything`;
+    const text = `${id} collects garbage, now that all replicas are in sync`;
     this.noted.push({ step: { kind: "collect", region: index, text, ...stateOf(this.world, index) } });
   }
 

@@ -114,9 +114,9 @@ export function describeEvent(world: World, kind: EventKind, didSomething: boole
     case "backup":
       return `${id} makes a backup`;
     case "restore":
-      return `${id} comes back from its backup`;
+      return `${id} is restored from its backup`;
     case "copy":
-      return `${peer} opens what ${id} has saved, and ${id} goes on`;
+      return `${peer} loads the saved state of ${id}, and ${id} keeps running`;
   }
 }
 
@@ -168,7 +168,7 @@ function describeOperation(operation: Operation, isTree: boolean): string {
     case "move":
       return `moves ${show(value)} to ${index} of ${place}`;
     case "undo":
-      return "undoes what it did last";
+      return "undoes its last operation";
     case "claim":
       return `claims ${place} for ${show(value)}`;
     case "own":

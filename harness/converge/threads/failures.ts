@@ -117,8 +117,8 @@ const tooMuchMemory = (event: number): Counterexample =>
   withoutSteps(
     "CRASH",
     event,
-    "a replica that is not used any more leaves no memory behind",
-    `the adapter ${OUT_OF_MEMORY}. Either the module keeps what earlier schedules made, or one schedule needs too much`,
+    "a discarded replica does not leak memory",
+    `the adapter ${OUT_OF_MEMORY}. Either the module leaks memory between schedules, or one schedule needs too much`,
   );
 
 /**
@@ -136,7 +136,7 @@ async function onNewThread(
   try {
     const oracle = await pool.callOnNewThread("failingOracle", recording);
     if (oracle === described.oracle && !isBroken) return described;
-    if (oracle !== "") return unrepeatableFailure(failure, `it failed by ${oracle} in a new thread`);
+    if (oracle !== "") return unrepeatableFailure(failure, `it failed with ${oracle} in a new thread`);
     return unrepeatableFailure(failure, isBroken ? PASSED_WITH_TIME : PASSED_ON_NEW_THREAD);
   } catch (error) {
     const isSameStep = error instanceof BrokenThread && error.event >= recording.steps.length - 1;
@@ -170,7 +170,7 @@ function unrepeatableFailure({ oracle, about, eventsBefore, isBroken }: FoundFai
   return withoutSteps(
     NOT_REPEATABLE,
     eventsBefore - 1,
-    `the same schedule fails by ${oracle} again`,
+    `the same schedule fails with ${oracle} again`,
     `${first}${actual}`,
   );
 }

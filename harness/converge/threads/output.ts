@@ -7,7 +7,7 @@ export type PassOutput = (text: string, target: Pick<Writable, "write">) => void
 const MOST_LINES = 30;
 const MOST_CHARACTERS = 6_000;
 
-const LEFT_OUT = "Further output of the replicas is left out. With --index, or in harness replay, all is shown.\n";
+const LEFT_OUT = "Further output of the replicas is hidden. Use --index or harness replay to see all of it.\n";
 
 /** A search runs the same code thousands of times, so what that prints would bury the report. Only its start is passed on. */
 export function limitOutput(): PassOutput {

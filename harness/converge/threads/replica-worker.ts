@@ -97,7 +97,7 @@ export class ReplicaWorker {
     if (loaded.application) {
       if (plan.mode !== "fuzz")
         throw impossible(
-          `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Leave it out.`,
+          `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Remove it.`,
         );
       this.adapter = loaded as PreparedAdapter;
       loaded.application.profile = await profileApplication(this.adapter, this.heartbeat);
@@ -236,7 +236,7 @@ const NO_STAMP =
   "`hlc` is declared, but the replicas have no stamp(). Add it, so that the clock and its drift guard are tested.";
 
 function refuseAdapter({ name, argument }: CrdtRef, cause: unknown): never {
-  const message = `${argument ?? name}: a replica could not be made: ${messageOf(cause)}`;
+  const message = `${argument ?? name}: a replica could not be created: ${messageOf(cause)}`;
   throw new UsageError(message, { code: "BAD_ADAPTER", cause });
 }
 

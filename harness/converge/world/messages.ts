@@ -205,7 +205,7 @@ export function received(
     world.fail(
       "CRASH",
       region.index,
-      "receive() returns undefined or the code of a refusal",
+      "receive() returns undefined or an error code",
       `receive() returned ${show(refusal)}`,
     );
     return;
@@ -229,7 +229,7 @@ export function isUnchanged(world: World, message: number, region: number): bool
   const { mail } = world;
   const payload = mail.payload[message];
   if (fingerprint(payload) === mail.fingerprint[message]) return true;
-  const expected = `message ${message} as it was sent, whatever its sender and receivers do`;
+  const expected = `message ${message} is not mutated by its sender or receivers`;
   world.fail("INPUT-MUTATED", region, expected, `it is ${show(payload)} now`);
   return false;
 }

@@ -273,7 +273,7 @@ function refused(world: World, region: Region, refusal: string): true {
     world.fail(
       "CRASH",
       region.index,
-      "apply() returns undefined or the code of a refusal",
+      "apply() returns undefined or an error code",
       `apply() returned ${show(refusal)}`,
     );
     return true;

@@ -178,7 +178,7 @@ function recordOperation(
 export class StaleStep extends UsageError {
   constructor(number: number, why: string) {
     super(
-      `The counterexample does not apply any more: step ${number + 1}: ${why}. Whether its fault is still there is not known: look for it with harness converge.`,
+      `The counterexample does not apply any more: step ${number + 1}: ${why}. The bug may still exist: search again with harness converge.`,
       { code: "STALE_COUNTEREXAMPLE" },
     );
   }
@@ -205,7 +205,7 @@ export class RecordedSteps {
     const step = this.steps[this.count]!;
     const { world, messages } = this;
     const { action } = world;
-    if ("id" in step) this.refuse("it is a step of defineReplicas, and the file has an adapter");
+    if ("id" in step) this.refuse("it was recorded with defineReplicas, but the file exports an adapter");
     const isRecalled = this.recall(step);
     action.overlap = isRecalled ? this.recallOverlap(step) : undefined;
     const did = isRecalled && (yield* wait(EVENTS[KIND[step.event]]!.perform(world)));

@@ -63,7 +63,7 @@ const OPTIONAL = ["state", "fork", "version", "collect", "tombstones", "stamp", 
 export function checkReplica(replica: unknown): AsyncReplica {
   const refuse = (message: string) => new UsageError(message, { code: "BAD_ADAPTER" });
   if (typeof replica !== "object" || replica === null) {
-    throw refuse(`create() must return a replica, and it returned ${show(replica)}`);
+    throw refuse(`create() must return a replica, but it returned ${show(replica)}`);
   }
   const functions = replica as Partial<Replica>;
   const missing = NEEDED.filter((name) => typeof functions[name] !== "function");
@@ -71,7 +71,7 @@ export function checkReplica(replica: unknown): AsyncReplica {
   const wrong = OPTIONAL.find((name) => !["undefined", "function"].includes(typeof functions[name]));
   if (wrong === undefined) return replica as AsyncReplica;
   throw refuse(
-    `\`${wrong}\` of a replica must be a function, and it is ${show(functions[wrong])}. Give a property of your own another name`,
+    `\`${wrong}\` of a replica must be a function, and it is ${show(functions[wrong])}. If it is your own property, rename it`,
   );
 }
 
@@ -79,7 +79,7 @@ export function checkReplica(replica: unknown): AsyncReplica {
 export class AsyncAdapterError extends UsageError {
   constructor(what: string, adapter: string) {
     super(
-      `${adapter}: ${what}() returned a promise, and for a new replica it did not. Make it an async function, so that it always does.`,
+      `${adapter}: ${what}() returned a promise, but was synchronous on a new replica. Declare it async, so that it always returns a promise.`,
       { code: "ASYNC_ADAPTER" },
     );
   }

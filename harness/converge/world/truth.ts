@@ -117,7 +117,7 @@ export class Truth {
   begin(operations: number, cellFields: Int32Array): void {
     const words = Math.max(1, (operations + 31) >>> 5);
     if (words > this.maxWords)
-      throw new RangeError(`${operations} operations in a truth made for ${this.maxWords * 32}`);
+      throw new RangeError(`${operations} operations exceed the reference model's capacity of ${this.maxWords * 32}`);
     this.words = words;
     this.count = 0;
     this.cellFields = cellFields;

@@ -88,7 +88,7 @@ export function* applyUndo(
   const wrong =
     takeBack(world, region, changes) ??
     (isOfOthers
-      ? "after an undo, the writes of other replicas show, also those that the undone write had hidden"
+      ? "after an undo, other replicas' writes are visible, including those that the undone write had hidden"
       : undefined);
   if (wrong !== undefined) {
     world.fail("UNDO", region.index, wrong, describe(changes), changes[0]?.group.field.name);
@@ -123,7 +123,7 @@ function takeBack(world: World, region: Region, changes: readonly Change[]): str
 function expectedOf({ id, undoable }: Region, newest: Change | undefined): string {
   if (undoable.length === 0) return "an undo changes nothing";
   if (newest !== undefined && newest === undoable.at(-1)) return `an undo takes back: ${describe([newest])}`;
-  return `an undo takes back what ${id} did last, or changes nothing`;
+  return `an undo reverts what ${id} did last, or changes nothing`;
 }
 
 /**

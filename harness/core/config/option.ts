@@ -189,8 +189,8 @@ export function whole({ min = 1, max = 1_000_000_000_000 }: { min?: number; max?
     argument: "N",
     parse(text) {
       const value = parseInteger(text);
-      if (value < min) throw new UnitError(`${value} is too small: the least is ${min}.`);
-      if (value > max) throw new UnitError(`${value} is too great: the most is ${max}.`);
+      if (value < min) throw new UnitError(`${value} is too small: the minimum is ${min}.`);
+      if (value > max) throw new UnitError(`${value} is too large: the maximum is ${max}.`);
       return value;
     },
   };
@@ -225,7 +225,7 @@ export const word: ValueType<string> = {
   argument: "NAME",
   parse(written) {
     if (!/^[\w.-]+$/.test(written.trim()))
-      throw new UnitError(`"${written}" is no name: use letters, digits, - _ and .`);
+      throw new UnitError(`"${written}" is not a valid name: use letters, digits, - _ and .`);
     return written.trim();
   },
 };
@@ -247,7 +247,7 @@ export const address: ValueType<{ host: string; port: number }> = {
     const [, bracketed, plain, port = ""] = /^(?:\[([^\]]+)\]|([^:\s]+)):(\d+)$/.exec(written.trim()) ?? [];
     const host = bracketed ?? plain;
     if (host === undefined || Number(port) < 1 || Number(port) > 65_535) {
-      throw new UnitError(`"${written}" is no address; write 10.0.0.1:7070.`);
+      throw new UnitError(`"${written}" is not a valid address; write 10.0.0.1:7070.`);
     }
     return { host, port: Number(port) };
   },
@@ -276,7 +276,7 @@ export const httpUrl: ValueType<URL> = {
     // A bare word would pass as the name of a host.
     const isAddress = isUrl || /^(\[[\da-f:]+\]|[\w.-]+):\d+\/?$/i.test(text);
     if (!isAddress || !URL.canParse(address)) {
-      throw new UnitError(`"${written}" is no address; write one such as http://127.0.0.1:8474.`);
+      throw new UnitError(`"${written}" is not a valid address; use a value such as http://127.0.0.1:8474.`);
     }
     return new URL("/", address);
   },
@@ -289,7 +289,7 @@ export const shard: ValueType<{ index: number; count: number }> = {
     const [, part = "", of = ""] = /^\s*(\d+)\s*\/\s*(\d+)\s*$/.exec(written) ?? [];
     const [number, count] = [Number(part), Number(of)];
     if (part === "" || number < 1 || count < 1 || number > count) {
-      throw new UnitError(`"${written}" is no part; write 2/5 for the second of five.`);
+      throw new UnitError(`"${written}" is not a valid shard; write 2/5 for the second of five.`);
     }
     return { index: number - 1, count };
   },

@@ -42,11 +42,11 @@ const quantity = /^([+-]?)(\d+(?:\.\d+)?(?:e[+-]?\d+)?|\.\d+)\s*([a-zµ]*)$/iu;
 export function parseDurationMs(text: string, options: { signed?: boolean } = {}): number {
   const ms = readDurationMs(text, options);
   if (!options.signed && ms > MAX_DURATION_MS) {
-    throw new UnitError(`"${text}" is too long: the longest is ${formatDurationMs(MAX_DURATION_MS)}.`);
+    throw new UnitError(`"${text}" is too long: the maximum is ${formatDurationMs(MAX_DURATION_MS)}.`);
   }
   if (Math.abs(ms) > FURTHEST_MS) {
     throw new UnitError(
-      `"${text}" is too far: the furthest is ${formatDurationMs(FURTHEST_MS)} either way, ten years.`,
+      `"${text}" is out of range: the maximum is ${formatDurationMs(FURTHEST_MS)} (ten years) in either direction.`,
     );
   }
   return ms;
@@ -54,8 +54,8 @@ export function parseDurationMs(text: string, options: { signed?: boolean } = {}
 
 function readDurationMs(text: string, { signed = false }: { signed?: boolean } = {}): number {
   const [, sign = "", number = "", unit = ""] = quantity.exec(text.trim()) ?? [];
-  if (number === "") throw new UnitError(`"${text}" is no duration; write one such as ${signed ? "+60s" : "15s"}.`);
-  if (sign !== "" && !signed) throw new UnitError(`"${text}": a duration here has no sign; write ${number}${unit}.`);
+  if (number === "") throw new UnitError(`"${text}" is not a valid duration; use a value such as ${signed ? "+60s" : "15s"}.`);
+  if (sign !== "" && !signed) throw new UnitError(`"${text}": this duration cannot have a sign; write ${number}${unit}.`);
   if (unit === "" && Number(number) !== 0) {
     throw new UnitError(`"${text}" has no unit; write ${sign}${number}s or ${sign}${number}ms.`);
   }
@@ -98,12 +98,12 @@ export function parseRate(text: string): Rate {
     /^([1-9]\d{0,2})(?:[,' ]|\.(?!\d+\s*\/\s*s))(\d{3})(\s*\/.*)?$/.exec(written) ?? [];
   if (thousands !== undefined) {
     const fraction = String(Number(`${thousands}.${rest}`)).replace(/\.\d{3}$/, "$&0");
-    throw new UnitError(`"${text}" can be read in two ways; write ${thousands}${rest}${per} or ${fraction}${per}.`);
+    throw new UnitError(`"${text}" is ambiguous; write ${thousands}${rest}${per} or ${fraction}${per}.`);
   }
   const [, number = "", unit = "min"] = /^(\d+(?:\.\d+)?(?:e[+-]?\d+)?)(?:\s*\/\s*([a-z]+))?$/.exec(written) ?? [];
   const factor = perMinute[unit];
   if (number === "" || factor === undefined) {
-    throw new UnitError(`"${text}" is no rate; write 1200 (a minute), 20/s, 1200/min or max.`);
+    throw new UnitError(`"${text}" is not a valid rate; write 1200 (per minute), 20/s, 1200/min or max.`);
   }
   const rate = unit === "h" ? Number(number) / 60 : Number(number) * factor;
   if (rate <= 0) throw new UnitError(`"${text}": the rate must be greater than 0.`);
@@ -121,7 +121,7 @@ export function parseSizeBytes(text: string): number {
   const [, sign = "", number = "", unit = ""] = quantity.exec(text.trim()) ?? [];
   const factor = unit === "" ? 1 : bytes[unit.toLowerCase()];
   if (number === "" || sign !== "" || factor === undefined) {
-    throw new UnitError(`"${text}" is no size; write one such as 512B, 64KB or 1MiB.`);
+    throw new UnitError(`"${text}" is not a valid size; use a value such as 512B, 64KB or 1MiB.`);
   }
   return Number(number) * factor;
 }
@@ -129,7 +129,7 @@ export function parseSizeBytes(text: string): number {
 /** `64KB/s` -> bytes per second. */
 export function parseBytesPerSecond(text: string): number {
   const [, size] = /^(.*)\/\s*s$/i.exec(text.trim()) ?? [];
-  if (size === undefined) throw new UnitError(`"${text}" is no data rate; write one such as 64KB/s.`);
+  if (size === undefined) throw new UnitError(`"${text}" is not a valid data rate; use a value such as 64KB/s.`);
   return parseSizeBytes(size);
 }
 
@@ -152,7 +152,7 @@ export function parseProbability(text: string): number {
   const [, number = "", percent = ""] = /^(\d+(?:\.\d+)?(?:e[+-]?\d+)?|\.\d+)\s*(%?)$/i.exec(text.trim()) ?? [];
   const value = Number(number) / (percent === "%" ? 100 : 1);
   if (number === "" || value > 1) {
-    throw new UnitError(`"${text}" is no probability; write a number from 0 to 1, such as 0.3, or 30%.`);
+    throw new UnitError(`"${text}" is not a valid probability; write a number from 0 to 1, such as 0.3, or 30%.`);
   }
   return value;
 }
@@ -165,9 +165,9 @@ export function parseNumber(text: string): number {
 
 export function parseInteger(text: string): number {
   const value = Number(text);
-  if (!/^[+-]?\d+$/.test(text.trim())) throw new UnitError(`"${text}" is no whole number.`);
+  if (!/^[+-]?\d+$/.test(text.trim())) throw new UnitError(`"${text}" is not a whole number.`);
   if (!Number.isSafeInteger(value))
-    throw new UnitError(`"${text}" is no whole number up to ${Number.MAX_SAFE_INTEGER}.`);
+    throw new UnitError(`"${text}" is not a whole number up to ${Number.MAX_SAFE_INTEGER}.`);
   return value;
 }
 

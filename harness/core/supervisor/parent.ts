@@ -103,8 +103,8 @@ export async function startSupervisor(options: { runId: string; entry?: string }
       ended.then((how) => {
         if (closing) return;
         const message =
-          `The supervisor of this run, the process that cleans up after it, was ended from outside (${how}). ` +
-          "The run was ended too, so that nothing of it stays behind. Start it again.";
+          `The supervisor of this run, the process that cleans up after it, was killed externally (${how}). ` +
+          "The run was stopped so that it leaves no processes or files behind. Start it again.";
         resolve(new UnavailableError(message, { code: SUPERVISOR_LOST }));
       });
     }),

@@ -115,13 +115,13 @@ function refuseNoneBesideOthers(entries: readonly FaultEntry[]): void {
   const none = entries.find(({ name }) => name.text === "none");
   const other = entries.find(({ name }) => name.text !== "none");
   if (none && other) {
-    throw planError(none.name, `none stands for no faults, and ${other.name.text} is one: leave one of them out.`);
+    throw planError(none.name, `none cannot be combined with the fault ${other.name.text}: remove one of them.`);
   }
 }
 
 function refuseUnusedSizes(entries: readonly FaultEntry[], { sizes = {}, hasBridgedLock }: PlanContext): void {
   if (hasBridgedLock && sizes.clockOffset)
-    throw impossible("--clock-offset cannot move the clock of a lock in another language: leave it out.");
+    throw impossible("--clock-offset cannot move the clock of a lock in another language: remove it.");
   for (const name of SIZE_NAMES) {
     const ms = sizes[name];
     if (ms === undefined || entries.some((entry) => profileOf(entry)?.sizes?.includes(name))) continue;
@@ -132,7 +132,7 @@ function refuseUnusedSizes(entries: readonly FaultEntry[], { sizes = {}, hasBrid
     const way = ms === 0 ? "name only the faults that you want" : `write ${sizedFaults[name].write(ms)}`;
     throw impossible(
       `${flag} changes only the fault profile ${profiles.join(" or ")}, and this run has other faults. ` +
-        `Use --faults ${profiles[0]}, or leave out ${flag} and ${way} in --faults.`,
+        `Use --faults ${profiles[0]}, or remove ${flag} and ${way} in --faults.`,
     );
   }
 }
@@ -146,7 +146,7 @@ function whyImpossible(
     return `${name} does not work with the topology ${context.topology}. It needs ${topologies.join(" or ")}.`;
   }
   if (needsOwnWorker && (context.hasForeignWorkers || context.hasBridgedLock)) {
-    return `${name} acts inside a worker, and cannot be done to another program. worker-stop stops a whole process.`;
+    return `${name} acts inside a worker, and cannot be applied to another program. worker-stop stops a whole process.`;
   }
   if (
     needsOwnServer &&
@@ -155,7 +155,7 @@ function whyImpossible(
   ) {
     const allow = needsOwnServer === "always" ? "" : " --allow-faults-on-external permits it.";
     return (
-      `${name} would hurt others on servers that the run does not own. Faults of the network and of the workers hurt nobody ` +
+      `${name} would affect other clients of an external Redis server. Network and worker faults affect nobody ` +
       `else: partition(for=2s) cuts off this run's workers only. Without --redis the run starts servers of its own.${allow}`
     );
   }
@@ -212,7 +212,7 @@ function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: Target
     common[known] = value;
   }
   if (common.for && !fault.lasts) {
-    throw planError(common.for, `${fault.name} happens at one instant and takes no for=.`);
+    throw planError(common.for, `${fault.name} is instantaneous and takes no for=.`);
   }
   const { parameters, sides } = readParameters(entry, fault, given, counts);
   return {
@@ -235,7 +235,7 @@ function resolveTargets(
   target: Token | undefined,
   counts: TargetCounts,
 ): TargetTerm[] {
-  if (target && sides) throw planError(target, "the sides are named already: leave out target=.");
+  if (target && sides) throw planError(target, "a= and b= already select the targets: remove target=.");
   if (target) return readTargets(target, fault, counts);
   return sides ? linksBetween(sides) : defaultTargets(fault, counts);
 }
@@ -255,7 +255,7 @@ function readParameters(
       throw planError(token, `${name}= also needs ${parameter.needs}=.`);
     }
     if (token && parameter.excludes !== undefined && given.has(parameter.excludes)) {
-      throw planError(token, `${name}= and ${parameter.excludes}= say the same thing twice: leave one of them out.`);
+      throw planError(token, `${name}= and ${parameter.excludes}= are mutually exclusive: remove one of them.`);
     }
     const byDefault = defaultOf(parameter);
     if (token && parameter.type === "endpoints") {
@@ -281,7 +281,7 @@ function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec[
   if (on) {
     const clash = at ?? every;
     if (clash) {
-      throw planError(clash, "a fault starts at a time or on an event, not both: leave out at=, every= or on=.");
+      throw planError(clash, "a fault starts at a time or on an event, not both: remove at=, every= or on=.");
     }
     const trigger = readEvent(on);
     if (nth) trigger.nth = readToken(nth, parseCount);
@@ -289,7 +289,7 @@ function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec[
     return trigger;
   }
   const stray = nth ?? after;
-  if (stray) throw planError(stray, "nth= and after= count from an event: add on=grant or another.");
+  if (stray) throw planError(stray, "nth= and after= count from an event: add on=grant or another event.");
   const everyMs = every && readPositiveMs(every);
   return { kind: "at", atMs: at ? readToken(at, (text) => parseDurationMs(text)) : (everyMs ?? 0), everyMs };
 }
@@ -435,7 +435,7 @@ function drawOccurrence(
   random: RandomStream,
   schedule: TargetSchedule,
 ): Occurrence {
-  if (spec.of.length === 0) throw planError(spec.name, "there is no fault that could be drawn.");
+  if (spec.of.length === 0) throw planError(spec.name, "there is no applicable fault to choose from.");
   for (let attempt = 0; attempt < 200; attempt += 1) {
     const { fault, parameters, atMs, forMs } = drawFault(spec, context.roundMs, random);
     const terms = defaultTargets(fault, context.counts);
@@ -455,7 +455,7 @@ function drawOccurrence(
   }
   throw planError(
     spec.name,
-    `${spec.count} random faults find no room in a round; ask for fewer, or for a longer round.`,
+    `${spec.count} random faults do not fit in a round; ask for fewer, or for a longer round.`,
   );
 }
 
@@ -476,7 +476,7 @@ class TargetSchedule {
       }
       if (isDrawn) {
         const free = names.filter((target) => !isTaken(target));
-        if (free.length === 0) throw overlap(occurrence, tokens.target, "every target that it could have");
+        if (free.length === 0) throw overlap(occurrence, tokens.target, "every possible target");
         reserved.push(random.pick(free));
       } else {
         const taken = names.find(isTaken);

@@ -227,7 +227,7 @@ export function readSide(token: Token, counts: TargetCounts): string[] {
   return token.text.split("+").flatMap((written) => {
     const end = readEndpoint(written.trim(), token, ["client:1", "node:1"]);
     refuseMissing(end, token, counts);
-    if (end.index === "any") throw planError(token, "a side is named, not drawn: write client:1 or client:all.");
+    if (end.index === "any") throw planError(token, "a side of a partition cannot be random: write client:1 or client:all.");
     return namesOf(end, counts);
   });
 }
@@ -295,7 +295,7 @@ function readEndpoint(written: string, token: Token, examples: readonly string[]
     throw planError(token, `"${written}" is no target.${hint}`);
   }
   if (index === "") {
-    throw planError(token, `"${written}" does not say which; write ${kind}:1, ${kind}:any or ${kind}:all.`);
+    throw planError(token, `"${written}" is an incomplete target; write ${kind}:1, ${kind}:any or ${kind}:all.`);
   }
   if (index === "any" || index === "all") return { kind, index };
   const from = Number.parseInt(index, 10);
@@ -377,8 +377,8 @@ export function readParameter(parameter: FaultParameter, text: string): number |
   }
   const value = readNumber(parameter.type, text);
   const { min = Number.NEGATIVE_INFINITY, max = Number.POSITIVE_INFINITY } = parameter;
-  if (value < min) throw new UnitError(`${text} is too small: the least is ${formatParameter(parameter, min)}.`);
-  if (value > max) throw new UnitError(`${text} is too great: the most is ${formatParameter(parameter, max)}.`);
+  if (value < min) throw new UnitError(`${text} is too small: the minimum is ${formatParameter(parameter, min)}.`);
+  if (value > max) throw new UnitError(`${text} is too large: the maximum is ${formatParameter(parameter, max)}.`);
   return value;
 }
 

@@ -33,7 +33,7 @@ export function parseStructured(source: Source): FaultEntry[] {
     if (isMap(item)) return [mapEntry(item, source)];
     throw planError(
       tokenOf(item as Node, source),
-      "expected a fault: a text such as redis-pause(for=2s), or a map with its name.",
+      "expected a fault: a string such as redis-pause(for=2s), or a map with its name.",
     );
   });
 }

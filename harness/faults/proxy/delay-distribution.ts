@@ -9,7 +9,7 @@ export const delayParameters = {
   jitter: { type: "duration", summary: "Spread around the base: half-width, or standard deviation", min: 0 },
   p99: {
     type: "duration",
-    summary: "99 % of the delays are at most this",
+    summary: "The 99th percentile of the delay",
     min: 0,
     excludes: "jitter",
     atLeast: "base",

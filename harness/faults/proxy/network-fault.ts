@@ -104,13 +104,13 @@ export function networkFault(
 
 export const toxicityParameter: FaultParameter = {
   type: "probability",
-  summary: "Share of the connections that the fault applies to",
+  summary: "Fraction of the connections that the fault applies to",
   default: "1",
 };
 
 export const directionParameter = (fallback: "requests" | "replies" | "both"): FaultParameter => ({
   type: "enum",
-  summary: "Which bytes: those to the node, those from it, or both",
+  summary: "Traffic direction: to the node, from the node, or both",
   values: ["requests", "replies", "both"],
   default: fallback,
 });

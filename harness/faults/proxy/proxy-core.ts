@@ -194,7 +194,7 @@ export class ProxyCore {
       this.resetLeftBy(id);
       return { atNs: process.hrtime.bigint() };
     }
-    if (!fault) throw new Error(`No fault ${id} is in force on the proxy`);
+    if (!fault) throw new Error(`No fault ${id} is active on the proxy`);
     this.faults.delete(id);
     this.onFaultsChanged(this.faults.size > 0);
     this.takeOff(fault);

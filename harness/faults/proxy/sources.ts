@@ -13,7 +13,7 @@ export function sourceAddress(source: string): string {
   const kindNumber = kinds.indexOf(kind === "worker" ? "client" : kind);
   if (kindNumber < 1 || !(index >= 1 && index <= greatestIndex)) {
     throw new RangeError(
-      `${source} is no source of connections: client:N, node:N or sentinel:N, N from 1 to ${greatestIndex}`,
+      `${source} is not a valid connection source: use client:N, node:N or sentinel:N, N from 1 to ${greatestIndex}`,
     );
   }
   const block = Math.floor((index - 1) / perBlock);

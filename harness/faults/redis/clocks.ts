@@ -11,9 +11,9 @@ export const redisClock = redisFault({
   name: "redis-clock",
   aliases: ["clock-jump"],
   topologies: WITHOUT_CLUSTER,
-  summary: "The server's wall clock steps: every existing key expires earlier, or later, by as much",
+  summary: "The server's wall clock jumps: every existing key expires earlier, or later, by the same amount",
   parameters: {
-    step: { type: "signed-duration", summary: "How far: +10s ends every lease of up to 10 s", required: true },
+    step: { type: "signed-duration", summary: "Size of the clock jump: +10s expires every key with up to 10 s left", required: true },
   },
   lasts: false,
   needsOwnServer: "unless allowed",
@@ -34,10 +34,10 @@ export const redisClock = redisFault({
 export const redisFaketime = redisFault({
   name: "redis-faketime",
   aliases: ["faketime"],
-  summary: "The server's whole wall clock is wrong, or runs fast or slow (libfaketime); TIME and stream ids go by it",
+  summary: "The server's whole wall clock is wrong, or runs fast or slow (libfaketime); TIME and stream ids are affected too",
   parameters: {
     offset: { type: "signed-duration", summary: "Difference from true time while the fault lasts", default: "0s" },
-    speed: { type: "number", summary: "Seconds that pass per true second", default: "1", min: 0.001, max: 1000 },
+    speed: { type: "number", summary: "Clock speed, in seconds per real second", default: "1", min: 0.001, max: 1000 },
   },
   lasts: true,
   needsOwnServer: "always",

@@ -23,7 +23,7 @@ import {
 /** Leaves the server too little memory under the policy `noeviction`. It refuses commands that may need memory. */
 export const redisOom = redisFault({
   name: "redis-oom",
-  summary: "The server has too little memory, may evict nothing, and refuses writes with -OOM",
+  summary: "The server is out of memory, cannot evict keys, and refuses writes with -OOM",
   lasts: true,
   needsOwnServer: "unless allowed",
   harmsQueue: true,
@@ -188,7 +188,7 @@ export const redisMaxclients = redisFault({
   aliases: ["maxclients"],
   summary: "The server has reached its limit of connections: new ones get an error",
   parameters: {
-    clients: { type: "integer", summary: "The limit; open connections beyond it stay", default: "1", min: 1 },
+    clients: { type: "integer", summary: "Maximum number of connections; existing connections stay open", default: "1", min: 1 },
   },
   lasts: true,
   needsOwnServer: "unless allowed",

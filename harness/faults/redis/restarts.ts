@@ -61,7 +61,7 @@ export const redisKill = redisFault({
 /** Kills a server and starts it again at once. Only the clients whose locks are gone may notice. */
 export const redisRestart = redisFault({
   name: "redis-restart",
-  summary: "The server is killed and starts again at once, without its data unless emptied=no",
+  summary: "The server is killed and restarts immediately, without its data unless emptied=no",
   parameters: { emptied: emptiedParameter },
   lasts: false,
   needsOwnServer: "always",
@@ -88,7 +88,7 @@ export const redisPowerLoss = redisFault({
   parameters: {
     loses: {
       type: "duration",
-      summary: "The writes of this time are lost; it starts with the fault, and the server dies at its end",
+      summary: "Writes are lost for this long after the fault starts, and then the server crashes",
       default: "1s",
       min: 0,
     },

@@ -28,7 +28,7 @@ export function adminsOf({ nodes }: SystemUnderTest, fault: PlannedFault): Redis
  */
 export function ownServers({ nodes }: SystemUnderTest, fault: PlannedFault): RedisServer[] {
   return targetsIn(nodes, fault).map(({ name, server }) => {
-    if (!server) throw new Error(`${name} is not a server of this run: ${fault.name} would harm others`);
+    if (!server) throw new Error(`${name} is an external server: ${fault.name} would affect its other clients`);
     return server;
   });
 }

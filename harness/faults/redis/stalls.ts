@@ -6,7 +6,7 @@ import { adminsOf, changeConfig, redisFault } from "./servers.ts";
 /** Stops the server process. Clients wait. Keys whose TTL ends meanwhile are gone when the process goes on. */
 export const redisPause = redisFault({
   name: "redis-pause",
-  summary: "The server process is stopped (SIGSTOP) and goes on later; TTLs keep running meanwhile",
+  summary: "The server process is stopped (SIGSTOP) and resumes later; TTLs keep running meanwhile",
   lasts: true,
   needsOwnServer: "always",
   effects: () => ({ server: "out of service" }),
@@ -110,12 +110,12 @@ export const redisSlow = redisFault({
   parameters: {
     takes: {
       type: "duration",
-      summary: "Processor time that each slow command takes",
+      summary: "CPU time that each slow command takes",
       default: "20ms",
       min: 0.1,
       max: 4_000,
     },
-    every: { type: "duration", summary: "Pause between two of them", default: "20ms", min: 0 },
+    every: { type: "duration", summary: "Pause between two slow commands", default: "20ms", min: 0 },
   },
   lasts: true,
   needsOwnServer: "unless allowed",

@@ -248,7 +248,7 @@ function view({ name, listen, upstream, enabled, toxics }: Proxy): ProxyView {
 function parseAddress(text: string, defaultHost = "127.0.0.1"): { host: string; port: number } {
   const [, bracketed, plain, digits] = /^(?:\[([^\]]*)\]|([^:]*)):(\d+)$/.exec(text.trim()) ?? [];
   const port = Number(digits);
-  if (digits === undefined || port > 65_535) throw badRequest(`"${text}" is no address; write host:port`);
+  if (digits === undefined || port > 65_535) throw badRequest(`"${text}" is not a valid address; write host:port`);
   return { host: bracketed ?? (plain || defaultHost), port };
 }
 

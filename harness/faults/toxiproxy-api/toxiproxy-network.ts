@@ -96,7 +96,7 @@ export class ToxiproxyNetwork implements FaultNetwork {
 
   async clearFault(id: string): Promise<{ atNs: bigint }> {
     const translation = this.active.get(id);
-    if (!translation) throw new Error(`No fault ${id} is in force on the Toxiproxy server`);
+    if (!translation) throw new Error(`No fault ${id} is active on the Toxiproxy server`);
     for (const node of translation.nodes) {
       const path = this.proxyPath(node);
       for (const { stream } of translation.toxics) await this.call("DELETE", `${path}/toxics/${toxicName(id, stream)}`);
@@ -135,7 +135,7 @@ export class ToxiproxyNetwork implements FaultNetwork {
       });
     } catch (error) {
       throw new UnavailableError(
-        `No Toxiproxy answers at ${url.origin}: ${messageOf(error)}. Start one, or leave out --toxiproxy.`,
+        `No Toxiproxy answers at ${url.origin}: ${messageOf(error)}. Start one, or remove --toxiproxy.`,
         { cause: error },
       );
     }
@@ -162,7 +162,7 @@ function translate(fault: NetworkFault, run: { nodes: readonly string[]; clients
   const parameters = withDefaults(definition, fault.parameters);
   const toxicity = numberParameter(parameters, "toxicity", 1);
   const { disables = false, toxics = [] } = translation(parameters, name);
-  if (fault.sides) throw unable(name, "it knows no sides a and b; give nodes as its target");
+  if (fault.sides) throw unable(name, "it does not support a= and b=; use nodes as the target");
   return { nodes: wholeNodes(name, fault.targets, run), toxics, disables, toxicity };
 }
 
@@ -185,7 +185,7 @@ const translations: Readonly<Record<string, Translate>> = {
   },
   bandwidth(parameters, name) {
     const rate = whole(name, "rate", Number(parameters.rate) / 1000, "KB/s");
-    if (rate < 1) throw unable(name, "the least is 1 KB/s");
+    if (rate < 1) throw unable(name, "the minimum is 1 KB/s");
     return { toxics: toxicsIn(parameters, "bandwidth", { rate }) };
   },
   slicer(parameters, name) {
@@ -246,7 +246,7 @@ function wholeNodes(
   if (nodes.length === 0 || impossible.length > 0) {
     throw unable(
       name,
-      `it cannot tell clients apart, and ${(impossible.length > 0 ? impossible : targets).join(", ")} does not take in all of them`,
+      `it cannot tell clients apart, and ${(impossible.length > 0 ? impossible : targets).join(", ")} does not include all of them`,
     );
   }
   return nodes;
@@ -259,13 +259,13 @@ function whole(name: string, parameter: string, value: number, unit: string): nu
 
 function unable(name: string, why: string): UsageError {
   return new UsageError(
-    `A Toxiproxy server cannot do ${name}: ${why}. Leave out --toxiproxy to use the proxy of the harness, which can.`,
+    `A Toxiproxy server cannot inject ${name}: ${why}. Remove --toxiproxy to use the built-in proxy.`,
   );
 }
 
 function noToxiproxy(url: URL, why: string): UnavailableError {
   return new UnavailableError(
-    `What answers at ${url.origin} is no Toxiproxy server (${why}). Name one, or leave out --toxiproxy.`,
+    `The service at ${url.origin} is not a Toxiproxy server (${why}). Name one, or remove --toxiproxy.`,
   );
 }
 

@@ -81,7 +81,7 @@ export function decodeHistory(bytes: Uint8Array, source: string): WholeHistory {
     }
     return { header, events };
   } catch (error) {
-    throw new UsageError(`${source} is no history that can be read: ${messageOf(error)}.`, {
+    throw new UsageError(`${source} cannot be read as a history: ${messageOf(error)}.`, {
       code: "BAD_HISTORY",
       cause: error,
     });
@@ -185,7 +185,7 @@ class Reader {
   text(): string {
     const length = this.varint();
     this.at += length;
-    if (this.at > this.buffer.length) throw new Error("it ends in the middle");
+    if (this.at > this.buffer.length) throw new Error("it is truncated");
     return this.buffer.toString("utf8", this.at - length, this.at);
   }
 
@@ -193,7 +193,7 @@ class Reader {
     const number = this.varint();
     if (number === this.table.length) this.table.push(this.text());
     const value = this.table[number];
-    if (value === undefined) throw new Error("it names a text that was not given");
+    if (value === undefined) throw new Error("it refers to an undefined string");
     return value;
   }
 }

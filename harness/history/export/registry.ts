@@ -25,7 +25,7 @@ const COLUMNS = [
 /** One row for each event, as in RFC 4180. The detail is JSON. */
 export const csv: ExportFormat = {
   name: "csv",
-  summary: "One row an event, for spreadsheets, DuckDB and data frames",
+  summary: "One row per event, for spreadsheets, DuckDB and data frames",
   file: "history.csv",
   write({ events }) {
     const rows = events.map((event) => COLUMNS.map((column) => cell(event[column])).join(","));
@@ -102,7 +102,7 @@ const text = (value: string | undefined): string => (value === undefined ? "nil"
 
 export const binary: ExportFormat = {
   name: "binary",
-  summary: "A tenth of the size; check and export read it if history.ndjson is missing",
+  summary: "A compact binary format, a tenth of the size; harness check and harness export read it if history.ndjson is missing",
   file: "history.hfb",
   write: encodeHistory,
 };

@@ -97,7 +97,7 @@ function findExports({ references }: Call, module: Exports, file: string): Expor
     }
     const target = members.reduce<unknown>((owner, member) => (owner as Exports | undefined)?.[member], value);
     if (isCalled && typeof target !== "function")
-      throw new Error(`\`${path.join(".")}\` of ${file} is no function. Name a function or a method that it exports`);
+      throw new Error(`\`${path.join(".")}\` of ${file} is not a function. Name a function or a method that it exports`);
     const isMethod = members.length === 0 && typeof value === "function" && value === inner[name];
     found[name] = isMethod ? value.bind(inner) : value;
   }

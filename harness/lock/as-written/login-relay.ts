@@ -71,7 +71,7 @@ async function greet(server: Socket, commands: readonly string[][]): Promise<voi
   for (let replies = ""; replies !== wanted; ) {
     await once(server, "readable");
     replies += server.read() ?? "!";
-    if (!wanted.startsWith(replies)) throw new Error("the server has refused the greeting");
+    if (!wanted.startsWith(replies)) throw new Error("the server refused the handshake");
   }
 }
 

@@ -24,7 +24,7 @@ export function watchOwnAddresses(
     const address = `${LOCAL.test(host) ? "localhost" : host}:${port}`;
     if (seen.has(address) || seen.add(address).size !== 2) return;
     refuse(
-      `${file} connects to several addresses of its own (${[...seen].join(", ")}), and only one can lead to the Redis of the run. ` +
+      `${file} connects to several addresses (${[...seen].join(", ")}), but only one can be redirected to the test server. ` +
         "Write an adapter that makes its clients from `nodes` (docs/reference/lock-adapters.md)",
     );
   };

@@ -81,7 +81,7 @@ export function startBridgeProcess(
     });
     createInterface({ input: child.stdout }).on("line", (text) => {
       const line = parseLine(text);
-      if (!line) return fail(`wrote ${blankSecrets(text).slice(0, 200)}, which is no line of a bridge`);
+      if (!line) return fail(`wrote ${blankSecrets(text).slice(0, 200)}, which is not a valid bridge message`);
       if (line[0] !== "ready") return onReport(line);
       report = onFailure;
       resolve(bridge);

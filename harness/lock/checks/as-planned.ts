@@ -7,7 +7,7 @@ import { subtractPauses, traceLateness } from "../../history/trace-times.ts";
 
 // A scenario is planned to the millisecond. These functions say why a run of it was another one.
 
-export const NOT_REACHED = "This had to happen, and did not:";
+export const NOT_REACHED = "A situation that this test requires did not occur:";
 
 /** What the scenario needs and did not get, and why. Undefined: everything happened. */
 export function unreached(
@@ -54,7 +54,7 @@ function starvedWorker(armRounds: readonly ArmRound[], { ttlMs, commandTimeoutMs
     for (const sample of index.samples) {
       const delayMs = machineDelayMs(index, sample);
       if (delayMs <= limitMs) continue;
-      return `The machine was too busy: worker ${sample.worker} had to wait ${Math.round(delayMs)} ms for a processor.`;
+      return `The machine was too busy: worker ${sample.worker} had to wait ${Math.round(delayMs)} ms for a CPU.`;
     }
   }
   return undefined;
@@ -70,7 +70,7 @@ function lateTrace(armRounds: readonly ArmRound[]): string | undefined {
       worstNs = Math.max(worstNs, subtractPauses(index, event, lateNs));
   }
   if (worstNs <= LATE_TRACE_MS * 1e6) return undefined;
-  return `The machine was too busy: the trace of the servers was read up to ${Math.round(worstNs / 1e6)} ms late.`;
+  return `The machine was too busy: the Redis command trace was read up to ${Math.round(worstNs / 1e6)} ms late.`;
 }
 
 function lateStart(armRounds: readonly ArmRound[], { roundMs }: LockPlan): string | undefined {

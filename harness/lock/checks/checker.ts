@@ -114,9 +114,9 @@ export function whyNoKeys(round: LockRound): string {
       event.detail.kind === "command" && event.key && ["unknown", "count"].includes(keyChangeOf(event.detail).kind),
   );
   if (!unread && holds.some((hold) => round.entriesOf(hold).length > 0))
-    return "It was not seen how the keys ended. Likely, the command trace was interrupted while they were held.";
+    return "Holdfast could not see when the lock keys were deleted or expired. The command trace was probably interrupted while they were held.";
   const example = unread ? ` The lock sends ${(unread as CommandEvent).detail.command}.` : "";
-  return `It is not known which key stands for a hold. Holdfast follows strings, hashes, sets and sorted sets that a call of acquire writes.${example}`;
+  return `Holdfast could not identify the lock's Redis key. It tracks strings, hashes, sets and sorted sets that a call of acquire writes.${example}`;
 }
 
 export const whyNoGrant = ({ holds }: LockRound): string | undefined =>

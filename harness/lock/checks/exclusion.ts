@@ -79,7 +79,7 @@ export const mutualExclusion: Checker = {
     },
     "exclusion: broken assumption": {
       title: "Two workers held the same lock, because Redis lost the key or its clock moved",
-      why: "A lock in Redis relies on a server that keeps its keys and measures time correctly. A fault took this away.",
+      why: "A lock in Redis relies on a server that keeps its keys and measures time correctly. A fault broke this assumption.",
       fix: `${FENCE} Keep the counter of the tokens where such a fault cannot reach it. A longer TTL or renewal does not help.`,
     },
     // Only stored results and emitted tests still have this class.
@@ -139,7 +139,7 @@ export const mutualExclusion: Checker = {
       const waitedMs = starvedMs(round, overlap);
       if (waitedMs === undefined) return [];
       const who = worker(overlap.earlier.execution);
-      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${duration(waitedMs * 1e6)} for a processor when it wanted to renew its lock.`;
+      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${duration(waitedMs * 1e6)} for a CPU when it wanted to renew its lock.`;
     }),
 };
 

@@ -6,7 +6,7 @@ import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
 const COUNT_WITH_THE_KEY =
-  "Count the token up in the same step that takes the key: one Lua script with SET NX and INCR. Keep the counter without a TTL.";
+  "Increment the token in the same step that takes the key: one Lua script with SET NX and INCR. Keep the counter without a TTL.";
 
 export const fencing: Checker = {
   property: "fencing",
@@ -151,7 +151,7 @@ function outOfOrder(round: LockRound, holds: readonly Fenced[]): Case[] {
         {
           ...caseOf("token out of order", [former, one], message, ...notes, [
             counted,
-            "the first holder counts only now",
+            "the first holder increments the token only now",
           ]),
           diagnosis,
         },
@@ -238,7 +238,7 @@ function judgeWrite(round: LockRound, one: Fenced, holds: readonly Fenced[]): Ca
     other.fence > fence && leaseEndNs(other.hold) + other.hold.errorNs <= hold.startNs;
   const earlier = leaseEndNs(hold) > atNs && holds.find(isEarlier);
   if (!earlier) return undefined;
-  const message = `${writes} was refused inside its lease: a hold that was over had the higher token ${earlier.fence}.`;
+  const message = `${writes} was refused inside its lease: an earlier holder had the higher token ${earlier.fence}.`;
   return caseOf(
     "owner refused",
     [earlier, one],

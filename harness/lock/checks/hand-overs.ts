@@ -57,5 +57,5 @@ function describeUnserved(round: LockRound, key: string, unserved: readonly Exec
     .sort((a, b) => a - b);
   const forNs = askedNs.length < LEAST.refusals ? 0 : askedNs.at(-1)! - askedNs[0]!;
   if (forNs < LEAST.shareOfRound * round.plan.roundMs * 1e6) return undefined;
-  return `In the last ${duration(forNs)} of a round, nobody held ${key}, and it was refused ${askedNs.length} times. See whether the release frees the key, or use a longer --duration.`;
+  return `In the last ${duration(forNs)} of a round, nobody held ${key}, and it was refused ${askedNs.length} times. Check that the release frees the key, or use a longer --duration.`;
 }

@@ -30,7 +30,7 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
   const isCutShort = faults.some(endsWorker) && processEndNs(round, execution) !== undefined;
   const isHarmless = (end !== undefined || isCutShort) && countedNs <= shortFaults * budgetNs;
   const excuse = isHarmless
-    ? ` Holdfast injected ${shortFaults} Redis or network faults during the call or shortly before it, and allows one budget for each.`
+    ? ` Holdfast injected ${shortFaults} Redis or network faults during the call or shortly before it, and extends the time limit for each.`
     : "";
   const before = round
     .holdsNamed(execution.key ?? "")
@@ -39,12 +39,12 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
     if (fault)
       return likely(
         `The lock waits without a time limit for a reply that ${fault.name} held back.`,
-        "Give each Redis command and the whole call a time limit, and return an error when it is over.",
+        "Give each Redis command and the whole call a timeout, and return an error when it expires.",
       );
     if (invoke.op !== "acquire" || !before || before.endedBy === "release") return undefined;
     return likely(
       "The lock waits for a message that the key is free. A holder that dies sends none.",
-      "Try again after the TTL of the key, also without a message.",
+      "Retry after the key's TTL, even if no message arrives.",
     );
   };
   const ending = end ? "returned only after" : "had not returned after";
@@ -56,12 +56,12 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
     isHarmless,
     diagnosis,
     message: () =>
-      `The ${invoke.op} of ${worker(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its budget is ${duration(budgetNs)}.${excuse}`,
+      `The ${invoke.op} of ${worker(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its time limit is ${duration(budgetNs)}.${excuse}`,
     notes: () => [
       [fault?.injected, "a fault begins"],
       [invoke, `the call of ${invoke.op}`],
       end
-        ? [end, "only now does it return"]
+        ? [end, "the call returns only now"]
         : [
             round.index.armRound.events.findLast(({ op }) => op !== "trace" && op !== "reference"),
             "the last event of the round; the call has not returned",

@@ -28,9 +28,9 @@ export function wedgedWorkers({ index, plan, allowedWaitNs }: LockRound): Case[]
         executions: [],
         weight: lengthNs,
         message: () =>
-          `Worker ${idle.worker} took no job for ${duration(lengthNs)} while jobs waited and it had room for more.`,
+          `Worker ${idle.worker} took no job for ${duration(lengthNs)} while jobs waited and it had free capacity.`,
         notes: () => [
-          [idle.last, `the last that worker ${idle.worker} is known to have done before`],
+          [idle.last, `the last recorded activity of worker ${idle.worker}`],
           [index.arrivals.get(idle.waitingJob)?.end, `${idle.waitingJob} waits in the queue`],
           [idle.next, "the stretch ends"],
         ],

@@ -14,7 +14,7 @@ const AFTER_TWO_HOLDERS = ["exclusion", "fencing: token out of order", "fencing:
 
 export const jobs: Checker = {
   property: "jobs",
-  violatedWhen: "A job is lost, or runs twice outside a limit",
+  violatedWhen: "A job is lost, or runs twice although the lock should have prevented it",
   classes: {
     "duplicates: concurrent": {
       title: "The same job ran twice at the same time",
@@ -31,7 +31,7 @@ export const jobs: Checker = {
     "duplicates: inherent": {
       title: "A job was done again after a crash or a lost acknowledgement",
       why: "The work was done, but the queue never learned it, so it delivered the job again. No lock can prevent this.",
-      fix: "Make the job idempotent, for example with a request number that the receiver remembers.",
+      fix: "Make the job idempotent, for example with an idempotency key.",
     },
     "lost work: never executed": {
       title: "A job was never done",
@@ -96,14 +96,14 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
       );
     if (second.steps?.looks.length !== 0) return undefined;
     return proven(
-      "The second worker did not check its delivery after the grant.",
-      "After the grant, ask the queue whether the delivery is still the latest, or keep a mark for finished jobs.",
+      "After acquiring the lock, the second worker did not check whether its delivery of the job was still current.",
+      "After acquiring the lock, ask the queue whether the delivery is still the latest, or record finished jobs.",
     );
   };
   const how = {
     concurrent: "two executions worked at the same time",
     sequential: "the job ran again after its effect",
-    inherent: "the job ran again after a planned kill or an acknowledgement that did not count",
+    inherent: "the job ran again after an injected crash or a failed acknowledgement",
   }[kind];
   return {
     tag: `duplicates: ${kind}`,
@@ -117,7 +117,7 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
       ...notesOf(first, "first"),
       [
         kind === "inherent" ? redeliveryCause(round.index, first) : undefined,
-        "whether the job is done is unknown to the queue from here on",
+        "from here on, the queue cannot know whether the job is done",
       ],
       [kind === "sequential" ? (ack?.end ?? ack?.invoke) : undefined, "its acknowledgement"],
       ...notesOf(second, "second"),
@@ -167,19 +167,19 @@ export function lostJobs(round: LockRound): Case[] {
         threw && isMarkedDone
           ? likely(
               "The lock marked the job as done although it had thrown an error.",
-              "Write the mark only after the work has succeeded.",
+              "Mark the job as done only after the work has succeeded.",
             )
           : undefined,
       message: () =>
         ack
-          ? `Job ${job} was acknowledged without ever having had its effect.`
+          ? `Job ${job} was acknowledged but never took effect.`
           : `Job ${job} was never executed: ${deliveries}${lastAnswer(steps)}.`,
       notes: () => [
         [invoke ?? end, `${job} goes into the queue`],
         [threw, "the job throws"],
         [last?.deliver, `its last delivery, to ${last && worker(last)}`],
-        [ack ?? last?.last, ack ? "it is acknowledged, and cannot come again" : "the last that is known of it"],
-        [ended, "the round ends without its effect"],
+        [ack ?? last?.last, ack ? "the job is acknowledged, and will not be redelivered" : "the job's last recorded event"],
+        [ended, "the round ends before the job takes effect"],
       ],
     };
   });
@@ -195,7 +195,7 @@ function lastAnswer(steps: readonly Execution[]): string {
   if (last?.outcome !== "refused") return "";
   // If another job had held the key at the last try, this job would count as waiting.
   const reason = last.detail?.reason;
-  return `, and the lock refused it at last although nobody held the key${reason === undefined ? "" : ` ("${reason}")`}`;
+  return `, and the lock refused its last attempt although nobody held the key${reason === undefined ? "" : ` ("${reason}")`}`;
 }
 
 function lostUpdates(round: LockRound): Case[] {
@@ -213,9 +213,9 @@ function lostUpdates(round: LockRound): Case[] {
       notes: () => [
         [grantOf(reader), `the execution that overwrites begins on ${reader ? worker(reader) : "a worker"}`],
         [writer?.effects[0]?.invoke, "the write that is lost"],
-        [reader?.effects[0]?.invoke, `the write over it, by one who had read version ${readVersion}`],
-        [lost, "the effect log takes the write that is lost"],
-        [by, "the effect log takes the write over it"],
+        [reader?.effects[0]?.invoke, `the overwriting write, based on version ${readVersion}`],
+        [lost, "the lost write is recorded"],
+        [by, "the overwriting write is recorded"],
       ],
     };
   });
@@ -230,7 +230,7 @@ export function unfinishedJobs(round: LockRound): string[] {
   const doubts: string[] = [];
   if (queued.size > 0)
     doubts.push(
-      `${some(queued, queued.size)} were still in the queue when the round had to end: the workers could not keep up. In \`harness lock\`, take more workers (--workers), fewer jobs (--rate) or shorter ones (--job-time).`,
+      `${some(queued, queued.size)} were still in the queue when the round ended: the workers could not keep up. In \`harness lock\`, use more workers (--workers), fewer jobs (--rate) or shorter ones (--job-time).`,
     );
   if (waiting.size === 0) return doubts;
   const [job, triedNs] = greatest([...waiting], ([, atNs]) => -atNs);
@@ -239,10 +239,10 @@ export function unfinishedJobs(round: LockRound): string[] {
   if (silentNs <= 2 * plan.visibilityMs * 1e6 + round.allowedWaitNs)
     return [
       ...doubts,
-      `${who} still waited for a key that others held when the round had to end. In \`harness lock\`, more keys (--keys), fewer jobs (--rate) or shorter ones (--job-time) let them come to their turn.`,
+      `${who} still waited for a key that others held when the round ended. In \`harness lock\`, use more keys (--keys), fewer jobs (--rate) or shorter ones (--job-time).`,
     ];
   const clocks = faultWindows(index).some(({ effects }) => effects.clock?.of === "worker");
-  const why = clocks ? " It may count its delays by the clocks of the workers, which a fault had set wrong." : "";
+  const why = clocks ? " The queue may time its delays by the workers' clocks, which a fault had skewed." : "";
   return [
     ...doubts,
     `${who} found their keys held, and the queue did not deliver them again in the last ${duration(silentNs)} of the round.${why}`,

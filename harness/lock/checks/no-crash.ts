@@ -7,7 +7,7 @@ import type { LockRound } from "./round.ts";
 
 export const noCrash: Checker = {
   property: "no crash",
-  violatedWhen: "An unhandled error ends the worker, or something of the lock keeps the process alive after `close`",
+  violatedWhen: "An unhandled error crashes the worker, or the lock keeps the process alive after `close`",
   classes: {
     "hygiene: unhandled error": {
       title: "The lock caused an error that nobody handled",
@@ -16,12 +16,12 @@ export const noCrash: Checker = {
     },
     "hygiene: unplanned exit": {
       title: "A worker process ended by itself",
-      why: "The test did not kill it.",
+      why: "The test did not kill this worker.",
       followsFrom: ["hygiene: unhandled error"],
     },
     "hygiene: leftovers": {
       title: "The lock left timers or connections open after it was closed",
-      why: "They keep a process alive that wants to end.",
+      why: "Open timers and connections prevent the process from exiting.",
       fix: "Clear all timers and close all connections in close(), and return only when this is done.",
       followsFrom: ["orphan lock: renewed after a failed release"],
     },
@@ -78,7 +78,7 @@ function reportedBy(round: LockRound, sample: HistoryEvent): Case[] {
   const diagnosis = () =>
     proven(
       `A timer that ${origin} started keeps the process alive.`,
-      `End this timer in close(), or let ${origin} end it.`,
+      `Clear this timer in close(), or let ${origin} clear it.`,
     );
   return [...cases, origin === "" ? found : { ...found, diagnosis }];
 }
@@ -119,8 +119,8 @@ function memoryGrowth({ index }: LockRound): Case[] {
         message: () =>
           `The heap of ${worker(late)} grew by ${Math.round(grownBytes / 2 ** 20)} MB or more in ${duration(late.atNs - early.atNs)}.`,
         notes: () => [
-          [early, "the most in the first third"],
-          [late, "the least in the last third"],
+          [early, "the largest heap size in the first third of the round"],
+          [late, "the smallest heap size in the last third of the round"],
         ],
       },
     ];

@@ -48,7 +48,7 @@ export const ownership: Checker = {
     },
     "hygiene: token used again": {
       title: "Two holders of a lock had the same token",
-      why: "A late release or renewal by the first one also fits the key of the second.",
+      why: "A late release or renewal by the first holder also matches the second holder's key.",
       fix: "Make a new random token for each acquire, such as a random UUID.",
       followsFrom: ["exclusion: same holder"],
       suspicion: true,
@@ -212,7 +212,7 @@ function diagnose(
     const isBefore = round.timeOf(read) < entry.startNs;
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
     const fix = `Compare the token and ${act} the key in one step: a Lua script, or a command with IFEQ.`;
-    return isBefore ? proven(`${cause} The key changed hands between the two.`, fix) : likely(cause, fix);
+    return isBefore ? proven(`${cause} Another holder took the key between the two commands.`, fix) : likely(cause, fix);
   }
   if (!change.isChecked) {
     const fix =
@@ -225,13 +225,13 @@ function diagnose(
   if (token === undefined) return undefined;
   if (ownKey && [ownKey.value, ownKey.member].includes(token))
     return proven(
-      `Both had the same token, ${token}. So the check of the owner passed for the wrong one.`,
+      `Both holders had the same token, ${token}, so the ownership check passed for the wrong holder.`,
       "Make a new random token for each acquire, such as a random UUID.",
     );
   if (change.worker !== entry.written.worker) return undefined;
   return likely(
     "The lock keeps one token for each key or process, so the later acquire replaced that of the earlier one.",
-    "Keep the token with each hold.",
+    "Store a separate token for each acquisition.",
   );
 }
 
@@ -254,11 +254,11 @@ function unguarded({ hold, entry, change, verb }: Touch): Case {
     atNs: change.atNs,
     executions: [hold.execution],
     message: () =>
-      `The key of ${hold.key} on node ${entry.node} was ${verb} by ${commandOf(change.event)}, which does not check whose key it is. This time it was the sender's own.`,
+      `The key of ${hold.key} on node ${entry.node} was ${verb} by ${commandOf(change.event)}, which does not check whose key it is. This time the sender still owned the key.`,
     notes: () => [
       [entry.written.event, "the key is written"],
       [hold.acquire.end, `${worker(hold.execution)} holds the lock from here`],
-      [change.event, "this meets whoever holds the lock"],
+      [change.event, "this command affects whoever holds the lock"],
     ],
   };
 }
@@ -289,11 +289,11 @@ function tokensUsedAgain(round: LockRound): Case[] {
           atNs: second.startNs,
           executions: [hold.execution, second.execution],
           message: () =>
-            `Two holds of ${hold.key}, by ${worker(hold.execution)} and by ${worker(second.execution)}, had the same token, ${token}.`,
+            `Two acquisitions of ${hold.key}, by ${worker(hold.execution)} and by ${worker(second.execution)}, had the same token, ${token}.`,
           notes: () => [
             [hold.acquire.end, "a hold is granted"],
-            [release?.event, "if this came late, it would fit the key of the next holder"],
-            [second.acquire.end, "another hold has the same token"],
+            [release?.event, "if this command arrived late, it would match the next holder's key"],
+            [second.acquire.end, "another acquisition has the same token"],
             [second.endEvent, "it ends"],
           ],
         },

@@ -39,7 +39,7 @@ const LEFTOVERS = [
 export const progress: Checker = {
   property: "progress",
   violatedWhen:
-    "A free lock is not granted without faults or rivals, a call never returns, or two different names block each other",
+    "A free lock is not granted even without faults or contention, a call never returns, or two different names block each other",
   classes: {
     "liveness: no grant": {
       title: "Nobody got the lock, although it was free",
@@ -91,21 +91,21 @@ export const progress: Checker = {
     },
     "linearizability: refused while free": {
       title: "The lock was refused although nobody held it",
-      why: "No lease could still have run, and nobody else was asking.",
+      why: "All leases had expired, and no other worker was requesting the lock.",
       followsFrom: LEFTOVERS,
       suspicion: true,
       timed: true,
     },
     "linearizability: released without holding": {
       title: "A release succeeded although the worker no longer had the key",
-      why: "Its key was gone before the call.",
-      fix: "If the release deleted nothing of its own, answer that the worker is not the owner.",
+      why: "The worker's key was already gone before the call.",
+      fix: "If the release did not delete the worker's key, report that the worker is not the owner.",
       followsFrom: ["ownership: deleted", "exclusion: same holder", "exclusion: released early"],
       suspicion: true,
     },
     "linearizability: owner told it is not": {
       title: "A worker was told that it does not hold the lock, although it did",
-      why: "The key was its own when it called.",
+      why: "The worker still owned the key when it made the call.",
       suspicion: true,
     },
     "linearizability: failed release freed the key": {
@@ -239,7 +239,7 @@ const refusedWhileFree = ({ execution, invoke, end }: Attempt): Case => ({
   tag: "linearizability: refused while free",
   atNs: end.atNs,
   executions: [execution],
-  message: () => `${worker(execution)} was refused ${execution.key}, although no lease could still have run.`,
+  message: () => `${worker(execution)} was refused ${execution.key}, although all leases had expired.`,
   notes: () => [
     [invoke, `${worker(execution)} asks for the free lock`],
     [end, "and is refused"],
@@ -274,7 +274,7 @@ function noGrant(round: LockRound, attempts: readonly Attempt[], { startNs, endN
     message: () =>
       `Nobody was granted ${name} for ${duration(endNs - startNs)}, although ${before ? "the last hold was over" : "nobody had held it"} and it was asked for ${count(attempts.length, "time")}.${majority}${said}`,
     notes: () => [
-      [before?.execution.releases.at(-1)?.end ?? before?.endEvent, "the end of the hold before"],
+      [before?.execution.releases.at(-1)?.end ?? before?.endEvent, "the previous holder's lock ends"],
       [first.invoke, `${worker(first.execution)} asks for the free lock`],
       [first.end, `the answer: ${first.end.outcome}`],
       [last.invoke, "still nobody holds it"],
@@ -296,7 +296,7 @@ function sharedKeys(round: LockRound): Case[] {
       detail.physicalKey === same.key && wordsOf(detail).some((word) => round.holdsNamed(word).length > 0);
     if (round.trace.filter(isCommand).some(hasName)) break;
     const message = () =>
-      `By its redisKeys, the lock has one Redis key for the names ${same.names.map(quoted).join(" and ")}: ${quoted(same.key)}.`;
+      `According to its redisKeys, the lock has one Redis key for the names ${same.names.map(quoted).join(" and ")}: ${quoted(same.key)}.`;
     return [{ ...found, executions: [], message, notes: () => [[ready, "the lock was asked for its keys"]] }];
   }
   const held = round.holds.flatMap((hold) => round.keysOf(hold).filter(({ type }) => type === "string"));

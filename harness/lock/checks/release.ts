@@ -30,7 +30,7 @@ import { isRelative } from "./valid-grant.ts";
 
 export const release: Checker = {
   property: "release",
-  violatedWhen: "A key that blocks others outlives its release, or outlives its dead holder by more than its lease",
+  violatedWhen: "A lock key remains after its release, or for longer than its lease after the holder crashes",
   classes: {
     "orphan lock: no TTL": {
       title: "A key without a TTL stayed in Redis",
@@ -44,13 +44,13 @@ export const release: Checker = {
     },
     "orphan lock: kept alive": {
       title: "A key that nobody held stayed for longer than its lease",
-      why: "The key keeps everybody out.",
+      why: "The leftover key blocks all other workers.",
       followsFrom: ["validity: long lease", "renewal: wrong unit", "renewal: growing lease", "ownership: extended"],
       timed: true,
     },
     "liveness: left by a release": {
       title: "The lock was released, but its key stayed in Redis",
-      why: "The key keeps everybody out until it expires.",
+      why: "The leftover key blocks all other workers until it expires.",
       followsFrom: ["orphan lock: renewed after a failed release", "orphan lock: no TTL"],
       timed: true,
     },
@@ -66,33 +66,33 @@ export const release: Checker = {
     },
     "renewal: growing lease": {
       title: "Each renewal makes the lease longer than the one before",
-      why: "If the holder dies, nobody gets the lock until all of it is over.",
-      fix: "Set the TTL anew at each renewal (PEXPIRE with the TTL), and add nothing to it.",
+      why: "If the holder dies, nobody gets the lock until the accumulated TTL expires.",
+      fix: "Reset the TTL at each renewal (PEXPIRE with the TTL) instead of adding to it.",
       suspicion: true,
     },
     "hygiene: renewal after release": {
       title: "The lock sent commands for its key after the release",
-      why: "Something of the lock, such as a renewal timer, still ran for a hold that was over.",
-      fix: "Stop the timer before the release is sent, also when the job has thrown an error (`finally`).",
+      why: "Part of the lock, such as a renewal timer, kept running after the release.",
+      fix: "Stop the timer before the release is sent, even if the job has thrown an error (`finally`).",
       suspicion: true,
       timed: true,
     },
     "liveness: left by a refusal": {
       title: "An acquire took the key, but did not grant the lock",
-      why: "The key keeps everybody out until it expires.",
+      why: "The leftover key blocks all other workers until it expires.",
       suspicion: true,
       timed: true,
     },
     "orphan lock: left after a refusal": {
       title: "A refused acquire left its keys on some of the servers",
-      why: "Until they expire, others may not get a majority either.",
-      fix: "When acquire fails, delete its keys on every server, also on those that did not answer.",
+      why: "Until these keys expire, other workers may not get a majority either.",
+      fix: "When acquire fails, delete its keys on every server, including those that did not answer.",
       suspicion: true,
     },
     "orphan lock: taken after giving up": {
       title: "The lock took the key after it had given up",
-      why: "The call of acquire had returned without the lock, but its tries went on. The key keeps everybody out until it expires.",
-      fix: "Stop the tries when acquire returns. If a late answer says that the key was taken, delete the key.",
+      why: "The call of acquire had returned without the lock, but its retries continued. The key blocks all other workers until it expires.",
+      fix: "Stop retrying when acquire returns. If a late answer says that the key was taken, delete the key.",
       suspicion: true,
       timed: true,
     },
@@ -213,7 +213,7 @@ function orphan(round: LockRound, entry: Entry): Case | undefined {
       [hold?.execution.releases.at(-1)?.end, "the key stays"],
       [
         last === entry.written ? undefined : last.event,
-        last.ttlMs === null ? "this leaves it without a TTL" : "its TTL is set for the last time",
+        last.ttlMs === null ? "this leaves the key without a TTL" : "its TTL is set for the last time",
       ],
       ...blockedNotes(blocked),
     ],
@@ -339,8 +339,8 @@ function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
     executions: [hold.execution],
     diagnosis: () =>
       likely(
-        "A renewal was under way at the release, and wrote the key where it was missing.",
-        "Wait for a running renewal before the release, and let a renewal write no key.",
+        "A renewal was in flight during the release, and recreated the deleted key.",
+        "Wait for a running renewal before the release, and never create the key in a renewal.",
       ),
     message: () =>
       `After ${worker(hold.execution)} had released ${hold.key}, ${commandOf(written.event)} wrote its key on node ${node}. The key stayed until it expired.`,
@@ -377,7 +377,7 @@ function takenAfterGivingUp(round: LockRound, entry: Entry): Case | undefined {
       `${who} gave up on ${name} after ${duration(call.endNs - call.startNs)}. ${duration(startNs - call.endNs)} later, ${commandOf(written.event)} took the key, and nobody released it.`,
     notes: () => [
       [acquire.end, `${who} gives up`],
-      [written.event, "this takes the key all the same"],
+      [written.event, "this takes the key anyway"],
       ...blockedNotes(blocked),
     ],
   };
@@ -441,8 +441,8 @@ function ungranted(round: LockRound, entry: Entry): Case | undefined {
         : () =>
             isResent()
               ? proven(
-                  "The command was sent again, and the second one found the key of the first.",
-                  "After a refusal, read whose token the key has: with your own, the lock is yours.",
+                  "The command was retried, and the retry found the key that the first attempt had written.",
+                  "After a refusal, read the key: if it contains your token, you hold the lock.",
                 )
               : undefined,
     notes: () => [

@@ -49,19 +49,19 @@ export const renewal: Checker = {
     },
     "renewal: taken again": {
       title: "A renewal took a lock again that had expired",
-      why: "The key was gone, and the renewal wrote it anew. Another worker may have held the lock in between.",
+      why: "The key was gone, and the renewal recreated it. Another worker may have held the lock in between.",
       fix: "Extend the key only if it still has the token (compare and PEXPIRE in one Lua script). Otherwise answer that the worker is not the owner.",
       suspicion: true,
     },
     "hygiene: too many commands": {
       title: "The lock sent too many commands to Redis",
-      why: "For one hold, a server got more than 10 commands plus 10 for each TTL that it lasted.",
-      fix: "Renew after a third of the TTL, and wait between two tries.",
+      why: "During one acquisition, a server received more than 10 commands, plus 10 for each TTL that the lock was held.",
+      fix: "Renew after a third of the TTL, and wait between retries.",
       suspicion: true,
     },
     "hygiene: lost after release": {
       title: "The lock reported a loss after it had been released",
-      why: "Something of the lock, such as a renewal timer, still ran for a hold that was over.",
+      why: "Part of the lock, such as a renewal timer, kept running after the release.",
       fix: "Stop the renewal before the release.",
       suspicion: true,
     },
@@ -107,7 +107,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const ttlNs = last.ttlMs * 1e6;
   const who = worker(hold.execution);
   const notes: Note[] = [
-    [last.event, `the key has ${duration(ttlNs)} from here`],
+    [last.event, `the key expires ${duration(ttlNs)} after this`],
     [key.end?.how === "expired" ? key.end.event : undefined, "it has expired"],
     [hold.endEvent, hold.endedBy === "lost" ? "the job is told that the lock is lost" : "the job ends"],
   ];
@@ -130,12 +130,12 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     const diagnosis = () =>
       proven(
         `The renewal, ${commandOf(idle)}, found the key and left its old TTL.`,
-        "Give the key its whole TTL anew at each renewal: PEXPIRE, or SET with PX.",
+        "Reset the key's full TTL at each renewal: PEXPIRE, or SET with PX.",
       );
     const leftNs = key.endNs - round.timeOf(idle);
     return caseOf(hold, { ...found, message, diagnosis }, ...notes, [
       idle,
-      `after this renewal, it still has only ${duration(leftNs)}`,
+      `after this renewal, the key's TTL is still only ${duration(leftNs)}`,
     ]);
   }
   if (hold.endedBy === "lost" && hold.endNs <= key.endNs + NOTICES_WITHIN_NS) {
@@ -163,14 +163,14 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     const diagnosis = () =>
       next
         ? proven(
-            `The key had ${duration(ttlNs)}, and the next renewal came after ${duration(round.timeOf(next) - last.atNs)}.`,
+            `The key's TTL was ${duration(ttlNs)}, and the next renewal came after ${duration(round.timeOf(next) - last.atNs)}.`,
             "Renew after a third of the TTL.",
           )
         : proven(
             `The lock sent no renewal for ${duration(hold.endNs - last.atNs)}.`,
-            "Renew after a third of the TTL, until the release. Give each hold a timer of its own.",
+            "Renew after a third of the TTL, until the release. Use a separate timer for each acquisition.",
           );
-    return caseOf(hold, { ...found, message, diagnosis }, ...notes, [next, "only now comes a renewal"]);
+    return caseOf(hold, { ...found, message, diagnosis }, ...notes, [next, "the next renewal arrives only now"]);
   }
   const waitedNs = longestWaitMs(round, hold, last.atNs, hold.endNs) * 1e6;
   const wasPaused =
@@ -209,7 +209,7 @@ function ignoredLoss(round: LockRound, hold: Hold): Case | undefined {
   const message = () =>
     `Redis lost the key of ${hold.key}, and the job of ${worker(hold.execution)} went on for ${duration(hold.endNs - key.endNs)} without being told.`;
   const diagnosis = () =>
-    likely("The lock takes each answer to a renewal for a success.", "Abort the job if a renewal extended nothing.");
+    likely("The lock treats every reply to a renewal as a success.", "Abort the job if a renewal extended nothing.");
   return caseOf(
     hold,
     { tag: "linearizability: extended without holding", atNs: hold.endNs, message, diagnosis },
@@ -263,7 +263,7 @@ function shortened(round: LockRound, hold: Hold): Case | undefined {
       const message = () =>
         `A renewal by ${worker(hold.execution)} shortened its lease on ${hold.key}: on node ${node}, ${commandOf(change.event)} gave the key ${given}, in place of ${durationOfMs(dueMs)} or more.`;
       const notes: Note[] = [
-        [before.event, `the key has ${durationOfMs(before.ttlMs)} from here`],
+        [before.event, `the key expires ${durationOfMs(before.ttlMs)} after this`],
         [change.event, `the renewal gives it ${given}`],
       ];
       return caseOf(
@@ -296,13 +296,13 @@ function extendedNothing(round: LockRound, hold: Hold): Case | undefined {
     return undefined;
   const anew = later.find(({ startNs }) => startNs <= end.atNs + round.errorNs);
   const message = () =>
-    `The key of ${worker(hold.execution)} for ${hold.key} was ${key.end!.how}. Its next renewal ${anew ? "wrote the key anew, and " : ""}was said to have succeeded.`;
+    `The key of ${worker(hold.execution)} for ${hold.key} was ${key.end!.how}. Its next renewal ${anew ? "recreated the key, and " : ""}reported success.`;
   return caseOf(
     hold,
     { tag: anew ? "renewal: taken again" : "linearizability: extended without holding", atNs: end.atNs, message },
     [key.end.event, `its key is ${key.end.how}`],
     [invoke, "it extends the lock"],
-    [end, "the renewal is said to have succeeded"],
+    [end, "the renewal reports success"],
   );
 }
 
@@ -334,14 +334,14 @@ function takenAgain(round: LockRound, hold: Hold): Case | undefined {
     .find((other) => other !== hold && other.startNs > key.endNs && other.startNs < anew.startNs);
   const meanwhile = rival ? `, and ${worker(rival.execution)} had held the lock since` : "";
   const message = () =>
-    `The key of ${worker(execution)} for ${hold.key} had expired${meanwhile}. Its next renewal wrote the key anew, with ${commandOf(anew.written.event)}. The job went on for ${duration(wentOnNs)} without being told.`;
+    `The key of ${worker(execution)} for ${hold.key} had expired${meanwhile}. Its next renewal recreated the key, with ${commandOf(anew.written.event)}. The job went on for ${duration(wentOnNs)} without being told.`;
   const isHarmless = !rival || isDelayed || !tellsHolder(round, hold) || round.capabilities.holders > 1;
   const found = caseOf(
     hold,
     { tag: "renewal: taken again", atNs: anew.startNs, weight: rival ? 1 : 0, message, isHarmless },
     [key.end.event, "its key has expired"],
     [rival?.acquire.end, `${rival && worker(rival.execution)} is granted it`],
-    [anew.written.event, "the renewal writes the key anew"],
+    [anew.written.event, "the renewal recreates the key"],
     [hold.endEvent, "the job ends"],
   );
   return rival ? { ...found, executions: [execution, rival.execution] } : found;
@@ -374,7 +374,7 @@ function flood(round: LockRound, hold: Hold): Case | undefined {
   const sent = round.renewal === "none" ? [] : round.renewalsOf(hold, 0);
   if (sent.length <= allowed) return undefined;
   const message = () =>
-    `One hold of ${hold.key} took ${sent.length} commands in ${duration(heldNs)}, under a TTL of ${durationOfMs(round.ttlMs)}. The last: ${commandOf(sent.at(-1)!)}.`;
+    `One acquisition of ${hold.key} took ${sent.length} commands in ${duration(heldNs)}, under a TTL of ${durationOfMs(round.ttlMs)}. The last: ${commandOf(sent.at(-1)!)}.`;
   return caseOf(hold, { tag: "hygiene: too many commands", atNs: hold.endNs, weight: sent.length / allowed, message }, [
     hold.endEvent,
     "the hold ends",

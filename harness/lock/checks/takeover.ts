@@ -109,13 +109,13 @@ function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Expla
   if ([second.physicalKey, ...keysOf(later)].some((key) => ofEarlier.has(key))) return undefined;
   const hasHostName = ({ physicalKey, written }: Entry) =>
     physicalKey.includes(hostNameOf(round.plan, written.worker ?? 0) ?? "\n");
-  const fix = "Make the key from the name of the lock alone. What tells the holders apart belongs in its value.";
+  const fix = "Make the key from the name of the lock alone. Put the holder's identity in the value.";
   return {
     reason: `they used two keys, ${first.physicalKey} and ${second.physicalKey}`,
     diagnosis: () =>
       hasHostName(first) && hasHostName(second)
         ? proven("The key contains the name of the host, so two hosts use two keys for one lock.", fix)
-        : likely("The key contains something of the worker, so two workers use two keys for one lock.", fix),
+        : likely("The key contains a worker-specific value, so two workers use two keys for one lock.", fix),
     notes: [
       [first.written.event, `the key of ${worker(earlier.execution)}`],
       [second.written.event, `${worker(later.execution)} writes another key`],

@@ -24,7 +24,7 @@ import { clockBehind } from "./takeover.ts";
 export const validGrant: Checker = {
   property: "valid grant",
   violatedWhen:
-    "The key of a grant is not on a majority of the servers, or Redis got a shorter lease than the caller was promised",
+    "An acquired lock's key is not on a majority of the servers, or Redis got a shorter lease than the caller was promised",
   classes: {
     "validity: no key": {
       title: "The lock was granted, but its key was on no server",
@@ -50,8 +50,8 @@ export const validGrant: Checker = {
     },
     "validity: used-up lease": {
       title: "The lease was counted from before the wait for the lock",
-      why: "The lock worked out when its lease ends, and then waited for its turn for longer than that.",
-      fix: "Give Redis a relative TTL (PX), and work out any deadline anew for each try.",
+      why: "The lock computed its expiry time first, and then waited for the key until after that time.",
+      fix: "Give Redis a relative TTL (PX), and recompute any deadline for each attempt.",
     },
     "validity: short lease": {
       title: "Redis got a shorter lease than the caller was promised",
@@ -119,7 +119,7 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
   const ignoresReply = () => {
     const fix = "Grant the lock only if Redis answers OK.";
     if (sent && nodes === 1) return proven(`${commandOf(sent)} wrote nothing, and the lock was granted anyway.`, fix);
-    return fault && likely("The lock takes an error of Redis for a success.", fix);
+    return fault && likely("The lock treats a Redis error as a success.", fix);
   };
   return caseOf(
     hold,
@@ -181,7 +181,7 @@ function lateGrant(round: LockRound, hold: Hold): Case | undefined {
         `${worker(hold.execution)} was granted ${hold.key} when its lease on node ${key.node} had been over for ${duration(byNs)}.`,
     },
     [lastLeaseOf(key).event, `the lease on node ${key.node} counts from here`],
-    [hold.acquire.end, "the grant returns after the end of the lease"],
+    [hold.acquire.end, "acquire succeeds after the lease has expired"],
   );
 }
 
@@ -204,8 +204,8 @@ function usedUpLease(round: LockRound, hold: Hold): Case | undefined {
   const { basis, endNs } = round.promiseOf(hold, startNs);
   if (!isKeyOver && (basis !== "validUntil" || endNs > round.timeOf(last))) return undefined;
   const what = isKeyOver
-    ? `${commandOf(last)} named a time that was over`
-    : "the lock returned a deadline that was over";
+    ? `${commandOf(last)} set an expiry time in the past`
+    : "the lock returned a deadline in the past";
   const message = () => `${worker(execution)} waited ${duration(startNs - askedNs)} for ${key}, and then ${what}.`;
   return caseOf(
     hold,
@@ -253,7 +253,7 @@ function shortLease(round: LockRound, hold: Hold): Case | undefined {
     `${worker(hold.execution)} was promised ${hold.key} for ${duration(overNs)} longer than Redis keeps the key.`;
   return caseOf(hold, { tag: "validity: long promise", weight: overNs, message }, note, [
     from,
-    `the lock promises ${duration(endNs - from.atNs)} from here`,
+    `the lock claims to be valid for another ${duration(endNs - from.atNs)}`,
   ]);
 }
 

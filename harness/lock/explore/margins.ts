@@ -95,13 +95,13 @@ function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
       fault: "worker-clock forward",
       schedules: clockSteps,
       lengthsMs: [LONGEST_MS],
-      say: (howMuch) => `The clock of a worker may step forward by ${howMuch}.`,
+      say: (howMuch) => `A worker's clock may jump forward by ${howMuch}.`,
     },
     {
       fault: "worker-clock back",
       schedules: (ms) => clockSteps(-ms),
       lengthsMs: [LONGEST_MS],
-      say: (howMuch) => `The clock of a worker may step back by ${howMuch}.`,
+      say: (howMuch) => `A worker's clock may jump back by ${howMuch}.`,
     },
   ];
 }

@@ -103,7 +103,7 @@ export function parseKnownDefect(given: unknown, hasOwnChecks = false): KnownDef
     return hasOwnChecks || classOf({ check, class: kind }) !== undefined;
   };
   return parse(
-    knownDefectSchema.refine(isKnown, { path: ["tag"], error: "no check has this finding" }),
+    knownDefectSchema.refine(isKnown, { path: ["tag"], error: "no check reports this kind of finding" }),
     given,
     "defect",
   );
@@ -113,7 +113,7 @@ function parse<Value>(schema: z.ZodType<Value>, given: unknown, what: string): V
   const parsed = schema.safeParse(given);
   if (parsed.success) return parsed.data;
   const problems = parsed.error.issues.map(({ path, message }) => `  - ${path.join(".")}: ${message}`);
-  throw new UsageError(`This is no ${what} of harness explore:\n${problems.join("\n")}`, { code: "BAD_SCHEDULE" });
+  throw new UsageError(`This is not a ${what} of harness explore:\n${problems.join("\n")}`, { code: "BAD_SCHEDULE" });
 }
 
 /** One job that lasts longer than two leases, without any fault. */
@@ -148,14 +148,14 @@ export const stepsOf = ({
 }: Schedule): string[] => [
   ...(hasOwnHosts ? ["Each worker ran on a host of its own."] : []),
   ...(ttlMs ? [`The lease was ${secondsOfMs(ttlMs)} long.`] : []),
-  ...(commandTimeoutMs ? [`Each command had a time limit of ${secondsOfMs(commandTimeoutMs)}.`] : []),
+  ...(commandTimeoutMs ? [`Each command had a timeout of ${secondsOfMs(commandTimeoutMs)}.`] : []),
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),
   ...(concurrency && jobs.some(outlivesLease) ? ["A job lasted longer than the lease."] : []),
   ...jobs
     .filter(({ atMs }) => atMs >= IDLE_MS)
     .slice(0, 1)
     .map(({ atMs }) => `Nobody used the lock for ${roughly(atMs)}.`),
-  ...(jobsThrow ? ["Each job threw an error at its first try."] : []),
+  ...(jobsThrow ? ["Each job threw an error on its first attempt."] : []),
   ...faults.map((fault) => written(fault).told),
 ];
 

@@ -147,7 +147,7 @@ function statusOf({
   missing: number;
 }): Pick<MatrixResult, "status" | "statusReason"> {
   if (interrupted !== undefined || missing > 0) {
-    const left = missing > 0 ? ` ${missing} cells are still to run: --resume goes on with them.` : "";
+    const left = missing > 0 ? ` ${missing} cells are still to run: continue with --resume.` : "";
     return { status: "interrupted", statusReason: `${interrupted ?? "It was cut short."}${left}` };
   }
   if (failing.length > 0) {
@@ -157,7 +157,7 @@ function statusOf({
   }
   const unjudged = whyNoVerdict(cells);
   if (unjudged !== undefined) return { status: "unknown", statusReason: unjudged };
-  const rule = failOn.length > 0 ? `none fell under --fail-on ${failOn.join(",")}` : "whatever broke is in the table";
+  const rule = failOn.length > 0 ? `none matched --fail-on ${failOn.join(",")}` : "any failures are in the table";
   return { status: "passed", statusReason: `Every cell ran; ${rule}.` };
 }
 
@@ -165,7 +165,7 @@ function statusOf({
 function whyNoVerdict(cells: readonly MatrixCell[]): string | undefined {
   if (cells.some(({ verdict }) => verdict !== "unknown" && verdict !== "not-applicable")) return undefined;
   const example = cells.find(({ verdict }) => verdict === "unknown") ?? cells[0];
-  if (!example) return "No cell was to run.";
+  if (!example) return "No matrix case applies to the selected locks.";
   const what = example.verdict === "unknown" ? "No cell reached a verdict" : "No case applies";
   return `${what}, such as ${example.lock} in ${example.scenario}: ${example.reason}`;
 }
@@ -210,7 +210,7 @@ export function judgeSelfTest(
   const sound = cases.filter(({ checks, verdict }) => checks.length === 0 && verdict === "as expected");
   return {
     status: "passed",
-    statusReason: `The checks found what is wrong with ${broken.length} broken locks, and nothing in ${sound.length} cells of sound ones.`,
+    statusReason: `The checks detected ${broken.length} deliberately broken locks, and found nothing in ${sound.length} cells of correct locks.`,
     cases,
   };
 }

@@ -44,7 +44,7 @@ export function whyNotApplicable(lock: MatrixLock, scenario: Scenario): string |
 function faultInsideWorker(lock: MatrixLock, scenario: Scenario): string | undefined {
   const { faults } = scenario.plan(lock);
   const fault = faultRegistry.find(({ name, needsOwnWorker }) => needsOwnWorker && faults.includes(name));
-  return fault && `${fault.name} cannot be done to a lock in another language`;
+  return fault && `${fault.name} cannot be applied to a lock in another language`;
 }
 
 function sharedKey(lock: MatrixLock, scenario: Scenario): string | undefined {

@@ -39,7 +39,7 @@ export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord)
       const notes = noticed.map((one) => ` ${one.kind === "limit" ? "Not guaranteed" : "Warning"}: ${classOf(one)?.title}.`);
       return {
         verdict: "held",
-        reason: `The case came about, and no property was violated.${notes.join("")}`,
+        reason: `The planned situation occurred, and no property was violated.${notes.join("")}`,
         ...outcome,
       };
     }

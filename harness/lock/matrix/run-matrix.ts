@@ -125,7 +125,7 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     adaptive.wasLate(startedMs);
     // Other work may keep the machine busy for a while. So the last try comes at the end.
     if (tried < MAX_TRIES) return tried === MAX_TRIES - 1 ? "at the end" : "again";
-    const again = "It was also too busy when this cell ran again, with fewer cells beside it.";
+    const again = "The machine was still too busy when this cell was retried with fewer cells in parallel.";
     keep(cell, outcome.verdict === "unknown" ? { ...outcome, reason: `${late} ${again}` } : outcome);
     return undefined;
   }
@@ -252,7 +252,7 @@ async function record(
 
 function reasonOf(error: unknown): string {
   const text = messageOf(error);
-  const reason = error instanceof WorkerRefusal ? `The lock could not be made: ${text}` : text;
+  const reason = error instanceof WorkerRefusal ? `The lock could not be created: ${text}` : text;
   return /[.!?]$/.test(reason) ? reason : `${reason}.`;
 }
 

@@ -12,7 +12,7 @@ export function parseJobTime(text: string): WrittenJobTime {
   const [, kind = "", inner = ""] = /^\s*([a-z]+)\s*\((.*)\)\s*$/is.exec(text) ?? [];
   if (kind === "") {
     if (/^[\d.]/.test(text.trim())) return { kind: "constant", ms: parseDurationMs(text) };
-    throw new UnitError(`"${text}" is no distribution of job times; ${howTo}`);
+    throw new UnitError(`"${text}" is not a valid job time distribution; ${howTo}`);
   }
   if (kind === "constant") return { kind, ms: parseDurationMs(inner) };
   if (kind === "recorded") return { kind, file: recordedFile(inner) };
@@ -39,13 +39,13 @@ export function parseRecordedMs(contents: string): number[] {
         .map((line) => line.trim())
         .filter((line) => line !== "" && !line.startsWith("#"))
         .map((line) => (/^\d+(\.\d+)?$/.test(line) ? Number(line) : parseDurationMs(line)));
-  if (values.length === 0) throw new UnitError("there is no job time in it.");
+  if (values.length === 0) throw new UnitError("it contains no job times.");
   const bad = values.find((value) => !(value >= 0));
   if (bad !== undefined) throw new UnitError(`${bad} is no job time.`);
   const long = values.find((value) => value > MAX_DURATION_MS);
   if (long !== undefined) {
     throw new UnitError(
-      `${formatDurationMs(long)} is too long for a job: the longest is ${formatDurationMs(MAX_DURATION_MS)}.`,
+      `${formatDurationMs(long)} is too long for a job: the maximum is ${formatDurationMs(MAX_DURATION_MS)}.`,
     );
   }
   return values;
@@ -64,8 +64,8 @@ function lognormal(text: string, inner: string): WrittenJobTime {
   const p99Ms = given.get("p99");
   if (p50Ms === undefined || p99Ms === undefined) throw new UnitError(`"${text}": lognormal needs p50= and p99=.`);
   const maxMs = given.get("max") ?? 2 * p99Ms;
-  if (!(p50Ms > 0 && p99Ms > p50Ms)) throw new UnitError(`"${text}": p99 must be greater than p50, and p50 than 0.`);
-  if (maxMs < p50Ms) throw new UnitError(`"${text}": max cuts more than half of the jobs; it must be at least p50.`);
+  if (!(p50Ms > 0 && p99Ms > p50Ms)) throw new UnitError(`"${text}": p99 must be greater than p50, and p50 greater than 0.`);
+  if (maxMs < p50Ms) throw new UnitError(`"${text}": max would cap more than half of the jobs; it must be at least p50.`);
   return { kind: "lognormal", p50Ms, p99Ms, maxMs };
 }
 

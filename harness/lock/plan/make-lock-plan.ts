@@ -271,11 +271,11 @@ export function planNotes(plan: LockPlan): string[] {
   if (findHotKeys(plan)) return notes;
   if (plan.load.kind === "max") {
     notes.push(
-      "Rate max acquires and releases unique keys: no queue, no job, no control and no faults; it measures cost only.",
+      "Rate max acquires and releases unique keys: no queue, no job, no baseline and no faults; it measures cost only.",
     );
   } else if (plan.ack === "after") {
     notes.push(
-      "With acknowledgement after the release, no worker checks whether its delivery is still the latest. Both controls would then be the same, so none-literal is left out.",
+      "With acknowledgement after the release, no worker checks whether its delivery is still the latest. Both baselines would then be the same, so none-literal is skipped.",
     );
   }
   const anyFault = plan.rounds.some((round) => round.faults.length > 0);
@@ -296,7 +296,7 @@ function describeHotKeys(plan: LockPlan): string {
   const hotKeys = findHotKeys(plan);
   if (!hotKeys) return "";
   const [hold, retry] = [hotKeys.holdMs, hotKeys.retryAfterMs].map((ms) => formatDurationMs(ms));
-  return `, on ${count(hotKeys.count, "key")}, held for ${hold}, asked for again about ${retry} after a refusal`;
+  return `, on ${count(hotKeys.count, "key")}, held for ${hold}, retried about ${retry} after a refusal`;
 }
 
 /** The text of `--dry-run`. */
@@ -310,7 +310,7 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
       "topology",
       `${plan.topology}, queue ${plan.queue.name} on ${plan.queueOn === "own" ? "a server of its own" : "the lock's server"}`,
     ],
-    ["workers", `${plan.workers}, each handling up to ${plan.concurrency} jobs at once`],
+    ["workers", `${plan.workers}, each handling up to ${plan.concurrency} jobs concurrently`],
     ["compared", arms.map(({ name, role }) => `${name} (${role === "control" ? "baseline" : role})`).join(", ")],
     [
       "load",

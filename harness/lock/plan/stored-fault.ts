@@ -18,7 +18,7 @@ export function* mistakesOfFault(fault: PlannedFault, description: FaultDescript
     if (value === undefined && parameter.required) yield `the parameter ${name} is missing`;
     if (value !== undefined) yield* mistakesOfValue(name, parameter, fault.parameters);
   }
-  if (fault.forMs !== undefined && !description.lasts) yield "it happens at one instant, and has no forMs";
+  if (fault.forMs !== undefined && !description.lasts) yield "it is instantaneous, and takes no forMs";
   // A partition acts only on its targets, and the checks read them to see who was cut off.
   const links = fault.sides ? linksBetween(fault.sides).flatMap(({ names }) => names) : fault.targets;
   if (inOrder(links) !== inOrder(fault.targets))
@@ -35,7 +35,7 @@ function* mistakesOfValue(name: string, parameter: FaultParameter, values: Fault
   const wanted = wantedInstead(parameter, values[name]!);
   if (wanted) yield `${name} must be ${wanted}, not ${JSON.stringify(values[name])}`;
   else if (needs && parameter.default === undefined && !(needs in values)) yield `${name} also needs ${needs}`;
-  else if (excludes && excludes in values) yield `${name} and ${excludes} say the same thing twice`;
+  else if (excludes && excludes in values) yield `${name} and ${excludes} are mutually exclusive`;
   else if (atLeast && Number(values[name]) < Number(values[atLeast])) yield `${name} must not be less than ${atLeast}`;
 }
 
@@ -59,7 +59,7 @@ const NUMBERS = {
 function wantedInstead({ type, values = [], min, max }: FaultParameter, value: number | string): string | undefined {
   if (type === "string") return typeof value === "string" ? undefined : "a text";
   if (type === "enum") return values.some((one) => one === value) ? undefined : `one of ${values.join(", ")}`;
-  if (type === "endpoints") return ENDPOINTS.test(String(value)) ? undefined : 'a text such as "client:1+node:2"';
+  if (type === "endpoints") return ENDPOINTS.test(String(value)) ? undefined : 'a string such as "client:1+node:2"';
   if (typeof value !== "number" || (type === "integer" && !Number.isInteger(value))) return NUMBERS[type];
   const isSigned = type === "signed-duration" || type === "number" || type === "integer";
   const least = min ?? (isSigned ? Number.NEGATIVE_INFINITY : 0);

@@ -106,7 +106,7 @@ class Hosts implements RemoteHosts {
     const { host, port } = this.options;
     await new Promise<void>((resolve, reject) => {
       this.server.once("error", (error) =>
-        reject(new UnavailableError(`--join-host ${host}: nobody can listen on port ${port}: ${messageOf(error)}.`)),
+        reject(new UnavailableError(`--join-host ${host}: cannot listen on port ${port}: ${messageOf(error)}.`)),
       );
       this.server.listen(port, host, resolve);
     });
@@ -150,7 +150,7 @@ class Hosts implements RemoteHosts {
         clearTimeout(timer);
         const opening = openingSchema.safeParse(value);
         if (!opening.success || !isProof(opening.data.proof, this.options.token, nonce)) {
-          sendLine(socket, { type: "refused", reason: "the token is not that of this run" } satisfies ToHost);
+          sendLine(socket, { type: "refused", reason: "the token does not match this run" } satisfies ToHost);
           socket.end();
           return;
         }
@@ -172,7 +172,7 @@ class Hosts implements RemoteHosts {
     const free = this.options.workers.filter((worker) => !this.hostOf.has(worker)).slice(0, opening.slots);
     const reason =
       opening.build !== this.options.build
-        ? `this run is of build ${this.options.build}, and the host has ${opening.build}`
+        ? `this run uses build ${this.options.build}, but the host has ${opening.build}`
         : free.length === 0
           ? "every worker has a host already"
           : undefined;
@@ -203,7 +203,7 @@ class Hosts implements RemoteHosts {
     if (!this.hosts.delete(host)) return;
     for (const child of host.children.values()) child.end({ code: undefined, signal: "lost host", stderr: "" });
     if (!this.over) {
-      this.lose(new UnavailableError(`The host ${host.name} is gone: its connection ended.`, { code: "HOST_LOST" }));
+      this.lose(new UnavailableError(`The host ${host.name} disconnected.`, { code: "HOST_LOST" }));
     }
   }
 
@@ -257,7 +257,7 @@ class Hosts implements RemoteHosts {
         if (alignment) return alignment;
       }
       if (performance.now() > deadline) {
-        throw new Error(`the clock of ${host.name} is not known: the effect log cannot be reached from there`);
+        throw new Error(`the clock offset of ${host.name} is not known: the effect log cannot be reached from there`);
       }
       await new Promise((resolve) => setTimeout(resolve, 20));
     }

@@ -97,7 +97,7 @@ class JoinedRun {
       this.fail = reject;
     });
     const lost = (why: string) =>
-      this.fail(new UnavailableError(`The run at ${host}:${port} is gone: ${why}.`, { code: "RUN_LOST" }));
+      this.fail(new UnavailableError(`The run at ${host}:${port} disconnected: ${why}.`, { code: "RUN_LOST" }));
     socket.on("error", (error) => lost(messageOf(error)));
     socket.on("close", () => lost("the connection ended"));
     signal.addEventListener("abort", () => this.end(), { once: true });

@@ -61,7 +61,7 @@ function expiredHoldNotes(findings: readonly Finding[]): Note[] {
     .map(({ arm, count }) => ({
       topic: "renewal",
       text:
-        `In ${arm}, ${count === 1 ? "a worker" : `${count} times a worker`} went on after its lease had ended, while another worker held the key. ` +
+        `In ${arm}, ${count === 1 ? "a worker" : `${count} times a worker`} kept working after its lease had ended, while another worker held the key. ` +
         "Renew the lock while the job runs, after each third of the TTL, and stop the job when the lock is lost. " +
         "Or let the resource refuse late writes by a fencing token. If the whole process pauses, only fencing helps.",
     }));
@@ -73,7 +73,7 @@ function assumptionNotes(findings: readonly Finding[]): Note[] {
     .map(({ arm, message }) => ({
       topic: "fencing",
       text:
-        `In ${arm}, a fault took away something that the lock depends on (${message}) No TTL and no renewal helps against this. ` +
+        `In ${arm}, a fault broke an assumption that the lock depends on (${message}) No TTL and no renewal helps against this. ` +
         "Use fencing tokens that the resource checks, and keep their counter where such a fault cannot delete it.",
     }));
 }
@@ -89,13 +89,13 @@ function sequentialReason(arm: string, count: number, plan: LockPlan): string {
   if (plan.ack === "after") {
     return (
       `${seen} The worker releases the lock before it acknowledges the job (--ack after). In between, another worker can get the lock and do the job again. ` +
-      "Acknowledge the job before the release (--ack inside), and check after the grant whether the delivery is still the latest."
+      "Acknowledge the job before the release (--ack inside), and check after acquiring the lock whether the delivery is still the latest."
     );
   }
   const looks = plan.arms.find(({ name }) => name === arm)?.look ?? false;
   return looks
     ? `${seen} The lease had ended before the worker acknowledged the job. Use a longer TTL, or renew the lock.`
-    : `${seen} Another worker had the same job and waited for the lock. After the grant, check whether the delivery is still the latest, or store which jobs are done.`;
+    : `${seen} Another worker had the same job and waited for the lock. After acquiring the lock, check whether the delivery is still the latest, or store which jobs are done.`;
 }
 
 /** Jobs that workers dropped because the key was held. The queue does not deliver them again, even if the holder fails. */

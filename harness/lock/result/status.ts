@@ -49,7 +49,7 @@ export function conclude(input: Concluding): { properties: Property[]; status: S
     failed: () => listed(failures) || messagesOf("violated"),
     unknown: () =>
       messagesOf("not tested") ||
-      sentence(input.doubts[0]?.message ?? "Only controls ran, so there is no lock to judge"),
+      sentence(input.doubts[0]?.message ?? "Only baselines ran, so no lock was tested"),
     passed: () => passedReason(input),
   };
   return { properties, status, statusReason: reasons[status]() };
@@ -62,7 +62,7 @@ function listed(failures: readonly ShownFinding[]): string {
 }
 
 export const NO_CONTROL =
-  "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Only a run with a control can pass.";
+  "The baseline without a lock was skipped, so it is unknown whether these faults can make a job run twice. Only a run with a baseline can pass.";
 
 /** That no job ran twice says nothing, unless jobs did without a lock. Undefined: they did, or the run measures only cost. */
 export function whyWithoutPower({
@@ -74,7 +74,7 @@ export function whyWithoutPower({
   if (!power) return NO_CONTROL;
   if (power.enough) return undefined;
   // The advice rests on the planned duration, which an interrupted run did not have.
-  if (interrupted !== undefined) return "The run was interrupted before enough jobs ran twice without a lock.";
+  if (interrupted !== undefined) return "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.";
   return powerReason(power, plan);
 }
 

@@ -52,7 +52,7 @@ async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNet
   const proxy = await startFaultProxy({ supervisor, seed: plan.seed });
   const died = new Promise<never>((_, reject) => {
     proxy.once("died", (error) => {
-      const message = `${messageOf(error)}. The proxy between workers and servers was ended from outside of the run: start it again.`;
+      const message = `${messageOf(error)}. The proxy between workers and servers was killed externally: start the run again.`;
       reject(new UnavailableError(message, { code: "PROXY_DIED", cause: error }));
     });
   });
@@ -130,7 +130,7 @@ function refuseServerLinks({ rounds, topology }: RunNetworkOptions["plan"]): voi
   if (!fault) return;
   throw new UnavailableError(
     `This system has only one loopback address (127.0.0.1, as on macOS), so that the proxy cannot tell the connections of ` +
-      `replicas and sentinels from those of others: ${fault.name} (${fault.id}) cannot be made here. Leave it out, or run it on Linux or in the image (docs/reference/many-machines.md).`,
+      `replicas and sentinels from those of others: ${fault.name} (${fault.id}) cannot be injected here. Remove it, or run it on Linux or in the image (docs/reference/many-machines.md).`,
     { code: "ONE_LOOPBACK_ADDRESS" },
   );
 }

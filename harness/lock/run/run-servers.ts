@@ -273,7 +273,7 @@ const CAP_SYS_ADMIN = 21n;
 function refuseWithoutMount(): void {
   if (process.platform === "linux" && mayMount()) return;
   throw new UnavailableError(
-    "The fault redis-disk-full fills a small disk of its own (tmpfs), which takes root on Linux, in a container also " +
+    "The fault redis-disk-full fills a small disk of its own (tmpfs), which requires root on Linux, in a container also " +
       "--cap-add SYS_ADMIN. Run the harness with these rights, or use redis-misconf, which refuses writes for a similar reason.",
     { code: "NO_MOUNT" },
   );

@@ -418,7 +418,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       // One crash is a finding that fails the run, so many crashes have the same exit code.
       breakWith(
         new HarnessError(
-          `The lock ${process.assignment.arm.lock.path} crashes its workers: ${crashes} of them ended by themselves in one round, ` +
+          `The lock ${process.assignment.arm.lock.path} crashes its workers: ${crashes} of them exited unexpectedly in one round, ` +
             `the last one with ${signal ?? `code ${code}`}; its last error: ${lastErrorLine(stderr) || "none"}`,
           { code: "WORKERS_CRASHED", exitCode: 1 },
         ),

@@ -24,7 +24,7 @@ const parsers: Readonly<Record<SweptOption, (text: string) => number>> = {
   rate(text) {
     const rate = parseRate(text);
     if (rate === "max")
-      throw new UnitError("max is no rate that a sweep can plot. Leave out the list to find the highest rate.");
+      throw new UnitError("A sweep cannot include the rate max. Omit the list of values to find the highest rate.");
     return rate.perMinute / 60;
   },
 };
@@ -39,9 +39,9 @@ export const sweep: ValueType<WrittenSweep> = {
     const texts = list?.split(",") ?? [];
     const values = texts.filter((text) => text.trim() !== "").map((text) => parsers[of](text));
     if (values.length < Math.max(2, texts.length))
-      throw new UnitError(`it needs two or more values with one comma between them, such as ${EXAMPLES[of]}.`);
+      throw new UnitError(`it needs two or more comma-separated values, such as ${EXAMPLES[of]}.`);
     const twice = texts.find((_, index) => values.indexOf(values[index]!) !== index);
-    if (twice !== undefined) throw new UnitError(`${twice.trim()} is in the list twice. Leave one out.`);
+    if (twice !== undefined) throw new UnitError(`${twice.trim()} is in the list twice. Remove one.`);
     return { of, values: values.sort((a, b) => a - b) };
   },
 };

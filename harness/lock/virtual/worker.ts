@@ -76,7 +76,7 @@ export function startSimulatedWorker(
       answer,
       exited.then(({ signal, stderr }): never => {
         throw new Error(
-          `${process.name} ended while it started and tried ${assignment.arm.lock.path}: ${signal ?? stderr}`,
+          `${process.name} exited during startup while testing ${assignment.arm.lock.path}: ${signal ?? stderr}`,
         );
       }),
     ]);
@@ -138,7 +138,7 @@ export function startSimulatedWorker(
       process.changeClock(change);
     },
     async setCpuLoad() {
-      throw new Error("a simulation has no processor that threads could share");
+      throw new Error("CPU contention cannot be simulated");
     },
     async block(durationMs) {
       const startNs = time.nowNs + MESSAGE_NS;

@@ -21,7 +21,7 @@ export function acquireAnswer(answer: AcquireOutcome, path: string): AcquireOutc
   refuseUnknown("acquire", answer, ACQUIRE, path);
   if (answer.outcome === "granted" && (typeof answer.token !== "string" || answer.token === "")) {
     throw new ContractBreach(
-      `acquire of ${path} returned ${shown(answer)}; what is granted has a \`token\`, a text that identifies the hold`,
+      `acquire of ${path} returned ${shown(answer)}; a granted result must have a \`token\`, a string that identifies the acquisition`,
     );
   }
   return answer;

@@ -127,7 +127,7 @@ export class LockWorker {
     const connected = await withinWait(limitMs, connecting);
     if (connected === LATE) {
       throw new Error(
-        `createLock of ${assignment.arm.lock.path} had not come back after ${limitMs / 1_000} s. ` +
+        `createLock of ${assignment.arm.lock.path} had not returned after ${limitMs / 1_000} s. ` +
           "Look for a promise that never resolves, or a connection that it waits for",
       );
     }
@@ -240,9 +240,9 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /WRONGPASS|invalid password/i,
-    `Its client sends another login. Pass on \`username\` and \`password\` of the node, ${AS_IOREDIS_DOES}.`,
+    `Its client sends different credentials. Pass on \`username\` and \`password\` of the node, ${AS_IOREDIS_DOES}.`,
   ],
-  [/NOPERM/, "Allow the user of --redis this command on keys below the prefix (ACL SETUSER), or name another user."],
+  [/NOPERM/, "Allow the user of --redis to run this command on keys with the prefix (ACL SETUSER), or name another user."],
   [
     /certificate|wrong version number|EPROTO|ERR_SSL|ERR_TLS|ECONNREFUSED|ENOTFOUND|EHOSTUNREACH|ECONNRESET|max retries per request|Connection is closed/i,
     `Its client does not reach the server. Pass on \`host\`, \`port\` and \`tls\` of the node, ${AS_IOREDIS_DOES}.`,
@@ -264,7 +264,7 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
   const given = `though the Redis that it was given (${lockNodes.map(({ host, port }) => `${host}:${port}`).join(", ")}) answers`;
   if (outcome === LATE) {
     throw new Error(
-      `acquire of ${path} had not come back after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves, or for a ` +
+      `acquire of ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves, or for a ` +
         `client that connects to another address: pass on \`host\`, \`port\` and \`tls\` of the node, ${AS_IOREDIS_DOES}.`,
     );
   }
@@ -276,7 +276,7 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
     );
     if (released === LATE) {
       throw new Error(
-        `release of ${path} had not come back after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves.`,
+        `release of ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves.`,
       );
     }
   }

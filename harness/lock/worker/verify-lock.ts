@@ -98,7 +98,7 @@ function wantedOf(name: string, value: unknown): string | undefined {
   if (name === "nodes" || name === "holders")
     return Number.isInteger(value) && (value as number) > 0 ? undefined : "a number from 1";
   if (name === "budgetMs") return typeof value === "number" && value > 0 ? undefined : "a number of ms above 0";
-  if (name === "client") return typeof value === "string" ? undefined : 'a text such as "ioredis 6"';
+  if (name === "client") return typeof value === "string" ? undefined : 'a string such as "ioredis 6"';
   return undefined;
 }
 

@@ -128,7 +128,7 @@ async function startMembers(context: TopologyContext): Promise<Member[]> {
  * would need seconds to repeat them. So the nodes meet again and again.
  */
 async function introduce(members: readonly Member[]): Promise<void> {
-  await until("The nodes do not know each other", async () => {
+  await until("The cluster nodes have not discovered each other", async () => {
     const strangers = await Promise.all(
       members.map(async (member) => {
         const view = await viewOf(member);

@@ -96,7 +96,7 @@ function refuseRepeated(addresses: readonly NodeAddress[]): void {
   const repeated = places.findIndex((place, index) => places.indexOf(place) !== index);
   if (repeated < 0) return;
   const address = printableAddress(addresses[repeated] as NodeAddress);
-  throw new UsageError(`--redis names the server of ${address} twice: the nodes of a lock are independent servers.`, {
+  throw new UsageError(`--redis names the server of ${address} twice: the nodes of a lock must be independent servers.`, {
     code: "REPEATED_REDIS_URL",
   });
 }
@@ -105,7 +105,7 @@ function refuseRepeated(addresses: readonly NodeAddress[]): void {
 async function inspect(address: NodeAddress, timeoutMs: number): Promise<string> {
   const unusable = (why: string) =>
     new UnavailableError(
-      `${printableAddress(address)} cannot be used: ${why}${/[.!?]$/.test(why) ? "" : "."} Start or name another with --redis, or leave it out: the run then starts its own.`,
+      `${printableAddress(address)} cannot be used: ${why}${/[.!?]$/.test(why) ? "" : "."} Start or name another with --redis, or remove it: the run then starts its own.`,
       { code: "EXTERNAL_REDIS" },
     );
   // Without a database: ioredis goes on in database 0 when the one asked for does not exist.
@@ -155,7 +155,7 @@ async function requireCommand(address: NodeAddress, { by, words: [name, ...args]
     }
   } catch (error) {
     throw new UnavailableError(
-      `${printableAddress(address)} refuses ${name}, which ${by} needs (${messageOf(error)}). Allow the command there, or leave out ${by}.`,
+      `${printableAddress(address)} refuses ${name}, which ${by} needs (${messageOf(error)}). Allow the command there, or remove ${by}.`,
       { code: "EXTERNAL_REDIS", cause: error },
     );
   }
@@ -166,7 +166,7 @@ function whyNot(info: string): string | undefined {
   if (version !== undefined && !isAccepted(version)) {
     return `it is version ${version}; ${OLDEST_VERSION} or later is needed`;
   }
-  if (field(info, "cluster_enabled") === "1") return "it is part of a Redis Cluster, which the harness does not cover";
+  if (field(info, "cluster_enabled") === "1") return "it is part of a Redis Cluster, which --redis does not support";
   if (field(info, "role") === "slave") return "it is a replica; name its primary";
   if (field(info, "loading") === "1") return "it is still loading its data; try again later";
   return undefined;
@@ -180,7 +180,7 @@ function explained(message: string, { tls, db }: NodeAddress): string {
   if (/ECONNREFUSED|ENOENT/.test(message)) return `nothing listens there (${message})`;
   if (/ENOTFOUND|EAI_AGAIN/.test(message)) return `there is no such host (${message})`;
   if (tls && /certificate|self.signed/i.test(message)) {
-    return `${message}; give the authority's certificate by NODE_EXTRA_CA_CERTS=FILE, or accept any with ?ssl_cert_reqs=none`;
+    return `${message}; give the CA certificate with NODE_EXTRA_CA_CERTS=FILE, or accept any with ?ssl_cert_reqs=none`;
   }
   return message;
 }

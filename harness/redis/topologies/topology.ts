@@ -131,7 +131,7 @@ function lastOfLog(log: string): string {
     .filter((line) => line !== "");
   return lines.length === 0
     ? ""
-    : ` The last that it wrote: ${lines.map((line) => line.replace(/\.?$/, ".")).join(" ")}`;
+    : ` Its last output: ${lines.map((line) => line.replace(/\.?$/, ".")).join(" ")}`;
 }
 
 export function unplannedEnd(
@@ -141,8 +141,8 @@ export function unplannedEnd(
   const serverEnd = Promise.race(exits).then(({ name, code, signal, log }): never => {
     const how = signal ?? `exit code ${code}`;
     throw new UnavailableError(
-      `The Redis server ${name} was ended from outside of the run (${how}).${lastOfLog(log)} ` +
-        "Start the run again; if nobody ended the server, look whether the system did (dmesg, out of memory).",
+      `The Redis server ${name} was killed externally (${how}).${lastOfLog(log)} ` +
+        "Start the run again; if nobody killed the server, check whether the system did (dmesg, out of memory).",
       { code: "REDIS_DIED" },
     );
   });

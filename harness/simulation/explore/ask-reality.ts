@@ -22,7 +22,7 @@ export interface Question extends ProcessOwner {
 /** A real run takes as long as the simulation says. */
 const LATEST_CRASH_MS = 60_000;
 const AT_FAULT =
-  "The simulation is probably at fault, because the program works when it is started for real. Please report this, and test the program without virtual time meanwhile.";
+  "The simulation is probably at fault, because the program works when it is started as a real process. Please report this, and test the program without virtual time meanwhile.";
 
 /** The result of a search, unless it accuses a program whose first schedule fails only in virtual time. */
 export async function askRealityBeforeAccusing(search: Promise<Explored>, question: Question): Promise<Explored> {
@@ -48,7 +48,7 @@ export async function askRealityBeforeAccusing(search: Promise<Explored>, questi
   if (gap !== undefined) return { timeline, ...blameSimulation(NO_CRASH, describeRefusal(gap), crash) };
   if (works === undefined) return { ...explored, warnings: [...explored.warnings, NOT_TRIED] };
   if (works) return { timeline, ...blameSimulation(NO_CRASH, AT_FAULT, crash) };
-  question.tell("It fails on real processes, too. They kept the files that they wrote in memory.");
+  question.tell("The program also fails on real processes, with its file writes kept in memory.");
   return explored;
 }
 
@@ -56,7 +56,7 @@ const NOT_TRIED =
   "The crash was not tried on real processes, so it may be a flaw of the simulation. Try it with harness replay --real.";
 
 const describeRefusal = (gap: string): string =>
-  `The simulation may be at fault, because the program does not crash when it is started for real, until this stops it: ${gap}`;
+  `The simulation may be at fault, because the program does not crash as a real process. That check ended early: ${gap}`;
 
 const blameSimulation = (name: string, why: string, what: string): Explored => ({
   properties: [{ name, state: "not tested", message: `${why} In virtual time: ${what}` }],
@@ -79,7 +79,7 @@ async function tryForReal(question: Question, describe: (virtual: VirtualRun) =>
     const redis = await findInstalledRedis({ supervisor });
     if (!redis) return {};
     question.tell(
-      "The program fails without any fault. Starting it once for real, to see whether the simulation is at fault.",
+      "The program fails without any fault. Starting it once as a real process, to see whether the simulation is at fault.",
     );
     const virtual = await process.run({ schedule, isFresh: true, keeps: "timeline", ignoresError: true });
     process.end();

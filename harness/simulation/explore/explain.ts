@@ -31,7 +31,7 @@ export function explainViolation(
       ...mentionCall(where, `Fault: ${describeFault(fault)}`, cwd),
       ...overtakers.map((one) => ({
         place: one.place,
-        note: `${one.process} sent this while a fault held ${fault.at.process} back.`,
+        note: `${one.process} sent this while a fault was delaying ${fault.at.process}.`,
       })),
     ]),
     ...excerpt.flatMap(({ kind, place, process, text }) =>

@@ -87,7 +87,7 @@ function mergeTables(parts: readonly SimulationResult[]): Property[] {
 }
 
 const OTHER_CODE =
-  "The run without faults was not the same in all shards, so their parts do not add up. Give every machine the same code and packages, and look for values from outside, such as a file.";
+  "The run without faults was not the same in all shards, so they cannot be merged. Give every machine the same code and packages, and look for external inputs, such as a file.";
 
 const agree = (parts: readonly SimulationResult[]): boolean =>
   new Set(parts.flatMap(({ share }) => share?.fingerprint ?? [])).size <= 1;

@@ -83,7 +83,7 @@ export function judgeReplay(
   tally.add({ ...run, situations: {}, support: {} });
   const missed = schedule.faults.find(({ at }) => !struck.some((one) => JSON.stringify(one.at) === JSON.stringify(at)));
   const reason = missed
-    ? `The command of this fault did not come: ${describeFault(missed)} If the code has changed, search again.`
+    ? `The command that triggers this fault was never sent: ${describeFault(missed)} If the code has changed, search again.`
     : untestedReason;
   if (reason && !violation) tally.markUntested(property, reason);
   return {

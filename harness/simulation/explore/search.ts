@@ -235,13 +235,13 @@ class Search {
     if (tally.schedules !== schedules) {
       const missed = strategy.isFirstPassOver ? `${ofFollowUps} did not run` : describeMissed(strategy.covered);
       const needed = describeNeededTime(left, { schedules: tally.schedules, cpuMs });
-      return void tally.markUntested(FIRST_PASS, `The time was over, and ${missed}. ${needed}`);
+      return void tally.markUntested(FIRST_PASS, `The search ran out of time, and ${missed}. ${needed}`);
     }
     if (followUps.left > 0) this.leftOut.push(ofFollowUps);
     if (!strategy.isFirstPassOver) this.leftOut.push(describeTooFew(schedules, strategy.covered));
     // One shard may have no fault in its share.
     if (names.length > 0 && !options.shard && tally.schedulesByFaults.length === 1)
-      tally.markUntested(FIRST_PASS, `No fault was injected. The first pass needs --schedules ${schedules + left}.`);
+      tally.markUntested(FIRST_PASS, `No fault was injected. Trying each fault once needs --schedules ${schedules + left}.`);
   }
 
   /** Hands a simulation that plays scenarios over to their search. Whether its runs repeat is still asked here. */
@@ -270,7 +270,7 @@ class Search {
       for (const other of Object.keys(residue)) told.add(other);
       const faults = timeline.faults.map(({ fault, ...where }) => describeFault(fault, nameCall(where, cwd)));
       const cause =
-        faults.length > 0 ? `The fault: ${faults.join(" ")}` : "This needs no fault, only many requests at once.";
+        faults.length > 0 ? `The fault: ${faults.join(" ")}` : "This needs no fault, only many concurrent requests.";
       warnings.push(`Left behind: ${Object.values(residue).join(" ")} ${cause}`);
     }
     return warnings;
@@ -430,7 +430,7 @@ class Search {
     this.needsFreshPackages = difference === undefined && !this.isFresh;
     this.tally.markUntested(
       found.violation.property,
-      `The search saw it violated, but a fresh process did not. ${run.gap ?? difference ?? KEEPS_STATE}`,
+      `The search found a violation, but it did not reproduce in a fresh process. ${run.gap ?? difference ?? KEEPS_STATE}`,
     );
     return undefined;
   }
@@ -505,5 +505,5 @@ function firstDifference(...timelines: [RecordedTimeline, RecordedTimeline]): st
     return entry ? `${entry.process} at ${entry.atMs.toFixed(1)} ms: ${entry.text}` : "nothing more";
   });
   const again = first === second ? "it had other bytes" : `it was ${second}`;
-  return `The code is not deterministic. The first difference was ${first}. In another run of the same schedule, ${again}. Look for values from outside, such as memory use, the load of the machine, or a file.`;
+  return `The code is not deterministic. The first difference was ${first}. In another run of the same schedule, ${again}. Look for external inputs, such as memory use, the load of the machine, or a file.`;
 }

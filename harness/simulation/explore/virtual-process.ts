@@ -43,7 +43,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
   };
   const inTurn = oneAtATime({
     async examine(order: RunOrder): Promise<VirtualRun> {
-      if (isEnded) throw new Error("The process that simulates has been ended");
+      if (isEnded) throw new Error("The simulation process was terminated");
       child.allowSilence(EXAMINED_MS);
       try {
         return await child.call("examine", simulation, order);

@@ -282,4 +282,4 @@ function lookUpLocalNames(): void {
 }
 
 const adviseMailServer = (host: string): string =>
-  `A scenario can stand in for a mail server: services: { "${host}": "smtp" }.`;
+  `A scenario can stub a mail server: services: { "${host}": "smtp" }.`;

@@ -187,7 +187,7 @@ export class Lockstep {
   }
 
   private refuse({ name }: Session, what: string): never {
-    throw new UnavailableError(`${name} uses in PostgreSQL what cannot be simulated: ${what}.`);
+    throw new UnavailableError(`${name} uses a PostgreSQL feature that cannot be simulated: ${what}.`);
   }
 
   private setClock({ transactionNs, statementNs, pid }: Session): void {

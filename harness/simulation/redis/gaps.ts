@@ -13,7 +13,7 @@ export class NotSimulatedError extends UnavailableError {
     reply = `ERR unknown command or option: the simulated Redis lacks ${what}. Use a real Redis`,
   ) {
     super(
-      `The simulated Redis does not know ${what}, so code that uses it cannot run in virtual time. Use a real Redis.`,
+      `The simulated Redis does not support ${what}, so code that uses it cannot run in virtual time. Use a real Redis.`,
       {
         code: "NOT_SIMULATED",
       },

@@ -67,7 +67,7 @@ export class ServedModel {
   /** Moves the server's clock forward. Keys expire, and blocked commands time out. */
   advanceClock(ms: number): void {
     if (!(ms >= 0 && Number.isFinite(ms)))
-      throw new UsageError(`The clock of Redis moves forward by a number of ms, not by ${ms}.`);
+      throw new UsageError(`The Redis clock can only advance by a number of ms, not by ${ms}.`);
     this.#aheadMs += ms;
     this.#runTimers();
   }

@@ -23,7 +23,7 @@ export interface SimulationRef {
 /** A time without a zone is in UTC. */
 const startSchema = z
   .union([z.date(), z.iso.datetime({ offset: true, local: true }), z.iso.date()], {
-    error: ({ input }) => `${JSON.stringify(input)} is no time such as "2026-03-29T00:59:00Z"`,
+    error: ({ input }) => `${JSON.stringify(input)} is not a time such as "2026-03-29T00:59:00Z"`,
   })
   .transform((start) => new Date(typeof start === "string" && /T[\d:.]+$/.test(start) ? `${start}Z` : start))
   .refine((start) => start.getTime() >= 0, "the time is before 1970");
@@ -88,7 +88,7 @@ export async function loadDefinition(
   if (typeof definition?.simulate === "function") return definition;
   if (member !== "default") throw refused(`exports no simulation named "${member}".`);
   throw refused(
-    "is no simulation. Write `export default defineSimulation(async (sim) => { ... })`. For a lock, use --lock FILE.",
+    "is not a simulation. Write `export default defineSimulation(async (sim) => { ... })`. For a lock, use --lock FILE.",
   );
 }
 
@@ -97,7 +97,7 @@ export function optionsOf({ simulate: _, ...options }: SimulationDefinition, { f
   const parsed = optionsSchema.safeParse(options);
   if (parsed.success) return parsed.data;
   throw new UsageError(
-    `${file}: the options of defineSimulation are wrong: ${messageOf(parsed.error)}. They are redis (a list of { address, replicaOf, sameAs }), postgres (its setup), start (a time), schedules (a number) and faults ("none", or a list of ${COMMAND_FAULTS.join(", ")}).`,
+    `${file}: the options of defineSimulation are invalid: ${messageOf(parsed.error)}. The options are redis (a list of { address, replicaOf, sameAs }), postgres (its setup), start (a time), schedules (a number) and faults ("none", or a list of ${COMMAND_FAULTS.join(", ")}).`,
     { code: "BAD_SIMULATION" },
   );
 }

@@ -20,7 +20,7 @@ export const ONE_SERVER: RedisLayout = { servers: [{ address: FIRST_ADDRESS }], 
 const addressSchema = z.string().transform((text, context) => {
   const url = URL.parse(text.includes("://") ? text : `redis://${text}`);
   if (url?.hostname) return nameAddress(url.hostname, Number(url.port || REDIS_ADDRESS.port));
-  context.addIssue(`${JSON.stringify(text.replace(/[^/]*@/, ""))} is no address such as "cache.example:6379"`);
+  context.addIssue(`${JSON.stringify(text.replace(/[^/]*@/, ""))} is not a valid address such as "cache.example:6379"`);
   return z.NEVER;
 });
 

@@ -329,7 +329,7 @@ function readStack(error: unknown): string | undefined {
 }
 
 const isTooLong = (name: string): string =>
-  `The simulation reads sim.${name}, which has grown too long to be kept. Let the processes say less, or shorten the simulation.`;
+  `The simulation reads sim.${name}, which has grown too long to be kept. Reduce the processes' output, or shorten the simulation.`;
 
 function runCheck(name: string, check: () => unknown): unknown {
   const value = check();

@@ -47,7 +47,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
     cancelDeadline();
     cancelDeadline = stage.after(ms + PATIENCE_MS, () => {
       const message =
-        "It has waited for 10 minutes for something that does not happen. To let time pass, use sim.sleep.";
+        "The simulation has waited for 10 minutes for something that does not happen. To let time pass, use sim.sleep.";
       scene.violate({ property: ENDS, message, atMs: stage.nowMs() });
     });
   };
@@ -144,7 +144,7 @@ function msOf(method: string, duration: SimDuration): number {
     throw mistake(`sim.${method}: ${messageOf(error).replace("+60s", "15s")}`);
   }
   if (Number.isFinite(ms) && ms >= 0) return ms;
-  throw mistake(`sim.${method} takes a length of time such as "15s" or 15000, not ${inspect(duration)}.`);
+  throw mistake(`sim.${method} takes a duration such as "15s" or 15000, not ${inspect(duration)}.`);
 }
 
 export function spawn(
@@ -155,7 +155,7 @@ export function spawn(
 ): ProcessGroup {
   const { count = 1, env, args = [], restart = true } = options;
   if (!Number.isInteger(count) || count < 1 || count > MOST_PROCESSES)
-    throw mistake(`sim.spawn: count is a whole number from 1 to ${MOST_PROCESSES}, not ${inspect(count)}.`);
+    throw mistake(`sim.spawn: count must be a whole number from 1 to ${MOST_PROCESSES}, not ${inspect(count)}.`);
   learnSecrets([...Object.entries(env ?? {}).flatMap((pair) => ["--env", pair.join("=")]), ...args]);
   const group = (options.name ?? basename(file).replace(/\..*/, "")).toLowerCase().replace(/[^a-z\d]+/g, "-");
   const { actors } = scene.switchboard;

@@ -218,7 +218,7 @@ const lacksPostgres = (from: Actor | undefined, address: string): string =>
 
 function adviseStub(host: string, speaksHttp: boolean): string {
   return speaksHttp
-    ? `Give it a stand-in: sim.service(${JSON.stringify(host)}, handler).`
+    ? `Add a stub: sim.service(${JSON.stringify(host)}, handler).`
     : "Only Redis, PostgreSQL and HTTP are simulated. Replace that client, or test the program with `harness app`, without --virtual.";
 }
 

@@ -121,7 +121,7 @@ function later({ process: { time } }: SimulatedServer, ms: number, act: () => vo
 export function simulatedFault(name: string, servers: readonly SimulatedServer[]): FaultDefinition {
   const fault = faultNamed(name);
   if (!fault || !canSimulate(name)) {
-    throw new UsageError(`The fault ${name} cannot be simulated: leave it out, or run without --virtual.`, {
+    throw new UsageError(`The fault ${name} cannot be simulated: remove it, or run without --virtual.`, {
       code: "NOT_SIMULATED",
     });
   }

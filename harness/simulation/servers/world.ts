@@ -51,7 +51,7 @@ export async function runWorld(
     );
   });
   await time.run(() => over);
-  if (!over) throw new Error("The simulation came to a standstill: nobody waits for anything any more");
+  if (!over) throw new Error("The simulation stalled: no timers or I/O are pending");
 }
 
 interface ServerOptions {

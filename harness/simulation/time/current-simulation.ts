@@ -23,6 +23,6 @@ export function setSimulation(next: Simulation): void {
 }
 
 export function currentSimulation(): Simulation {
-  if (!current) throw new Error("Code that belongs into a simulation ran before there was one");
+  if (!current) throw new Error("Simulation code ran before a simulation was started");
   return current;
 }

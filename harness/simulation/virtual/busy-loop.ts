@@ -105,7 +105,7 @@ export class EventCounter {
     if (scene.isOver) return;
     const { events, eventsPerSecond } = scene.order.schedule.budget!;
     const [most, rate] = [events, eventsPerSecond].map((count) => count.toLocaleString("en"));
-    const what = `works without a pause: it is ${most} events beyond the ${rate} a second that the run without faults justifies.`;
+    const what = `is in a busy loop: it ran ${most} events more than the limit of ${rate} per second, which is based on the run without faults.`;
     violateBusyLoop(scene, process.name, what, stacks);
     // A timeline must end at its violation.
     if (scene.traffic.struck.length > 0 && !scene.timeline) this.healAndWatch(events, eventsPerSecond);

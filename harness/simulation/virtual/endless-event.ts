@@ -116,7 +116,7 @@ export class EventWatchdog {
     else if (steps <= most.steps + LEAST_STEPS) this.nowNs += 1e6;
     else
       this.end(
-        `never gives the event loop a turn: it took more than ${most.steps.toLocaleString("en")} steps, such as promises and ticks, in one.`,
+        `blocks the event loop: it ran more than ${most.steps.toLocaleString("en")} microtasks, such as promises and ticks, without yielding.`,
       );
   }
 
@@ -130,7 +130,7 @@ export class EventWatchdog {
     if (cpuMs <= this.most.cpuMs) return;
     event.stacks = [takeStack()];
     this.end(
-      "never gives the event loop a turn: it computes for seconds, and more than ten times as long as without faults.",
+      "blocks the event loop: it computes for seconds, and more than ten times as long as without faults.",
     );
   }
 
@@ -146,7 +146,7 @@ export class EventWatchdog {
     this.isOwnWork = true;
     const [frame = "at an unknown source location"] = showStack(stacks).frames;
     this.stage.scene.giveUp(
-      `A loop ${frame} ran for very long without a pause, and ended only while the clock was moved. Code takes no virtual time, so a loop that waits for the clock cannot be simulated.`,
+      `A loop ${frame} ran for very long without yielding, and ended only when the clock was advanced. Code takes no virtual time, so a loop that waits for the clock cannot be simulated.`,
     );
     this.sayLastWords();
   }

@@ -245,7 +245,7 @@ export class VirtualStage implements SimulationStage {
       this.isOutOfTime = true;
       const faults = scene.traffic.struck.map((fault) => ` Fault: ${withTitles(describeFault(fault))}`).join("");
       scene.giveUp(
-        `One schedule used up the time of the search, at ${(this.nowMs() / 1_000).toFixed(1)} s of the simulation. Give the search more --time, or shorten the simulation.${faults} So far: ${describeBusiest(scene, this.counter.events)}.`,
+        `One schedule used up the whole search time, at ${(this.nowMs() / 1_000).toFixed(1)} s of the simulation. Give the search more --time, or shorten the simulation.${faults} So far: ${describeBusiest(scene, this.counter.events)}.`,
       );
     };
   }

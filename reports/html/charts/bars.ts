@@ -114,7 +114,7 @@ export function benchmarkDots(benchmarks: readonly Benchmark[]): Markup {
   return dotsWithRanges({
     title: `P50 in ${name(first.unit)}, ${first.better} is better`,
     label: `P50 of ${name(first.group)}`,
-    note: "Dot: the middle of all rounds. Line: from the lowest round to the highest.",
+    note: "Dot: the median of all rounds. Line: from the lowest round to the highest.",
     format: (value) => formatFigure(value, first.unit),
     formatTick: (value) => (value === 0 ? `0 ${name(first.unit, 20)}` : formatNumber(value, 3)),
     rows: alike.map(({ name, p50, range }) => ({ name, value: p50, range: range ?? undefined })),

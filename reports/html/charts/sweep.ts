@@ -53,7 +53,7 @@ export function sweepChart(id: string, of: SweptOption, shown: LoadFigure, lines
   return figure({
     id,
     title: labelFigure(shown),
-    note: `A vertical line goes from the lowest round to the highest.${hasRings ? " A ring: the backlog grew." : ""}`,
+    note: `A vertical line goes from the lowest round to the highest.${hasRings ? " A ring marks a step where the backlog grew." : ""}`,
     legend: curves.map(({ label, series }) => ({ label, swatch: lineSwatch(series) })),
     draw: (size) => draw(size, { of, shown, curves, values }),
     table: {

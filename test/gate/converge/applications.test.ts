@@ -38,7 +38,7 @@ test("a frequent cause does not hide a rare one, and each is listed once", async
   expect(causes.map(({ needs }) => needs)).toEqual([["tag()"], ["rename()"]]);
   expect(properties.find(({ name }) => name === "late joiner")).toMatchObject({
     state: "not tested",
-    message: expect.stringContaining("after the others agree"),
+    message: expect.stringContaining("after the other replicas converge"),
   });
 });
 
@@ -63,7 +63,7 @@ test.each([
   ["misspelt", "misspelt:", 'Did you mean "check"?'],
   ["half", "half:", "`save` needs `load`"],
   ["slip", "slip:", "set.push is not a function"],
-  ["noList", "noList:", "pick needs a list, and got 3"],
+  ["noList", "noList:", "pick needs a list, but got 3"],
   ["noObject", "create:", "must return an object"],
   ["shared", "create:", "they share their data"],
   ["file", "file:", "waits for a file"],

@@ -29,6 +29,6 @@ it("automerge mixes passages that are typed backwards", async () => {
   expect(await typeTogether("automerge", "forwards")).toMatchObject({ oracle: "" });
   expect(await typeTogether("automerge", "backwards")).toMatchObject({
     oracle: "INTERLEAVED",
-    expected: 'text has "a" right behind "b": fra typed them so, and nobody typed in between',
+    expected: 'text has "a" directly after "b": fra typed them in that order, and nobody typed in between',
   });
 });

@@ -165,10 +165,10 @@ describe("a file as a process", () => {
 
   test.each([
     ["a.cjs", 'require("absent")', /imports\. Install it\.$/],
-    ["a.ts", 'import "absent"', /Install it, or add the file if tsconfig\.json leads to one/],
+    ["a.ts", 'import "absent"', /Install it, or add the file if tsconfig\.json maps this import to one/],
     ["a.cjs", 'require("half/gone")', /half is installed, but lacks that file/],
     ["a.cjs", 'require("half")', /Run the step that builds or generates/],
-    ["a.ts", "function logged(method, context: ClassMethodDecoratorContext) {}", /decorator of the present standard/],
+    ["a.ts", "function logged(method, context: ClassMethodDecoratorContext) {}", /standard (TC39) decorator/],
   ])("%s with %s is refused with the next step", async (file, text, message) => {
     const files = { "node_modules/half/package.json": "{}", "node_modules/half/index.js": 'require(".made/client")' };
     await expect(printedBy(file, text, { files })).rejects.toThrow(message);
@@ -634,7 +634,7 @@ describe("properties", () => {
 
   test.each([
     ['sim.spawn("./none.js")', /there is no file \.\/none\.js/],
-    ['await sim.run("soon")', /"soon" is no duration/],
+    ['await sim.run("soon")', /"soon" is not a valid duration/],
     ['sim.always("a", async () => {}); await sim.run(5)', /returns a promise/],
     ['await sim.inject("redis-paws")', /Did you mean.*redis-pause/],
     ["const = 1", /a\.sim\.mjs could not be loaded.*line 4/],
@@ -781,7 +781,7 @@ describe("further servers", () => {
   ])("a client with several nodes is refused for %s, and not for its addresses", async (name, client) => {
     const code = `import { Redis } from "ioredis"; const nodes = [7000, 7001].map((port) => ({ host: "127.0.0.1", port }));`;
     const { gap } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', { "a.mjs": `${code} ${client}.get("a");` });
-    expect(gap).toContain(`does not know ${name}`);
+    expect(gap).toContain(`does not support ${name}`);
   });
 
   const withReplica = { redis: [{ address: "replica.example", replicaOf: "localhost" }] };
@@ -842,10 +842,10 @@ describe("further servers", () => {
   });
 
   test.each([
-    [{ redis: [{ address: "a b:x" }] }, /"a b:x" is no address/],
+    [{ redis: [{ address: "a b:x" }] }, /"a b:x" is not a valid address/],
     [{ redis: [{ address: "a" }, { address: "a:6379" }] }, /a:6379 is declared twice/],
     [{ redis: [{ address: "a", replicaOf: "a" }] }, /which is a replica itself/],
-    [{ start: "soon" }, /"soon" is no time/],
+    [{ start: "soon" }, /"soon" is not a time/],
   ])("%j is the user's mistake", async (options, message) => {
     await expect(runProgram("", { options })).rejects.toMatchObject({
       exitCode: 64,
@@ -918,7 +918,7 @@ describe("a budget of events", () => {
     expect(violation).toMatchObject({
       property: "no busy loop",
       message: expect.stringMatching(
-        /^a-1 works without a pause.*\nIt sent GET job:\* \d+ times\..*at poll \(.*a\.mjs:2/s,
+        /^a-1 is in a busy loop.*\nIt sent GET job:\* \d+ times\..*at poll \(.*a\.mjs:2/s,
       ),
       place: expect.stringMatching(/a\.mjs:2$/),
     });

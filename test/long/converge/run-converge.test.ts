@@ -64,10 +64,10 @@ describe("a campaign with two limits", () => {
   test("that ran fewer schedules than were asked for says so, passed or failed", async () => {
     const passed = await run({ crdts: [ref()], schedules: 1_000_000, timeMs: 500 });
     expect(passed.status, passed.statusReason).toBe("passed");
-    expect(passed.statusReason).toMatch(/Of the 1,000,000 schedules of correct that were asked for, [\d,]+ ran\.$/);
+    expect(passed.statusReason).toMatch(/Of the 1,000,000 schedules of correct that were requested, [\d,]+ ran\.$/);
     expect(passed.crdts[0]).toMatchObject({ schedulesAsked: 1_000_000 });
     const failed = await run({ crdts: [ref("merge-by-sum")], schedules: 1_000_000, timeMs: 500 });
-    expect(failed.statusReason).toMatch(/^merge-by-sum: .* that were asked for/);
+    expect(failed.statusReason).toMatch(/^merge-by-sum: .* that were requested/);
     expect((await run({ crdts: [ref()], schedules: 20 })).statusReason).not.toContain("asked for");
   });
 });

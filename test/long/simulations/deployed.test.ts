@@ -23,9 +23,9 @@ const withFlush = { options: { faults: ["redis-script-flush"] } };
 
 test.each([
   ["commands", 'for (;;) await redis.get("a");', /It sent GET a [\d,]+ times/],
-  ["promises", "for (;;) await Date.now();", /never gives the event loop a turn/],
-  ["ticks", "process.nextTick(spin);", /never gives the event loop a turn/],
-  ["output", 'for (;;) console.log("again");', /never gives the event loop a turn/],
+  ["promises", "for (;;) await Date.now();", /blocks the event loop/],
+  ["ticks", "process.nextTick(spin);", /blocks the event loop/],
+  ["output", 'for (;;) console.log("again");', /blocks the event loop/],
   ["nothing", "for (;;);", /computes for seconds/],
 ])("a loop of %s after a fault is a busy loop, also in a replay", async (_, loop, message) => {
   const { counterexample, replay } = await exploreProgram(afterError(loop), withFlush);
@@ -79,5 +79,5 @@ test("a loop that waits for the clock is UNKNOWN, because it ends on real proces
 test("one long schedule ends with --time", async () => {
   const given = { after: 'await sim.sleep("3000d")', args: ["--time", "1s"] };
   const { status, properties } = await exploreProgram('setInterval(() => console.log("x".repeat(9_000)), 10);', given);
-  expect([status, properties[0].message]).toEqual(["unknown", expect.stringMatching(/One schedule used up the time/)]);
+  expect([status, properties[0].message]).toEqual(["unknown", expect.stringMatching(/One schedule used up the whole search time/)]);
 });

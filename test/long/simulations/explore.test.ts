@@ -82,7 +82,7 @@ test.each([
     "state in a built-in object",
     'await redis.get("a"); Math.runs = (Math.runs ?? 0) + 1;',
     'sim.always("few", () => !(Math.runs > 5));',
-    /a fresh process did not/,
+    /did not reproduce in a fresh process/,
   ],
 ])("%s is UNKNOWN", async (_, code, more, message) => {
   const cwd = project({

@@ -62,7 +62,7 @@ test("a port that is taken, and flags that do not fit, are refused", async () =>
   const { port } = await usersServer();
   for (const [args, message] of [
     [["--inspect", "--inspect-port", `${port}`], `port ${port} is not free`],
-    [["--inspect", "--real"], "leave out --real"],
+    [["--inspect", "--real"], "remove --real"],
     [["--inspect-port", "0"], "needs --inspect"],
   ]) {
     const { exitCode, stderr } = await startHarness(["replay", "stored.json", ...args], cwd);

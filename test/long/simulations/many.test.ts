@@ -175,7 +175,7 @@ assertHolds(result);`,
     expect([known.exitCode, known.result.known[0].outcome]).toEqual([0, "occurred"]);
 
     writeFileSync(join(there, GOOD), "// another version");
-    expect(await explore(GOOD)).toMatchObject({ exitCode: 69, stderr: expect.stringContaining("is not the file") });
+    expect(await explore(GOOD)).toMatchObject({ exitCode: 69, stderr: expect.stringContaining("differs from the file") });
     rmSync(join(there, GOOD));
     symlinkSync(join(cwd, GOOD), join(there, GOOD));
     expect(await explore(GOOD)).toMatchObject({ exitCode: 69, stderr: expect.stringContaining("is outside") });

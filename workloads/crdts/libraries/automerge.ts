@@ -257,7 +257,7 @@ function withTexts(automerge: Automerge): Automerge {
 
 export const adapterOptions = {
   keepsPassages:
-    "true: passages that two people type at one place must not be mixed, even if they type backwards. Automerge 3.5 mixes these",
+    "true: text that two users type at the same position must not be interleaved, even if they type backwards. Automerge 3.5 interleaves it",
 };
 
 export function createAdapter(

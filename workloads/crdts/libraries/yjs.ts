@@ -188,7 +188,7 @@ const CONVERTED: readonly Encoding[] = [{ name: "own-merged-v2", kind: "operatio
 
 export const adapterOptions = {
   keepsKeys:
-    "true: a key of the Y.Map that vanishes while updates are missing is a failure. It does in every version: https://github.com/yjs/yjs/issues/591",
+    "true: a key of the Y.Map that vanishes while updates are missing is a failure. This happens in every version: https://github.com/yjs/yjs/issues/591",
   undoesKeys: "true: undo is tried on the Y.Map too. Yjs 13.6 does not bring back a key that was deleted and set again",
 };
 

@@ -83,7 +83,7 @@ class ConsensusReplica implements Replica<CommittedRow, CommittedRow, number> {
 export function createAdapter(): CrdtAdapter<CommittedRow, CommittedRow, number> {
   return {
     name: "consensus",
-    writesWaitFor: "a majority, for every write: a round trip, or no write without one",
+    writesWaitFor: "a majority: every write costs a round trip, and fails without a majority",
     style: "immutable",
     fields: ROW_FIELDS,
     encodings: [{ name: "state", kind: "full" }],

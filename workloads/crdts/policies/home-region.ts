@@ -42,7 +42,7 @@ const homeRegionType: PureType<HomeRows> = {
 
 export const createAdapter = () => ({
   ...pureAdapter(homeRegionType),
-  writesWaitFor: "the home, for each write from elsewhere: a round trip, or no write while it is out of reach",
+  writesWaitFor: "the home region: a write from another region costs a round trip, and fails while the home region is unreachable",
 });
 
 function joined<Value>(rows: HomeRows, part: (row: PlainRow) => SortedMap<Value>): SortedMap<Value> {
@@ -72,6 +72,6 @@ export function homeOfKey(key: string, regions: readonly string[]): string {
     hash = Math.imul(hash ^ key.charCodeAt(index), 0x01000193);
   }
   const home = regions[(hash >>> 0) % regions.length];
-  if (home === undefined) throw new TypeError("A key needs at least one region to be at home in.");
+  if (home === undefined) throw new TypeError("At least one region is needed to assign a key's home region.");
   return home;
 }

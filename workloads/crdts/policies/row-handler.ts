@@ -69,7 +69,7 @@ export const adapterOptions = { handler: "careful (default) or remote-first" };
 export function createAdapter({ handler = "careful" }: Readonly<Record<string, unknown>>): CrdtAdapter {
   const chosen = { careful: carefulHandler, "remote-first": remoteFirstHandler }[String(handler)];
   if (chosen === undefined) {
-    throw new TypeError(`row-handler has no handler "${handler}": there are careful and remote-first.`);
+    throw new TypeError(`row-handler has no handler "${handler}": use careful or remote-first.`);
   }
   return pureAdapter(rowHandlerType("row-handler", chosen)) as CrdtAdapter;
 }

@@ -108,7 +108,7 @@ function assertRights(counter: BoundedCounter, region: string, amount: number): 
 
 function assertAmount(amount: number): void {
   assertInteger(amount);
-  if (amount < 0) throw new TypeError(`An amount is at least 0, and ${amount} is less.`);
+  if (amount < 0) throw new TypeError(`An amount must be at least 0, but got ${amount}.`);
 }
 
 const INITIAL = 5;

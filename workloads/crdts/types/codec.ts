@@ -55,7 +55,7 @@ function escaped(value: unknown): unknown {
     case "object":
       break;
     default:
-      throw new TypeError(`A ${typeof value} is no data and cannot be encoded.`);
+      throw new TypeError(`A ${typeof value} is not plain data and cannot be encoded.`);
   }
   if (value === null) return null;
   if (Array.isArray(value)) return value.map(escaped);

@@ -45,7 +45,7 @@ export function mergeCounters(a: PnCounter, b: PnCounter): PnCounter {
 
 /** @throws TypeError */
 export function assertInteger(delta: number): void {
-  if (!Number.isSafeInteger(delta)) throw new TypeError(`A counter moves by whole numbers, and ${delta} is none.`);
+  if (!Number.isSafeInteger(delta)) throw new TypeError(`A counter increment must be an integer, but got ${delta}.`);
 }
 
 function grow(slots: SortedMap<number>, region: string, by: number): SortedMap<number> {

@@ -12,8 +12,8 @@ export const clockStepsBack: Scene<Mug> = {
   id: "4",
   title: "A wall clock steps back; the hybrid logical clock does not",
   setting: [
-    "It goes on where scene 2 ended, with the guard at 300,000 ms. The hybrid logical clock is the last line: the " +
-      "greatest wall clock that the region has seen, its own or another's, and a counter for what happens within it. " +
+    "This continues scene 2, with the drift guard at 300,000 ms. The hybrid logical clock is the last line: the " +
+      "greatest wall clock that the region has seen, its own or another's, and a counter for events in the same millisecond. " +
       "Cairo's still shows 220000, Frankfurt's time, which came with the document.",
   ],
   start: playedToEnd(documents),
@@ -22,25 +22,25 @@ export const clockStepsBack: Scene<Mug> = {
       "cai",
       "Cairo, whose wall clock shows 100000, sets the price to 110.",
       setPrice(110),
-      "A stamp by the wall clock would be 100000, and lose against Frankfurt's 120 that Cairo has seen and replaced. " +
-        "The stamp is (220000,2,cai): above everything that Cairo had seen when it wrote.",
+      "A timestamp by the wall clock would be 100000, and lose against Frankfurt's 120 that Cairo has seen and replaced. " +
+        "The timestamp is (220000,2,cai): above everything that Cairo had seen when it wrote.",
     ),
-    send("cai", "The document crosses to Frankfurt.", receive, "Cairo wrote last, and wins: cause before effect."),
+    send("cai", "The document is replicated to Frankfurt.", receive, "Cairo wrote last, and wins: cause before effect."),
     clockMoves("fra", 10_000, "Ten seconds pass in Frankfurt."),
-    at("fra", "Frankfurt sets the price to 130.", setPrice(130), "The wall clock is ahead again: it leads, counter 0."),
+    at("fra", "Frankfurt sets the price to 130.", setPrice(130), "The wall clock is ahead again, so the counter resets to 0."),
     clockMoves("fra", -60_000, "Frankfurt's clock is corrected: it steps back by a minute."),
     at(
       "fra",
       "Frankfurt sets the price to 140.",
       setPrice(140),
       "By the wall clock, 170000, this write would be older than the one before it, and lost without a trace. The hybrid " +
-        "clock stays at 230000 and counts on.",
+        "clock stays at 230000 and increments its counter.",
     ),
-    send("fra", "The document crosses to Cairo.", receive, "Cairo shows the last price that was set: 140."),
+    send("fra", "The document is replicated to Cairo.", receive, "Cairo shows the last price that was set: 140."),
   ],
   show: showMug,
   moral:
-    "A hybrid logical clock stays close to the wall clock, so that its stamps mean something to people, and never goes " +
+    "A hybrid logical clock stays close to the wall clock, so that its timestamps mean something to people, and never goes " +
     "back: a write that has seen another is always later. Between writes that have not seen each other, the clocks " +
     "still decide, and one of the two is lost. A register cannot do better.",
 };
@@ -83,10 +83,10 @@ const widened = ({ state }: At): GuardedClock => ({ ...state, guardMs: LAB_GUARD
 
 export const clockDrift: Scene<GuardedClock> = {
   id: "5e",
-  title: "The guard: a message from a clock that is far ahead is refused",
+  title: "The drift guard: a message from a clock that is far ahead is refused",
   setting: [
-    "A hybrid logical clock takes over the greatest time that it sees. One region whose clock is an hour ahead would drag " +
-      `all others an hour ahead. Hence a guard: a stamp more than ${DEFAULT_MAX_DRIFT_MS} ms ahead of the own wall clock ` +
+    "A hybrid logical clock adopts the greatest time that it sees. One region whose clock is an hour ahead would drag " +
+      `all others an hour ahead. Hence a guard: a timestamp more than ${DEFAULT_MAX_DRIFT_MS} ms ahead of the local wall clock ` +
       "is refused, with an alert. Both guards have this default at the start; Cairo is 120 s behind, as before.",
   ],
   start: {
@@ -104,8 +104,8 @@ export const clockDrift: Scene<GuardedClock> = {
         "of them is right. Nothing was changed, and the message will be sent again.",
     ),
     at("cai", `Someone sets Cairo's guard to ${LAB_GUARD_MS} ms, as in scenes 2 to 4.`, widened),
-    send("fra", "The message is sent again.", receiveGuarded, "Now it is taken, and Cairo's clock goes with it."),
-    at("cai", "Cairo writes something.", write, "Above what it has received: two counts on from (220000,0,fra)."),
+    send("fra", "The message is sent again.", receiveGuarded, "Cairo now accepts the message, and advances its clock."),
+    at("cai", "Cairo writes something.", write, "The new timestamp is two counts above the received (220000,0,fra)."),
     clockMoves("fra", HOUR_MS, "Frankfurt's clock jumps an hour ahead."),
     at("fra", "Frankfurt writes something.", write),
     send(
@@ -114,7 +114,7 @@ export const clockDrift: Scene<GuardedClock> = {
       receiveGuarded,
       "An hour and two minutes ahead: refused under any sane guard.",
     ),
-    at("cai", "Cairo writes something.", write, "Its clock is untouched by what was refused: it simply counts on."),
+    at("cai", "Cairo writes something.", write, "The refused message did not affect Cairo's clock."),
   ],
   show: ({ stamp, guardMs, refusals }) => [
     { label: "clock", value: formatTimestamp(stamp) },
@@ -122,6 +122,6 @@ export const clockDrift: Scene<GuardedClock> = {
     { label: "refused", value: String(refusals) },
   ],
   moral:
-    "Refuse as a whole, change nothing, say it loudly, and take it later: the clock needs fixing, not the data. A clock " +
-    "that is behind shows up just as well, as everyone else's messages being ahead.",
+    "Refuse the whole message, change nothing, raise an alert, and accept it later: the clock needs fixing, not the data. A clock " +
+    "that is behind is detected too, because all other regions' messages appear to be ahead.",
 };

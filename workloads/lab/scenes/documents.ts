@@ -72,7 +72,7 @@ const removeTag =
 /** The message carries the whole document and the sender's clock. */
 export function receive({ state, wallMs }: At, sent: Mug): Mug {
   if (driftMs(sent.clock, wallMs) > LAB_GUARD_MS)
-    throw new RangeError("The lab's guard is wide enough for its clocks.");
+    throw new RangeError("The lab's drift guard allows for its clock offsets.");
   return {
     document: mergeDocuments(state.document, sent.document),
     clock: joinHlc(state.clock, sent.clock, wallMs),
@@ -123,38 +123,38 @@ export const documents: Scene<Mug> = {
   setting: [
     "The row is now a document. The price is a register: the greater timestamp wins, where timestamps come from a " +
       "hybrid logical clock, written (ms, counter, region). The stock is a counter in which each region adds up its own " +
-      "sales: p holds what came in, n what went out. The tags are a set in which every add has a name of its own, such " +
+      "sales: p holds increments, n decrements. The tags are a set in which every add has a unique id, such " +
       "as fra:1.",
     "The guard against broken clocks is set to 300,000 ms here, since Cairo is 120,000 ms behind: under the default of " +
-      "60,000 Cairo would refuse Frankfurt's stamps. Scene 5 shows that.",
+      "60,000 Cairo would refuse Frankfurt's timestamps. Scene 5 shows that.",
   ],
   start: { fra: { wallMs: 220_000, state: fra }, cai: { wallMs: 100_000, state: cai }, link: "up" },
   steps: [
     linkBreaks(),
     at("fra", "Frankfurt sets the price to 120.", setPrice(120)),
-    at("fra", "Frankfurt sells one mug.", changeStock(-1), "It writes its own slot of n and no other."),
-    at("cai", "A little later, Cairo sells two mugs.", changeStock(-2), "And so does Cairo: they cannot collide."),
+    at("fra", "Frankfurt sells one mug.", changeStock(-1), "Frankfurt updates only its own entry in n."),
+    at("cai", "A little later, Cairo sells two mugs.", changeStock(-2), "Cairo also updates only its own entry, so there is no conflict."),
     at("cai", "Cairo adds the tag sale.", addTag("sale")),
     linkHeals(),
     cross(
-      "The documents cross, and each region merges what it got into what it has.",
+      "The regions exchange documents, and each merges the other's into its own.",
       receive,
-      "Price: only Frankfurt wrote it. Stock: slot by slot the greater sum, which is 10 - 2 - 1 = 7. Tags: both adds. " +
+      "Price: only Frankfurt wrote it. Stock: the maximum of each entry, which gives 10 - 2 - 1 = 7. Tags: both adds. " +
         "Merging twice, late or in another order gives the same.",
     ),
   ],
   show: showMug,
   moral:
-    "Every write of both regions is there, and nobody asked anybody. A merge for each part, one that may come in any " +
-    "order, any number of times, is all there is to it: it is commutative, associative and idempotent.",
+    "All writes from both regions survive, without coordination. Each field has a merge function that can run in any " +
+    "order and any number of times: it is commutative, associative and idempotent.",
 };
 
 export const addWins: Scene<Mug> = {
   id: "3",
   title: "One region removes what the other adds again",
   setting: [
-    "It goes on where scene 2 ended, with the guard at 300,000 ms as before. Both show the tags new and sale. What " +
-      "should happen to an element that is removed here and added there, neither knowing of the other?",
+    "This continues scene 2, with the drift guard at 300,000 ms as before. Both show the tags new and sale. What " +
+      "should happen to an element that one region removes while the other concurrently adds it?",
   ],
   start: playedToEnd(documents),
   steps: [
@@ -163,7 +163,7 @@ export const addWins: Scene<Mug> = {
       "cai",
       "Cairo removes the tag new.",
       removeTag("new"),
-      "The remove takes the adds that Cairo has seen: fra:1. It is written down, so that an old message with fra:1 " +
+      "The remove covers the adds that Cairo has seen: fra:1. It is kept as a tombstone, so that an old message with fra:1 " +
         "cannot bring the tag back.",
     ),
     at(

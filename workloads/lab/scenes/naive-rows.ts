@@ -43,7 +43,7 @@ export const naiveRows: Scene<StampedRow> = {
     ),
     linkHeals(),
     cross(
-      "The rows cross. Each region keeps the row with the greater updatedAt.",
+      "The regions exchange rows. Each region keeps the row with the greater updatedAt.",
       ({ state }, sent) => laterRow(state, sent),
       "220000 is greater than 100000, so Frankfurt's row replaces Cairo's, whole, in both regions. Two customers in " +
         "Cairo have paid for mugs that the shop now believes to have in stock, and the tag is gone. Nothing failed, " +

@@ -48,7 +48,7 @@ const sellUnchecked = (region: string) => (stage: { state: PnCounter }) =>
 export const oversell: Scene<PnCounter> = {
   id: "5a",
   title: "What a counter cannot promise: the last mug is sold twice",
-  setting: ["One mug is left. Both regions look before they sell, and both see it."],
+  setting: ["One mug is left. Both regions check the stock before they sell, and both see it."],
   start: { fra: { wallMs: 220_000, state: LAST_MUG }, cai: { wallMs: 220_000, state: LAST_MUG }, link: "up" },
   steps: [
     linkBreaks(),
@@ -101,19 +101,19 @@ export const escrow: Scene<BoundedCounter> = {
     cross(
       "The counters cross.",
       ({ state }, sent) => mergeBoundedCounters(state, sent),
-      "The right left Frankfurt when it was given away, and is Cairo's from now on. On the way it was nobody's.",
+      "Frankfurt gave up the right when it sent the transfer, and Cairo now has it. In transit, neither could use it.",
     ),
     at("fra", "A customer comes to Frankfurt, which has no rights left.", sell("fra")),
     at("cai", "Cairo sells the last mug.", sell("cai")),
-    cross("The counters cross once more.", ({ state }, sent) => mergeBoundedCounters(state, sent)),
+    cross("The regions exchange counters again.", ({ state }, sent) => mergeBoundedCounters(state, sent)),
   ],
   show: (counter, region) => [
     { label: "stock", value: String(boundedCounterValue(counter)) },
     { label: "own rights", value: String(rightsOf(counter, region)) },
   ],
   moral:
-    "Never below zero, with the link up or down. The price: a region may refuse a customer although another one has " +
-    "stock, until rights were handed over. Escrow is the name of this in databases, since 1986.",
+    "The stock never goes below zero, with the link up or down. The price: a region may refuse a customer although another one has " +
+    "stock, until rights are transferred. Databases have called this escrow since 1986.",
 };
 
 const ADDRESS = "ada@example.com";
@@ -127,7 +127,7 @@ export const uniqueEverywhere: Scene<Directory> = {
   id: "5c",
   title: "What cannot be merged: one e-mail address, two accounts",
   setting: [
-    `An address may have one account. Each region looks whether ${ADDRESS} is free, and says yes or no at once.`,
+    `An address may have one account. Each region checks whether ${ADDRESS} is free, and answers immediately.`,
   ],
   start: {
     fra: { wallMs: 220_000, state: emptyDirectory() },
@@ -142,7 +142,7 @@ export const uniqueEverywhere: Scene<Directory> = {
     cross(
       "The directories cross.",
       ({ state }, sent) => mergeDirectories(state, sent),
-      "Both were told that the address is theirs, and both answers are out. A merge can keep both, or take an account " +
+      "Both were told that the address is theirs, and both replies were sent. A merge can keep both, or take an account " +
         "away from someone who has it. It cannot take back an answer.",
     ),
   ],
@@ -172,7 +172,7 @@ export const uniqueAtHome: Scene<Directory> = {
   title: "The home region: one place decides",
   setting: [
     `Every address has a home, computed from the address itself, the same in every region. That of ${ADDRESS} is ` +
-      `${LAB_NAMES[HOME]}. Only the home says yes.`,
+      `${LAB_NAMES[HOME]}. Only the home region can register it.`,
   ],
   start: {
     fra: { wallMs: 220_000, state: emptyDirectory() },
@@ -187,13 +187,13 @@ export const uniqueAtHome: Scene<Directory> = {
       `Someone else signs up in ${LAB_NAMES[AWAY]} as ${ADDRESS}.`,
       signUpAtHome(AWAY, "Adel"),
       "With the link up the request would be routed to the home, and pay a round trip to hear that the address is " +
-        "taken. With the link down, there is no answer to be had, and none is made up.",
+        "taken. With the link down, the request is refused.",
     ),
     linkHeals(),
     cross("The directories cross.", ({ state }, sent) => mergeDirectories(state, sent)),
   ],
   show: (directory) => [{ label: ADDRESS, value: `[${ownersOf(directory, ADDRESS).join(", ")}]` }],
   moral:
-    "One account. The price is a round trip for those who are not at home, and no answer while the home is out of reach. " +
-    "What must be unique has to pay it; what merges does not.",
+    "Only one account exists. The cost is a round trip from other regions, and no sign-ups while the home region is unreachable. " +
+    "Unique values require this coordination; mergeable data does not.",
 };

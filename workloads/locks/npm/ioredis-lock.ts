@@ -21,7 +21,7 @@ interface LockObject {
 }
 
 const lockObjectChanges: readonly ChangedDefault[] = [
-  { option: "timeout", libraryDefault: 10_000, used: "the TTL", why: "the lease is the run's" },
+  { option: "timeout", libraryDefault: 10_000, used: "the TTL", why: "set to the run's TTL" },
 ];
 
 interface IoredisLock {

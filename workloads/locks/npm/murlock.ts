@@ -33,7 +33,7 @@ const capabilities: LockCapabilities = {
 };
 
 const changedDefaults: readonly ChangedDefault[] = [
-  { option: "maxAttempts", libraryDefault: null, used: 1, why: "an acquire is one attempt" },
+  { option: "maxAttempts", libraryDefault: null, used: 1, why: "each acquire makes a single attempt" },
   { option: "wait", libraryDefault: null, used: 0, why: "the library waits even after its last attempt" },
   { option: "logLevel", libraryDefault: null, used: "error", why: "with `none` it logs everything" },
 ];

@@ -32,7 +32,7 @@ const redisKitChanges: readonly ChangedDefault[] = [
     option: "maxRetryAttempts",
     libraryDefault: DEFAULT_RETRIES,
     used: 0,
-    why: "an acquire is one attempt",
+    why: "each acquire makes a single attempt",
     unlessWaiting: true,
   },
 ];

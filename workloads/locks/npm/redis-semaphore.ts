@@ -33,15 +33,15 @@ const semaphoreChanges: readonly ChangedDefault[] = [
     option: "acquireAttemptsLimit",
     libraryDefault: "Infinity",
     used: 1,
-    why: "an acquire is one attempt",
+    why: "each acquire makes a single attempt",
     unlessWaiting: true,
   },
-  { option: "lockTimeout", libraryDefault: 10_000, used: "the TTL", why: "the lease is the run's" },
+  { option: "lockTimeout", libraryDefault: 10_000, used: "the TTL", why: "set to the run's TTL" },
   {
     option: "onLockLost",
     libraryDefault: "throws",
     used: "tells the holder",
-    why: "thrown in a timer it ends the process",
+    why: "by default, an error thrown in a timer crashes the process",
   },
 ];
 
@@ -134,7 +134,7 @@ function createSemaphoreLock({ context, name, capabilities, makeMutex, refusal }
       holds.delete(token);
       if (!mutex) return { outcome: "not-owner" };
       // The library does not release a lock that it considers lost. So it is not known whether the key still exists.
-      if (!mutex.isAcquired) return { outcome: "unknown", error: new Error("given up as lost, and not released") };
+      if (!mutex.isAcquired) return { outcome: "unknown", error: new Error("the lock was considered lost, and was not released") };
       const tape = nodes.log.tape();
       try {
         await tape.record(() => mutex.release());

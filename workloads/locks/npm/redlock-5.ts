@@ -61,7 +61,7 @@ const oneAttempt: ChangedDefault = {
   libraryDefault: RETRY_COUNT,
   unlessWaiting: true,
   used: 0,
-  why: "an acquire is one attempt; releases and extensions keep the default",
+  why: "each acquire makes a single attempt; releases and extensions keep the default",
 };
 
 export const manualCapabilities: LockCapabilities = {
@@ -78,7 +78,7 @@ const usingChanges: readonly ChangedDefault[] = [
     option: "automaticExtensionThreshold",
     libraryDefault: EXTENSION_THRESHOLD_MS,
     used: "half the TTL where that is less than 600 ms",
-    why: "the library refuses a TTL below the threshold and 100 ms",
+    why: "the library refuses a TTL below the threshold plus 100 ms",
   },
 ];
 

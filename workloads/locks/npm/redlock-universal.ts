@@ -54,10 +54,10 @@ const universalChanges: readonly ChangedDefault[] = [
     option: "retryAttempts",
     libraryDefault: DEFAULT_RETRIES,
     used: 0,
-    why: "an acquire is one attempt",
+    why: "each acquire makes a single attempt",
     unlessWaiting: true,
   },
-  { option: "ttl", libraryDefault: 30_000, used: "the TTL", why: "the lease is the run's" },
+  { option: "ttl", libraryDefault: 30_000, used: "the TTL", why: "set to the run's TTL" },
 ];
 
 function universalCapabilities({ quorum, using }: Shape): LockCapabilities {

@@ -120,12 +120,12 @@ const entries: readonly NpmEntry[] = [
   {
     name: "redis-kit-lock-auto",
     file: "redis-kit-lock",
-    summary: "@redis-kit/lock 0.1.0-3 with its automatic extension, which tells nobody when it fails",
+    summary: "@redis-kit/lock 0.1.0-3 with its automatic extension, which fails silently",
     library: npmPackages.redisKitLock,
   },
   {
     name: "murlock",
-    summary: "murlock 4.4.0 on one server, its NestJS service made by hand, never renewed",
+    summary: "murlock 4.4.0 on one server, its NestJS service instantiated directly, never renewed",
     library: npmPackages.murlock,
   },
 ];

@@ -26,7 +26,7 @@ const capabilities: LockCapabilities = {
 };
 
 const changedDefaults: readonly ChangedDefault[] = [
-  { option: "timeout", libraryDefault: 30_000, used: "the TTL", why: "the lease is the run's" },
+  { option: "timeout", libraryDefault: 30_000, used: "the TTL", why: "set to the run's TTL" },
 ];
 
 /** Keys of the library. They are the same for all its users on a server, and cannot have the prefix of the run. */
@@ -97,7 +97,7 @@ const simpleRedisMutex: LockModule = {
         holds.delete(token);
         try {
           await release();
-          return { outcome: "unknown", error: new Error("simple-redis-mutex does not tell what came of a release") };
+          return { outcome: "unknown", error: new Error("simple-redis-mutex does not report the result of a release") };
         } catch (error) {
           return updateError(error);
         }

@@ -16,7 +16,7 @@ import { isAmong } from "../sources.ts";
 export const latency = networkFault({
   name: "latency",
   aliases: ["jitter"],
-  summary: "Bytes arrive late, by a base delay and a random part with a given spread or 99th percentile",
+  summary: "Adds network latency: a base delay plus random jitter with a given spread or 99th percentile",
   parameters: {
     base: { type: "duration", summary: "The delay, or its smallest value where p99 is given", default: "0ms", min: 0 },
     ...delayParameters,
@@ -51,7 +51,7 @@ function delayed(nextDelayMs: () => number): Shaper {
 /** Lets through a number of bytes per second, evenly: large pieces are cut into slices of a few milliseconds. */
 export const bandwidth = networkFault({
   name: "bandwidth",
-  summary: "Bytes pass at a limited rate",
+  summary: "Limits the bandwidth",
   parameters: {
     rate: { type: "rate", summary: "Bytes per second", required: true, min: 1 },
     direction: directionParameter("replies"),
@@ -82,12 +82,12 @@ const sliceMs = 5;
 /** Splits the stream into small writes, so that readers get replies in pieces. */
 export const slicer = networkFault({
   name: "slicer",
-  summary: "The stream arrives in small pieces, with a pause after each",
+  summary: "The stream arrives in small chunks, with a pause after each",
   parameters: {
-    size: { type: "size", summary: "Average size of a piece", default: "64B", min: 1 },
+    size: { type: "size", summary: "Average chunk size", default: "64B", min: 1 },
     variation: {
       type: "size",
-      summary: "A piece is larger or smaller than the average by up to this",
+      summary: "Maximum deviation from the average chunk size",
       default: "0B",
       min: 0,
     },
@@ -125,7 +125,7 @@ function sliced(nextSize: () => number, delayMs: number): Shaper {
  */
 export const partition = networkFault({
   name: "partition",
-  summary: "Two sets of processes are cut off from each other, both ways or one way; bytes arrive when it is over",
+  summary: "Partitions two sets of processes, in one or both directions; buffered traffic arrives when the fault ends",
   parameters: partitionParameters("hold"),
   style: { colour: "network", pattern: "hatch" },
   effects: () => ({ link: "interrupted", holdsReplies: true }),
@@ -135,7 +135,7 @@ export const partition = networkFault({
 /** Drops every byte. Connections that lost bytes are reset when the fault is over. */
 export const blackHole = networkFault({
   name: "black-hole",
-  summary: "Every byte is dropped; connections that lost some are reset when it is over",
+  summary: "Drops all traffic; connections that lost data are reset when the fault ends",
   parameters: partitionParameters("lose"),
   style: { colour: "network", pattern: "cross" },
   effects: () => ({ link: "interrupted", holdsReplies: true }),
@@ -147,25 +147,25 @@ function partitionParameters(mode: "hold" | "lose"): Readonly<Record<string, Fau
     a: {
       type: "endpoints",
       needs: "b",
-      summary: "One side, names joined by +: client:1+client:2+node:1. Without a and b the targets are cut off",
+      summary: "One side of the partition, as names joined by +: client:1+client:2+node:1. Without a and b the targets are cut off",
     },
     b: { type: "endpoints", needs: "a", summary: "The other side" },
     way: {
       type: "enum",
-      summary: "Which way nothing passes between the sides",
+      summary: "Which direction is blocked between the two sides of the partition",
       values: ["both", "a-to-b", "b-to-a"],
       default: "both",
     },
     direction: {
       type: "enum",
-      summary: "Without a and b: which bytes do not pass",
+      summary: "Which traffic direction is blocked, if a and b are not given",
       values: ["requests", "replies", "both"],
       default: "both",
     },
     mode: {
       type: "enum",
       summary:
-        "hold: bytes arrive when the fault is over, as TCP sends them again; lose: they are dropped, and their connection is reset in the end",
+        "hold: traffic arrives when the fault ends, as with TCP retransmission; lose: traffic is dropped, and the connection is reset when the fault ends",
       values: ["hold", "lose"],
       default: mode,
     },

@@ -22,16 +22,16 @@ const commandParameters = {
     summary:
       "Name of the command, with words that must be among its arguments: SET, 'SET NX'; several: 'SET NX|EVAL'. EVAL includes EVALSHA. Default: any command",
   },
-  key: { type: "string", summary: "Pattern of its keys, as of KEYS: lock:*. One that matches is enough" },
+  key: { type: "string", summary: "Glob pattern, such as lock:*, that at least one of the command's keys must match" },
   script: {
     type: "string",
     summary:
-      "A text that the Lua script contains, in any case: pexpire. For EVAL, and for EVALSHA of a script seen before",
+      "Case-insensitive text that the Lua script must contain, such as pexpire. Applies to EVAL, and to EVALSHA of a previously seen script",
   },
-  probability: { type: "probability", summary: "Share of the matching commands", default: "1" },
+  probability: { type: "probability", summary: "Fraction of the matching commands to affect", default: "1" },
   nth: {
     type: "integer",
-    summary: "Only the nth matching command, counted over all targets; 0: each",
+    summary: "Only the nth matching command, counted over all targets; 0 affects all",
     default: "0",
     min: 0,
   },
@@ -112,7 +112,7 @@ export const delayReply = lateReplyFault({
 export const pauseBetween = lateReplyFault({
   name: "pause-between",
   summary: "The reply is held back after the command has been applied",
-  parameters: { pause: { type: "duration", summary: "How long; without it, until the fault is over", min: 0 } },
+  parameters: { pause: { type: "duration", summary: "How long the reply is delayed. Default: until the fault ends", min: 0 } },
   longestDelayMs: pauseOf,
   delays: (parameters) => () => pauseOf(parameters),
 });
@@ -124,8 +124,8 @@ function pauseOf(parameters: FaultParameters): number {
 /** For example a DEL that arrives after the lease has expired. */
 export const delayRequest = commandFault({
   name: "delay-request",
-  summary: "A command reaches the node late; those behind it wait",
-  parameters: { delay: { type: "duration", summary: "By how much; without it, until the fault is over", min: 0 } },
+  summary: "A command reaches the node late; later commands on the connection wait too",
+  parameters: { delay: { type: "duration", summary: "How long the command is delayed. Default: until the fault ends", min: 0 } },
   pattern: "dots",
   effects: (parameters) => ifLong(numberParameter(parameters, "delay", untilOver), { link: "interrupted" }),
   prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberParameter(parameters, "delay", untilOver) }),
@@ -134,7 +134,7 @@ export const delayRequest = commandFault({
 /** Everything behind the reply is lost too: TCP has no gaps. */
 export const loseReply = commandFault({
   name: "lose-reply",
-  summary: "The reply to a command and all behind it are lost; its connection is reset when the fault is over",
+  summary: "The reply to a command and all later replies are lost; its connection is reset when the fault is over",
   pattern: "cross",
   effects: () => ({ link: "interrupted", holdsReplies: true }),
   prepareAction: () => () => ({ kind: "lose-reply" }),
@@ -142,7 +142,7 @@ export const loseReply = commandFault({
 
 export const loseRequest = commandFault({
   name: "lose-request",
-  summary: "A command and all behind it are lost; its connection is reset when the fault is over",
+  summary: "A command and all later commands are lost; its connection is reset when the fault is over",
   pattern: "cross",
   effects: () => ({ link: "interrupted" }),
   prepareAction: () => () => ({ kind: "lose-request" }),
@@ -151,7 +151,7 @@ export const loseRequest = commandFault({
 /** In a transaction the EXEC is aborted, as Redis does it after an error. */
 export const errorReply = commandFault({
   name: "error-reply",
-  summary: "A command is not forwarded; an error takes the place of its reply",
+  summary: "A command is not forwarded; the client gets an error reply instead",
   parameters: {
     error: {
       type: "string",

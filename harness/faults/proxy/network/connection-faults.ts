@@ -14,7 +14,7 @@ import {
 /** Sends a TCP RST to both sides of a connection. */
 export const reset = networkFault({
   name: "reset",
-  summary: "Connections are reset (TCP RST), at once, after a time, or after so many bytes of replies",
+  summary: "Connections are reset (TCP RST) immediately, after a delay, or after a given number of reply bytes",
   parameters: {
     after: {
       type: "duration",
@@ -22,7 +22,7 @@ export const reset = networkFault({
       default: "0ms",
       min: 0,
     },
-    bytes: { type: "size", summary: "Bytes of replies that still pass; takes the place of after", min: 0 },
+    bytes: { type: "size", summary: "Number of reply bytes to forward before the reset; replaces after=", min: 0 },
     toxicity: toxicityParameter,
   },
   style: { colour: "network", pattern: "cross" },
@@ -75,18 +75,18 @@ export const resetHandshake = networkFault({
 /** As a load balancer or a NAT gateway does. A connection that waits in BLPOP or for messages is idle, too. */
 export const dropIdle = networkFault({
   name: "drop-idle",
-  summary: "Connections on which nothing passes for some time are dropped, with a reset or silently",
+  summary: "Idle connections are dropped, with a reset or silently",
   parameters: {
     idle: {
       type: "duration",
-      summary: "Time without a byte, counted from the start of the fault at the earliest",
+      summary: "Idle timeout, counted from the start of the fault at the earliest",
       default: "1s",
       min: 1,
     },
     mode: {
       type: "enum",
       summary:
-        "reset: the client gets a TCP RST; silent: it is told nothing and gets no more answers, also after the fault",
+        "reset: the client gets a TCP RST; silent: the client gets no notification and no more replies, even after the fault ends",
       values: ["reset", "silent"],
       default: "reset",
     },
@@ -109,7 +109,7 @@ export const dropIdle = networkFault({
 /** Delays the end of a connection. */
 export const slowClose = networkFault({
   name: "slow-close",
-  summary: "The end of a connection reaches the other side late",
+  summary: "Delays the closing of a connection",
   parameters: {
     delay: { type: "duration", summary: "By how much", required: true, min: 0 },
     direction: directionParameter("both"),
@@ -124,7 +124,7 @@ export const slowClose = networkFault({
 /** Closes the connection once a number of bytes have passed, even in the middle of a reply. */
 export const limitData = networkFault({
   name: "limit-data",
-  summary: "Connections are closed after so many bytes",
+  summary: "Connections are closed after a given number of bytes",
   parameters: {
     bytes: { type: "size", summary: "Bytes that still pass", required: true, min: 0 },
     direction: {

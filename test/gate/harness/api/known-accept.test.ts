@@ -42,7 +42,7 @@ test.each([
   [[null, "reset"], [[]]],
 ])("findings with %j are accepted as %j, and only once", async (faults, expected) => {
   const { accept, readFaults } = storedRun(withFaults(...faults));
-  expect(await accept()).toMatch(/^Added \d known finding.*Write the reasons/s);
+  expect(await accept()).toMatch(/^Added \d known finding.*Add a reason for each finding/s);
   expect(await accept()).toContain("has no new finding");
   expect(readFaults()).toEqual(expected);
 });

@@ -84,7 +84,7 @@ test("reporters that want to are told when a run begins, and none is waited for"
   tellBegin(begin, { reporters: [never, broken, ...mine], folder, json: false, io });
   await vi.waitFor(() => expect(out.stdout).toBe("lock lock-1 7\n"));
   expect(readFileSync(join(folder, "begun"), "utf8")).toBe("lock-1");
-  expect(out.stderr).toBe("The reporter broken failed at the begin: no line.\n");
+  expect(out.stderr).toBe("The reporter broken failed at the start of the run: no line.\n");
 });
 
 test("a reporter that fails is said, and the others go on", async () => {
@@ -100,8 +100,8 @@ test("a reporter that fails is said, and the others go on", async () => {
   const fine: NamedReporter = { name: "fine", reporter: { onResult: async () => ({ stdout: "fine" }) } };
   const out = await run([broken, outside, fine]);
   expect(out.stdout).toBe("fine\n");
-  expect(out.stderr).toContain("The report broken could not be made: no ink. The result itself is stored.");
-  expect(out.stderr).toContain('"../elsewhere" is no plain file name');
+  expect(out.stderr).toContain("The report broken could not be generated: no ink. The result itself is stored.");
+  expect(out.stderr).toContain('"../elsewhere" is not a plain file name');
 });
 
 test.each([
@@ -121,11 +121,11 @@ test("interrupted while the reports are made: the run itself was complete", asyn
     return {};
   };
   const slow: NamedReporter = { name: "slow", reporter: { onResult } };
-  expect((await run([slow])).stderr).toContain("The run was complete and is stored");
+  expect((await run([slow])).stderr).toContain("The run finished and its result is stored");
 });
 
 test("a signal ends the wait for a reporter that never settles", async () => {
   const reporting = run([{ name: "stuck", reporter: { onResult: () => new Promise(() => {}) } }]);
   interruption.abort(new Error("interrupted by SIGTERM"));
-  expect((await reporting).stderr).toContain("The report stuck could not be made: interrupted by SIGTERM.");
+  expect((await reporting).stderr).toContain("The report stuck could not be generated: interrupted by SIGTERM.");
 });

@@ -12,7 +12,7 @@ const warningsWith = async (environment: Record<string, string>) =>
 
 test("a variable that no command reads is told, with the nearest that one does", async () => {
   expect(await warningsWith({ HARNESS_SCHEDULE: "64", PATH: "/bin" })).toEqual([
-    "Warning: the environment has HARNESS_SCHEDULE, and no command reads it. Did you mean HARNESS_SCHEDULES?",
+    "Warning: the environment variable HARNESS_SCHEDULE is not recognized. Did you mean HARNESS_SCHEDULES?",
   ]);
 });
 
@@ -42,7 +42,7 @@ test("of many that another program sets, the first are told and the others count
   const names = ["ACCOUNT_NR", "BUILD_NR", "ORG_NR", "PIPELINE_NR", "STAGE_NR"];
   const warnings = await warningsWith(Object.fromEntries(names.map((name) => [`HARNESS_${name}`, "1"])));
   expect(warnings).toHaveLength(4);
-  expect(warnings.at(-1)).toBe("Warning: 2 more such variables are not read either.");
+  expect(warnings.at(-1)).toBe("Warning: 2 more variables are not recognized.");
 });
 
 const group = "Test";
@@ -91,7 +91,7 @@ test.each([
   [["locks", "--no-workers"], "There is no option --no-workers for harness try."],
   [["locks", "--workers"], "--workers needs a value."],
   [["locks", "--workers", "--quiet"], "--workers needs a value."],
-  [["locks", "more"], '"more" is one too many: harness try takes WHAT.'],
+  [["locks", "more"], '"more": harness try takes WHAT.'],
   [["lokcs"], 'harness try does not know "lokcs". Did you mean "locks"?'],
   [[], "harness try needs WHAT: what to try, one of locks, faults."],
 ])("%j is refused", async (argv, message) => {

@@ -82,6 +82,6 @@ test("decorators of the present standard are refused, since they would be transl
     "export const once = (method: unknown, context: ClassMethodDecoratorContext) => [method, context];\n",
   );
   await expect(loadModule(path)).rejects.toThrow(
-    /decorated\.ts could not be loaded: it has a decorator .* Compile the file/,
+    /decorated\.ts could not be loaded: it uses a standard \(TC39\) decorator.* Compile the file/,
   );
 });

@@ -116,8 +116,8 @@ test("a violation without a finding is never known, and an interrupted run stays
 test("up to three known violations are named, and more are counted", () => {
   const explain = (names) =>
     explainKnownOnly({ properties: [...names].map((name) => ({ name, state: "violated", message: "m" })) });
-  expect(explain("abca")).toBe('No new finding. Still violated, as is known: "a", "b", "c".');
-  expect(explain("abcd")).toBe("No new finding. Still violated, as is known: 4 properties.");
+  expect(explain("abca")).toBe('No new finding. Known violations remain: "a", "b", "c".');
+  expect(explain("abcd")).toBe("No new finding. Known violations remain: 4 properties.");
 });
 
 test("a search has judged its known findings itself, and each simulation of a suite gets its own entries", () => {

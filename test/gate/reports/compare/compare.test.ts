@@ -311,7 +311,7 @@ describe("correctness", () => {
     });
     const result = (findings: ConvergeResult["findings"]) => ({ ...failedConvergeResult(), config: {}, findings });
     const base = result([found("CAUSALITY", "fuzz")]);
-    const head = result([found("CAUSALITY", "an older write shows"), found("LOST-UPDATE", "an update was lost")]);
+    const head = result([found("CAUSALITY", "an older write overrides"), found("LOST-UPDATE", "an update was lost")]);
     const comparison = compared(base, head, { paired: false });
     expect(comparison.findings.map(({ check }) => check)).toEqual(["LOST-UPDATE"]);
     const shown = reported("terminal", { ...comparison, status: "failed" });

@@ -13,7 +13,7 @@ test.each([
   [
     6,
     4,
-    "Without faults, the processes send 10 commands during sim.run. The search tried 29 faults at each of 6 commands, and left out no kind of command.",
+    "Without faults, the processes send 10 commands during sim.run. The search tried 29 faults at each of 6 commands, and covered every kind of command.",
   ],
   [
     3,
@@ -31,7 +31,7 @@ test("a search that passed after a few schedules says how little it has tried", 
   const covered = { variants: 29, commands: 10, commandsCovered: 0, kinds: 4, kindsCovered: 0, branches: 2 };
   const result = { ...simulationResult(), status: "passed", counterexample: undefined, covered };
   expect(simulationVerdict(result).reason).toBe(
-    "That says little: it tried every fault at 0 of 4 kinds of command. Give it more --schedules.",
+    "Coverage is low: the search tried every fault at 0 of 4 kinds of command. Give it more --schedules.",
   );
   expect(simulationVerdict({ ...result, status: "unknown" }).reason).toBeUndefined();
 });
@@ -85,5 +85,5 @@ test("the kinds of faults and a counterexample are given in the fault language",
   );
   const faults = [{ name: "redis-kill", ms: 30, at: counterexample.schedule.faults[0].at }];
   const [{ list }] = counterexampleBlocks({ ...counterexample, schedule: { seed: 7, faults } });
-  expect(list.at(-1)).toBe("The schedule in the fault language: redis-kill(emptied=no, for=30ms)");
+  expect(list.at(-1)).toBe("The schedule as a fault plan: redis-kill(emptied=no, for=30ms)");
 });

@@ -14,7 +14,7 @@ describe("the lab on a terminal", () => {
     const lines = render("1", 100).split("\n");
     const end = lines.findIndex((line) => line.startsWith("7. "));
     expect(lines.slice(end, end + 6)).toEqual([
-      "7.  The rows cross. Each region keeps the row with the greater updatedAt.",
+      "7.  The regions exchange rows. Each region keeps the row with the greater updatedAt.",
       "    Frankfurt                 wall clock 220000   <==>   Cairo                     wall clock 100000",
       "      price      120                                     * price      120",
       "      stock      9                                       * stock      9",

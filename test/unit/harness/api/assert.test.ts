@@ -11,14 +11,14 @@ test("a result that shows it passes, one that shows the opposite throws an Asser
 });
 
 test.each([
-  [{}, /^assertConverges judges a result of converge; this is an object of another kind\.$/],
+  [{}, /^assertConverges expects a result of converge, but got an object of another kind\.$/],
   [null, /this is null\.$/],
   [undefined, /this is undefined\.$/],
   ["document", /this is a string\.$/],
   [[convergeResult()], /this is an array\.$/],
   [Promise.resolve(convergeResult()), /this is a promise: await it\.$/],
   [lockResult(), /this is one of the kind lock\.$/],
-  [{ kind: "converge" }, /this one is not whole: schema: expected "harness.result\/1" \(and \d+ more\)\.$/],
+  [{ kind: "converge" }, /this one is incomplete: schema: expected "harness.result\/1" \(and \d+ more\)\.$/],
 ])("what is no result of converge is refused, with what it is: %o", (value, message) => {
   const judge = () => assertConverges(value as never);
   expect(judge).toThrow(UsageError);
@@ -27,7 +27,7 @@ test.each([
 
 test("so is what is no result of runLock or runMatrix", () => {
   expect(() => assertHolds(Promise.resolve(lockResult()) as never)).toThrow(
-    "assertHolds judges a result of runLock, runMatrix or explore; this is a promise: await it.",
+    "assertHolds expects a result of runLock, runMatrix or explore, but got a promise: await it.",
   );
 });
 

@@ -26,7 +26,7 @@ describe("a lock", () => {
     expect(judgeHold(result, "my-lock").verdict).toBe("no");
     expect(judgeHold(result, "set-nx").verdict).toBe("yes");
     expect(judgeHold(result, "setnx")).toMatchObject({ verdict: "unknown" });
-    expect(judgeHold(result, "setnx").message).toContain('"setnx" was not under test; there was set-nx, my-lock');
+    expect(judgeHold(result, "setnx").message).toContain('"setnx" was not under test; the run tested set-nx, my-lock');
   });
 
   test("a run without faults, without power or cut short shows nothing", () => {

@@ -52,8 +52,8 @@ test.each([
   [{ json: true }, 'runLock has no option "json".'],
   [{ ttl: "15" }, 'runLock: ttl 15: "15" has no unit'],
   [{ ack: "never" }, 'runLock: ack never: "never" is no choice.'],
-  [{ job: () => {} }, "runLock: job is a function: leave it out, or give a value."],
-  [{ job: null }, "runLock: job is null: leave it out, or give a value."],
+  [{ job: () => {} }, "runLock: job is a function: remove it, or give a value."],
+  [{ job: null }, "runLock: job is null: remove it, or give a value."],
 ])("%j is refused", async (given, message) => {
   await expect(resolveLock(given as LockRunOptions)).rejects.toThrow(message);
 });
@@ -78,7 +78,7 @@ test.each(Object.entries(functions))(
       const refused = await (run(given as never) as Promise<unknown>).catch((error: unknown) => error);
       expect(refused).toBeInstanceOf(UsageError);
       expect(String(refused)).toContain(
-        `${name} takes its options as an object, such as { seed: 7 }; this is ${what}.`,
+        `${name} takes its options as an object, such as { seed: 7 }, but got ${what}.`,
       );
     }
   },
@@ -87,8 +87,8 @@ test.each(Object.entries(functions))(
 test("compare and replay say what they were given instead of a result or a counterexample", async () => {
   const pending = Promise.resolve({ kind: "lock" });
   await expect(compare(pending as never, "head")).rejects.toThrow("this is a promise: await it.");
-  await expect(compare(null as never, "head")).rejects.toThrow(/^compare takes two results, .*; this is null\.$/);
-  await expect(replay(pending as never)).rejects.toThrow(/^replay takes a counterexample, .*; this is a promise/);
+  await expect(compare(null as never, "head")).rejects.toThrow(/^compare takes two results, .*, but got null\.$/);
+  await expect(replay(pending as never)).rejects.toThrow(/^replay takes a counterexample, .*, but got a promise/);
   await expect(replay(null as never)).rejects.toThrow(UsageError);
 });
 

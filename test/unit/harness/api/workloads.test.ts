@@ -16,11 +16,11 @@ test.each([
 test("an option that counts in ms takes a unit", () => {
   expect(parseWorkloadText("set-nx-renewing(renewEveryMs=2s)").options).toEqual({ renewEveryMs: 2_000 });
   expect(parseWorkloadText("set-nx-renewing(renewEveryMs=500)").options).toEqual({ renewEveryMs: 500 });
-  expect(() => parseWorkloadText("x(renewEveryMs=soon)")).toThrow('"soon" is no duration');
+  expect(() => parseWorkloadText("x(renewEveryMs=soon)")).toThrow('"soon" is not a valid duration');
 });
 
 test("an option without a value is refused", () => {
-  expect(() => parseWorkloadText("set-nx(retries)")).toThrow('"retries" is no option; write name=value.');
+  expect(() => parseWorkloadText("set-nx(retries)")).toThrow('"retries" is not a valid option; write name=value.');
 });
 
 test("versions of a library that ships are one data type, each with its package", () => {

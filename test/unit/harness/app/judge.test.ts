@@ -78,7 +78,7 @@ test("a scheduled job without a probe gets no advice on the names of jobs", () =
     ledger: [calmUnit([2], { tick: {} })],
     trial: { healing: undefined },
   });
-  expect(recovery.message).toBe("The run ended before it had tested a tick after a fault.");
+  expect(recovery.message).toBe("The run ended before it had tested a cron tick after a fault.");
 });
 
 test("a good run says how much it tested", () => {

@@ -18,7 +18,7 @@ test("the stack of any other goes into the run folder, with its cause", () => {
   expect(exitCode).toBe(70);
   const [file = ""] = readdirSync(folder);
   expect(text).toContain(join(folder, file));
-  expect(text).toContain("This is a fault of harness itself: broken");
+  expect(text).toContain("Internal error in Holdfast: broken");
   expect(text).not.toContain("report-error.test.ts");
   const stored = readFileSync(join(folder, file), "utf8");
   expect(stored).toContain("report-error.test.ts");

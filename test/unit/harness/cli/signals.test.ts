@@ -17,7 +17,7 @@ test("the first signal asks for an orderly end", () => {
   target.emit("SIGINT");
   expect(watch.signal.aborted).toBe(true);
   expect(watch.interruptedBy()).toBe("SIGINT");
-  expect(log).toEqual(["SIGINT: shutting down. What was recorded is kept. A second signal ends the run at once."]);
+  expect(log).toEqual(["SIGINT: shutting down. The results so far are kept. A second signal exits immediately."]);
 });
 
 test("the second ends the process", () => {

@@ -14,7 +14,7 @@ const context = {
   rounds: 1,
 };
 
-const isOnlyInSearch = (name) => SEARCH_FAULTS[name].differs?.startsWith("The fault language does not have it");
+const isOnlyInSearch = (name) => SEARCH_FAULTS[name].differs?.startsWith("Not available in fault plans");
 const inLanguage = COMMAND_FAULTS.filter((name) => !isOnlyInSearch(name));
 
 test.each(COMMAND_FAULTS.filter(isOnlyInSearch))("the fault language lacks %s, as the reference says", (name) => {

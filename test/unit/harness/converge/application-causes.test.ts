@@ -29,7 +29,7 @@ test.each([
 
 test("each fault of a counterexample is named", () => {
   expect(diagnose(failureOf(["add()", "clock", "overlap"])).cause).toBe(
-    "It needs clocks that differ or step back. In it, two calls overlap.",
+    "The failure requires clocks that differ or step back. In this counterexample, two calls overlap.",
   );
 });
 

@@ -11,8 +11,8 @@ test("--regions takes a count or names", () => {
 test.each([
   ["cairo", "2 to 9 names"],
   ["a,b,c,d,e,f,g,h,i,j", "2 to 9 names"],
-  ["cairo,,rome", '"" is no name'],
-  ["cairo,new york", '"new york" is no name'],
+  ["cairo,,rome", '"" is not a valid region name'],
+  ["cairo,new york", '"new york" is not a valid region name'],
   ["cairo,cairo", "given twice"],
   ["eu,eu2", '"eu2" could be the id of eu'],
   ["cairo,server", "the server, which comes first"],

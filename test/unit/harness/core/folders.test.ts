@@ -29,7 +29,7 @@ it("is the folder that holds this package's manifest", () => {
 });
 
 it("says so when there is none", () => {
-  expect(() => packageRoot("/")).toThrow("package.json of holdfast was not found");
+  expect(() => packageRoot("/")).toThrow("cannot find its own package.json");
 });
 
 let base: string;

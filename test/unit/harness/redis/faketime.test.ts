@@ -36,7 +36,7 @@ test("libfaketime must let a program sleep, and stands before libc in LD_PRELOAD
     const { system } = fakeSystem({ "/usr/bin/ldd": () => ldd, "/bin/sh": () => ({ exitCode }) });
     return faketimeEnvironment(redis, { system, cache, supervisor });
   };
-  await expect(prepare(1)).rejects.toThrow("cannot sleep");
+  await expect(prepare(1)).rejects.toThrow("sleep() does not work");
   const { LD_PRELOAD } = await prepare(0);
   expect(LD_PRELOAD).toMatch(/libfaketime\.so\.1:\/lib\/x86_64-linux-gnu\/libc\.so\.6$/);
 });

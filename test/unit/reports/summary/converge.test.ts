@@ -51,7 +51,7 @@ describe("the words of a convergence result", () => {
 
   it("say once what no data type met", () => {
     expect(neverMet(failedConvergeResult())).toEqual([
-      "document and row-lww: not tested, because it never happened that a collection ran during a partition.",
+      "document and row-lww: not tested, because there was no schedule in which a collection ran during a partition.",
     ]);
     expect(neverMet(zooResult())).toEqual([]);
   });

@@ -54,7 +54,7 @@ describe("the trials", () => {
   it("do not say that nothing was found if nothing was played in virtual time", () => {
     const explored = [{ arm: "set-nx", schedules: 0, mistakes: [], command: "npx harness explore" }];
     expect(trialSentences({ ...lockResult(), explored })).toEqual([
-      "Virtual time, set-nx: no schedule ran in the time. To search longer: npx harness explore",
+      "Virtual time, set-nx: no schedule ran within the time limit. To search longer: npx harness explore",
     ]);
   });
 
@@ -62,10 +62,10 @@ describe("the trials", () => {
     const found = { check: "exclusion", class: "broken promise", arm: "set-nx", count: 1, message: "", evidence: [] };
     const defect = { tag: "exclusion: broken promise", title: "Two workers held the same lock at the same time" };
     const said = (findings: LockResult["findings"]) => trialSentences({ ...tried({ defect }), findings })[0];
-    expect(said([])).toMatch(/It was not seen on real processes\.$/);
+    expect(said([])).toMatch(/The defect was not seen on real processes\.$/);
     expect(said([found])).toMatch(/It happened on real processes, too, in another part of this run\.$/);
-    expect(said([{ ...found, class: "worker's clock" }])).toMatch(/It happened on real processes, too/);
-    expect(said([{ ...found, arm: "another" }])).toMatch(/It was not seen on real processes\.$/);
+    expect(said([{ ...found, class: "worker's clock" }])).toMatch(/The defect occurred on real processes, too/);
+    expect(said([{ ...found, arm: "another" }])).toMatch(/The defect was not seen on real processes\.$/);
   });
 });
 
@@ -102,8 +102,8 @@ describe("the footnotes", () => {
   it("say of an idempotent job that its duplicates did no harm, or how much they did", () => {
     expect(footnotes(lockResult()).join(" ")).not.toContain("idempotent");
     const unharmed = footnotes(withArms(() => ({ harmedRows: 0 }))).join(" ");
-    expect(unharmed).toMatch(/is idempotent: \d+ jobs ran twice or more .*, unharmed: such a job needs no lock\./);
-    expect(footnotes(withArms(() => ({ harmedRows: 1 }))).join(" ")).toMatch(/\d+ rows? did not end as one execution/);
+    expect(unharmed).toMatch(/is idempotent: \d+ jobs ran twice or more .*, so this job needs no lock\./);
+    expect(footnotes(withArms(() => ({ harmedRows: 1 }))).join(" ")).toMatch(/\d+ rows? differed from the result of a single execution/);
   });
 
   it("name what an adapter changes of its library's defaults", () => {
@@ -117,7 +117,7 @@ describe("the footnotes", () => {
       arms: result.arms.map((arm) => (arm.role === "lock" ? { ...arm, changedDefaults } : arm)),
     };
     expect(footnotes(changed).join(" ")).toContain(
-      "set-nx is not run with all defaults of its library: retryCount 0, instead of 10 (one attempt); ttl the TTL, which has no default (it has to be given).",
+      "set-nx runs with non-default library options: retryCount 0, instead of 10 (one attempt); ttl the TTL, which has no default (it has to be given).",
     );
   });
 });

@@ -30,10 +30,10 @@ const headline = (rows: Record<string, readonly CellVerdict[]>, status?: Status)
 
 describe("what is said of a matrix", () => {
   it.each([["not-applicable"], ["unknown"]] as const)("praises no lock whose cells are all %s", (verdict) => {
-    expect(headline({ a: [verdict] }, "unknown")).toBe("Nothing was judged, so nothing is known of any lock.");
+    expect(headline({ a: [verdict] }, "unknown")).toBe("No case reached a verdict for any lock.");
     expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 case\. Nothing is known of b\./);
     const held = matrixOf({ a: ["held"], b: [verdict] });
-    expect(said(held)).toMatch(/^1 lock held wherever a verdict was reached\. Nothing is known of b\./);
+    expect(said(held)).toMatch(/^1 lock passed wherever a verdict was reached\. Nothing is known of b\./);
     expect(spokenVerdict(held).word).toBe("finished");
   });
 
@@ -89,7 +89,7 @@ describe("what is said of a matrix", () => {
       if (text === "") continue;
       expect(text.includes("No cell reached a verdict"), name).toBe(true);
       expect(
-        /PASSED|finished|held wherever|nothing broke/i.exec(text.replaceAll(/<style>.*<\/style>|passed/g, ""))?.[0],
+        /PASSED|finished|passed wherever|nothing broke/i.exec(text.replaceAll(/<style>.*<\/style>|passed/g, ""))?.[0],
         name,
       ).toBe(undefined);
     }

@@ -56,7 +56,7 @@ describe("minority-primary is reached", () => {
 });
 
 describe("minority-primary says nothing", () => {
-  const name = "a lock was asked for at the primary that the sentinels promoted";
+  const name = "a lock was requested from the primary that the sentinels promoted";
 
   test("of a lock that knows its first server only", () => {
     expect(missed(ready({ nodes: 1 }), ...grant(700, 1), promotion, command(5_500, 1))).toEqual([name]);

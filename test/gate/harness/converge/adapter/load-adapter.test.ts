@@ -23,7 +23,7 @@ describe("checkAdapter", () => {
   test("lists everything that is wrong", () => {
     const wrong = { ...documentAdapter(), style: "fast", encodings: [], load: undefined };
     expect(() => checkAdapter(wrong, "mine.ts")).toThrow(
-      /mine\.ts gives no CRDT adapter:\n {2}- style: .*\n {2}- encodings: needs at least one encoding\n {2}- load: must be a function/,
+      /mine\.ts does not export a valid CRDT adapter:\n {2}- style: .*\n {2}- encodings: needs at least one encoding\n {2}- load: must be a function/,
     );
   });
 
@@ -32,7 +32,7 @@ describe("checkAdapter", () => {
     expect(() => checkAdapter({ ...documentAdapter(), fields: [field, field] }, "x")).toThrow(
       "two fields have the same name",
     );
-    expect(() => checkAdapter({ ...documentAdapter(), fields: [] }, "x")).toThrow("nothing to do with it");
+    expect(() => checkAdapter({ ...documentAdapter(), fields: [] }, "x")).toThrow("nothing to test");
     expect(() => checkAdapter(undefined, "x")).toThrow("(it gave undefined)");
   });
 
@@ -45,7 +45,7 @@ describe("checkAdapter", () => {
     expect(wrong({ name: "n", type: "counter" }, { survivesOldBackup: false })).toThrow(
       'Did you mean "survivesOldBackups"?',
     );
-    expect(wrong({ name: "text", type: "list", fresh: () => "a" })).toThrow("fields.text.fresh: gives equal values");
+    expect(wrong({ name: "text", type: "list", fresh: () => "a" })).toThrow("fields.text.fresh: returns duplicate values");
   });
 });
 
@@ -120,7 +120,7 @@ test("a createAdapter whose promise never resolves is named after its time", asy
   try {
     const text = "export const createAdapter = () => { globalThis.adapterIsAsked(); return new Promise(() => {}); };\n";
     const asked = new Promise<void>((resolve) => vi.stubGlobal("adapterIsAsked", resolve));
-    const loaded = expect(load("never.mjs", text)).rejects.toThrow(/createAdapter failed.*still open after 20 s/);
+    const loaded = expect(load("never.mjs", text)).rejects.toThrow(/createAdapter failed.*still pending after 20 s/);
     await asked;
     await Promise.resolve();
     await vi.advanceTimersByTimeAsync(60_000);

@@ -116,6 +116,6 @@ test("a reader that returns a promise only sometimes is refused with the way out
   });
   await expect(outcomeOf(sometimes)).rejects.toMatchObject({
     exitCode: 64,
-    message: expect.stringContaining("value() returned a promise, and for a new replica it did not"),
+    message: expect.stringContaining("value() returned a promise, but was synchronous on a new replica"),
   });
 });

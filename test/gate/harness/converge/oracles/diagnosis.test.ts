@@ -15,7 +15,7 @@ const causeOf = async (adapter, count = 40) => {
 };
 
 test.each([
-  ["clock-not-saved", /clock is behind the last stamp/],
+  ["clock-not-saved", /clock is behind the last timestamp/],
   ["prototype-keys", /only applied its own operations/],
   ["drift-refused-too-late", /before it refused/],
   ["operation-applied-twice", /same message arrived again/],
@@ -31,7 +31,7 @@ test.each(["forgets-n", "hlc-never-receives", "removes-only-own-tags"])(
 );
 
 test("a tie", async () => {
-  expect(await causeOf(await loadAdapter("broken/tie-keeps-local"), 100)).toMatch(/^Both writes have the stamp/);
+  expect(await causeOf(await loadAdapter("broken/tie-keeps-local"), 100)).toMatch(/^Both writes have the timestamp/);
 });
 
 test("a load that runs the saved stamp through the drift guard", async () => {
@@ -63,7 +63,7 @@ test("a guard that drops a message without saying so", async () => {
 
 test("a default that is not declared", async () => {
   const replica = (correct) => ({ value: () => ({ title: "grey", ...correct.value() }) });
-  expect(await causeOf(register({ replica }))).toBe('The field shows "grey", and nobody wrote it.');
+  expect(await causeOf(register({ replica }))).toBe('The field shows "grey", but no replica wrote that value.');
 });
 
 test("a default that load() writes is no default to declare", async () => {

@@ -39,7 +39,7 @@ describe("a counterexample", () => {
     expect(found.steps.map(({ text }) => text)).toEqual(["fra sends m0 (state) to cai", "cai receives m0 from fra"]);
     expect(found).toMatchObject({ eventsAfter: 2, failedAt: 1, region: 1 });
     expect(found).toMatchObject({
-      expected: "a stamp above the remote (0, 0) and the own (0, 0), not below the wall clock 1771300000000",
+      expected: "a timestamp above the remote (0, 0) and the local (0, 0), not below the wall clock 1771300000000",
       actual: "(0, 1)",
     });
     expect(found.values).toEqual(Array(2).fill("{counters: {}, fields: {}, sets: {}}"));

@@ -72,7 +72,7 @@ test("with copies, a replica that keeps the author of its save fails, and one th
   expect((await search(keepsAuthor)).failed).toEqual({});
   expect((await search(logCounter({}), 60, undefined, { copies: true })).failed).toEqual({});
   const { failure } = await search(keepsAuthor, 60, undefined, { copies: true });
-  expect(diagnose(failure).cause).toContain("opened under another id");
+  expect(diagnose(failure).cause).toContain("loaded under another id");
   expect(replayRecording(keepsAuthor, failure.recording).oracle).toBe(failure.oracle);
 });
 

@@ -80,7 +80,7 @@ test("a server that acknowledges its memory fails, with the acknowledgement amon
     "fra restarts from what it saved",
   ]);
   expect(failure).toMatchObject({ oracle: "LOST-UPDATE", region: 0 });
-  expect(diagnose(failure).fix).toBe("Acknowledge a write only when save() has it.");
+  expect(diagnose(failure).fix).toBe("Acknowledge a write only after it is included in save().");
   expect(replayRecording(early, failure.recording).steps).toEqual(failure.steps);
   expect(replayRecording(engine({}), failure.recording).oracle).toBe("");
 });

@@ -313,11 +313,11 @@ describe("status", () => {
       statusReason: "The queue did not answer after healing.",
     });
     expect(resultOf(planned([stop], { arms: [armOf("none", "control")] }), rounds).statusReason).toContain(
-      "Only controls",
+      "Only baselines",
     );
     const alone = planned([stop], { arms: [armOf("set-nx", "lock")] });
     expect(resultOf(alone, [roundOf("set-nx", 1), roundOf("set-nx", 2)]).statusReason).toContain(
-      "did not run without a lock",
+      "baseline without a lock was skipped",
     );
   });
 
@@ -338,7 +338,7 @@ describe("status", () => {
     const { properties } = resultOf(planned(), rounds, { interrupted: "Ctrl-C in round 2" });
     expect(properties.find(({ name }) => name === "jobs")).toMatchObject({
       state: "not tested",
-      message: "The run was interrupted before enough jobs ran twice without a lock.",
+      message: "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.",
     });
   });
 

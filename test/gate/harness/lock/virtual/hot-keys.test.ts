@@ -66,10 +66,10 @@ test("a lock whose last holder always wins is unfair, although each grant comes 
 
 test("a round in which nobody got the key is named", async () => {
   const { result, arm, notes } = await compete(lastHolderWins);
-  expect(notes).not.toContain("no worker finished");
+  expect(notes).not.toContain("no worker acquired and released the lock");
   const rounds = [...arm.rounds.slice(0, 1), { ...arm.rounds[0], cyclesPerSecond: 0 }];
   expect(lockDocument({ ...result, arms: [{ ...arm, rounds }] }).figureNotes).toContain(
-    "With lock, no worker finished a hold in 1 of 2 rounds.",
+    "With lock, no worker acquired and released the lock in 1 of 2 rounds.",
   );
 });
 

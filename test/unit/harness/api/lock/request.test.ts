@@ -28,7 +28,7 @@ test("the default faults need no permission on a server of somebody else", async
   const names = plan.rounds.flatMap(({ faults }) => faults.map(({ name }) => name));
   expect(names).toEqual(expect.arrayContaining(["partition", "worker-stop"]));
   await expect(request({ redis: ["redis://127.0.0.1:1"], faults: ["redis-pause(for=1s)"] })).rejects.toThrow(
-    "would hurt others",
+    "would affect other clients",
   );
 });
 
@@ -99,8 +99,8 @@ test.each([
   [{ pause: ["1s"], faults: ["harsh"] }, "--pause changes only the fault profile article or incident"],
   [{ pause: ["0"], faults: ["none"] }, "leave out --pause and name only the faults that you want"],
   [{ clockOffset: ["1m"], preset: ["incident"] }, "write worker-clock(offset=+60s, target=worker:any) in --faults"],
-  [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures cost, without faults: leave out --jitter"],
-  [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures cost, without faults: leave out --pause"],
+  [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures cost, without faults: remove --jitter"],
+  [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures cost, without faults: remove --pause"],
 ])("a size beside faults that it cannot change is refused: %j", async (flags, way) => {
   await expect(request(flags)).rejects.toThrow(way);
 });

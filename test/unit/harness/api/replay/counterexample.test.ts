@@ -27,7 +27,7 @@ test("another run is no advice if the lock did not send the command that a fault
       { ...unknown, faults: [{ ...unknown.faults[0]!, id: "f1", injectedAtMs }] },
       plan as unknown as LockPlan,
     );
-  expect(said(null)).toMatch(/did not send the command.*regression test/);
+  expect(said(null)).toMatch(/never sent the command.*regression test/);
   expect(said(null)).not.toContain("another run");
   expect(said(5)).toContain("another run");
 });

@@ -19,7 +19,7 @@ test("where 127.0.0.1 is the only loopback address, it says what does not work t
     host === "127.0.0.1" ? Promise.resolve() : Promise.reject(new Error("EADDRNOTAVAIL"));
   expect(await examinePorts(alone)).toMatchObject({
     state: "mind",
-    text: expect.stringMatching(/EADDRNOTAVAIL.*ports of their own.*redis-failover, are refused/),
+    text: expect.stringMatching(/EADDRNOTAVAIL.*separate ports.*redis-failover, are unavailable/),
   });
 });
 

@@ -16,7 +16,7 @@ describe("a process", () => {
   });
 
   test("that says nothing of itself, or no JSON, is refused with its words", () => {
-    expect(() => node(answers("({})"))).toThrow(/does not say what it is: name/);
+    expect(() => node(answers("({})"))).toThrow(/sent an invalid description: name/);
     expect(() => node('process.stdin.once("data", () => console.log("hello?"))')).toThrow(
       /answered hello\?, which is not an array of 1 results/,
     );

@@ -94,7 +94,7 @@ describe("failures are told", () => {
     const [one] = await reportFailures(await pool(), [drifting("A", told("", 49))]);
     expect(one?.counterexample).toMatchObject({
       oracle: "NOT-REPEATABLE",
-      expected: "the same schedule fails by A again",
+      expected: "the same schedule fails with A again",
       actual: "it passed",
     });
     const [other] = await reportFailures(await pool(), [drifting("A", told("B", 3))]);

@@ -34,14 +34,14 @@ describe("durations", () => {
   test("a sign is taken only where one makes sense", () => {
     expect(parseDurationMs("+60s", { signed: true })).toBe(60_000);
     expect(parseDurationMs("-5s", { signed: true })).toBe(-5_000);
-    expect(() => parseDurationMs("-5s")).toThrow('"-5s": a duration here has no sign; write 5s.');
+    expect(() => parseDurationMs("-5s")).toThrow('"-5s": this duration cannot have a sign; write 5s.');
   });
 
   test("a clock may be moved by ten years, and no further", () => {
     expect(parseDurationMs("-3650d", { signed: true })).toBe(-315_360_000_000);
     for (const text of ["+3651d", "-3651d", "1e300h"]) {
       expect(() => parseDurationMs(text, { signed: true })).toThrow(
-        `"${text}" is too far: the furthest is 87600h either way, ten years.`,
+        `"${text}" is out of range: the maximum is 87600h (ten years) in either direction.`,
       );
     }
   });
@@ -49,10 +49,10 @@ describe("durations", () => {
   test.each([
     ["15", '"15" has no unit; write 15s or 15ms.'],
     ["15sec", 'there is no unit "sec"'],
-    ["soon", '"soon" is no duration; write one such as 15s.'],
-    ["", '"" is no duration'],
-    ["1s2", '"1s2" is no duration'],
-    ["30d", '"30d" is too long: the longest is 144h.'],
+    ["soon", '"soon" is not a valid duration; use a value such as 15s.'],
+    ["", '"" is not a valid duration'],
+    ["1s2", '"1s2" is not a valid duration'],
+    ["30d", '"30d" is too long: the maximum is 144h.'],
     ["99999999999999999h", "is too long"],
   ])("%s is refused", (text, message) => {
     expect(() => parseDurationMs(text)).toThrow(message);
@@ -112,7 +112,7 @@ describe("sizes, data rates, probabilities, whole numbers", () => {
     expect(parseSizeBytes("64KB")).toBe(64_000);
     expect(parseSizeBytes("1MiB")).toBe(1_048_576);
     expect(formatSizeBytes(64_000)).toBe("64KB");
-    expect(() => parseSizeBytes("64kbit")).toThrow("is no size; write one such as 512B, 64KB or 1MiB.");
+    expect(() => parseSizeBytes("64kbit")).toThrow("is not a valid size; use a value such as 512B, 64KB or 1MiB.");
   });
 
   test("what is written reads back as the same number", () => {
@@ -133,8 +133,8 @@ describe("sizes, data rates, probabilities, whole numbers", () => {
 
   test("whole numbers", () => {
     expect(parseInteger("42")).toBe(42);
-    expect(() => parseInteger("4.2")).toThrow('"4.2" is no whole number.');
-    expect(() => parseInteger("9007199254740993")).toThrow("is no whole number up to 9007199254740991.");
+    expect(() => parseInteger("4.2")).toThrow('"4.2" is not a whole number.');
+    expect(() => parseInteger("9007199254740993")).toThrow("is not a whole number up to 9007199254740991.");
     expect(() => parseInteger("1e3")).toThrow(UnitError);
   });
 });

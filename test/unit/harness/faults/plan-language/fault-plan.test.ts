@@ -249,11 +249,11 @@ describe("random plans", () => {
   });
 
   test("what cannot be drawn or found is refused", () => {
-    expect(messageOf("random(of=reset-after-apply)")).toContain("cannot be drawn; write it out");
+    expect(messageOf("random(of=reset-after-apply)")).toContain("cannot be chosen at random; specify this fault explicitly");
     expect(messageOf("random(of=worker-stp)")).toContain('Did you mean "worker-stop"?');
     expect(messageOf("random(fault=2)")).toContain('Did you mean "faults"?');
     expect(messageOf("random(faults=40, of=worker-stop, longest=5s)", { roundMs: 5_000 })).toContain(
-      "find no room in a round",
+      "do not fit in a round",
     );
   });
 });
@@ -282,10 +282,10 @@ describe("bad plans are refused, pointing at the piece", () => {
 
   test.each([
     ["article(for=2s)", 'there is no fault "article"'],
-    ["article, none", "none stands for no faults, and article is one: leave one of them out"],
-    ["none, redis-pause(at=1s, for=1s)", "none stands for no faults, and redis-pause is one: leave one of them out"],
+    ["article, none", "none cannot be combined with the fault article: remove one of them"],
+    ["none, redis-pause(at=1s, for=1s)", "none cannot be combined with the fault redis-pause: remove one of them"],
     ["jitter(base=5ms, p99=1ms)", "p99= must not be less than base=, which is 5ms"],
-    ["jitter(base=1ms, spread=1ms, p99=2ms)", "p99= and spread= say the same thing twice"],
+    ["jitter(base=1ms, spread=1ms, p99=2ms)", "p99= and spread= are mutually exclusive"],
     ["redis-pause(for=2)", '"2" has no unit'],
     ["redis-pause(for=0s)", "it must be longer than 0"],
     ["redis-pause(2s)", '"2s" has no name; write redis-pause(name=value)'],
@@ -296,9 +296,9 @@ describe("bad plans are refused, pointing at the piece", () => {
     ["redis-pause(for=2s); worker-kill", "expected a comma"],
     ["7up", "expected the name of a fault"],
     ['reset-after-apply(command="SET)', "this quote is not closed"],
-    ["worker-kill(for=2s)", "worker-kill happens at one instant and takes no for="],
+    ["worker-kill(for=2s)", "worker-kill is instantaneous and takes no for="],
     ["jitter", "latency needs base=: Least delay."],
-    ["jitter(base=61s)", "61s is too great: the most is 60s."],
+    ["jitter(base=61s)", "61s is too large: the maximum is 60s."],
     ["jitter(base=1ms, direction=reply)", 'Did you mean "replies"?'],
     ["worker-stop(on=grant, at=1s)", "not both"],
     ["worker-stop(at=1s, nth=2, for=1s)", "nth= and after= count from an event"],
@@ -311,16 +311,16 @@ describe("bad plans are refused, pointing at the piece", () => {
     ["worker-stop(for=1s, target=worker:3..2)", "counts backwards; write worker:2..3."],
     ["partition(a=client:1)", "a= also needs b="],
     ["partition(a=client:9, b=node:1)", "there is no client:9"],
-    ["partition(a=client:any, b=node:1)", "a side is named, not drawn"],
+    ["partition(a=client:any, b=node:1)", "a side of a partition cannot be random"],
     ["partition(a=client:1, b=nod:1)", 'Did you mean "node"?'],
-    ["partition(a=client:1, b=node:1, target=node:1)", "the sides are named already: leave out target="],
+    ["partition(a=client:1, b=node:1, target=node:1)", "a= and b= already select the targets: remove target="],
     ["worker-stop(for=1s, target=worker:0)", "there is no worker:0"],
-    ["worker-stop(for=1s, target=worker)", "does not say which; write worker:1, worker:any or worker:all"],
+    ["worker-stop(for=1s, target=worker)", "is an incomplete target; write worker:1, worker:any or worker:all"],
     ["worker-stop(for=1s, target=wroker:1)", 'Did you mean "worker"?'],
     ["worker-stop(for=1s, target=2)", '"2" is no target. Write worker:1.'],
     ["worker-stop(for=1s, target=node:1)", 'worker-stop targets worker:1, not "node:1"'],
     ["redis-pause(for=1s, target=client:1-node:1)", "redis-pause targets node:1"],
-    ["bandwidth(rate=64KB)", '"64KB" is no data rate'],
+    ["bandwidth(rate=64KB)", '"64KB" is not a valid data rate'],
   ])("%s", (text, message) => {
     const shown = messageOf(text);
     expect(shown).toContain(message);

@@ -76,7 +76,7 @@ test.each([
   ["faults:\n  - name: redis-pause\n    fro: 2s\n", 'plan.yaml:3:5: redis-pause has no parameter "fro"'],
   ["faults:\n  - for: 2s\n  - worker-kill\n", "plan.yaml:2:5: this fault has no name."],
   ["faults:\n  - worker-kill(at=1)\n  - worker-kill\n", 'plan.yaml:2:20: "1" has no unit'],
-  ["faults:\n  - [a, b]\n", "expected a fault: a text"],
+  ["faults:\n  - [a, b]\n", "expected a fault: a string"],
   ["faults:\n  - name: redis-pause\n    for:\n", "for has no value"],
   ["plan:\n  - x\n", "expected a list of faults, or a map with one under `faults`"],
   ["faults: [\n", "plan.yaml:2:1: it is neither YAML nor JSON"],

@@ -58,7 +58,7 @@ test.each([
   ["withLock(name, ttlMs)", "neither `work` nor a second step"],
   ["withLock(name); withLock(name, token)", "neither takes `token` nor assigns it"],
   ["withLock(name, ttl, work)", "`ttl` is neither an export of my.js (withLock)"],
-  ["withLock.run(name, work)", "`withLock.run` of my.js is no function"],
+  ["withLock.run(name, work)", "`withLock.run` of my.js is not a function"],
 ])("%s is refused", (call, message) => {
   expect(() => adaptByCall({ withLock() {} }, call, "my.js")).toThrow(message);
 });

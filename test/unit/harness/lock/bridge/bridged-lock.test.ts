@@ -40,7 +40,7 @@ test("REDIS_URL has the login, TLS and database, and an error fails the acquire"
 });
 
 test.each([
-  ["prints", "wrote hello, which is no line of a bridge"],
+  ["prints", "wrote hello, which is not a valid bridge message"],
   ["exits", "ended with code 3"],
 ])("a process that %s is a failure", async (key, said) => {
   const { broken, breakWith } = createFailureChannel();

@@ -141,7 +141,7 @@ test("a renewal that the machine held up is a doubt, and no finding", () => {
     ]);
   expect(exclusion.check(history(200, 1_100))).toEqual([]);
   expect(exclusion.doubts?.(history(200, 1_100))).toEqual([
-    "The machine was too busy: worker 1 and worker 2 both held k1 for 80 ms, and worker 1 had to wait up to 200 ms for a processor when it wanted to renew its lock.",
+    "The machine was too busy: worker 1 and worker 2 both held k1 for 80 ms, and worker 1 had to wait up to 200 ms for a CPU when it wanted to renew its lock.",
   ]);
   // The machine did not hold it up for that long.
   for (const lock of [history(20, 1_100), history(50, 1_400)]) {

@@ -11,7 +11,7 @@ const classes = (events: HistoryEvent[]) => found(events).map((finding) => findi
 test("an acquire that never comes back, or comes back beyond the budget", () => {
   const [finding] = found(attempt(1, [1000]));
   expect(finding).toMatchObject({ class: "acquire", count: 1 });
-  expect(finding?.message).toContain("had not returned after 19 s; its budget is 6 s");
+  expect(finding?.message).toContain("had not returned after 19 s; its time limit is 6 s");
   expect(classes(attempt(1, [1000, 7000], { outcome: "failed" }))).toEqual([]);
   expect(classes(attempt(1, [1000, 7001], { outcome: "failed" }))).toEqual(["acquire"]);
 });

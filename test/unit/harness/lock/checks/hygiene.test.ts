@@ -121,7 +121,7 @@ test("two names that are one Redis key", () => {
   expect(found([is(1, { sameKey }), is(2, { sameKey })])[0]).toMatchObject({
     count: 1,
     message:
-      'By its redisKeys, the lock has one Redis key for the names "holdfast-Key" and "holdfast-key": "lock:holdfast-key".',
+      'According to its redisKeys, the lock has one Redis key for the names "holdfast-Key" and "holdfast-key": "lock:holdfast-key".',
   });
 });
 

@@ -115,7 +115,7 @@ describe("a job that was refused until the round gave up", () => {
     expect(found([...round(4000), clock])).toEqual([]);
     expect(doubts([...round(4000), clock])).toEqual([
       expect.stringMatching(
-        /the queue did not deliver them again in the last 5 s of the round\. It may count .* clocks/,
+        /the queue did not deliver them again in the last 5 s of the round\. The queue may time .* clocks/,
       ),
     ]);
   });
@@ -124,7 +124,7 @@ describe("a job that was refused until the round gave up", () => {
     const because = round(8000).map((each) =>
       each.outcome === "refused" ? { ...each, detail: { reason: "not first" } } : each,
     );
-    const message = expect.stringContaining('the lock refused it at last although nobody held the key ("not first").');
+    const message = expect.stringContaining('the lock refused its last attempt although nobody held the key ("not first").');
     expect(found(because)).toMatchObject([{ class: "never executed", count: 1, message }]);
     expect(doubts(round(8000))).toEqual([]);
   });

@@ -49,7 +49,7 @@ test("a read before the takeover proves that check and change are two steps", ()
 
 test("a script that compares is not told to compare: the cause is the shared token, or unknown", () => {
   const release = inScript(1, 1_500, "t1", "GET k1", "DEL k1");
-  expect(afterTakeover(release, "t1")[0]?.diagnosis?.cause).toContain("Both had the same token");
+  expect(afterTakeover(release, "t1")[0]?.diagnosis?.cause).toContain("Both holders had the same token");
   expect(afterTakeover(release)).toMatchObject([{ class: "deleted", diagnosis: undefined }]);
 });
 

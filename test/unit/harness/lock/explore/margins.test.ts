@@ -33,7 +33,7 @@ test("the clock of the worker that waits is stepped, too", async () => {
     breaksIf(({ worker, stepMs }) => worker === 2 && stepMs > 10),
   );
   expect(margins.filter(({ breaksMs }) => breaksMs !== null)).toMatchObject([
-    { told: "The clock of a worker may step forward by less than 0.05 s.", standsMs: 0 },
+    { told: "A worker's clock may jump forward by less than 0.05 s.", standsMs: 0 },
   ]);
 });
 

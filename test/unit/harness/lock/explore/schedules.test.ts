@@ -176,7 +176,7 @@ test("each setting that makes trouble is a step", () => {
   const jobs = [job(0, 1_200), job(65_000), job(70_000)];
   expect(stepsOf({ ...calm, jobs, ttlMs: 1_900, commandTimeoutMs: 50, concurrency: 3 })).toEqual([
     "The lease was 1.9 s long.",
-    "Each command had a time limit of 0.05 s.",
+    "Each command had a timeout of 0.05 s.",
     "Each worker did up to 3 jobs at the same time.",
     "A job lasted longer than the lease.",
     "Nobody used the lock for 1 min.",

@@ -72,7 +72,7 @@ test("the result counts the aimed schedules that could not be played", async () 
   const refuseTwo = async (schedule) =>
     schedule.faults.length > 0 && ++refused <= 2 ? { outcome: undefined, cpuMs: 1 } : await run(schedule);
   const { leftOut } = await search({ ...options, runners: [refuseTwo] });
-  expect(leftOut).toEqual(["2 aimed schedules whose faults exclude each other"]);
+  expect(leftOut).toEqual(["2 aimed schedules whose faults are mutually exclusive"]);
 });
 
 const isOnTime = ({ jobs }: Schedule) => jobs.every(({ atMs }) => atMs % 100 === 0);

@@ -36,7 +36,7 @@ test("a violation counts beside a confirmed defect, and not alone", () => {
   const { properties, further } = table.result([defect(twoHolders, finding("fencing", "worker's clock"))]);
   expect(states({ properties })).toEqual(expect.arrayContaining(["mutual exclusion violated", "liveness violated"]));
   expect(properties[0]).toMatchObject({ arm: "my-lock", message: "Two.", findings: ["exclusion: broken promise"] });
-  expect(further).toEqual([{ ...stuck, message: "Stuck. Each job threw an error at its first try." }]);
+  expect(further).toEqual([{ ...stuck, message: "Stuck. Each job threw an error on its first attempt." }]);
 });
 
 test.each([{ inherent: true }, { kind: "warning" }])("a finding with %j violates nothing", (harmless) => {

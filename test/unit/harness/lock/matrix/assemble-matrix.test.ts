@@ -83,7 +83,7 @@ describe("the result of a matrix", () => {
   test("is interrupted as long as cells are missing, and says how to go on", () => {
     const { status, statusReason, cells } = assemble({ "a~one~1": outcome("held") }, { interrupted: "Interrupted." });
     expect(status).toBe("interrupted");
-    expect(statusReason).toBe("Interrupted. 2 cells are still to run: --resume goes on with them.");
+    expect(statusReason).toBe("Interrupted. 2 cells are still to run: continue with --resume.");
     expect(cells.filter(({ verdict }) => verdict !== "not-applicable")).toHaveLength(1);
   });
 
@@ -106,10 +106,10 @@ describe("the result of a matrix", () => {
   });
 
   test("is unknown, with a reason, when not one cell reached a verdict", () => {
-    const unknown = { ...outcome("unknown"), reason: "This had to happen, and did not: the sky fell." };
+    const unknown = { ...outcome("unknown"), reason: "A situation that this test requires did not occur: the sky fell." };
     expect(assemble({ "a~one~1": unknown, "a~two~1": unknown, "broken~one~1": unknown })).toMatchObject({
       status: "unknown",
-      statusReason: "No cell reached a verdict, such as a in one: This had to happen, and did not: the sky fell.",
+      statusReason: "No cell reached a verdict, such as a in one: A situation that this test requires did not occur: the sky fell.",
     });
     expect(assemble({ ...whole, "a~one~1": unknown, "a~two~1": unknown }).status).toBe("passed");
     const nothing = assembleMatrixResult({

@@ -87,7 +87,7 @@ describe("the verdict of a cell", () => {
   test("unknown, and never held, when the scenario did not happen", () => {
     expect(judge([good], { scenario: scenarioOf("s", { reach: reach(false) }) })).toMatchObject({
       verdict: "unknown",
-      reason: "This had to happen, and did not: the sky fell.",
+      reason: "A situation that this test requires did not occur: the sky fell.",
     });
   });
 
@@ -122,7 +122,7 @@ describe("the verdict of a cell", () => {
     });
     expect(outcome).toMatchObject({ verdict: "hung", checks: ["hang", "lost work"] });
     expect(outcome.reason).toMatch(
-      /^A call of acquire did not return in time\. The acquire of worker 1 on k1 .* its budget is 6 s\.$/,
+      /^A call of acquire did not return in time\. The acquire of worker 1 on k1 .* its time limit is 6 s\.$/,
     );
   });
 

@@ -70,7 +70,7 @@ describe("an order to judge", () => {
     journal("load-start", "healed");
     expect((await judgeRecordedCell({ folder, header, judge: judge() }))?.outcome).toMatchObject({
       verdict: "unknown",
-      reason: "This had to happen, and did not: a word was said.",
+      reason: "A situation that this test requires did not occur: a word was said.",
     });
     mkdirSync(join(folder, "journals"));
     journal("load-start", "no-answer", "healed", "drained");

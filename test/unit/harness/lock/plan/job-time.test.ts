@@ -26,9 +26,9 @@ describe("job times", () => {
     ["lognormal(p50=1s)", "lognormal needs p50= and p99=."],
     ["lognormal(p50=1s, p98=2s)", '"p98=2s"'],
     ["lognormal(p50=2s, p99=1s)", "p99 must be greater than p50"],
-    ["lognormal(p50=2s, p99=9s, max=1s)", "max cuts more than half of the jobs"],
+    ["lognormal(p50=2s, p99=9s, max=1s)", "max would cap more than half of the jobs"],
     ["recorded()", "recorded() needs a file"],
-    ["slow", "is no distribution of job times; write constant(3s)"],
+    ["slow", "is not a valid job time distribution; write constant(3s)"],
   ])("%s is refused", (text, message) => {
     expect(() => parseJobTime(text)).toThrow(message);
   });
@@ -36,7 +36,7 @@ describe("job times", () => {
   test("recorded values come from lines with or without units, or from JSON", () => {
     expect(parseRecordedMs("# from production\n12\n1.5s\n\n250us\n")).toEqual([12, 1_500, 0.25]);
     expect(parseRecordedMs("[12, 1500]")).toEqual([12, 1_500]);
-    expect(() => parseRecordedMs("\n# nothing\n")).toThrow("there is no job time in it");
+    expect(() => parseRecordedMs("\n# nothing\n")).toThrow("it contains no job times");
     expect(() => parseRecordedMs('["12"]')).toThrow("an array of numbers");
   });
 });

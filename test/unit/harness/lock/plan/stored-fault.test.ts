@@ -21,7 +21,7 @@ test.each<[string, string, FaultParameters, string | undefined]>([
   ["error-reply", LINK, { probability: 2 }, "probability must be at most 1, not 2"],
   ["error-reply", LINK, { nth: 1.5 }, "nth must be a whole number, not 1.5"],
   ["latency", LINK, { base: 5, direction: 1 }, "direction must be one of"],
-  ["partition", LINK, { a: "client:1", b: 1 }, 'b must be a text such as "client:1+node:2", not 1'],
+  ["partition", LINK, { a: "client:1", b: 1 }, 'b must be a string such as "client:1+node:2", not 1'],
   ["partition", LINK, { a: "node:1", b: "client:1" }, undefined],
   [
     "partition",
@@ -30,7 +30,7 @@ test.each<[string, string, FaultParameters, string | undefined]>([
     'its targets must be the links between a and b: ["client:2-node:1"]',
   ],
   ["partition", LINK, { a: "client:1" }, "a also needs b"],
-  ["latency", LINK, { base: 5, jitter: 2, p99: 50 }, "p99 and jitter say the same thing twice"],
+  ["latency", LINK, { base: 5, jitter: 2, p99: 50 }, "p99 and jitter are mutually exclusive"],
   ["latency", LINK, { base: 50, p99: 5 }, "p99 must not be less than base"],
   ["worker-stop", "node:1", {}, 'its target must be a worker, not "node:1"'],
   ["worker-stop", "worker:any", {}, 'its target must be a worker, not "worker:any"'],

@@ -103,7 +103,7 @@ test("a lock that cannot log in is refused after its first acquire, with what to
   expect(acquire).toHaveBeenCalledTimes(1);
   const error = new Error("WRONGPASS invalid username-password pair or user is disabled.");
   await expect(triedWith(async () => ({ outcome: "failed", error }))).rejects.toThrow(
-    "Its client sends another login.",
+    "Its client sends different credentials.",
   );
 });
 

@@ -25,7 +25,7 @@ test.each([
   [{ nodes: "many" }, 'nodes: "many", and it must be a number from 1'],
   [{ nodes: 0 }, "nodes: 0, and it must be a number from 1"],
   [{ nodes: Number.NaN }, "nodes: NaN, and it must be a number from 1"],
-  [{ client: 3 }, 'client: 3, and it must be a text such as "ioredis 6"'],
+  [{ client: 3 }, 'client: 3, and it must be a string such as "ioredis 6"'],
   [{ decides: "no" }, 'decides: "no", and it must be true or false'],
   [{ budgetMs: -1 }, "budgetMs: -1, and it must be a number of ms above 0"],
 ])("capabilities that say %j are refused, with the value and what may stand there", (over, flaw) => {

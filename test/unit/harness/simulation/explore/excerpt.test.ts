@@ -7,7 +7,7 @@ const entry = (atMs, process, kind, text) => ({ atMs, process, kind, text });
 const sent = (atMs, text, process = "a-1") => entry(atMs, process, "command", text);
 const answer = (atMs, text, reply, process = "a-1") => ({ ...entry(atMs, process, "reply", text), reply });
 const asked = (atMs, text, reply, process = "a-1") => [sent(atMs, text, process), answer(atMs, text, reply, process)];
-const LOST = "the command was carried out, but the connection broke before the reply";
+const LOST = "the command was executed, but the connection broke before the reply";
 const lost = (atMs, text) => [
   { ...entry(atMs, "a-1", "fault", `${text}: ${LOST}`), isWithCommand: true },
   { ...sent(atMs, text), fault: LOST },

@@ -53,7 +53,7 @@ describe("the policies of databases", () => {
   it("row-handler with a handler that is not commutative leaves the regions apart", async () => {
     const [frankfurt, cairo] = sellTheMug(await loadAdapter("row-handler", { handler: "remote-first" }));
     expect(summary(frankfurt)).not.toEqual(summary(cairo));
-    await expect(loadAdapter("row-handler", { handler: "mine" })).rejects.toThrow("careful and remote-first");
+    await expect(loadAdapter("row-handler", { handler: "mine" })).rejects.toThrow("careful or remote-first");
   });
 
   it("field-lww keeps both fields and loses a sale", async () => {

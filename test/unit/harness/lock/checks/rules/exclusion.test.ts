@@ -271,7 +271,7 @@ describe("the lease of a lock that renews itself", () => {
     (waitMs) => starved([short, sample(1_500, 1, waitMs)]),
     [
       300,
-      "not tested: The machine was too busy: worker 1 and worker 2 both held k1 for 200 ms, and worker 1 had to wait up to 300 ms for a processor when it wanted to renew its lock.",
+      "not tested: The machine was too busy: worker 1 and worker 2 both held k1 for 200 ms, and worker 1 had to wait up to 300 ms for a CPU when it wanted to renew its lock.",
     ],
     [299, "violated"],
   );

@@ -44,7 +44,7 @@ describe("a job that is done twice", () => {
     ([ack, more]) => cause([first(200, { ack }), second(300), more]),
     [[[201, 210], look], has("proven: The worker released the lock before")],
     [[[200, 210], look], ""],
-    [[[200, 210]], has("proven: The second worker did not check")],
+    [[[200, 210]], has("proven: After acquiring the lock, the second worker did not check")],
   );
   const unacknowledged = [first(200, { ack: [130], ackUnknown: 140 }), second(300)];
   test("the stories", () =>
@@ -98,7 +98,7 @@ describe("a job that is not done", () => {
     [hold(1, 100, 200), "it was delivered 1 time."],
     [
       [hold(1, 100, 200), done(undefined)],
-      "it was delivered 2 times, and the lock refused it at last although nobody held the key.",
+      "it was delivered 2 times, and the lock refused its last attempt although nobody held the key.",
     ],
     [
       answered(attempt(1, [100, 110], { outcome: "failed" }), "acquire", { error: "boom" }),
@@ -148,7 +148,7 @@ describe("a job that is not done", () => {
     ([atMs, more]) => state([gaveUp(atMs), attempt(1, [500, 510]), other(400, 600), more]),
     [[2_600], WAITS],
     [[2_601], expect.stringMatching(/in the last 2\.1 s of the round\.$/)],
-    [[2_601, during("worker-clock", "worker:1", 5)], has("by the clocks of the workers")],
+    [[2_601, during("worker-clock", "worker:1", 5)], has("by the workers' clocks")],
     [[2_601, during("redis-clock", "node:1", 5)], expect.stringMatching(/round\.$/)],
   );
   rule(

@@ -313,7 +313,7 @@ describe("a scenario", () => {
     "the trace may be read 250 ms late",
     (lateMs) => state([sent(3, 5_000.5 + lateMs, "GET k1", { serverMs: 5_000.5 }), sent(3, 6_000, "GET k1")], {}, true),
     [250, "violated"],
-    [251, busy("the trace of the servers was read up to 251 ms late.")],
+    [251, busy("the Redis command trace was read up to 251 ms late.")],
   );
   rule(
     "lateness counts only in a scenario, and only against violations",
@@ -336,7 +336,7 @@ describe("a scenario", () => {
     "nothing holds unless it happened as planned",
     ([events, setting]) => row("release", [hold(1, 100, 200), events], setting),
     [[[], needs(true)], 1],
-    [[[], needs(false)], "not tested: This had to happen, and did not: a pause; a job."],
+    [[[], needs(false)], "not tested: A situation that this test requires did not occur: a pause; a job."],
     [[[], needs(false, "Too short.")], has("a job. Too short.")],
     [[[job(900)], needs(false, "Too short.")], has("a job. The machine")],
     [

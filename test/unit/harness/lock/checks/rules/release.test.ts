@@ -385,7 +385,7 @@ describe("the key of a refused acquire", () => {
   rule(
     "its cause is known if the command was sent again",
     (more) => cause([call, set(2_005), more]),
-    [set(2_008), has("proven: The command was sent again")],
+    [set(2_008), has("proven: The command was retried")],
     [sent(2, 2_008, "GET k1"), ""],
     [sent(3, 2_008, "SET k1 t2 NX PX 1000"), ""],
   );
@@ -450,7 +450,7 @@ describe("a property of keys holds", () => {
   rule(
     "and only if the end of a key was seen",
     (events) => row("release", events, traced),
-    [[hold(1, 100, 200), blind(160, 10)], has("not tested: It was not seen how the keys ended")],
+    [[hold(1, 100, 200), blind(160, 10)], has("not tested: Holdfast could not see when the lock keys were deleted or expired")],
     [[hold(1, 100, 200), blind(260, 10)], 1],
     [untraced, has("No command of the lock was recorded")],
     [[untraced, sent(1, 100, "GET k1")], expect.stringMatching(/acquire writes\.$/)],

@@ -79,7 +79,7 @@ describe("a grant without its key", () => {
     [set(2), has("proven: SET k1 t2 NX PX 1000 wrote nothing")],
     [set(3), ""],
     [sent(2, 2_005, "GET k1"), ""],
-    [fault, has("likely: The lock takes an error")],
+    [fault, has("likely: The lock treats a Redis error")],
   );
   test("the stories", () =>
     expect(
