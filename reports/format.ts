@@ -70,10 +70,10 @@ export function formatLength(durationMs: number): string {
 export function formatShare(share: number | null | undefined): string {
   if (share === null || share === undefined || !Number.isFinite(share)) return nothing;
   const percent = share * 100;
-  if (percent === 0) return "0 %";
-  if (Math.abs(percent) >= 1) return `${percent === 100 ? "100" : percent.toFixed(1)} %`;
+  if (percent === 0) return "0%";
+  if (Math.abs(percent) >= 1) return `${percent === 100 ? "100" : percent.toFixed(1)}%`;
   const digits = Math.min(9, 1 - Math.floor(Math.log10(Math.abs(percent))));
-  return `${trimZeros(percent.toFixed(digits))} %`;
+  return `${trimZeros(percent.toFixed(digits))}%`;
 }
 
 /** A relative change with its sign: -0.017 -> "−1.7 %". From a factor of ten on, as a ratio: "2,600 times", "1/40". */
@@ -84,8 +84,8 @@ export function formatChange(ratioMinusOne: number): string {
   // Nothing at all has no ratio. Comparisons count it as a tiny value.
   if (ratio <= 0.1 && ratio > 1e-6) return `1/${rounded(1 / ratio)}`;
   const percent = Math.abs(ratioMinusOne * 100);
-  const text = `${percent >= 99.95 ? formatNumber(percent, 0) : percent.toFixed(1)} %`;
-  if (text === "0.0 %") return "±0.0 %";
+  const text = `${percent >= 99.95 ? formatNumber(percent, 0) : percent.toFixed(1)}%`;
+  if (text === "0.0%") return "±0.0%";
   return `${ratioMinusOne < 0 ? "−" : "+"}${text}`;
 }
 

@@ -13,7 +13,7 @@ import {
 import { documentOf } from "./documents/registry.ts";
 import { listConsequences } from "./evidence/describe.ts";
 import { escapeMarkdown, formatNumber, visible } from "./format.ts";
-import { type PropertyTable, propertyTableOf, stateMarks } from "./summary/properties.ts";
+import { type PropertyTable, propertyTableOf, stateLabel, stateMarks } from "./summary/properties.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
 import { proofLines } from "./terminal/reporter.ts";
 import { createPaint } from "./terminal/text.ts";
@@ -65,7 +65,7 @@ function renderProperties({ groups, leftOut = "", limits, assumptions, known }: 
     rows.length > maxRows ? rows.toSorted((a, b) => Number(a.state === "held") - Number(b.state === "held")) : rows;
   const cells = shown.map(({ name, state, detail }) => {
     const { sign, tone } = stateMarks[state];
-    return [name, { text: `${sign} ${state}`, tone }, detail];
+    return [name, { text: `${sign} ${stateLabel(state)}`, tone }, detail];
   });
   return [
     renderTable({ head: ["Property", "State", "Evidence"], align: "llt", rows: cells }),

@@ -64,7 +64,7 @@ export function contentionPlot({ arms }: LockResult): string {
     const x = (value: number) => Math.round(left + value * PANEL);
     const ticks = [0, 0.25, 0.5, 0.75, 1].map(
       (value) =>
-        `<path d="M${x(value)} ${TOP}V${bottom}" stroke="#dcdfdb"/><text x="${x(value)}" y="${bottom + 16}" text-anchor="middle">${figure === share ? `${100 * value} %` : value}</text>`,
+        `<path d="M${x(value)} ${TOP}V${bottom}" stroke="#dcdfdb"/><text x="${x(value)}" y="${bottom + 16}" text-anchor="middle">${figure === share ? `${100 * value}%` : value}</text>`,
     );
     const bars = sorted.map((arm, row) => {
       const [low, high] = spreadOverRounds(figure, arm.rounds) ?? [0, 0];

@@ -35,7 +35,7 @@ function tabulate({ locks, cells }: MatrixResult): string {
       const held = `${scenarios("held").length}/${own.length}`;
       return [name, held, ...NOT_HELD.map((verdict) => scenarios(verdict).join(", "))];
     });
-  return table(["lock", "held", ...NOT_HELD], rows);
+  return table(["lock", "passed", ...NOT_HELD], rows);
 }
 
 const NOT_HELD = ["broke", "hung", "unknown"] as const;

@@ -154,9 +154,12 @@ class Collector<Answer> {
     const job = await this.queue.getJob(id);
     if (!job) {
       this.reject(
-        new UnavailableError(`The shard ${id} is no longer in the queue, which was emptied during the run. Start the run again.`, {
-          code: "SHARD_GONE",
-        }),
+        new UnavailableError(
+          `The shard ${id} is no longer in the queue, which was emptied during the run. Start the run again.`,
+          {
+            code: "SHARD_GONE",
+          },
+        ),
       );
       return;
     }

@@ -10,7 +10,8 @@ export const agentOptions = {
     group,
     type: agentsUrl,
     examples: ["redis://queue.example:6379/3"],
-    summary: "Let agents on other machines run the schedules. Takes the URL of the Redis server that has their queue (see harness agent)",
+    summary:
+      "Let agents on other machines run the schedules. Takes the URL of the Redis server that has their queue (see harness agent)",
   }),
   shards: option({
     group,

@@ -67,7 +67,7 @@ function judgeProperties(result: Result, name: string | undefined): AssertionOut
   if (result.status === "interrupted") return unknown(result, result.statusReason);
   if (verdict === "unknown") return unknown(result, `not tested: ${namesIn("not tested", properties)}`, [shown]);
   if (result.kind === "lock" && result.power === null) return unknown(result, ONLY_COST);
-  const outcome = properties.some(isKnownViolation) ? "had only known findings" : "held";
+  const outcome = properties.some(isKnownViolation) ? "had only known findings" : "passed";
   return {
     verdict: "yes",
     message: [`${list(name ? [name] : names)} ${outcome}.`, shown, ending(result)].join("\n\n"),
@@ -92,7 +92,8 @@ export const holdResults = {
 export function judgeConvergence(result: ConvergeResult, name?: string): AssertionOutcome {
   const crdts = result.crdts.filter((crdt) => name === undefined || crdt.name === name);
   if (crdts.length === 0) return unknown(result, notTested(name, namesOf(result.crdts)));
-  if (result.mode === "zoo") return unknown(result, "a --zoo run tests Holdfast's own checks, and cannot show that a data type converges");
+  if (result.mode === "zoo")
+    return unknown(result, "a --zoo run tests Holdfast's own checks, and cannot show that a data type converges");
   if (result.properties?.some(isKnownViolation)) return judgeProperties(result, name);
   const broken = crdts.filter(({ failed }) => Object.keys(failed).length > 0);
   // Failures of other data types do not count.
@@ -136,7 +137,7 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): AssertionO
   }
   if (cells.length === 0) return unknown(result, "no matrix case applies");
   return result.status === "interrupted"
-    ? passedUnlessCutShort(result, "held")
+    ? passedUnlessCutShort(result, "passed")
     : yes(result, "passed every matrix case");
 }
 

@@ -78,10 +78,13 @@ function refuseUnwritable(folder: string): void {
   try {
     accessSync(nearest, constants.W_OK | constants.X_OK);
   } catch (error) {
-    throw new UsageError(`--out ${folder}: ${nearest} cannot be written to${whose(nearest)}. Choose a writable folder.`, {
-      code: "UNWRITABLE_OUT",
-      cause: error,
-    });
+    throw new UsageError(
+      `--out ${folder}: ${nearest} cannot be written to${whose(nearest)}. Choose a writable folder.`,
+      {
+        code: "UNWRITABLE_OUT",
+        cause: error,
+      },
+    );
   }
 }
 

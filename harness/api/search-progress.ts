@@ -12,6 +12,6 @@ export function searchLine(
 ): ProgressState {
   if (left) return { phase, done: `${plural(schedules, "schedule")}, ${left} left`, elapsedMs };
   const share = "timeMs" in budget ? cpuMs / budget.timeMs : schedules / budget.schedules;
-  const percent = phase === "searching" && share < 1 ? `, ${Math.floor(100 * share)} %` : "";
+  const percent = phase === "searching" && share < 1 ? `, ${Math.floor(100 * share)}%` : "";
   return { phase, done: plural(schedules, "schedule") + percent, elapsedMs };
 }

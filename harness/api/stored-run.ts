@@ -77,7 +77,8 @@ export function findResult(named: string, { cwd, out }: { cwd: string; out: stri
   const path = placeOf(file, { cwd, out });
   const text = statSync(path).isFile() ? readTextFile(path) : "";
   const result = isPage(text) ? pickFromPage(text, { named: file, path, number }) : readResult(path);
-  if (result.kind === "compare") throw impossible(`${named} is already a comparison. Pass the two original runs instead.`);
+  if (result.kind === "compare")
+    throw impossible(`${named} is already a comparison. Pass the two original runs instead.`);
   return { result, label: labelOf(named, path) };
 }
 
@@ -101,7 +102,9 @@ function findBesidePage(page: string, named: string, path: string): Result {
   const beside = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   if (beside !== undefined && page.includes(`Run ${beside.id},`)) return beside;
   const isCutOff = /<html/i.test(page) && !/<\/html>\s*$/i.test(page);
-  const why = isCutOff ? "The HTML file is truncated." : "Only run reports from Holdfast 0.4 or later embed their result.";
+  const why = isCutOff
+    ? "The HTML file is truncated."
+    : "Only run reports from Holdfast 0.4 or later embed their result.";
   throw new UsageError(
     `${named} has no result in it. ${why} Name the ${RESULT_FILE} of its run, or put that file beside it.`,
     { code: "NO_RESULT" },

@@ -368,7 +368,8 @@ const looksLikeFile = (place: string): boolean =>
 function readOptions(inner: string): WorkloadOptions {
   const pairs = splitList(inner).map((pair) => {
     const [, key, value] = /^([A-Za-z_$][\w$-]*)\s*=\s*(.*)$/s.exec(pair) ?? [];
-    if (key === undefined || value === undefined) throw new UnitError(`"${pair}" is not a valid option; write name=value.`);
+    if (key === undefined || value === undefined)
+      throw new UnitError(`"${pair}" is not a valid option; write name=value.`);
     return [key, readValue(key, value.trim())] as const;
   });
   return Object.fromEntries(pairs);

@@ -132,9 +132,7 @@ function entryNamed(name: string): (typeof commandIndex)[number] {
   const entry = commandIndex.find((candidate) => candidate.name === name);
   if (entry) return entry;
   const names = commandIndex.map((candidate) => candidate.name);
-  const what = name.startsWith("-")
-    ? `Put the command first, and ${name} after it.`
-    : `There is no command "${name}".`;
+  const what = name.startsWith("-") ? `Put the command first, and ${name} after it.` : `There is no command "${name}".`;
   throw new UsageError(`${what}${didYouMean(name, names)}`, { code: "UNKNOWN_COMMAND" });
 }
 

@@ -44,7 +44,8 @@ const table = {
   "worker-kill": {
     varies: "side",
     command: "unanswered",
-    effect: ({ isBefore }) => (isBefore ? "was killed before the command was sent" : "was killed before the reply came"),
+    effect: ({ isBefore }) =>
+      isBefore ? "was killed before the command was sent" : "was killed before the reply came",
     written: {},
   },
   "worker-stop": { varies: "length", effect: ({ length }) => `was paused for ${length}`, written: { ms: "for" } },

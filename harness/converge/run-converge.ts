@@ -153,10 +153,7 @@ function warningsOf({ name, path }: CrdtRef, { broken, interrupted, readsClock }
       : [];
   if (broken === 0 || interrupted) return clock;
   const what = `${broken} schedule${broken === 1 ? "" : "s"}`;
-  return [
-    ...clock,
-    `${name}: ${what} hung or crashed their thread, so their remaining steps were not tested.`,
-  ];
+  return [...clock, `${name}: ${what} hung or crashed their thread, so their remaining steps were not tested.`];
 }
 
 /**

@@ -102,7 +102,8 @@ function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[]
       ? `A restore of the server loses data: ${example}.`
       : `${action}() can be lost: ${example}. ${LOST_UPDATE_FIX} losesNoUpdate makes a lost update a violation.`,
   );
-  if (writesLate) messages.push("The server persists asynchronously, so it may lose a write that it has not acknowledged.");
+  if (writesLate)
+    messages.push("The server persists asynchronously, so it may lose a write that it has not acknowledged.");
   return messages.map((message) => ({ arm: name, message }));
 }
 
@@ -151,8 +152,8 @@ const count = (number: number): string =>
 
 /** An unfinished search never shows 100 %, and one that has started never shows 0 %. */
 function percent(share: number): string {
-  if (share < 0.001) return "less than 0.1 %";
-  return `${Math.min(99.9, share * 100).toFixed(1)} %`;
+  if (share < 0.001) return "less than 0.1%";
+  return `${Math.min(99.9, share * 100).toFixed(1)}%`;
 }
 
 function judgeZoo(runs: readonly CrdtRun[], interrupted: boolean): { status: Status; statusReason: string } {

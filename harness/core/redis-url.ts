@@ -119,7 +119,7 @@ function queryOf(parameters: URLSearchParams, refuse: Refuse): ReadonlyMap<strin
     if (OF_OTHER_CLIENTS.test(key)) continue;
     const values = PARAMETERS.get(key);
     if (!values) throw refuse(`?${key} is unknown; the supported parameters are: ${[...PARAMETERS.keys()].join(", ")}`);
-    if (!values.test(value)) throw refuse(`"${value}" is no value of ?${key}`);
+    if (!values.test(value)) throw refuse(`"${value}" is not a valid value of ?${key}`);
   }
   return query;
 }

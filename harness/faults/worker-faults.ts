@@ -62,7 +62,8 @@ export const workerKill = workerFault({
 /** Ends a worker as a deployment does: SIGTERM, some time to finish, then SIGKILL. */
 export const workerTerminate = workerFault({
   name: "worker-terminate",
-  summary: "The worker is asked to shut down (SIGTERM), killed after a grace period, and replaced, as in a rolling deployment",
+  summary:
+    "The worker is asked to shut down (SIGTERM), killed after a grace period, and replaced, as in a rolling deployment",
   parameters: {
     grace: {
       type: "duration",

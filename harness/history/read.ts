@@ -215,7 +215,7 @@ function broken(file: string, line: number, problem: string): UsageError {
  * events. A test ensures that both agree.
  */
 export function problemOf(value: unknown): string | undefined {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is no object";
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is not an object";
   const event = value as Record<keyof HistoryEvent, unknown>;
   if (!Number.isSafeInteger(event.atNs)) return wrong("atNs", "an integer", event.atNs);
   if (!Number.isSafeInteger(event.round)) return wrong("round", "an integer", event.round);

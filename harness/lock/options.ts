@@ -133,7 +133,8 @@ export const lockOptions = {
     group: load,
     type: sweep,
     examples: ["rate", "workers=1,2,4,8", "keys=1,8,64"],
-    summary: "Measure without faults at each value of rate, workers or keys. Without values, the rate rises until the backlog grows",
+    summary:
+      "Measure without faults at each value of rate, workers or keys. Without values, the rate rises until the backlog grows",
   }),
   job: option({ group: load, type: text("NAME|FILE"), default: "webhook", summary: "What a job does" }),
   jobTime: option({
@@ -160,7 +161,8 @@ export const lockOptions = {
   }),
   renews: flag({
     group: lock,
-    summary: "Declare that the lock (with --call, or in another language) renews its key while a job runs. The test then fails if the lock is never renewed",
+    summary:
+      "Declare that the lock (with --call, or in another language) renews its key while a job runs. The test then fails if the lock is never renewed",
   }),
   check: listOption({
     variable: "HARNESS_CHECK_FILE",
@@ -236,7 +238,8 @@ export const lockOptions = {
     group: queue,
     type: oneOf("leave", "drop"),
     default: "leave",
-    summary: "What to do with a job if the lock is refused. leave: the queue delivers the job again. drop: the worker acknowledges it",
+    summary:
+      "What to do with a job if the lock is refused. leave: the queue delivers the job again. drop: the worker acknowledges it",
   }),
 
   jitter: option({
@@ -429,9 +432,7 @@ const rules: readonly Rule[] = [
       ? "--topology says which servers the run starts, and --redis selects existing servers: use only one of them."
       : undefined,
   ({ allowFaultsOnExternal, redis }) =>
-    allowFaultsOnExternal && redis.length === 0
-      ? "--allow-faults-on-external requires --redis."
-      : undefined,
+    allowFaultsOnExternal && redis.length === 0 ? "--allow-faults-on-external requires --redis." : undefined,
   ({ commandTimeout, ttl }) =>
     commandTimeout !== undefined && commandTimeout >= ttl
       ? `--command-timeout ${formatDurationMs(commandTimeout)} is not shorter than the TTL of ${formatDurationMs(ttl)}: ` +

@@ -96,12 +96,9 @@ async function findNamed(system: FindSystem, named: string, optionName: string):
   const server = candidates.find((path) => system.isExecutable(path));
   if (!server) {
     const wanted = candidates.length > 1 ? `holds neither ${SERVER_NAMES.join(" nor ")}` : "is not an executable file";
-    throw new UsageError(
-      `${source} ${named} ${wanted}. Give the path of a redis-server, or of its folder.`,
-      {
-        code: "BAD_REDIS_BIN",
-      },
-    );
+    throw new UsageError(`${source} ${named} ${wanted}. Give the path of a redis-server, or of its folder.`, {
+      code: "BAD_REDIS_BIN",
+    });
   }
   const found = await inspectServer(system, server, how);
   if (typeof found === "string") throw new UsageError(`${source}: ${found}.`, { code: "BAD_REDIS_BIN" });

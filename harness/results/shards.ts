@@ -57,7 +57,7 @@ export function completeShards<Part extends { shard: Shard; source: string }>(pa
   if (missing.length > 0) {
     const shown = missing.slice(0, 8).join(", ") + (missing.length > 8 ? ` and ${missing.length - 8} more` : "");
     throw bad(
-      `${missing.length === 1 ? `Part ${shown} is` : `Parts ${shown} are`} missing. Run ${missing.length === 1 ? "it" : "them"}, and merge again.`,
+      `${missing.length === 1 ? `Shard ${shown} is` : `Shards ${shown} are`} missing. Run ${missing.length === 1 ? "it" : "them"}, and merge again.`,
     );
   }
   return indices.flatMap((index) => byIndex.get(index) ?? []);

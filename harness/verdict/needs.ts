@@ -87,7 +87,9 @@ export const NEEDS = {
   "replicas: order": { "placed items": "No item was inserted. Run more schedules." },
   "replicas: undo": { undos: "Nothing was undone. Run more schedules." },
   "replicas: invariants": { "guarded operations": "No counter decrement or unique-key claim was accepted." },
-  "replicas: garbage collection": { collections: "No schedule reached its final garbage collection. Run more schedules." },
+  "replicas: garbage collection": {
+    collections: "No schedule reached its final garbage collection. Run more schedules.",
+  },
   "replicas: no crash": { operations: "No operation was accepted." },
   "replicas: earlier release": { events: "No step ran." },
 } as const satisfies Record<string, Needs>;

@@ -144,7 +144,7 @@ function outcomeTable({ outcomes = [] }: Pick<AppResult, "outcomes">): Block[] {
       recoveredAfterMs === null ? { text: "never", tone: "bad" } : formatDuration(recoveredAfterMs ?? null),
       ...(hasRequests ? requestCells(requests) : []),
     ]);
-  const head = ["Fault", "The program", "Recovered after", ...(hasRequests ? ["P50 / P99", "Answers"] : [])];
+  const head = ["Fault", "The program", "Recovered after", ...(hasRequests ? ["p50 / p99", "Answers"] : [])];
   return [{ table: { head, align: hasRequests ? "llrrt" : "llr", rows } }];
 }
 
@@ -188,7 +188,7 @@ export function appHeadline(result: AppResult): string {
     const isPerfect = done > 0 && twice + lost === 0 && !result.limits?.length;
     if (isPerfect)
       return `No job was done twice${expected === null ? "" : ", and none was lost"}: ${all} jobs, ${under}.`;
-    return `Everything held ${under}${result.limits?.length ? ", within the limits above" : ""}.`;
+    return `All checks passed ${under}${result.limits?.length ? ", within the limits above" : ""}.`;
   }
   const has = (check: string) => findings.some((finding) => finding.check === check);
   // Other trials may have lost or repeated jobs within their limits.

@@ -28,7 +28,7 @@ export function benchDocument(result: BenchResult): ReportDocument {
 
 function benchmarkTable(benchmarks: readonly Benchmark[]): Table {
   return {
-    head: ["Benchmark", "P50", "P99", "Samples", "Ratio", "Goal"],
+    head: ["Benchmark", "p50", "p99", "Samples", "Ratio", "Goal"],
     align: "lrrrtt",
     rows: benchmarks.map((one) => [
       visible(one.name, 60),

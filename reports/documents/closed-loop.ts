@@ -57,7 +57,9 @@ function describeCeiling({ arms, plan }: LockResult): string {
   const heldMs = arms.flatMap(({ hotKeys }) => hotKeys?.meanHoldMs ?? []);
   const range = [...new Set([Math.min(...heldMs), Math.max(...heldMs)].map(formatMs))].join(" to ");
   const measured =
-    heldMs.length === 0 ? "" : ` Because timers fire late, holding the lock for ${formatDuration(plan.hotKeys?.holdMs)} actually took ${range}.`;
+    heldMs.length === 0
+      ? ""
+      : ` Because timers fire late, holding the lock for ${formatDuration(plan.hotKeys?.holdMs)} actually took ${range}.`;
   return `The ceiling is the acquisition rate if the lock passed between holders instantly.${measured}`;
 }
 
@@ -79,9 +81,10 @@ const UNFAIR = 0.8;
 
 function nameUnfair(arms: readonly ArmResult[]): string[] {
   const unfair = arms.filter(({ hotKeys }) => (hotKeys?.fairness ?? 1) < UNFAIR);
-  if (unfair.length > 3) return [`Unfair, with a fairness index below ${UNFAIR}: ${enumerate(unfair.map(nameColumn))}.`];
+  if (unfair.length > 3)
+    return [`Unfair, with a fairness index below ${UNFAIR}: ${enumerate(unfair.map(nameColumn))}.`];
   return unfair.map((arm) => {
-    const share = `${formatNumber(100 * (arm.hotKeys?.fairness ?? 0))} %`;
+    const share = `${formatNumber(100 * (arm.hotKeys?.fairness ?? 0))}%`;
     return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for at least ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
   });
 }

@@ -317,9 +317,9 @@ function percentTicks(reach: number, scale: (harm: number) => number): { harm: n
     { harm: 0, label: "0" },
     ...worse.toReversed().map((share) => ({
       harm: Math.log1p(share),
-      label: share >= 9 ? `${formatNumber(share + 1)} times` : `+${formatNumber(share * 100)} %`,
+      label: share >= 9 ? `${formatNumber(share + 1)} times` : `+${formatNumber(share * 100)}%`,
     })),
-    ...better.toReversed().map((share) => ({ harm: Math.log1p(-share), label: `−${Math.round(share * 100)} %` })),
+    ...better.toReversed().map((share) => ({ harm: Math.log1p(-share), label: `−${Math.round(share * 100)}%` })),
   ];
   const ticks: typeof candidates = [];
   for (const one of candidates) {

@@ -54,7 +54,7 @@ function tableOf(arms: readonly ArmResult[], all: readonly Measure[], withArticl
     head: [
       "Measure",
       ...arms.map((arm) => ({ text: armTitle(arm).name, small: armTitle(arm).role })),
-      ...(withArticle ? [{ text: "without → with", small: "the article" }] : []),
+      ...(withArticle ? [{ text: "without → with", small: "published figures" }] : []),
     ],
     align: `l${"r".repeat(arms.length + 1)}`,
     rows: rows.map(({ label, hint, part, key, cell, article: quoted = "" }) => [
@@ -123,33 +123,33 @@ function measures(result: LockResult): Measure[] {
       shown: (arm) => arm.refusedDeliveries > 0,
     },
     {
-      label: "Acquire P50",
+      label: "Acquire p50",
       article: `~${article.with.acquireP50Ms} ms`,
       cell: (arm) => latency(arm, arm.acquire.p50Ms),
       shown: (arm) => arm.acquire.count > 0,
     },
     {
-      label: "Acquire P99",
+      label: "Acquire p99",
       article: `~${article.with.acquireP99Ms} ms`,
       cell: (arm) => (arm.role === "control" ? quiet() : plain(formatPercentile(arm.acquire, "p99Ms"))),
       shown: (arm) => arm.acquire.count > 0,
     },
     ...(faulty ? outsideFaults : []),
     {
-      label: "Plain round trip P50",
+      label: "Plain round trip p50",
       hint: "a PING of the same workers on the same path, just after an acquire",
       cell: ({ role, reference }) => (role === "lock" ? plain(formatMs(reference?.besideAcquire.p50Ms)) : quiet()),
       shown: hasMultiples,
     },
-    { label: "Acquire / release P50, as multiples", part: true, cell: multiples, shown: hasMultiples },
+    { label: "Acquire / release p50, as multiples", part: true, cell: multiples, shown: hasMultiples },
     {
-      label: "First call to grant P99",
+      label: "First call to grant p99",
       hint: "per job, including refused attempts; excludes jobs that never got the lock",
       cell: ({ role, grant }) => (role === "lock" && grant ? plain(formatPercentile(grant, "p99Ms")) : quiet()),
       shown: ({ role, grant }) => role === "lock" && (grant?.count ?? 0) > 0,
     },
     {
-      label: "Response P99",
+      label: "Response p99",
       hint: "planned arrival to acknowledgement",
       cell: (arm) => plain(formatPercentile(arm.response, "p99Ms")),
       shown: (arm) => arm.response.count > 0,
@@ -157,7 +157,7 @@ function measures(result: LockResult): Measure[] {
     {
       label: "Done before the load ended, jobs/min",
       hint: "the given rate limits this, so it does not show what the lock costs",
-      article: `${formatNumber(article.without.throughputPerMin)} → ${formatNumber(article.with.throughputPerMin)} (−1.7 %)`,
+      article: `${formatNumber(article.without.throughputPerMin)} → ${formatNumber(article.with.throughputPerMin)} (−1.7%)`,
       cell: (arm) => plain(formatNumber(arm.throughputPerMin)),
       shown: hadJobs,
     },
@@ -179,7 +179,7 @@ function measures(result: LockResult): Measure[] {
 
 const outsideFaults: Measure[] = [
   {
-    label: "P50 outside pauses",
+    label: "p50 outside pauses",
     hint: "excluding Redis pauses, worker pauses and the bursts after them",
     part: true,
     article: `~${article.with.acquireP50Ms} ms`,
@@ -187,7 +187,7 @@ const outsideFaults: Measure[] = [
     shown: (arm) => arm.acquireOutsideFaults.count > 0,
   },
   {
-    label: "P99 outside pauses",
+    label: "p99 outside pauses",
     part: true,
     article: `~${article.with.acquireP99Ms} ms`,
     cell: (arm) => (arm.role === "control" ? quiet() : plain(formatPercentile(arm.acquireOutsideFaults, "p99Ms"))),
@@ -198,13 +198,13 @@ const outsideFaults: Measure[] = [
 /** How long workers wait for a held key, and how many commands a hold costs. */
 const contention: Measure[] = [
   {
-    label: "Waited for the lock, P50 / max",
+    label: "Waited for the lock, p50 / max",
     hint: "from the first attempt to the acquisition, for jobs whose first attempt failed",
     cell: ({ contention: own }) => spread(own?.waits),
     shown: ({ contention: own }) => (own?.waits.count ?? 0) > 0,
   },
   {
-    label: "Until the next grant, P50 / max",
+    label: "Until the next grant, p50 / max",
     hint: "from one holder's release to the next acquisition, when another worker had been refused the key",
     cell: ({ contention: own }) => spread(own?.nextGrants),
     shown: ({ contention: own }) => (own?.nextGrants.count ?? 0) > 0,
@@ -270,11 +270,11 @@ export const roundsTable = ({ arms }: LockResult): Table => ({
     "Twice or more",
     "at once",
     "Lost",
-    "Acquire P50",
-    "P99",
-    "Response P99",
+    "Acquire p50",
+    "p99",
+    "Response p99",
     "Done during the load, jobs/min",
-    "Starts late, P99",
+    "Starts late, p99",
   ],
   align: "lrrrrrrrrr",
   rows: arms

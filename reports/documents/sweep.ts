@@ -72,7 +72,7 @@ function stepTable({ of }: Sweep, points: readonly SweepPoint[]): Table {
   const figures = chooseFigures(points).filter((figure) => fitsArm(figure, points[0]!));
   const hasJobs = points.some(({ jobs }) => jobs.offered > 0);
   const backlog = (point: SweepPoint) =>
-    hasGrowingBacklog(point) ? ({ text: "not held", tone: "strong" } as const) : "held";
+    hasGrowingBacklog(point) ? ({ text: "not sustained", tone: "strong" } as const) : "sustained";
   return {
     head: [
       nameColumn(points[0]!),
@@ -96,7 +96,9 @@ function kneeTable(sweep: Sweep): Table | undefined {
     const limit = failed === null ? nothing : (findLimitOfKnee(sweep, knee)?.what ?? "lock");
     return [[nameColumn(point!), nameKnee(knee), failed === null ? nothing : nameValue("rate", failed), limit]];
   });
-  return rows.length === 0 ? undefined : { head: ["", "Held", "Not held", "Bottleneck"], align: "lrrl", rows };
+  return rows.length === 0
+    ? undefined
+    : { head: ["", "Sustained", "Not sustained", "Bottleneck"], align: "lrrl", rows };
 }
 
 /** At a given rate, workers do not wait for a key. The wait of a job is then that of the queue, and the lock must not be blamed for it. */

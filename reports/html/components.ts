@@ -5,7 +5,7 @@ import type { Result } from "../../harness/results/result-schema.ts";
 import { type ShownCause, type SpokenVerdict, says } from "../document.ts";
 import { describeEvidence, listConsequences, meaningOf } from "../evidence/describe.ts";
 import { formatMs, formatNumber, plural, unbroken } from "../format.ts";
-import { type PropertyRow, type PropertyTable, stateMarks } from "../summary/properties.ts";
+import { type PropertyRow, type PropertyTable, stateLabel, stateMarks } from "../summary/properties.ts";
 import { eventTimeline } from "./charts/timeline.ts";
 import { type Fragment, html, type Markup, name, render } from "./markup.ts";
 import { drawSources } from "./source.ts";
@@ -208,8 +208,8 @@ export const limitLines = ({ limits, assumptions, known }: PropertyTable): Marku
 
 function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRow): Markup {
   const { sign, tone } = stateMarks[state];
-  const summary = html`<span class="${tone}" aria-hidden="true">${sign}</span> ${name} <span class="state ${tone}">${state}</span>`;
-  const said = state === "held" ? `It never broke${detail && ` in ${detail}`}.` : capital(detail);
+  const summary = html`<span class="${tone}" aria-hidden="true">${sign}</span> ${name} <span class="state ${tone}">${stateLabel(state)}</span>`;
+  const said = state === "held" ? `No violation was found${detail && ` in ${detail}`}.` : capital(detail);
   const lines =
     evidence.length > 0 && html`<pre class="scroll pad" tabindex="0">${evidence.map((line) => html`${line}\n`)}</pre>`;
   const content = html`<p>${said}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;

@@ -15,7 +15,7 @@ const LATE_JOBS_MS = 20;
 /** A timer of Node is up to 1 ms late on any machine. */
 const LATE_TIMER_MS = 2;
 
-const percent = (share: number): string => `${formatNumber(100 * share)} %`;
+const percent = (share: number): string => `${formatNumber(100 * share)}%`;
 
 /**
  * Undefined: nothing shows a limit besides the lock. In virtual time, nothing ever does.

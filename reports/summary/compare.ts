@@ -15,6 +15,7 @@ import {
   plural,
   visible,
 } from "../format.ts";
+import { stateLabel } from "./properties.ts";
 
 export const metricTones = { regressed: "bad", improved: "good", unchanged: "plain", inconclusive: "quiet" } as const;
 
@@ -197,7 +198,11 @@ export function changeRows(result: CompareResult): ChangeRow[] {
               ? "quiet"
               : "good",
       what: `${visible(group, 60)}: ${visible(what, 120)}`,
-      values: `${visible(base, 40)} → ${visible(head, 40)}`,
+      // Only a load is stored as "not held".
+      values:
+        head === "not held"
+          ? "sustained → not sustained"
+          : `${visible(stateLabel(base), 40)} → ${visible(stateLabel(head), 40)}`,
       change: "",
       limit: fails ? "none" : "",
     }),

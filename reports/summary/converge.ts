@@ -318,7 +318,9 @@ export function neverMet(result: ConvergeResult): string[] {
     const what = enumerate(missing.map(([never]) => visible(never, 120)));
     gaps.set(what, [...(gaps.get(what) ?? []), visible(name, 60)]);
   }
-  return [...gaps].map(([what, names]) => `${enumerate(names)}: not tested, because there was no schedule in which ${what}.`);
+  return [...gaps].map(
+    ([what, names]) => `${enumerate(names)}: not tested, because there was no schedule in which ${what}.`,
+  );
 }
 
 /**

@@ -47,7 +47,7 @@ function percentiles(metric: string, name: string, pick: (figures: ArmFigures) =
       return key !== "p99" || hasTail ? latency[`${key}Ms`] : undefined;
     },
   });
-  return { p50: of("p50", "P50"), p99: of("p99", "P99"), max: of("max", "max") };
+  return { p50: of("p50", "p50"), p99: of("p99", "p99"), max: of("max", "max") };
 }
 
 const grant = percentiles("grant", "To grant", ({ grant }) => grant);

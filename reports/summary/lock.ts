@@ -289,8 +289,7 @@ export const article = {
   with: { hours: 72, jobs: 5_184_000, acquireP50Ms: 0.6, acquireP99Ms: 2.1, throughputPerMin: 1180 },
   /** None seen in 5,184,000 jobs: 1 - 0.05^(1/N). */
   upper95: 5.8e-7,
-  remark:
-    "The article also says “140 duplicates a day”; by its own rate, 11.7 % of 1,200 jobs a minute, it is 140 a minute.",
+  remark: "It also says “140 duplicates a day”, but at its own rate, 11.7% of 1,200 jobs a minute, it is 140 a minute.",
 };
 
 /** The settings of that experiment, with each way in which a result may spell them. The job times are the default. */
@@ -310,15 +309,13 @@ export function repeatsTheArticle({ plan, topology, config }: LockResult): boole
   return plan.profile === "article" && topology === "single" && hasItsSettings && !hasOtherSizes;
 }
 
-const articleSentence = `The article: the text on Redis locks in production whose experiment this run repeats (${article.setting}).`;
+const articleSentence = `The published figures are from an article on Redis locks in production, whose experiment this run repeats (${article.setting}).`;
 
-const articleReach = `Its 72 hours are ${formatNumber(article.with.jobs)} jobs: none seen bounds the rate at ${article.upper95.toExponential(1)}, if jobs were independent.`;
+const articleReach = `It reports no duplicates in 72 hours (${formatNumber(article.with.jobs)} jobs), which bounds the duplicate rate at ${article.upper95.toExponential(1)}, if jobs were independent.`;
 
 /** Load generator and comparison: what a reader must know before quoting a figure. */
 export function footnotes(result: LockResult): string[] {
-  const notes = repeatsTheArticle(result)
-    ? [`${articleSentence} ${articleReach} ${article.remark.replace("The article also", "It also")}`]
-    : [];
+  const notes = repeatsTheArticle(result) ? [`${articleSentence} ${articleReach} ${article.remark}`] : [];
   const late = lockArms(result).filter(({ starts }) => starts.dropped > starts.droppedInFaults);
   for (const arm of late) {
     notes.push(

@@ -7,7 +7,7 @@ export const verdictWords: Record<
   CellVerdict,
   { sign: string; word: string; tone: "good" | "bad" | "plain" | "quiet" }
 > = {
-  held: { sign: "✓", word: "held", tone: "good" },
+  held: { sign: "✓", word: "passed", tone: "good" },
   broke: { sign: "✗", word: "broke", tone: "bad" },
   hung: { sign: "∞", word: "hung", tone: "bad" },
   unknown: { sign: "?", word: "unknown", tone: "plain" },

@@ -56,6 +56,9 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
   "not tested": { sign: "?", tone: "strong" },
 };
 
+/** Results store a check that passed as "held", which a reader would confuse with holding a lock. */
+export const stateLabel = (state: string): string => (state === "held" ? "passed" : state);
+
 /** Without this row, the table of an interrupted run could be that of a pass. */
 const REST_OF_RUN: PropertyRow = {
   name: "the rest of the run",
@@ -102,7 +105,7 @@ export function propertyTableOf(
   }));
   return {
     groups: result.status === "interrupted" ? addRestOfRun(groups) : groups,
-    leftOut: leftOut.length === 0 ? undefined : `Left out: ${visible(leftOut.join("; "), 1000)}.`,
+    leftOut: leftOut.length === 0 ? undefined : `Not covered: ${visible(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
     assumptions: assumptions.map(({ message, override }) =>
       visible(`${message} To decide yourself: ${override}`, 1000),

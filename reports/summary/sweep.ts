@@ -34,7 +34,7 @@ export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => stri
   });
   // Rates that a busy machine decided must not read as a ranking of the locks.
   const isBusy = sweep.knees.some((knee) => findLimitOfKnee(sweep, knee)?.what === "machine");
-  return `Highest rate held${isBusy ? ", with the machine at its limit" : ""}: ${enumerate(held)}.`;
+  return `Highest sustained rate${isBusy ? ", with the machine at its limit" : ""}: ${enumerate(held)}.`;
 }
 
 /** A knee this close to that of the baseline is the same, because the rates of a sweep are up to this factor apart. */

@@ -29,7 +29,10 @@ function speakOfFindings(result: Result): SpokenVerdict {
   const found = listNewFindings(result);
   return {
     word: undefined,
-    headline: visible(`New, in addition to the known findings: ${enumerate([...new Set(found.map(describeKey))])}.`, 400),
+    headline: visible(
+      `New, in addition to the known findings: ${enumerate([...new Set(found.map(describeKey))])}.`,
+      400,
+    ),
     reason: found[0]?.message,
   };
 }

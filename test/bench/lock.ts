@@ -54,7 +54,7 @@ export const observerEffect: Benchmark = {
       ratio: median(ours.map((value, index) => value / others[index]!)),
       goal: { atMost: 1.1 },
     });
-    return [against("acquire P50", bare), against("acquire P50, same order", asksFirst)];
+    return [against("acquire p50", bare), against("acquire p50, same order", asksFirst)];
   },
 };
 
@@ -78,7 +78,7 @@ export const pythonLock: Benchmark = {
     }
     return [
       {
-        name: "acquire P50",
+        name: "acquire p50",
         measured: `${median(ours).toFixed(3)} ms`,
         peer: `bare Python ${median(bare).toFixed(3)} ms`,
         ratio: median(ours.map((value, index) => value / bare[index]!)),

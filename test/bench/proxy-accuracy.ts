@@ -60,7 +60,7 @@ async function measure(
   await proxy.clearFault("delay");
   const what = `${delayMs} ms at ${perSecond}/s`;
   const of = (pick: (run: (typeof inside)[number]) => number) => median(inside.map(pick));
-  const cpu = `CPU ${(100 * of((run) => run.cpu)).toFixed(0)} %`;
+  const cpu = `CPU ${(100 * of((run) => run.cpu)).toFixed(0)}%`;
   const figure = (name: string, value: number): Figure => ({
     name: `${name} of ${what}`,
     measured: `${value.toFixed(3)} ms`,
@@ -68,10 +68,10 @@ async function measure(
   const own = (quantile: keyof RoundTrips) => of((run) => run[quantile]);
   const seen = (quantile: keyof RoundTrips) => outside[quantile] - base[quantile] - delayMs;
   return [
-    { ...figure(`in the proxy (${cpu}), P50 error`, own("p50Ms")), detail: true },
-    { ...figure("in the proxy, P99 error", own("p99Ms")), detail: true },
-    { ...figure("P50 error", seen("p50Ms")), detail: delayMs > 1 },
-    { ...figure("P99 error", seen("p99Ms")), detail: delayMs > 1 },
+    { ...figure(`in the proxy (${cpu}), p50 error`, own("p50Ms")), detail: true },
+    { ...figure("in the proxy, p99 error", own("p99Ms")), detail: true },
+    { ...figure("p50 error", seen("p50Ms")), detail: delayMs > 1 },
+    { ...figure("p99 error", seen("p99Ms")), detail: delayMs > 1 },
   ];
 }
 

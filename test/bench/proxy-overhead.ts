@@ -50,7 +50,7 @@ async function compare(ports: ReadonlyMap<string, number>, servers: BenchServers
   const ratio = (of: number[], to: number[]) => median(of.map((value, round) => value / (to[round] ?? Number.NaN)));
   return peers.flatMap((peer): Figure[] => [
     {
-      name: "added P50",
+      name: "added p50",
       measured: `${median(added("fault proxy")).toFixed(0)} µs`,
       peer: `${peer} ${median(added(peer)).toFixed(0)} µs`,
       ratio: ratio(added("fault proxy"), added(peer)),

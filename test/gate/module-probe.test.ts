@@ -20,9 +20,7 @@ test("a module is judged by the processor time that it uses, not by the time tha
   expect(await Promise.all([waits, loops].map((path) => probeModule(path, { limits })))).toEqual([
     {},
     {
-      cannotLoad:
-        `${loops} never finishes loading: it has used 2 s of CPU time and still runs. ` +
-        "Look for an endless loop.",
+      cannotLoad: `${loops} never finishes loading: it has used 2 s of CPU time and still runs. Look for an endless loop.`,
     },
   ]);
 });

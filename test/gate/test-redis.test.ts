@@ -131,7 +131,9 @@ test("advanceClock goes beyond a week, and never back", async () => {
     .exec();
   await redis.advanceClock("31d");
   expect([await client.get("month"), await client.get("year")]).toEqual([null, "1"]);
-  await expect(redis.advanceClock("-5s")).rejects.toThrow('a non-negative number of ms, or a string such as "10s", not "-5s"');
+  await expect(redis.advanceClock("-5s")).rejects.toThrow(
+    'a non-negative number of ms, or a string such as "10s", not "-5s"',
+  );
 });
 
 test("advanceClock names the fault that keeps it from the keys, and works during the others", async () => {

@@ -162,6 +162,6 @@ test("the URLs of hosting providers are read, and a path is told how to name a s
   expect(parseRedisUrl("rediss://h:1?ssl_cert_reqs=none")).toEqual(unverified);
   expect(parseRedisUrl("redis://h:1?ssl=True&ssl_cert_reqs=CERT_NONE")).toEqual(unverified);
   expect(parseRedisUrl("rediss://h:1?ssl_cert_reqs=required")).not.toHaveProperty("tlsSkipsVerification");
-  expect(() => parseRedisUrl("rediss://h?ssl_cert_reqs=no")).toThrow('"no" is no value of ?ssl_cert_reqs');
+  expect(() => parseRedisUrl("rediss://h?ssl_cert_reqs=no")).toThrow('"no" is not a valid value of ?ssl_cert_reqs');
   expect(() => parseRedisUrl("/run/redis.sock")).toThrow("a socket is written unix:///run/redis.sock");
 });

@@ -64,7 +64,9 @@ describe("a replica that misbehaves", () => {
     expect(failures[0].steps.map(({ kind }: { kind: string }) => kind)).toContain("deliver");
     expect(failed.CRASH).toBeGreaterThanOrEqual(failures.length);
     expect(exhaustive.exhausted).toBe(false);
-    expect(warnings.join()).toMatch(/\d schedules hung or crashed their thread\. Their remaining steps, and the parts of the search space after them/);
+    expect(warnings.join()).toMatch(
+      /\d schedules hung or crashed their thread\. Their remaining steps, and the parts of the search space after them/,
+    );
     const stored = join(folder, "harness-results/latest", failures[0].file);
     expect(JSON.parse(readFileSync(stored, "utf8")).steps).toHaveLength(failures[0].eventsAfter);
   });

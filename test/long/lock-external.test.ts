@@ -277,7 +277,10 @@ describe("on a server of somebody else", () => {
     async (fault) => {
       const url = `redis://:${ENCODED}@127.0.0.1:${server.port}`;
       const { exitCode, stderr } = await startHarness(["lock", "--redis", url, "--faults", fault], folderForTest());
-      expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(/would affect other clients/) });
+      expect({ exitCode, stderr }).toEqual({
+        exitCode: 64,
+        stderr: expect.stringMatching(/would affect other clients/),
+      });
       expect(stderr).not.toContain(PASSWORD);
     },
   );

@@ -41,9 +41,9 @@ test("parts of a campaign, merged from the artifacts of a CI, are the whole", as
 
   const merge = (...names: string[]) => startHarness(["merge", ...names.map((name) => `artifacts/${name}`)], cwd);
   const missing = await merge("part-1", "part-3");
-  expect(missing).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("Part 2/3 is missing") });
+  expect(missing).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("Shard 2/3 is missing") });
   await startHarness([...campaign, "--shard", "2/3", "--out", "artifacts/again"], cwd);
-  expect((await merge("")).stderr).toContain("Part 2/3 is there twice");
+  expect((await merge("")).stderr).toContain("Shard 2/3 is given twice");
   const other = [...campaign.slice(0, -3), "8", "--shard", "2/3", "--out", "artifacts/other"];
   await startHarness(other, cwd);
   expect((await merge("part-1", "other", "part-3")).stderr).toContain("seed is 7 in the first and 8 in the second");

@@ -75,7 +75,7 @@ function describeRun({ seed, sleepMs, exitCode, meanRunnable, loadAverage, resul
   const arm = result.kind === "lock" ? result.arms.at(-1) : undefined;
   const acquire =
     arm && `${formatMs(arm.acquireOutsideFaults.p50Ms)}, ${inRoundTrips(arm, "acquire")?.toFixed(2)} round trips`;
-  return `seed ${seed}, sleep ${sleepMs} ms: exit ${exitCode}, ${meanRunnable.toFixed(1)} runnable, load average ${loadAverage.toFixed(1)}, acquire P50 ${acquire}`;
+  return `seed ${seed}, sleep ${sleepMs} ms: exit ${exitCode}, ${meanRunnable.toFixed(1)} runnable, load average ${loadAverage.toFixed(1)}, acquire p50 ${acquire}`;
 }
 
 /** For each metric: the greatest harm that unchanged code showed, and the smallest slowdown that could have been seen. */

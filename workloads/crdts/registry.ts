@@ -32,7 +32,8 @@ export const crdtRegistry: readonly CrdtEntry[] = [
     "pn-counter": "A counter that every region can increment and decrement; it may go below zero",
     "or-set": "A set in which an add wins over a concurrent remove; its tombstones stay",
     "collected-set": "An add-wins set whose tombstones are deleted once every region is known to have seen them",
-    "bounded-counter": "Stock that is never oversold: each region sells from its own quota (rights), and may transfer quota to others",
+    "bounded-counter":
+      "Stock that is never oversold: each region sells from its own quota (rights), and may transfer quota to others",
     "delta-counter": "A delta-state counter: only changed entries are sent",
     "delta-set": "A delta-state add-wins set without tombstones",
     "op-counter": "An operation-based counter with exactly-once causal delivery, and a reset of observed increments",
@@ -59,7 +60,8 @@ export const crdtRegistry: readonly CrdtEntry[] = [
   },
   {
     name: "row-handler",
-    summary: "Whole rows with a user's conflict handler, as BDR allows; it sees two rows but not the operations that produced them",
+    summary:
+      "Whole rows with a user's conflict handler, as BDR allows; it sees two rows but not the operations that produced them",
     module: "crdts/policies/row-handler",
     family: "policy",
     expected: "broken",
@@ -111,7 +113,8 @@ export const crdtRegistry: readonly CrdtEntry[] = [
   },
   {
     name: "automerge",
-    summary: "automerge 3: maps, a list, a string, a counter, synced by saved documents, by changes, and by the sync protocol",
+    summary:
+      "automerge 3: maps, a list, a string, a counter, synced by saved documents, by changes, and by the sync protocol",
     module: "crdts/libraries/automerge",
     needsPackage: "@automerge/automerge@3.5.0",
     family: "library",
@@ -132,7 +135,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
   ...Object.entries(zoo).map(
     ([name, [module, wrongThought, ...caughtBy]]): CrdtEntry => ({
       name: `broken/${name}`,
-      summary: wrongThought,
+      summary: `Wrong assumption: ${wrongThought}`,
       module: `crdts/broken/${module}`,
       family: "broken",
       expected: "broken",

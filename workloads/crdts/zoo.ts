@@ -33,11 +33,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "A clock that never goes back is enough: nobody writes twice in a millisecond",
     "HLC-REGRESSED",
   ],
-  "hlc-never-receives": [
-    "clocks",
-    "Only local writes need to advance the clock, not received messages",
-    "HLC-RECEIVE",
-  ],
+  "hlc-never-receives": ["clocks", "Only local writes need to advance the clock, not received messages", "HLC-RECEIVE"],
   "receive-ignores-remote": [
     "clocks",
     "Receiving a message only needs to tick the clock, and can ignore the sender's timestamp",
@@ -117,12 +113,13 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "RESURRECTED",
     "NOT-COMMUTATIVE",
   ],
-  "tombstones-not-saved": ["sets", "Only the set's current elements need to be saved, not its tombstones", "RESURRECTED", "LIVE-RELOAD"],
-  "sequence-not-saved": [
+  "tombstones-not-saved": [
     "sets",
-    "The tag counter can start from zero after a restart",
-    "ADD-LOST",
+    "Only the set's current elements need to be saved, not its tombstones",
+    "RESURRECTED",
+    "LIVE-RELOAD",
   ],
+  "sequence-not-saved": ["sets", "The tag counter can start from zero after a restart", "ADD-LOST"],
   "collects-too-early": [
     "collection",
     "A tombstone can be deleted as soon as it has been sent",
@@ -246,16 +243,8 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "LOST-UPDATE",
   ],
   "local-check-on-stock": ["counters", "There is stock as far as this region can see, so it may be sold", "NEGATIVE"],
-  "transfer-applied-twice": [
-    "counters",
-    "A quota transfer can be added every time that its message arrives",
-    "RIGHTS",
-  ],
-  "deletion-without-timestamp": [
-    "documents",
-    "A deletion needs no timestamp",
-    "RESURRECTED",
-  ],
+  "transfer-applied-twice": ["counters", "A quota transfer can be added every time that its message arrives", "RIGHTS"],
+  "deletion-without-timestamp": ["documents", "A deletion needs no timestamp", "RESURRECTED"],
   "view-without-state": [
     "sets",
     "Users see the removal at once in the live view, and the state may follow later",

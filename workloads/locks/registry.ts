@@ -160,7 +160,8 @@ export const lockRegistry: readonly LockRegistryEntry[] = [
   },
   {
     name: "mutex-server",
-    summary: "A mutex inside Holdfast that no fault affects, used to test the checks for false positives; not for real use",
+    summary:
+      "A mutex inside Holdfast that no fault affects, used to test the checks for false positives; not for real use",
     module: "locks/controls#mutex-server",
     family: "own",
     soundBut: {},

@@ -280,7 +280,8 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
   async function renew(job: BullmqJob, token: string): Promise<void> {
     try {
       const renewed = await job.extendLock(token, settings.lockDuration);
-      if (renewed !== 1) onEvent?.({ event: "lock lost", job: job.id, message: "the worker no longer owns the job's lock" });
+      if (renewed !== 1)
+        onEvent?.({ event: "lock lost", job: job.id, message: "the worker no longer owns the job's lock" });
     } catch (error) {
       onEvent?.({ event: "error", job: job.id, message: (error as Error).message });
     }

@@ -17,7 +17,7 @@ import { UnitError } from "../../core/config/units.ts";
 import { lockOptions } from "../../lock/options.ts";
 
 const verdict = "Verdict";
-const runs = "Run in turns";
+const runs = "Interleaved runs";
 
 /** The smallest relative change of a metric that counts: 0.1 for `acquire.p99=10`. */
 export interface MetricThreshold {
@@ -117,8 +117,7 @@ export const exploreOptions = {
     group: "Search",
     type: duration(),
     default: "10s",
-    summary:
-      "CPU time for the search, summed over all cores. For a lock, the targeted schedules always run in full",
+    summary: "CPU time for the search, summed over all cores. For a lock, the targeted schedules always run in full",
   }),
   schedules: option({
     group: "Search",

@@ -49,7 +49,10 @@ export function unreadConfigFiles(folder: string): string[] {
   }
   return names
     .filter((name) => /^(harness|holdfast)\.config(\.\w+)?(\.txt)?$/i.test(name))
-    .map((name) => `Warning: ${name} is ignored. A configuration file must be named harness.config.ts, .js, .json or .yaml.`);
+    .map(
+      (name) =>
+        `Warning: ${name} is ignored. A configuration file must be named harness.config.ts, .js, .json or .yaml.`,
+    );
 }
 
 /** Options that are not allowed in a configuration file. */
@@ -136,7 +139,7 @@ function validate(contents: unknown, shown: string): Contents {
   const result = configSchema().safeParse(contents);
   if (result.success) return result.data;
   const issue = result.error.issues[0];
-  throw new UsageError(`${shown}: ${issue ? explain(issue) : "it is no configuration."}`, {
+  throw new UsageError(`${shown}: ${issue ? explain(issue) : "it is not a valid configuration."}`, {
     code: "BAD_CONFIG",
   });
 }

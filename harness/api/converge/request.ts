@@ -169,7 +169,9 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
     isGiven("shard") && !isGiven("seed")
       ? "--shard requires --seed, so that all shards split the same schedules. Give every shard the same --seed."
       : undefined,
-    index !== undefined && crdt.length > 1 ? "--index selects a schedule of one CRDT: name one with --crdt." : undefined,
+    index !== undefined && crdt.length > 1
+      ? "--index selects a schedule of one CRDT: name one with --crdt."
+      : undefined,
     crdt.length === 0 ? "There is no CRDT to test: give --crdt NAME or a file." : undefined,
   ].find((text) => text !== undefined);
   if (problem !== undefined) throw impossible(problem);

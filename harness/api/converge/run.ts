@@ -192,7 +192,7 @@ function progressOf(progress: ConvergeProgress, elapsedMs: number): ProgressStat
 function shareText(schedules: number, about: number): string {
   const percent = about > 0 ? Math.floor((schedules / about) * 100) : 0;
   const count = about < 1e9 ? Number(about.toPrecision(2)).toLocaleString("en") : about.toExponential(0);
-  return `${Math.min(99, percent)} % of about ${count} schedules`;
+  return `${Math.min(99, percent)}% of about ${count} schedules`;
 }
 
 /** Lets agents run the schedules, and joins their answers into one result. */

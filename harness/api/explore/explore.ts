@@ -89,7 +89,9 @@ export async function makeExploreRequest(
   const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect, subject.checks !== undefined);
   // The faults of a schedule wait for certain commands. Without `defect`, a lock that sends other commands would pass untried.
   if (!defect !== !schedule)
-    throw impossible("The options schedule and defect must be used together. `harness explore` writes a test that has both.");
+    throw impossible(
+      "The options schedule and defect must be used together. `harness explore` writes a test that has both.",
+    );
   if (schedule) planOf(schedule, subject);
   if (origins.faults?.kind === "flag" || origins.faults?.kind === "code")
     throw impossible("--faults is for a simulation. For a lock, name the faults to skip with --skip-faults.");

@@ -21,7 +21,9 @@ const entrySchema = z.strictObject({
     .array(z.string().regex(/^[^+\s][^+]*(\+\s*[^+\s][^+]*)*$/, "write the name of a fault, or several as a + b"))
     .min(1)
     .optional()
-    .describe(`The faults under which the violation is accepted. "a + b" means both together. "${NO_FAULT}", or omitting the field, accepts it with or without any fault`),
+    .describe(
+      `The faults under which the violation is accepted. "a + b" means both together. "${NO_FAULT}", or omitting the field, accepts it with or without any fault`,
+    ),
   example: z.string().optional().describe("The message that the run reported, for information only"),
   reason: z.string().optional().describe("Why the finding is accepted. Shown in reports"),
 });

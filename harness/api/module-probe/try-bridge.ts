@@ -23,7 +23,9 @@ export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: 
     return refuse(`A ${extname(path)} lock has no option "${unknown}". It takes ${OPTIONS.join(", ")}`);
   // The connections of another language cannot be redirected. So a lock with an address of its own must not even start.
   if (language && !/REDIS_(URL|PORT)/.test(readTextFile(path)))
-    return refuse(`${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, say so in a comment`);
+    return refuse(
+      `${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, say so in a comment`,
+    );
 
   let onConnection = (): void => {};
   const connected = new Promise<true>((resolve) => {

@@ -73,7 +73,8 @@ export async function makeReplay(
   const output = await outputRequest(options, context);
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
   checkTestFile(emitTest);
-  if (values.real && values.virtual) throw impossible("--real and --virtual are mutually exclusive: use only one of them.");
+  if (values.real && values.virtual)
+    throw impossible("--real and --virtual are mutually exclusive: use only one of them.");
   const { kind, path } = findStored(named, cwd);
   if (values.real && kind !== "simulation" && !defectOf(path)) {
     throw impossible(
@@ -92,9 +93,7 @@ export async function makeReplay(
     throw impossible("--inspect and --break need virtual time, which stops at a breakpoint: remove --real.");
   const redisBin = pathOf(values.redisBin, origins.redisBin, context);
   if (values.network === "private" && kind !== "simulation" && kind !== "app plan")
-    throw impossible(
-      `--network private is for a service or a simulation, and ${named ?? path} is neither. Remove it.`,
-    );
+    throw impossible(`--network private is for a service or a simulation, and ${named ?? path} is neither. Remove it.`);
   switch (kind) {
     case "simulation":
       if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: remove --redis.");
@@ -194,7 +193,8 @@ async function lockPlanReplay(
       const recorded = await recordLockRun(request, io);
       const remarks: string[] = [];
       if (defect && recorded.result.status !== "interrupted") remarks.push(outcomeOf(defect, recorded.result, plan));
-      if (defect?.inherent) remarks.push("No lock with a TTL can prevent this, so `harness explore` does not count it as a defect.");
+      if (defect?.inherent)
+        remarks.push("No lock with a TTL can prevent this, so `harness explore` does not count it as a defect.");
       return { ...recorded, remarks };
     },
   };

@@ -253,7 +253,9 @@ export function reasonOf(
     return `"${violated.name}" is violated${where}.`;
   }
   if (open)
-    return mode === "real" ? "The violation did not happen on real processes and a real Redis." : `"${open.name}" was not tested.`;
+    return mode === "real"
+      ? "The violation did not happen on real processes and a real Redis."
+      : `"${open.name}" was not tested.`;
   if (properties.some(isKnownViolation)) return explainKnownOnly({ properties });
   return mode === "search"
     ? `All checks passed in ${plural(schedules, "schedule")}${limits.length > 0 ? ", apart from the failures listed as not guaranteed" : ""}.`

@@ -13,13 +13,18 @@ export const command = defineCommand({
   name: "accept",
   positionals: [runFolderArgument],
   options: {
-    known: { ...knownOptions.known, whenAbsent: `the file that the run used, or ${KNOWN_FILE}`, summary: "The known-findings file to update" },
+    known: {
+      ...knownOptions.known,
+      whenAbsent: `the file that the run used, or ${KNOWN_FILE}`,
+      summary: "The known-findings file to update",
+    },
     reason: option({ group, type: text("TEXT"), summary: "Why the findings are accepted" }),
     time: option({
       group,
       type: duration(),
       whenAbsent: "twice the run's search time",
-      summary: "For a simulation and app --virtual: CPU time to search for further findings that the first one may hide",
+      summary:
+        "For a simulation and app --virtual: CPU time to search for further findings that the first one may hide",
     }),
     out,
     config,
@@ -31,7 +36,8 @@ export const command = defineCommand({
   ],
   async run({ options: { values, origins }, positionals: [named], file }, io) {
     const context = { cwd: io.cwd, file };
-    if (values.known === "none") throw impossible("--known none gives no file to update. Pass a file name, or remove the option.");
+    if (values.known === "none")
+      throw impossible("--known none gives no file to update. Pass a file name, or remove the option.");
     const request = {
       folder: findRunFolder(named, { cwd: io.cwd, out: pathOf(values.out, origins.out, context) }),
       path: pathOf(values.known, origins.known, context),

@@ -22,7 +22,8 @@ export const command = defineCommand({
       group,
       type: redisUrl,
       default: "redis://127.0.0.1:6379",
-      summary: "The Redis server that has the work queue. Use the same URL as in --agents of harness converge or explore",
+      summary:
+        "The Redis server that has the work queue. Use the same URL as in --agents of harness converge or explore",
     }),
     agentQueue: agentOptions.agentQueue,
     name: option({ group, type: word, whenAbsent: "host name and process", summary: "Name of the agent in results" }),

@@ -59,8 +59,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "agent",
-    summary:
-      "Runs shards of converge runs and simulations from a shared queue, on any number of machines",
+    summary: "Runs shards of converge runs and simulations from a shared queue, on any number of machines",
     group: "Run",
     load: () => loaded(import("./agent.ts")),
   },

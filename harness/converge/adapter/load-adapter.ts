@@ -245,7 +245,9 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
       if (typeof verdict === "string") problems.push(verdict);
     }
     if (parsed.data.server && parsed.data.encodings.some(({ kind }) => kind === "operations")) {
-      problems.push('encodings: the kind "operations" is broadcast to all replicas, but a client sends only to its server');
+      problems.push(
+        'encodings: the kind "operations" is broadcast to all replicas, but a client sends only to its server',
+      );
     }
     if (parsed.data.writesLate && !parsed.data.server)
       problems.push("writesLate: requires a server, so add server: true");

@@ -108,7 +108,10 @@ function findSyncProblem(definition: ReplicasDefinition): Problem | undefined {
     if (definition[member] && !definition[partner]) return [member, `\`${member}\` needs \`${partner}\` beside it.`];
   }
   if (definition.network?.repeatsRequests && !definition.server)
-    return ["repeatsRequests", "`repeatsRequests` needs a `server`. Messages from `send` are duplicated even without this option."];
+    return [
+      "repeatsRequests",
+      "`repeatsRequests` needs a `server`. Messages from `send` are duplicated even without this option.",
+    ];
   // `server` and `receive` can be combined, because a server may push messages to its clients.
   const own = definition.server ? "server" : "receive";
   const [way, other] = (["yjs", "automerge", "loro", "state", own] as const).filter((member) => definition[member]);

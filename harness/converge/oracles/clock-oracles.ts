@@ -96,8 +96,7 @@ const hlcDrift: ClockOracle = {
   name: "HLC-DRIFT",
   title: "its clock drift guard failed",
   tier: "step",
-  summary:
-    "A replica accepted a timestamp beyond the allowed clock drift, or refused one within it",
+  summary: "A replica accepted a timestamp beyond the allowed clock drift, or refused one within it",
   judge({ act, remote, before, wallMs, maxDriftMs, refusal }) {
     if (act !== "receive" || remote === undefined) return undefined;
     const ahead = remote.l - wallMs;

@@ -89,7 +89,8 @@ const lostAfterClockStep: Rule = ({ oracle, steps, failedAt }, needed) => {
   );
 };
 
-const TAKE_SAVED_STAMP = "Restore the saved timestamp unchanged. A drift guard is for the timestamps of other replicas.";
+const TAKE_SAVED_STAMP =
+  "Restore the saved timestamp unchanged. A drift guard is for the timestamps of other replicas.";
 
 const changedByRestart: Rule = ({ oracle, steps, failedAt }, needed) => {
   const restarts = [steps[failedAt], ...needed].some((step) => step?.kind === "restart");

@@ -272,8 +272,7 @@ const noQuiescence: EndOracle = {
   name: "NO-QUIESCENCE",
   title: "synced replicas differ, or never stop changing",
   tier: "end",
-  summary:
-    "Two replicas have the same version but different values, or repeating a sync still changes a replica",
+  summary: "Two replicas have the same version but different values, or repeating a sync still changes a replica",
   judge: (facts) => (facts.moment === "after the second round" ? changedAgain(facts) : differentInSync(facts)),
 };
 

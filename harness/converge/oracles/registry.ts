@@ -46,7 +46,8 @@ const RUNNER_ORACLES: readonly Oracle[] = [
     name: "ORDER",
     title: "a list item is at the wrong position",
     tier: "step",
-    summary: "A list item is not where it was inserted, or the order of two items differs over time or between replicas",
+    summary:
+      "A list item is not where it was inserted, or the order of two items differs over time or between replicas",
   },
   {
     name: "INTERLEAVED",

@@ -82,8 +82,7 @@ const resurrected: ValueOracle = {
   name: "RESURRECTED",
   title: "it shows what was removed or never added",
   tier: "step",
-  summary:
-    "An element is present although it was never added, or the replica has received its removal",
+  summary: "An element is present although it was never added, or the replica has received its removal",
   explains({ type, shown, expected, known }) {
     if (type === "set") return shown === true;
     if (type === "list") {

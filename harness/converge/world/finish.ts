@@ -498,6 +498,8 @@ function* requireDelivered(world: World): Task<void> {
   const isRefused = canArrive(world, message);
   // Deliver the message again, to get the code of the refusal.
   if (isRefused) yield* wait(merge(world, region, message));
-  const actual = isRefused ? `${region.id} refuses it: ${world.action.refusal}` : "it waits for a message that is never sent";
+  const actual = isRefused
+    ? `${region.id} refuses it: ${world.action.refusal}`
+    : "it waits for a message that is never sent";
   world.fail("REFUSED", region.index, expected, actual);
 }

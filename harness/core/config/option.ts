@@ -203,7 +203,7 @@ export function oneOf<const Choice extends string>(...choices: readonly Choice[]
     choices,
     parse(text) {
       const chosen = choices.find((choice) => choice === text.trim());
-      if (chosen === undefined) throw new UnitError(`"${text}" is no choice.${didYouMean(text, choices)}`);
+      if (chosen === undefined) throw new UnitError(`"${text}" is not a valid choice.${didYouMean(text, choices)}`);
       return chosen;
     },
   };

@@ -54,8 +54,10 @@ export function parseDurationMs(text: string, options: { signed?: boolean } = {}
 
 function readDurationMs(text: string, { signed = false }: { signed?: boolean } = {}): number {
   const [, sign = "", number = "", unit = ""] = quantity.exec(text.trim()) ?? [];
-  if (number === "") throw new UnitError(`"${text}" is not a valid duration; use a value such as ${signed ? "+60s" : "15s"}.`);
-  if (sign !== "" && !signed) throw new UnitError(`"${text}": this duration cannot have a sign; write ${number}${unit}.`);
+  if (number === "")
+    throw new UnitError(`"${text}" is not a valid duration; use a value such as ${signed ? "+60s" : "15s"}.`);
+  if (sign !== "" && !signed)
+    throw new UnitError(`"${text}": this duration cannot have a sign; write ${number}${unit}.`);
   if (unit === "" && Number(number) !== 0) {
     throw new UnitError(`"${text}" has no unit; write ${sign}${number}s or ${sign}${number}ms.`);
   }
@@ -159,7 +161,7 @@ export function parseProbability(text: string): number {
 
 export function parseNumber(text: string): number {
   const value = text.trim() === "" ? Number.NaN : Number(text);
-  if (!Number.isFinite(value)) throw new UnitError(`"${text}" is no number.`);
+  if (!Number.isFinite(value)) throw new UnitError(`"${text}" is not a number.`);
   return value;
 }
 

@@ -227,7 +227,8 @@ export function readSide(token: Token, counts: TargetCounts): string[] {
   return token.text.split("+").flatMap((written) => {
     const end = readEndpoint(written.trim(), token, ["client:1", "node:1"]);
     refuseMissing(end, token, counts);
-    if (end.index === "any") throw planError(token, "a side of a partition cannot be random: write client:1 or client:all.");
+    if (end.index === "any")
+      throw planError(token, "a side of a partition cannot be random: write client:1 or client:all.");
     return namesOf(end, counts);
   });
 }
@@ -292,7 +293,7 @@ function readEndpoint(written: string, token: Token, examples: readonly string[]
   const kinds = ["node", "worker", "client", "sentinel"];
   if (!kinds.includes(kind)) {
     const hint = kind === "" ? ` Write ${examples.join(" or ")}.` : didYouMean(kind, kinds);
-    throw planError(token, `"${written}" is no target.${hint}`);
+    throw planError(token, `"${written}" is not a valid target.${hint}`);
   }
   if (index === "") {
     throw planError(token, `"${written}" is an incomplete target; write ${kind}:1, ${kind}:any or ${kind}:all.`);
@@ -373,7 +374,7 @@ export function readParameter(parameter: FaultParameter, text: string): number |
   if (parameter.type === "enum") {
     const values = parameter.values ?? [];
     if (values.includes(text)) return text;
-    throw new UnitError(`"${text}" is no choice.${didYouMean(text, values)}`);
+    throw new UnitError(`"${text}" is not a valid choice.${didYouMean(text, values)}`);
   }
   const value = readNumber(parameter.type, text);
   const { min = Number.NEGATIVE_INFINITY, max = Number.POSITIVE_INFINITY } = parameter;

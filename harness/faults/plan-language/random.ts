@@ -51,7 +51,11 @@ function namedFaults(token: Token, faults: readonly FaultDescription[]): FaultDe
     offset += written.length + 1;
     const name = tokenAt(token.source, start, start + written.trim().length, written.trim());
     const fault = findFault(name, faults);
-    if (!isDrawable(fault)) throw planError(name, `the parameters of ${fault.name} cannot be chosen at random; specify this fault explicitly.`);
+    if (!isDrawable(fault))
+      throw planError(
+        name,
+        `the parameters of ${fault.name} cannot be chosen at random; specify this fault explicitly.`,
+      );
     return fault;
   });
 }

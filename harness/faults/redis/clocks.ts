@@ -13,7 +13,11 @@ export const redisClock = redisFault({
   topologies: WITHOUT_CLUSTER,
   summary: "The server's wall clock jumps: every existing key expires earlier, or later, by the same amount",
   parameters: {
-    step: { type: "signed-duration", summary: "Size of the clock jump: +10s expires every key with up to 10 s left", required: true },
+    step: {
+      type: "signed-duration",
+      summary: "Size of the clock jump: +10s expires every key with up to 10 s left",
+      required: true,
+    },
   },
   lasts: false,
   needsOwnServer: "unless allowed",
@@ -34,7 +38,8 @@ export const redisClock = redisFault({
 export const redisFaketime = redisFault({
   name: "redis-faketime",
   aliases: ["faketime"],
-  summary: "The server's whole wall clock is wrong, or runs fast or slow (libfaketime); TIME and stream ids are affected too",
+  summary:
+    "The server's whole wall clock is wrong, or runs fast or slow (libfaketime); TIME and stream ids are affected too",
   parameters: {
     offset: { type: "signed-duration", summary: "Difference from true time while the fault lasts", default: "0s" },
     speed: { type: "number", summary: "Clock speed, in seconds per real second", default: "1", min: 0.001, max: 1000 },

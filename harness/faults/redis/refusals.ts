@@ -188,7 +188,12 @@ export const redisMaxclients = redisFault({
   aliases: ["maxclients"],
   summary: "The server has reached its limit of connections: new ones get an error",
   parameters: {
-    clients: { type: "integer", summary: "Maximum number of connections; existing connections stay open", default: "1", min: 1 },
+    clients: {
+      type: "integer",
+      summary: "Maximum number of connections; existing connections stay open",
+      default: "1",
+      min: 1,
+    },
   },
   lasts: true,
   needsOwnServer: "unless allowed",

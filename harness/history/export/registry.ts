@@ -102,7 +102,8 @@ const text = (value: string | undefined): string => (value === undefined ? "nil"
 
 export const binary: ExportFormat = {
   name: "binary",
-  summary: "A compact binary format, a tenth of the size; harness check and harness export read it if history.ndjson is missing",
+  summary:
+    "A compact binary format, a tenth of the size; harness check and harness export read it if history.ndjson is missing",
   file: "history.hfb",
   write: encodeHistory,
 };

@@ -39,7 +39,7 @@ export function parseCall(text: string): Call {
   try {
     steps = readSteps(text);
   } catch (error) {
-    refuse(`it is no JavaScript (${messageOf(error)})`);
+    refuse(`it is not valid JavaScript (${messageOf(error)})`);
   }
   if (steps.length > 2) refuse("it has more than two steps");
   if (steps.length === 0 || !steps.every(({ code }) => code.includes("("))) refuse("it lacks the arguments");
@@ -97,7 +97,9 @@ function findExports({ references }: Call, module: Exports, file: string): Expor
     }
     const target = members.reduce<unknown>((owner, member) => (owner as Exports | undefined)?.[member], value);
     if (isCalled && typeof target !== "function")
-      throw new Error(`\`${path.join(".")}\` of ${file} is not a function. Name a function or a method that it exports`);
+      throw new Error(
+        `\`${path.join(".")}\` of ${file} is not a function. Name a function or a method that it exports`,
+      );
     const isMethod = members.length === 0 && typeof value === "function" && value === inner[name];
     found[name] = isMethod ? value.bind(inner) : value;
   }

@@ -178,7 +178,10 @@ export function lostJobs(round: LockRound): Case[] {
         [invoke ?? end, `${job} goes into the queue`],
         [threw, "the job throws"],
         [last?.deliver, `its last delivery, to ${last && worker(last)}`],
-        [ack ?? last?.last, ack ? "the job is acknowledged, and will not be redelivered" : "the job's last recorded event"],
+        [
+          ack ?? last?.last,
+          ack ? "the job is acknowledged, and will not be redelivered" : "the job's last recorded event",
+        ],
         [ended, "the round ends before the job takes effect"],
       ],
     };

@@ -212,7 +212,9 @@ function diagnose(
     const isBefore = round.timeOf(read) < entry.startNs;
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
     const fix = `Compare the token and ${act} the key in one step: a Lua script, or a command with IFEQ.`;
-    return isBefore ? proven(`${cause} Another holder took the key between the two commands.`, fix) : likely(cause, fix);
+    return isBefore
+      ? proven(`${cause} Another holder took the key between the two commands.`, fix)
+      : likely(cause, fix);
   }
   if (!change.isChecked) {
     const fix =

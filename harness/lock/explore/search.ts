@@ -219,7 +219,8 @@ class Search {
     const { skipFaults = [], ownTimes } = this.options;
     if (ownTimes) leftOut.push(...listUnawaited(ownTimes));
     leftOut.push(...this.timers.listUnfollowed());
-    if (this.unplayed > 0) leftOut.push(`${count(this.unplayed, "aimed schedule")} whose faults are mutually exclusive`);
+    if (this.unplayed > 0)
+      leftOut.push(`${count(this.unplayed, "aimed schedule")} whose faults are mutually exclusive`);
     return {
       tried,
       defects: defects.all,

@@ -165,7 +165,7 @@ function statusOf({
 function whyNoVerdict(cells: readonly MatrixCell[]): string | undefined {
   if (cells.some(({ verdict }) => verdict !== "unknown" && verdict !== "not-applicable")) return undefined;
   const example = cells.find(({ verdict }) => verdict === "unknown") ?? cells[0];
-  if (!example) return "No matrix case applies to the selected locks.";
+  if (!example) return "There were no matrix cells to run.";
   const what = example.verdict === "unknown" ? "No cell reached a verdict" : "No case applies";
   return `${what}, such as ${example.lock} in ${example.scenario}: ${example.reason}`;
 }

@@ -36,7 +36,9 @@ export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord)
         ...outcome,
       };
     case "passed": {
-      const notes = noticed.map((one) => ` ${one.kind === "limit" ? "Not guaranteed" : "Warning"}: ${classOf(one)?.title}.`);
+      const notes = noticed.map(
+        (one) => ` ${one.kind === "limit" ? "Not guaranteed" : "Warning"}: ${classOf(one)?.title}.`,
+      );
       return {
         verdict: "held",
         reason: `The planned situation occurred, and no property was violated.${notes.join("")}`,

@@ -41,7 +41,7 @@ export function parseRecordedMs(contents: string): number[] {
         .map((line) => (/^\d+(\.\d+)?$/.test(line) ? Number(line) : parseDurationMs(line)));
   if (values.length === 0) throw new UnitError("it contains no job times.");
   const bad = values.find((value) => !(value >= 0));
-  if (bad !== undefined) throw new UnitError(`${bad} is no job time.`);
+  if (bad !== undefined) throw new UnitError(`${bad} is not a valid job time.`);
   const long = values.find((value) => value > MAX_DURATION_MS);
   if (long !== undefined) {
     throw new UnitError(
@@ -64,8 +64,10 @@ function lognormal(text: string, inner: string): WrittenJobTime {
   const p99Ms = given.get("p99");
   if (p50Ms === undefined || p99Ms === undefined) throw new UnitError(`"${text}": lognormal needs p50= and p99=.`);
   const maxMs = given.get("max") ?? 2 * p99Ms;
-  if (!(p50Ms > 0 && p99Ms > p50Ms)) throw new UnitError(`"${text}": p99 must be greater than p50, and p50 greater than 0.`);
-  if (maxMs < p50Ms) throw new UnitError(`"${text}": max would cap more than half of the jobs; it must be at least p50.`);
+  if (!(p50Ms > 0 && p99Ms > p50Ms))
+    throw new UnitError(`"${text}": p99 must be greater than p50, and p50 greater than 0.`);
+  if (maxMs < p50Ms)
+    throw new UnitError(`"${text}": max would cap more than half of the jobs; it must be at least p50.`);
   return { kind: "lognormal", p50Ms, p99Ms, maxMs };
 }
 

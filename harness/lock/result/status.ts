@@ -48,8 +48,7 @@ export function conclude(input: Concluding): { properties: Property[]; status: S
   const reasons = {
     failed: () => listed(failures) || messagesOf("violated"),
     unknown: () =>
-      messagesOf("not tested") ||
-      sentence(input.doubts[0]?.message ?? "Only baselines ran, so no lock was tested"),
+      messagesOf("not tested") || sentence(input.doubts[0]?.message ?? "Only baselines ran, so no lock was tested"),
     passed: () => passedReason(input),
   };
   return { properties, status, statusReason: reasons[status]() };
@@ -74,7 +73,8 @@ export function whyWithoutPower({
   if (!power) return NO_CONTROL;
   if (power.enough) return undefined;
   // The advice rests on the planned duration, which an interrupted run did not have.
-  if (interrupted !== undefined) return "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.";
+  if (interrupted !== undefined)
+    return "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.";
   return powerReason(power, plan);
 }
 

@@ -242,7 +242,10 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
     /WRONGPASS|invalid password/i,
     `Its client sends different credentials. Pass on \`username\` and \`password\` of the node, ${AS_IOREDIS_DOES}.`,
   ],
-  [/NOPERM/, "Allow the user of --redis to run this command on keys with the prefix (ACL SETUSER), or name another user."],
+  [
+    /NOPERM/,
+    "Allow the user of --redis to run this command on keys with the prefix (ACL SETUSER), or name another user.",
+  ],
   [
     /certificate|wrong version number|EPROTO|ERR_SSL|ERR_TLS|ECONNREFUSED|ENOTFOUND|EHOSTUNREACH|ECONNRESET|max retries per request|Connection is closed/i,
     `Its client does not reach the server. Pass on \`host\`, \`port\` and \`tls\` of the node, ${AS_IOREDIS_DOES}.`,

@@ -96,9 +96,12 @@ function refuseRepeated(addresses: readonly NodeAddress[]): void {
   const repeated = places.findIndex((place, index) => places.indexOf(place) !== index);
   if (repeated < 0) return;
   const address = printableAddress(addresses[repeated] as NodeAddress);
-  throw new UsageError(`--redis names the server of ${address} twice: the nodes of a lock must be independent servers.`, {
-    code: "REPEATED_REDIS_URL",
-  });
+  throw new UsageError(
+    `--redis names the server of ${address} twice: the nodes of a lock must be independent servers.`,
+    {
+      code: "REPEATED_REDIS_URL",
+    },
+  );
 }
 
 /** Logs in and checks whether the server can be used. Gives its version, or UNKNOWN_VERSION if INFO is not allowed. */

@@ -129,9 +129,7 @@ function lastOfLog(log: string): string {
         .slice(0, MAX_LOG_LINE_LENGTH),
     )
     .filter((line) => line !== "");
-  return lines.length === 0
-    ? ""
-    : ` Its last output: ${lines.map((line) => line.replace(/\.?$/, ".")).join(" ")}`;
+  return lines.length === 0 ? "" : ` Its last output: ${lines.map((line) => line.replace(/\.?$/, ".")).join(" ")}`;
 }
 
 export function unplannedEnd(

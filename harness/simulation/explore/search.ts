@@ -241,7 +241,10 @@ class Search {
     if (!strategy.isFirstPassOver) this.leftOut.push(describeTooFew(schedules, strategy.covered));
     // One shard may have no fault in its share.
     if (names.length > 0 && !options.shard && tally.schedulesByFaults.length === 1)
-      tally.markUntested(FIRST_PASS, `No fault was injected. Trying each fault once needs --schedules ${schedules + left}.`);
+      tally.markUntested(
+        FIRST_PASS,
+        `No fault was injected. Trying each fault once needs --schedules ${schedules + left}.`,
+      );
   }
 
   /** Hands a simulation that plays scenarios over to their search. Whether its runs repeat is still asked here. */

@@ -101,7 +101,10 @@ export function filesOfStage(descriptor: number): FileCalls {
   return (name, args, real) => {
     if (isAboutRealDescriptor(name, args)) return callInOverlay(name, args, real);
     if (name === "opendir" || (name === "cp" && Object(args[2]).filter))
-      return refuseCall(name === "cp" ? "fs.cp with a filter" : "fs.opendirSync", "It is supported only in virtual time.");
+      return refuseCall(
+        name === "cp" ? "fs.cp with a filter" : "fs.opendirSync",
+        "It is supported only in virtual time.",
+      );
     const { onDisk, value, filled, error } = ask([name, args.map(toPlain)]);
     if (error) throw Object.assign(new Error(), error);
     if (onDisk) return real(...onDisk);

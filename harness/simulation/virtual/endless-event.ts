@@ -129,9 +129,7 @@ export class EventWatchdog {
     this.longest.cpuMs = Math.max(this.longest.cpuMs, cpuMs);
     if (cpuMs <= this.most.cpuMs) return;
     event.stacks = [takeStack()];
-    this.end(
-      "blocks the event loop: it computes for seconds, and more than ten times as long as without faults.",
-    );
+    this.end("blocks the event loop: it computes for seconds, and more than ten times as long as without faults.");
   }
 
   private presentEvent(): WatchedEvent {

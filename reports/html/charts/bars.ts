@@ -18,7 +18,7 @@ export function duplicateBars(all: readonly DuplicateBar[]): Markup {
     note: all.some(({ range }) => range) ? "Line: from the lowest round to the highest." : undefined,
     bars: all.map(({ jobs, ...bar }) => ({ ...bar, value: shareOfDuplicates(jobs), text: describeDuplicates(jobs) })),
     leastEnd: 0.04,
-    formatTick: (share) => `${formatNumber(100 * share, 1)} %`,
+    formatTick: (share) => `${formatNumber(100 * share, 1)}%`,
   });
 }
 
@@ -112,8 +112,8 @@ export function benchmarkDots(benchmarks: readonly Benchmark[]): Markup {
     .slice(0, maxRows);
   if (first === undefined || alike.length < 2) return html``;
   return dotsWithRanges({
-    title: `P50 in ${name(first.unit)}, ${first.better} is better`,
-    label: `P50 of ${name(first.group)}`,
+    title: `p50 in ${name(first.unit)}, ${first.better} is better`,
+    label: `p50 of ${name(first.group)}`,
     note: "Dot: the median of all rounds. Line: from the lowest round to the highest.",
     format: (value) => formatFigure(value, first.unit),
     formatTick: (value) => (value === 0 ? `0 ${name(first.unit, 20)}` : formatNumber(value, 3)),

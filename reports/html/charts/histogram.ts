@@ -66,7 +66,7 @@ function draw(size: Size, label: string, series: readonly HistogramSeries[], { e
   // The scale runs from `bottom` to `top`. Here it lies on its side.
   const x = latencyScale(edgesMs, { ...plot, bottom: plot.left, top: plot.right });
   const percent = countScale(100 * Math.max(...shares.flat()), plot, 3);
-  const y = { ...percent, ticks: percent.ticks.map(({ value }) => ({ value, label: `${value} %` })) };
+  const y = { ...percent, ticks: percent.ticks.map(({ value }) => ({ value, label: `${value}%` })) };
   const xs = edgesMs.map(x.at);
   const outlines = shares.map((own, index) => {
     const steps = own.map((share, bin) => `V${y.at(100 * share).toFixed(1)}H${xs[bin + 1]!.toFixed(1)}`).join("");

@@ -218,7 +218,7 @@ function tableOf(arms: readonly TimedArm[], binned: readonly Binned[], time: Run
   const heads = arms.flatMap(({ arm, label }) => [
     `${label}: done`,
     "twice",
-    ...(arm.role === "lock" ? ["acquire P50", "slowest"] : []),
+    ...(arm.role === "lock" ? ["acquire p50", "slowest"] : []),
   ]);
   const rows = (binned[0]?.points ?? []).map(({ round, atMs }) => ({
     ms: time.at(round, atMs),

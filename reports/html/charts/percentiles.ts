@@ -14,7 +14,7 @@ interface SpectrumSeries {
 }
 
 const shares = [0, 0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999, 0.999999];
-const shareNames = ["0", "50 %", "90 %", "99 %", "99.9 %", "99.99 %", "99.999 %", "99.9999 %"];
+const shareNames = ["0", "50%", "90%", "99%", "99.9%", "99.99%", "99.999%", "99.9999%"];
 
 /** Latency by percentile on the axis of HdrHistogram, where each step to the right is ten times rarer; arms overlaid. */
 export function percentileSpectrum(
@@ -70,10 +70,10 @@ function rowsOf(series: readonly SpectrumSeries[]): string[][] {
     ...series.map(({ latency }) => text(latency)),
   ];
   return [
-    row("P50", (latency) => formatPercentile(latency, "p50Ms")),
-    row("P90", (latency) => formatPercentile(latency, "p90Ms")),
-    row("P99", (latency) => formatPercentile(latency, "p99Ms")),
-    row("P99.9", (latency) => formatPercentile(latency, "p999Ms")),
+    row("p50", (latency) => formatPercentile(latency, "p50Ms")),
+    row("p90", (latency) => formatPercentile(latency, "p90Ms")),
+    row("p99", (latency) => formatPercentile(latency, "p99Ms")),
+    row("p99.9", (latency) => formatPercentile(latency, "p999Ms")),
     row("Maximum", ({ maxMs }) => formatMs(maxMs)),
     ["Samples", ...series.map(({ latency }) => latency.count.toLocaleString("en-US"))],
   ];
@@ -81,7 +81,7 @@ function rowsOf(series: readonly SpectrumSeries[]): string[][] {
 
 function summary(series: readonly SpectrumSeries[]): string {
   return series
-    .map(({ label, latency }) => `${label} P50 ${formatMs(latency.p50Ms)}, P99 ${formatPercentile(latency, "p99Ms")}`)
+    .map(({ label, latency }) => `${label} p50 ${formatMs(latency.p50Ms)}, p99 ${formatPercentile(latency, "p99Ms")}`)
     .join("; ");
 }
 

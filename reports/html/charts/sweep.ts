@@ -110,7 +110,7 @@ function linearScale({ unit }: LoadFigure, highest: number, { top, bottom }: Plo
     .domain([0, Math.max(1, highest)])
     .nice(4)
     .range([bottom, top]);
-  const label = (value: number) => (unit === "share" ? `${formatNumber(100 * value)} %` : formatNumber(value, 2));
+  const label = (value: number) => (unit === "share" ? `${formatNumber(100 * value)}%` : formatNumber(value, 2));
   return { at: scale, ticks: scale.ticks(4).map((value) => ({ value, label: label(value) })) };
 }
 

@@ -11,7 +11,7 @@ describe("comparisons of a configuration with itself", () => {
     { weather: 0.3, noise: 0.05 },
     { weather: 0, noise: 0.1 },
   ])(
-    "in turns, with weather $weather and noise $noise, raise a false alarm in fewer than 5 % of families",
+    "in turns, with weather $weather and noise $noise, raise a false alarm in fewer than 5% of families",
     (machine) => {
       const rate = alarms(1000, (random) => family({ random, ...machine }, 12, "turns"), bare);
       // 5 % and three standard errors of 1,000 families.
@@ -32,7 +32,7 @@ describe("a change that is there", () => {
   const power = (change: number, noise: number, rounds = 12) =>
     alarms(300, (random) => family({ random, weather: 0.1, noise }, rounds, "turns", change), bare);
 
-  it("of 10 % in noise of 3 % is found nearly always", () => {
+  it("of 10% in noise of 3% is found nearly always", () => {
     expect(power(0.1, 0.03)).toBeGreaterThan(0.97);
   });
 
@@ -71,7 +71,7 @@ function normalShare(z: number): number {
   return z > 0 ? 1 - tail : tail;
 }
 
-it("equal sides regress in both batches, and so fail, in less than 1 % of comparisons", () => {
+it("equal sides regress in both batches, and so fail, in less than 1% of comparisons", () => {
   const machine = { random: randomLcg(0.7), weather: 0.1, noise: 0.1 };
   const regressed = () =>
     judgeMetrics(family(machine, 11, "turns"), { paired: true })

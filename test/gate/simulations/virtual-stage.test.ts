@@ -168,7 +168,7 @@ describe("a file as a process", () => {
     ["a.ts", 'import "absent"', /Install it, or add the file if tsconfig\.json maps this import to one/],
     ["a.cjs", 'require("half/gone")', /half is installed, but lacks that file/],
     ["a.cjs", 'require("half")', /Run the step that builds or generates/],
-    ["a.ts", "function logged(method, context: ClassMethodDecoratorContext) {}", /standard (TC39) decorator/],
+    ["a.ts", "function logged(method, context: ClassMethodDecoratorContext) {}", /standard \(TC39\) decorator/],
   ])("%s with %s is refused with the next step", async (file, text, message) => {
     const files = { "node_modules/half/package.json": "{}", "node_modules/half/index.js": 'require(".made/client")' };
     await expect(printedBy(file, text, { files })).rejects.toThrow(message);
@@ -917,9 +917,7 @@ describe("a budget of events", () => {
     });
     expect(violation).toMatchObject({
       property: "no busy loop",
-      message: expect.stringMatching(
-        /^a-1 is in a busy loop.*\nIt sent GET job:\* \d+ times\..*at poll \(.*a\.mjs:2/s,
-      ),
+      message: expect.stringMatching(/^a-1 is in a busy loop.*\nIt sent GET job:\* \d+ times\..*at poll \(.*a\.mjs:2/s),
       place: expect.stringMatching(/a\.mjs:2$/),
     });
   });

@@ -25,7 +25,7 @@ describe("an exhaustive search that is too large", () => {
     const { status, statusReason, crdts } = result;
     expect(status).toBe("unknown");
     expect(statusReason).toMatch(
-      /^The search of correct to depth 12 did not finish: [\d,]+ schedules of about \d\.\de\+1\d \(less than 0\.1 %\) ran, and the others are not covered\. Nothing failed\.$/,
+      /^The search of correct to depth 12 did not finish: [\d,]+ schedules of about \d\.\de\+1\d \(less than 0\.1%\) ran, and the others are not covered\. Nothing failed\.$/,
     );
     const { exhaustive, schedules } = crdts[0]!;
     expect(exhaustive).toMatchObject({ exhausted: false, schedules, estimatedSchedules: expect.any(Number) });
@@ -68,7 +68,7 @@ describe("a campaign with two limits", () => {
     expect(passed.crdts[0]).toMatchObject({ schedulesAsked: 1_000_000 });
     const failed = await run({ crdts: [ref("merge-by-sum")], schedules: 1_000_000, timeMs: 500 });
     expect(failed.statusReason).toMatch(/^merge-by-sum: .* that were requested/);
-    expect((await run({ crdts: [ref()], schedules: 20 })).statusReason).not.toContain("asked for");
+    expect((await run({ crdts: [ref()], schedules: 20 })).statusReason).not.toContain("requested");
   });
 });
 

@@ -196,7 +196,7 @@ describe("the API's refusals", () => {
     ["POST", "/proxies", "{", 400, "bad request body"],
     ["POST", "/proxies", '{"upstream":"x:1"}', 400, "missing required field: name"],
     ["POST", "/proxies", '{"name":"x"}', 400, "missing required field: upstream"],
-    ["POST", "/proxies", '{"name":"x","upstream":"nonsense"}', 400, "no address"],
+    ["POST", "/proxies", '{"name":"x","upstream":"nonsense"}', 400, "not a valid address"],
     ["POST", "/proxies", '{"name":"x","upstream":"a:1","listen":"0.0.0.0:0"}', 400, "not loopback"],
     ["POST", "/populate", '[{"name":"x"}]', 400, "upstream at proxy 1"],
     ["GET", "/nothing", undefined, 404, "page not found"],

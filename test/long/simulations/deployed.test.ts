@@ -79,5 +79,8 @@ test("a loop that waits for the clock is UNKNOWN, because it ends on real proces
 test("one long schedule ends with --time", async () => {
   const given = { after: 'await sim.sleep("3000d")', args: ["--time", "1s"] };
   const { status, properties } = await exploreProgram('setInterval(() => console.log("x".repeat(9_000)), 10);', given);
-  expect([status, properties[0].message]).toEqual(["unknown", expect.stringMatching(/One schedule used up the whole search time/)]);
+  expect([status, properties[0].message]).toEqual([
+    "unknown",
+    expect.stringMatching(/One schedule used up the whole search time/),
+  ]);
 });

@@ -99,7 +99,7 @@ assertHolds(result);`,
     expect(covered.kindsCovered).toBe(covered.kinds);
 
     const refusal = async (...folders) => (await harness(cwd, "merge", "artifacts/part-1", ...folders)).stderr;
-    expect(await refusal()).toContain("Part 2/2 is missing");
+    expect(await refusal()).toContain("Shard 2/2 is missing");
     await harness(cwd, "explore", "sims", "--shard", "2/2", "--seed", "2", "--schedules", "1", "--out", "other");
     expect(await refusal("other")).toContain('seed is "1" in the first and "2" in the second');
     rmSync(join(cwd, "artifacts"), { recursive: true });
@@ -175,7 +175,10 @@ assertHolds(result);`,
     expect([known.exitCode, known.result.known[0].outcome]).toEqual([0, "occurred"]);
 
     writeFileSync(join(there, GOOD), "// another version");
-    expect(await explore(GOOD)).toMatchObject({ exitCode: 69, stderr: expect.stringContaining("differs from the file") });
+    expect(await explore(GOOD)).toMatchObject({
+      exitCode: 69,
+      stderr: expect.stringContaining("differs from the file"),
+    });
     rmSync(join(there, GOOD));
     symlinkSync(join(cwd, GOOD), join(there, GOOD));
     expect(await explore(GOOD)).toMatchObject({ exitCode: 69, stderr: expect.stringContaining("is outside") });

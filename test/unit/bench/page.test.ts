@@ -5,7 +5,7 @@ import { readPage } from "../../documentation/page.ts";
 
 const names = ["start-up", "checks", "proxy"];
 const figure = (value, more) => ({
-  name: "P50",
+  name: "p50",
   measured: `${value} ms`,
   peer: "bare 1 ms",
   ratio: value,
@@ -17,15 +17,15 @@ const write = (page, name, figures, machine = "a laptop") =>
 
 test("writing one benchmark keeps the rows, methods and machines of the others", () => {
   const first = write(write("", "proxy", [figure(3)]), "start-up", [figure(1.5), figure(0.5)]);
-  expect(first).toContain("| proxy | P50: 3 ms | bare 1 ms | 3.00 |\n");
+  expect(first).toContain("| proxy | p50: 3 ms | bare 1 ms | 3.00 |\n");
   expect(first.match(/a laptop/g)).toHaveLength(1);
   const memory = { name: "memory", measured: "5 MB" };
   const second = write(write(first, "checks", [memory], "a server"), "proxy", [figure(1)]);
   expect(second.slice(second.indexOf("| start-up"))).toBe(`\
-| start-up | P50: 1.5 ms | bare 1 ms | 1.50 |
-| | P50: 0.5 ms | bare 1 ms | 0.50 |
+| start-up | p50: 1.5 ms | bare 1 ms | 1.50 |
+| | p50: 0.5 ms | bare 1 ms | 0.50 |
 | checks | memory: 5 MB | | |
-| proxy | P50: 1 ms | bare 1 ms | 1.00 |
+| proxy | p50: 1 ms | bare 1 ms | 1.00 |
 
 Machine, unless a method names another: a laptop.
 
@@ -39,14 +39,14 @@ Machine, unless a method names another: a laptop.
 });
 
 test("a detail does not stand on the page", () => {
-  expect(write("", "proxy", [figure(1), figure(3, { detail: true })]).match(/P50: \S+/g)).toEqual(["P50: 1"]);
+  expect(write("", "proxy", [figure(1), figure(3, { detail: true })]).match(/p50: \S+/g)).toEqual(["p50: 1"]);
 });
 
 test.for([
   [{ goal: { atMost: 2 } }, "| bare 1 ms | 4.00 |"],
   [{ goal: { atLeast: 2 } }, "| bare 1 ms | 0.25 |"],
   [{ goal: undefined, measured: "400/s", peer: "bare 100/s" }, "| bare 100/s | 0.25 |"],
-  [{ isPeerEarlierBuild: true }, "| P50: 4 ms | | |"],
+  [{ isPeerEarlierBuild: true }, "| p50: 4 ms | | |"],
 ])("the page shows costs, and no earlier builds: %j", ([more, cells]) => {
   expect(write("", "proxy", [figure(4, more)])).toContain(cells);
 });

@@ -44,18 +44,18 @@ describe("numbers for people", () => {
   });
 
   it.each([
-    [0.117, "11.7 %"],
-    [0, "0 %"],
-    [1, "100 %"],
-    [5.8e-7, "0.000058 %"],
-    [0.0096, "0.96 %"],
-    [0.000999, "0.1 %"],
+    [0.117, "11.7%"],
+    [0, "0%"],
+    [1, "100%"],
+    [5.8e-7, "0.000058%"],
+    [0.0096, "0.96%"],
+    [0.000999, "0.1%"],
   ])("a share of %s is %s", (share, text) => {
     expect(formatShare(share)).toBe(text);
   });
 
   it("signs changes and rounds a change too small to show to none", () => {
-    expect([-0.017, 0.25, 0.0001, -0.0001].map(formatChange)).toEqual(["−1.7 %", "+25.0 %", "±0.0 %", "±0.0 %"]);
+    expect([-0.017, 0.25, 0.0001, -0.0001].map(formatChange)).toEqual(["−1.7%", "+25.0%", "±0.0%", "±0.0%"]);
   });
 
   it("counts in words", () => {
@@ -117,7 +117,7 @@ describe("escapeMarkdown", () => {
   });
 
   it("leaves ordinary sentences readable", () => {
-    expect(escapeMarkdown("Held (4 ×): 11.7 % → 0, at 12:00.")).toBe("Held (4 ×): 11.7 % → 0, at 12:00.");
+    expect(escapeMarkdown("Held (4 ×): 11.7% → 0, at 12:00.")).toBe("Held (4 ×): 11.7% → 0, at 12:00.");
   });
 });
 

@@ -42,7 +42,8 @@ const homeRegionType: PureType<HomeRows> = {
 
 export const createAdapter = () => ({
   ...pureAdapter(homeRegionType),
-  writesWaitFor: "the home region: a write from another region costs a round trip, and fails while the home region is unreachable",
+  writesWaitFor:
+    "the home region: a write from another region costs a round trip, and fails while the home region is unreachable",
 });
 
 function joined<Value>(rows: HomeRows, part: (row: PlainRow) => SortedMap<Value>): SortedMap<Value> {

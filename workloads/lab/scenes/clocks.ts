@@ -25,9 +25,19 @@ export const clockStepsBack: Scene<Mug> = {
       "A timestamp by the wall clock would be 100000, and lose against Frankfurt's 120 that Cairo has seen and replaced. " +
         "The timestamp is (220000,2,cai): above everything that Cairo had seen when it wrote.",
     ),
-    send("cai", "The document is replicated to Frankfurt.", receive, "Cairo wrote last, and wins: cause before effect."),
+    send(
+      "cai",
+      "The document is replicated to Frankfurt.",
+      receive,
+      "Cairo wrote last, and wins: cause before effect.",
+    ),
     clockMoves("fra", 10_000, "Ten seconds pass in Frankfurt."),
-    at("fra", "Frankfurt sets the price to 130.", setPrice(130), "The wall clock is ahead again, so the counter resets to 0."),
+    at(
+      "fra",
+      "Frankfurt sets the price to 130.",
+      setPrice(130),
+      "The wall clock is ahead again, so the counter resets to 0.",
+    ),
     clockMoves("fra", -60_000, "Frankfurt's clock is corrected: it steps back by a minute."),
     at(
       "fra",

@@ -133,7 +133,12 @@ export const documents: Scene<Mug> = {
     linkBreaks(),
     at("fra", "Frankfurt sets the price to 120.", setPrice(120)),
     at("fra", "Frankfurt sells one mug.", changeStock(-1), "Frankfurt updates only its own entry in n."),
-    at("cai", "A little later, Cairo sells two mugs.", changeStock(-2), "Cairo also updates only its own entry, so there is no conflict."),
+    at(
+      "cai",
+      "A little later, Cairo sells two mugs.",
+      changeStock(-2),
+      "Cairo also updates only its own entry, so there is no conflict.",
+    ),
     at("cai", "Cairo adds the tag sale.", addTag("sale")),
     linkHeals(),
     cross(

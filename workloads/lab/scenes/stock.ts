@@ -126,9 +126,7 @@ const signUpAnywhere =
 export const uniqueEverywhere: Scene<Directory> = {
   id: "5c",
   title: "What cannot be merged: one e-mail address, two accounts",
-  setting: [
-    `An address may have one account. Each region checks whether ${ADDRESS} is free, and answers immediately.`,
-  ],
+  setting: [`An address may have one account. Each region checks whether ${ADDRESS} is free, and answers immediately.`],
   start: {
     fra: { wallMs: 220_000, state: emptyDirectory() },
     cai: { wallMs: 220_000, state: emptyDirectory() },

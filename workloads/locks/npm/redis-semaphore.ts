@@ -134,7 +134,8 @@ function createSemaphoreLock({ context, name, capabilities, makeMutex, refusal }
       holds.delete(token);
       if (!mutex) return { outcome: "not-owner" };
       // The library does not release a lock that it considers lost. So it is not known whether the key still exists.
-      if (!mutex.isAcquired) return { outcome: "unknown", error: new Error("the lock was considered lost, and was not released") };
+      if (!mutex.isAcquired)
+        return { outcome: "unknown", error: new Error("the lock was considered lost, and was not released") };
       const tape = nodes.log.tape();
       try {
         await tape.record(() => mutex.release());

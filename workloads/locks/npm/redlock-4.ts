@@ -16,7 +16,13 @@ type Redlock4 = new (
 };
 
 const changedDefaults: readonly ChangedDefault[] = [
-  { option: "retryCount", libraryDefault: RETRY_COUNT, used: 0, why: "each acquire makes a single attempt", unlessWaiting: true },
+  {
+    option: "retryCount",
+    libraryDefault: RETRY_COUNT,
+    used: 0,
+    why: "each acquire makes a single attempt",
+    unlessWaiting: true,
+  },
 ];
 
 /**

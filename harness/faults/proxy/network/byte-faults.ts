@@ -147,7 +147,8 @@ function partitionParameters(mode: "hold" | "lose"): Readonly<Record<string, Fau
     a: {
       type: "endpoints",
       needs: "b",
-      summary: "One side of the partition, as names joined by +: client:1+client:2+node:1. Without a and b the targets are cut off",
+      summary:
+        "One side of the partition, as names joined by +: client:1+client:2+node:1. Without a and b the targets are cut off",
     },
     b: { type: "endpoints", needs: "a", summary: "The other side" },
     way: {

@@ -112,7 +112,9 @@ export const delayReply = lateReplyFault({
 export const pauseBetween = lateReplyFault({
   name: "pause-between",
   summary: "The reply is held back after the command has been applied",
-  parameters: { pause: { type: "duration", summary: "How long the reply is delayed. Default: until the fault ends", min: 0 } },
+  parameters: {
+    pause: { type: "duration", summary: "How long the reply is delayed. Default: until the fault ends", min: 0 },
+  },
   longestDelayMs: pauseOf,
   delays: (parameters) => () => pauseOf(parameters),
 });
@@ -125,7 +127,9 @@ function pauseOf(parameters: FaultParameters): number {
 export const delayRequest = commandFault({
   name: "delay-request",
   summary: "A command reaches the node late; later commands on the connection wait too",
-  parameters: { delay: { type: "duration", summary: "How long the command is delayed. Default: until the fault ends", min: 0 } },
+  parameters: {
+    delay: { type: "duration", summary: "How long the command is delayed. Default: until the fault ends", min: 0 },
+  },
   pattern: "dots",
   effects: (parameters) => ifLong(numberParameter(parameters, "delay", untilOver), { link: "interrupted" }),
   prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberParameter(parameters, "delay", untilOver) }),

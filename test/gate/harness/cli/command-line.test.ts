@@ -91,7 +91,7 @@ test.each([
   [["locks", "--no-workers"], "There is no option --no-workers for harness try."],
   [["locks", "--workers"], "--workers needs a value."],
   [["locks", "--workers", "--quiet"], "--workers needs a value."],
-  [["locks", "more"], '"more": harness try takes WHAT.'],
+  [["locks", "more"], 'Unexpected argument "more": harness try takes WHAT.'],
   [["lokcs"], 'harness try does not know "lokcs". Did you mean "locks"?'],
   [[], "harness try needs WHAT: what to try, one of locks, faults."],
 ])("%j is refused", async (argv, message) => {

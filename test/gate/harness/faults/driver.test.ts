@@ -192,14 +192,14 @@ test("a server does not get the same fault twice at one time", async () => {
   driven.start(nowNs());
   for (const { id } of faults) driven.triggered({ faultId: id, event: "grant", atNs: 1, stopsHere: false });
   await driven.allOver();
-  expect(log.toSorted()).toEqual(["heal f1", "inject f1", "inject f2: the server already has an active test-fault already"]);
+  expect(log.toSorted()).toEqual(["heal f1", "inject f1", "inject f2: the server already has an active test-fault"]);
 });
 
 test("an event that never comes, a failed injection and a failed healing are all written down", async () => {
   const never = driver([planned({ trigger: { kind: "on", event: "extend", nth: 1, afterMs: 0 } })]);
   never.driven.start(nowNs());
   await never.driven.allOver();
-  expect(never.log).toEqual(["inject f1: it waits for extend number 1, never occurred"]);
+  expect(never.log).toEqual(["inject f1: its trigger, extend number 1, never occurred"]);
 
   const fault = planned({ trigger: { kind: "at", atMs: 1 }, forMs: 1 });
   const failing = driver([fault], { injectFails: new Error("no such process") });
@@ -442,7 +442,7 @@ describe("a fault that waits for a command", () => {
       await driven.injectInitial();
       driven.start(nowNs());
       await driven.allOver();
-      expect(log).toEqual(isControl ? [] : ["inject f1: it waits for SET NX number 2, never occurred"]);
+      expect(log).toEqual(isControl ? [] : ["inject f1: its trigger, SET NX number 2, never occurred"]);
       expect(ends).toEqual(["f1-watch1 ended"]);
     }
   });

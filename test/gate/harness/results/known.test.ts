@@ -72,7 +72,7 @@ test.each([
   const text = [stdout, ...Object.values(files)].join("");
   expect(text).toMatch(shown);
   expect(text).toContain("rare");
-  expect(text).not.toMatch(/Everything held|No job was done twice|::error|<failure/);
+  expect(text).not.toMatch(/All checks passed|No job was done twice|::error|<failure/);
   if (name === "html" || name === "junit") expect(text).not.toContain("<b>rare");
 });
 

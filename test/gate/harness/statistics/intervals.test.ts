@@ -62,7 +62,7 @@ test("the rate with none seen, one round, and no rounds", () => {
   expect(rateOverRounds([])).toEqual({ rate: 0, interval: [0, 1] });
 });
 
-describe("an interval of 95 % covers at least 93 %", () => {
+describe("an interval of 95% covers at least 93%", () => {
   const coverage = (truth: number, draw: () => readonly number[]) =>
     Array.from({ length: 2_000 }, draw).filter(([lower, upper]) => lower! <= truth && truth <= upper!).length / 2_000;
 

@@ -86,7 +86,7 @@ describe("pairs of rounds", () => {
     expect(p50.verdict).toBe("unchanged");
   });
 
-  it("never gate P99.9, the maximum, and percentiles of too few samples", () => {
+  it("never gate p99.9, the maximum, and percentiles of too few samples", () => {
     const gated = unchangedComparison()
       .metrics.filter((one) => one.gated)
       .map((one) => one.metric);
@@ -167,7 +167,7 @@ describe("rounds of 20 requests", () => {
   it("whose slowest requests became twice as slow are inconclusive, not unchanged, and show it in every report", () => {
     const result = compared(short(), slowTail(2));
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
-    expect(compareHeadline(result)).toMatch(/acquire p90 \+\d+(\.\d)? %.* may be noise/);
+    expect(compareHeadline(result)).toMatch(/acquire p90 \+\d+(\.\d)?%.* may be noise/);
     expect(metric(result, "acquire.p90")).toMatchObject({
       gated: false,
       looksWorse: true,
@@ -311,7 +311,7 @@ describe("correctness", () => {
     });
     const result = (findings: ConvergeResult["findings"]) => ({ ...failedConvergeResult(), config: {}, findings });
     const base = result([found("CAUSALITY", "fuzz")]);
-    const head = result([found("CAUSALITY", "an older write overrides"), found("LOST-UPDATE", "an update was lost")]);
+    const head = result([found("CAUSALITY", "an older write shows"), found("LOST-UPDATE", "an update was lost")]);
     const comparison = compared(base, head, { paired: false });
     expect(comparison.findings.map(({ check }) => check)).toEqual(["LOST-UPDATE"]);
     const shown = reported("terminal", { ...comparison, status: "failed" });
@@ -462,7 +462,7 @@ describe("two stored runs", () => {
     expect(compared({ ...base, replay: `${base.replay} --queue-on own` }, head, stored).comparable).toBe(false);
   });
 
-  it("of a real machine show the range of their rounds by that name, and no 95 %", () => {
+  it("of a real machine show the range of their rounds by that name, and no 95%", () => {
     const result = compared(run({}), run({ change: 0.5 }), stored);
     expect(result.status).toBe("passed");
     expect(reported("terminal", result, { width: 200 })).toContain("Change (range)");

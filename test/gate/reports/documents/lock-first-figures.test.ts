@@ -23,7 +23,7 @@ test("duplicates, a histogram and one throughput with its interval come first, w
   const rows = figures.rows.map((row) => row.map((cell) => cellText(cell).trim()));
   expect(rows[0]).toEqual([
     "Duplicate jobs",
-    expect.stringMatching(/^\d+ of \d+ \(.* %\)$/),
+    expect.stringMatching(/^\d+ of \d+ \(.*%\)$/),
     expect.stringMatching(/^0 of \d+$/),
   ]);
   expect(rows).toContainEqual([

@@ -75,7 +75,7 @@ describe("the changes of a comparison", () => {
       what: expect.stringMatching(/^acquire p50; also acquire p90, /),
       tone: "bad",
     });
-    expect(rows[0]?.limit).toMatch(/ %$/);
+    expect(rows[0]?.limit).toMatch(/\d%$/);
     expect(rows.filter(({ word }) => word === "Worse")).toHaveLength(1);
     expect(rows.at(-1)?.word).toBe("Same");
     expect(changeRows(brokenComparison())[0]).toMatchObject({ word: "New failure", limit: "none" });
@@ -94,7 +94,7 @@ describe("the changes of a comparison", () => {
       ...(metric.gated ? { verdict: "inconclusive" as const, lo: -0.1, hi: 0.1, threshold: 0.05 } : {}),
     }));
     // An interval that is twice too wide takes four times as many pairs.
-    expect(settleSentence({ ...comparison, metrics })).toBe("About 50 pairs (7 min) would detect a change of ±5.0 %.");
+    expect(settleSentence({ ...comparison, metrics })).toBe("About 50 pairs (7 min) would detect a change of ±5.0%.");
     expect(settleSentence(comparison)).toBeUndefined();
   });
 });

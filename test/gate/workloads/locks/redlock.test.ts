@@ -51,7 +51,7 @@ test("sets the key on every node, refuses others, and frees every node", async (
   );
 });
 
-test("validUntil is the wall clock plus TTL - elapsed - (1 % + 2 ms), elapsed on the monotonic clock", async () => {
+test("validUntil is the wall clock plus TTL - elapsed - (1% + 2 ms), elapsed on the monotonic clock", async () => {
   const times = [1_000, 1_050];
   const lock = await make({ ...patient, clock: { now: () => 5_000_000 }, monotonicMs: () => times.shift() ?? 0 });
   expect(granted(await lock.acquire("valid", 15_000, unaborted)).validUntil).toBe(5_000_000 + 15_000 - 50 - 152);

@@ -8,7 +8,7 @@ describe("a lock", () => {
   test("that held, where the control shows that it could have failed", () => {
     const { verdict, message } = judgeHold(lockResult());
     expect(verdict).toBe("yes");
-    expect(message).toContain("set-nx held.");
+    expect(message).toContain("set-nx passed.");
   });
 
   test("that broke: the finding, its evidence, and the way to see it again", () => {

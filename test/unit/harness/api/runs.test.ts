@@ -51,7 +51,7 @@ test.each([
   [{ wrokers: 4 }, 'runLock has no option "wrokers". Did you mean "workers"?'],
   [{ json: true }, 'runLock has no option "json".'],
   [{ ttl: "15" }, 'runLock: ttl 15: "15" has no unit'],
-  [{ ack: "never" }, 'runLock: ack never: "never" is no choice.'],
+  [{ ack: "never" }, 'runLock: ack never: "never" is not a valid choice.'],
   [{ job: () => {} }, "runLock: job is a function: remove it, or give a value."],
   [{ job: null }, "runLock: job is null: remove it, or give a value."],
 ])("%j is refused", async (given, message) => {

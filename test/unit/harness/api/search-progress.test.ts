@@ -3,8 +3,8 @@ import { searchLine } from "../../../../harness/api/search-progress.ts";
 import { formatProgress } from "../../../../harness/api/terminal.ts";
 
 test.each([
-  ["searching", { timeMs: 20_000 }, "searching · 300 schedules, 50 % · 0:06"],
-  ["searching", { schedules: 1_200 }, "searching · 300 schedules, 25 % · 0:06"],
+  ["searching", { timeMs: 20_000 }, "searching · 300 schedules, 50% · 0:06"],
+  ["searching", { schedules: 1_200 }, "searching · 300 schedules, 25% · 0:06"],
   ["searching", { timeMs: 5_000 }, "searching · 300 schedules · 0:06"],
   ["measuring margins", { timeMs: 20_000 }, "measuring margins · 300 schedules · 0:06"],
 ])("%s with the budget %j shows the time of the clock, not that of the processor", (phase, budget, line) => {

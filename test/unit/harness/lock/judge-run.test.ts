@@ -125,7 +125,9 @@ describe("a trial", () => {
 
   test("one that did not happen says so", () => {
     const { trials: judged } = judge(execution(second));
-    expect(judged).toMatchObject([{ verdict: "unknown", doubt: "A situation that this test requires did not occur: somebody worked." }]);
+    expect(judged).toMatchObject([
+      { verdict: "unknown", doubt: "A situation that this test requires did not occur: somebody worked." },
+    ]);
   });
 
   test("the same in the comparison, whose lease is the run's, is a finding", () => {

@@ -9,8 +9,8 @@ const linesOf = async (...chunks: string[]) => {
 };
 
 test("lines end with LF, CR LF or CR, wherever the chunks are cut", async () => {
-  expect(await linesOf("sent 1\r", "\nsent", " 2\n10 %\r20 %\r", "done")).toEqual([
-    ...["sent 1", "sent 2", "10 %", "20 %", "done"],
+  expect(await linesOf("sent 1\r", "\nsent", " 2\n10%\r20%\r", "done")).toEqual([
+    ...["sent 1", "sent 2", "10%", "20%", "done"],
   ]);
 });
 

@@ -14,10 +14,10 @@ describe("the parts of a whole", () => {
 
   test.each([
     [[], /nothing to merge/],
-    [[part(0, 2)], /Part 2\/2 is missing/],
-    [[part(1, 4), part(2, 4)], /Parts 1\/4, 4\/4 are missing/],
+    [[part(0, 2)], /Shard 2\/2 is missing/],
+    [[part(1, 4), part(2, 4)], /Shards 1\/4, 4\/4 are missing/],
     [[part(0, 20)], /and 11 more are missing/],
-    [[part(0, 2), part(1, 2), part(1, 2, "copy")], /Part 2\/2 is given twice: part-2 and copy/],
+    [[part(0, 2), part(1, 2), part(1, 2, "copy")], /Shard 2\/2 is given twice: part-2 and copy/],
     [[part(0, 2), part(1, 3)], /part 1\/2 and part-2 is part 2\/3. The number of shards must be the same/],
   ])("%j is refused", (parts, message) => {
     expect(() => completeShards(parts)).toThrow(message);

@@ -3,7 +3,7 @@ import { judgeMetrics, thresholdNames, thresholdOf } from "../../../../reports/c
 
 /** A metric whose threshold is 10 %. */
 const series = (values, more = {}) => ({
-  ...{ group: "a", metric: "acquire.p90", name: "P90", unit: "ms", better: "lower", gated: true, floor: 0 },
+  ...{ group: "a", metric: "acquire.p90", name: "p90", unit: "ms", better: "lower", gated: true, floor: 0 },
   rounds: new Map(values.map((value, index) => [index + 1, value])),
   ...more,
 });
@@ -34,10 +34,10 @@ describe("eight pairs", () => {
 
   test("give the medians, the change, its interval and the p-values", () => {
     const metric = judge(pair(flat(8), near(8, 150), { overall: 7 }));
-    expect(metric).toMatchObject({ name: "a: P90", gated: true, base: 100, threshold: 0.1, isRange: undefined });
+    expect(metric).toMatchObject({ name: "a: p90", gated: true, base: 100, threshold: 0.1, isRange: undefined });
     expect([metric.p, metric.pAdjusted]).toEqual([2 / 256, 2 / 256]);
     for (const value of [metric.effect, metric.lo, metric.hi]) expect(value).toBeCloseTo(0.5, 2);
-    expect(judge(pair(flat(8), flat(8), {}, { group: "b" })).name).toBe("a → b: P90");
+    expect(judge(pair(flat(8), flat(8), {}, { group: "b" })).name).toBe("a → b: p90");
   });
 
   test.each([

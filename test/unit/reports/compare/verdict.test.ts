@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { calibrationOf, conclude, confirmComparison, needsConfirmation } from "../../../../reports/compare/verdict.ts";
 
-const metric = (verdict, more = {}) => ({ name: "a: P50", metric: "p50", gated: true, verdict, note: null, ...more });
-const open = (note, name = "a: P50") => metric("inconclusive", { note, name });
+const metric = (verdict, more = {}) => ({ name: "a: p50", metric: "p50", gated: true, verdict, note: null, ...more });
+const open = (note, name = "a: p50") => metric("inconclusive", { note, name });
 const row = (change, more = {}) => ({ change, group: "a", what: "w", base: "none", ...more });
 const comparison = (more) => ({
   ...{ metrics: [], correctness: [], of: "lock", head: { status: "passed" } },
@@ -30,12 +30,12 @@ test.each([
   [{ metrics: [metric("regressed", { gated: false })] }, "unchanged passed passed", /^Performance was not tested/],
   [{ head: { status: "unknown" } }, "unchanged passed passed", /Performance was not tested\.$/],
   [
-    { metrics: [metric("unchanged"), metric("unchanged", { name: "x: y → z:  P50" })] },
+    { metrics: [metric("unchanged"), metric("unchanged", { name: "x: y → z:  p50" })] },
     "unchanged passed passed",
     /^Tested: p50\.$/,
   ],
   [
-    { metrics: [open(noisy), open("other", "a: P90"), open(noisy, "a: P99"), metric("unchanged", { name: "max" })] },
+    { metrics: [open(noisy), open("other", "a: p90"), open(noisy, "a: p99"), metric("unchanged", { name: "max" })] },
     "inconclusive passed unknown",
     /^Too noisy to tell: p50\/p99\. Other: p90\. More pairs or longer rounds give a clearer result\.$/,
   ],
@@ -63,7 +63,7 @@ test("stored runs get no advice about pairs", () => {
 test("percentiles with too few requests are named by what they need", () => {
   const few = (name, perRound, needed) => ({ name, gated: false, requests: { perRound, needed } });
   const enough = metric("unchanged", { requests: { perRound: 12, needed: 10 } });
-  const metrics = [few("P99", 30, 500), few("P90", 20, 50), few("Q90", 25, 50), enough];
+  const metrics = [few("p99", 30, 500), few("p90", 20, 50), few("Q90", 25, 50), enough];
   expect(conclude(comparison({ metrics }), paired).statusReason).toBe(
     "Tested: p50. Too few samples for p99/p90 and Q90 (20 per round, 500 needed).",
   );

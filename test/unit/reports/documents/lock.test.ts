@@ -16,8 +16,8 @@ describe("the table without / with lock", () => {
     const { head, rows } = comparisonTable(lockResult());
     expect(head.map(cellText)).toEqual(["Measure", "none-literal", "none", "set-nx", "without → with"]);
     expect(rows.every(({ length }) => length === 5)).toBe(true);
-    expect(cellText(row("Ran twice or more")?.at(-1))).toBe("11.7 % → 0 in 72 h");
-    expect(cellText(row("Done before the load ended, jobs/min")?.at(-1))).toBe("1,200 → 1,180 (−1.7 %)");
+    expect(cellText(row("Ran twice or more")?.at(-1))).toBe("11.7% → 0 in 72 h");
+    expect(cellText(row("Done before the load ended, jobs/min")?.at(-1))).toBe("1,200 → 1,180 (−1.7%)");
   });
 
   it("marks duplicates of a lock arm as bad, those of a control not", () => {
@@ -35,6 +35,6 @@ describe("the table without / with lock", () => {
 
   it("leaves out what did not happen", () => {
     expect(row("Dropped by policy")).toBeUndefined();
-    expect(row("P50 outside pauses", lockResult({ faults: false }))).toBeUndefined();
+    expect(row("p50 outside pauses", lockResult({ faults: false }))).toBeUndefined();
   });
 });

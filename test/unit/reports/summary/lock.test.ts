@@ -103,7 +103,9 @@ describe("the footnotes", () => {
     expect(footnotes(lockResult()).join(" ")).not.toContain("idempotent");
     const unharmed = footnotes(withArms(() => ({ harmedRows: 0 }))).join(" ");
     expect(unharmed).toMatch(/is idempotent: \d+ jobs ran twice or more .*, so this job needs no lock\./);
-    expect(footnotes(withArms(() => ({ harmedRows: 1 }))).join(" ")).toMatch(/\d+ rows? differed from the result of a single execution/);
+    expect(footnotes(withArms(() => ({ harmedRows: 1 }))).join(" ")).toMatch(
+      /\d+ rows? differed from the result of a single execution/,
+    );
   });
 
   it("name what an adapter changes of its library's defaults", () => {

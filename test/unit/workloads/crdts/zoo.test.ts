@@ -20,7 +20,10 @@ describe("the zoo", () => {
     const entry = broken.find((each) => each.name === name);
     const adapter = await loadAdapter(name);
     expect(adapter.name).toBe(name);
-    expect(adapter.broken).toEqual({ wrongThought: entry?.summary, caughtBy: entry?.caughtBy });
+    expect(entry).toMatchObject({
+      summary: `Wrong assumption: ${adapter.broken?.wrongThought}`,
+      caughtBy: adapter.broken?.caughtBy,
+    });
     const all = sites(adapter);
     for (const each of someOperations(adapter)) for (const { replica } of all) replica.apply(each);
     if (adapter.encodings.some(({ kind }) => kind === "full")) exchange(adapter, all);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { validityMs } from "../../../../workloads/locks/quorum.ts";
 
-test("is the TTL less what it took, 1 % of the TTL and 2 ms", () => {
+test("is the TTL less what it took, 1% of the TTL and 2 ms", () => {
   expect(validityMs(15_000, 0)).toBe(14_848);
   expect(validityMs(15_000, 50)).toBe(14_798);
   expect(validityMs(300, 100)).toBe(195);

@@ -45,7 +45,9 @@ describe("checkAdapter", () => {
     expect(wrong({ name: "n", type: "counter" }, { survivesOldBackup: false })).toThrow(
       'Did you mean "survivesOldBackups"?',
     );
-    expect(wrong({ name: "text", type: "list", fresh: () => "a" })).toThrow("fields.text.fresh: returns duplicate values");
+    expect(wrong({ name: "text", type: "list", fresh: () => "a" })).toThrow(
+      "fields.text.fresh: returns duplicate values",
+    );
   });
 });
 

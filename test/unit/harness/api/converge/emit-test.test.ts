@@ -73,7 +73,9 @@ test("emitted tests never replace a file: somebody may have added to it", () => 
     checkTestFile(path);
     expect(existsSync(path)).toBe(false);
     writeFileSync(path, "");
-    expect(() => checkTestFile(path)).toThrow(/register\.test\.ts already exists and will not be overwritten\. Choose a new file/);
+    expect(() => checkTestFile(path)).toThrow(
+      /register\.test\.ts already exists and will not be overwritten\. Choose a new file/,
+    );
     expect(() => checkTestFile(folder)).toThrow(/already exists/);
   } finally {
     rmSync(folder, { recursive: true });

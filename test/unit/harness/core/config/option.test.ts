@@ -69,7 +69,7 @@ test("an empty variable counts as absent", () => {
 test.each([
   [fromFlags({ workers: ["0"] }), "--workers 0: 0 is too small: the minimum is 1."],
   [fromFlags({ workers: ["4", "5"] }), "--workers 4 5: it was given 2 times: 4 and 5."],
-  [fromFlags({ ack: ["insdie"] }), '--ack insdie: "insdie" is no choice. Did you mean "inside"?'],
+  [fromFlags({ ack: ["insdie"] }), '--ack insdie: "insdie" is not a valid choice. Did you mean "inside"?'],
   [fromEnvironment(table, { HARNESS_COMMAND_TIMEOUT: "15" }), 'HARNESS_COMMAND_TIMEOUT 15: "15" has no unit'],
   [{ ...file, texts: { commandTimeout: ["0s"] } }, "harness.config.ts: lock.commandTimeout 0s: 0s is too short"],
   [fromEnvironment(table, { HARNESS_QUIET: "perhaps" }), '"perhaps" is neither true nor false'],

@@ -249,7 +249,9 @@ describe("random plans", () => {
   });
 
   test("what cannot be drawn or found is refused", () => {
-    expect(messageOf("random(of=reset-after-apply)")).toContain("cannot be chosen at random; specify this fault explicitly");
+    expect(messageOf("random(of=reset-after-apply)")).toContain(
+      "cannot be chosen at random; specify this fault explicitly",
+    );
     expect(messageOf("random(of=worker-stp)")).toContain('Did you mean "worker-stop"?');
     expect(messageOf("random(fault=2)")).toContain('Did you mean "faults"?');
     expect(messageOf("random(faults=40, of=worker-stop, longest=5s)", { roundMs: 5_000 })).toContain(
@@ -317,7 +319,7 @@ describe("bad plans are refused, pointing at the piece", () => {
     ["worker-stop(for=1s, target=worker:0)", "there is no worker:0"],
     ["worker-stop(for=1s, target=worker)", "is an incomplete target; write worker:1, worker:any or worker:all"],
     ["worker-stop(for=1s, target=wroker:1)", 'Did you mean "worker"?'],
-    ["worker-stop(for=1s, target=2)", '"2" is no target. Write worker:1.'],
+    ["worker-stop(for=1s, target=2)", '"2" is not a valid target. Write worker:1.'],
     ["worker-stop(for=1s, target=node:1)", 'worker-stop targets worker:1, not "node:1"'],
     ["redis-pause(for=1s, target=client:1-node:1)", "redis-pause targets node:1"],
     ["bandwidth(rate=64KB)", '"64KB" is not a valid data rate'],

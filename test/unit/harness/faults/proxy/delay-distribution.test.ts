@@ -16,7 +16,7 @@ describe("randomDelays", () => {
     expect(new Set(drawn({ base: 2, p99: 1 }))).toEqual(new Set([2]));
   });
 
-  it.each(["uniform", "lognormal", "pareto"])("%s with p99: never below the base, 1 % above p99", (distribution) => {
+  it.each(["uniform", "lognormal", "pareto"])("%s with p99: never below the base, 1% above p99", (distribution) => {
     for (const correlation of [0, 0.8]) {
       const values = drawn({ base: 0.2, p99: 1.5, distribution, correlation });
       expect(Math.min(...values)).toBeGreaterThanOrEqual(0.2);

@@ -52,7 +52,7 @@ test.each([[null], [false], [0], [{ acquired: false }]])("a pair that returns %j
 
 test.each([
   ["withLock", "it lacks the arguments"],
-  ["withLock(name, work", "it is no JavaScript"],
+  ["withLock(name, work", "it is not valid JavaScript"],
   ["withLock(ttlMs, work)", "does not pass on `name`"],
   ["withLock(name, (work) => work())", "neither `work` nor a second step"],
   ["withLock(name, ttlMs)", "neither `work` nor a second step"],

@@ -124,7 +124,9 @@ describe("a job that was refused until the round gave up", () => {
     const because = round(8000).map((each) =>
       each.outcome === "refused" ? { ...each, detail: { reason: "not first" } } : each,
     );
-    const message = expect.stringContaining('the lock refused its last attempt although nobody held the key ("not first").');
+    const message = expect.stringContaining(
+      'the lock refused its last attempt although nobody held the key ("not first").',
+    );
     expect(found(because)).toMatchObject([{ class: "never executed", count: 1, message }]);
     expect(doubts(round(8000))).toEqual([]);
   });

@@ -106,10 +106,14 @@ describe("the result of a matrix", () => {
   });
 
   test("is unknown, with a reason, when not one cell reached a verdict", () => {
-    const unknown = { ...outcome("unknown"), reason: "A situation that this test requires did not occur: the sky fell." };
+    const unknown = {
+      ...outcome("unknown"),
+      reason: "A situation that this test requires did not occur: the sky fell.",
+    };
     expect(assemble({ "a~one~1": unknown, "a~two~1": unknown, "broken~one~1": unknown })).toMatchObject({
       status: "unknown",
-      statusReason: "No cell reached a verdict, such as a in one: A situation that this test requires did not occur: the sky fell.",
+      statusReason:
+        "No cell reached a verdict, such as a in one: A situation that this test requires did not occur: the sky fell.",
     });
     expect(assemble({ ...whole, "a~one~1": unknown, "a~two~1": unknown }).status).toBe("passed");
     const nothing = assembleMatrixResult({

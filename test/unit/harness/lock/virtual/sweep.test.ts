@@ -82,7 +82,7 @@ test.each([
 
 test("the report names the knee, and the lock as its limit", () => {
   const held = `${slower.sweep!.knees![0]!.heldPerSecond}/s`;
-  expect(headline(slower)).toBe(`Highest rate held: ${held} with slow.`);
+  expect(headline(slower)).toBe(`Highest sustained rate: ${held} with slow.`);
   expect(documentOf(slower).figures!.rows).toEqual([["slow", held, expect.any(String), "lock"]]);
 });
 
@@ -92,7 +92,7 @@ test("a knee on a busy machine, or at that of the baseline, is not blamed on the
     documentOf({ ...slower, sweep: assembleSweep("rate", changed) }).figureNotes!.join("\n");
   const machine = (busyShare: number) => ({ busyShare, workerBusyShare: 0.3, workerCpuMs: 1 });
   expect(notesOf(points.map((point) => ({ ...point, machine: machine(0.95) })))).toContain(
-    "the machine was the bottleneck: its processors were 95 % busy",
+    "the machine was the bottleneck: its processors were 95% busy",
   );
   expect(notesOf(points.map((point) => ({ ...point, machine: machine(0.85) })))).not.toContain("was the bottleneck");
   const busy = assembleSweep(
@@ -101,7 +101,9 @@ test("a knee on a busy machine, or at that of the baseline, is not blamed on the
   );
   expect(headline({ ...slower, sweep: busy })).toContain("with the machine at its limit");
   const baseline = points.map((point) => ({ ...point, name: "none", role: "control" as const }));
-  expect(notesOf([...points, ...baseline])).toContain("the harness was the bottleneck: without a lock, the backlog grew at");
+  expect(notesOf([...points, ...baseline])).toContain(
+    "the harness was the bottleneck: without a lock, the backlog grew at",
+  );
 });
 
 test("a comparison of two sweeps fails on a lower knee, and passes equal ones", () => {

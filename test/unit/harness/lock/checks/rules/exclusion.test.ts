@@ -229,7 +229,7 @@ describe("the lease of a lock that renews itself", () => {
     [[silent, { detail: { watchesLease: true } }], BROKEN],
   );
   rule(
-    "that fault interrupts, comes during the lease, and leaves at most 60 % of it",
+    "that fault interrupts, comes during the lease, and leaves at most 60% of it",
     (fault) => said([overdue, fault], silent),
     [pause(200, 500), EXPIRED],
     [pause(200, 499), BROKEN],

@@ -450,7 +450,10 @@ describe("a property of keys holds", () => {
   rule(
     "and only if the end of a key was seen",
     (events) => row("release", events, traced),
-    [[hold(1, 100, 200), blind(160, 10)], has("not tested: Holdfast could not see when the lock keys were deleted or expired")],
+    [
+      [hold(1, 100, 200), blind(160, 10)],
+      has("not tested: Holdfast could not see when the lock keys were deleted or expired"),
+    ],
     [[hold(1, 100, 200), blind(260, 10)], 1],
     [untraced, has("No command of the lock was recorded")],
     [[untraced, sent(1, 100, "GET k1")], expect.stringMatching(/acquire writes\.$/)],

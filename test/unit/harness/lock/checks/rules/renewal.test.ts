@@ -211,7 +211,7 @@ describe("a renewal that shortens", () => {
   );
   rule("and than the plan's TTL", (ttlMs) => gives(renew(2_200, ttlMs), { ttlMs: 5_000 }), [950, ""], [949, SHORT]);
   rule(
-    "or than 95 % of what an extension asked for, if it names no deadline",
+    "or than 95% of what an extension asked for, if it names no deadline",
     ([ttlMs, answer]) =>
       gives(renew(2_200, ttlMs), {
         extend: [

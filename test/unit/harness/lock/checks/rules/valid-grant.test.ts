@@ -151,7 +151,7 @@ describe("a lease that is shorter than promised", () => {
     [[100, 899], SHORT],
     [[99, 1_000], SHORT],
   );
-  rule("lacks more than 5 % and 50 ms", (ttlMs) => said(given(ttlMs)), [900, ""], [899, SHORT]);
+  rule("lacks more than 5% and 50 ms", (ttlMs) => said(given(ttlMs)), [900, ""], [899, SHORT]);
   rule(
     "of a lock that promises the TTL",
     ([lock, grant]) => said(given(500, grant), { lock }),
