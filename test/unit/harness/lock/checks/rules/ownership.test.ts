@@ -155,7 +155,7 @@ describe("the cause of a theft", () => {
   rule(
     "is the token if a check passed with it",
     ([number, value, argument]) => cause([first(number, value), victim(), checked(number, argument, "DEL k1")]),
-    [[1, "t2", "t2"], has("proven: Both holders had the same token, t2.")],
+    [[1, "t2", "t2"], has("proven: Both holders had the same token, t2,")],
     [[1, "t1", "t2"], ""],
     [[2, "t1", "t2"], has("likely: The lock keeps one token")],
     [[2, "t1", "t1"], ""],

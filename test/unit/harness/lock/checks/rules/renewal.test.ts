@@ -115,7 +115,7 @@ describe("a key that runs out", () => {
     "its cause is the missing or late renewal, or after a fault the missing notice",
     ([more, nodes = [1]]) => cause([until(4_000, { nodes }), more], { lock: { nodes: nodes.length } }),
     [[], NO_RENEWAL],
-    [[renew(3_500)], "proven: The key had 1 s, and the next renewal came after 1.5 s."],
+    [[renew(3_500)], "proven: The key's TTL was 1 s, and the next renewal came after 1.5 s."],
     [[pause(2_500, 3_500)], UNTOLD],
     [[pause(2_500, 3_500), [1, 2, 3]], ""],
   );
