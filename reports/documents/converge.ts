@@ -183,7 +183,7 @@ const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): 
 
 /** The table of the data types that are broken on purpose. */
 const mutantTable = (crdts: readonly ConvergeCrdt[]): Table => ({
-  head: ["Broken type and its wrong assumption", "Verdict", "Oracle", "Schedules until found", "Shrunk to"],
+  head: ["Broken on purpose", "Verdict", "Oracle", "Schedules until found", "Shrunk to"],
   align: "lltrr",
   rows: crdts.map((crdt) => {
     const { name, mutant, failures, schedules } = crdt;

@@ -159,7 +159,7 @@ test("only a defect of a search can be compared with a real run", async () => {
   const { exitCode, stderr } = await startHarness(["replay", "./plan.json", "--real"], cwd);
   expect(exitCode).toBe(64);
   expect(stderr).toContain("in the folder of its run");
-  expect((await startHarness(["replay", "./plan.json", "--real", "--virtual"], cwd)).stderr).toContain("exclude");
+  expect((await startHarness(["replay", "./plan.json", "--real", "--virtual"], cwd)).stderr).toContain("exclusive");
 });
 
 const ownLock = resolve("test/fixtures/locks/plain-client.mjs");

@@ -66,7 +66,7 @@ test("upsert: done twice it leaves what it left the first time, and another job 
 
 test("invoice: the older token is refused, and its job fails; the control, which has none, writes without", async () => {
   const witness = new MemoryWitness();
-  await expect(together(invoice, witness, [2, 1])).rejects.toThrow("fencing token 1");
+  await expect(together(invoice, witness, [2, 1])).rejects.toThrow("fencing token 1 is stale");
   expect(witness.versions.get("account k1")).toBe(1);
   await invoice.perform(jobExecution(witness));
   expect(witness.versions.get("account k1")).toBe(2);

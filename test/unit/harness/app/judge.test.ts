@@ -416,7 +416,7 @@ describe("recovery", () => {
     ])
       expect(judge({ trial }).recovery).toMatchObject({
         state: "not tested",
-        message: expect.stringContaining("No work"),
+        message: expect.stringContaining("No new job"),
       });
   });
 

@@ -18,7 +18,7 @@ describe("the parts of a whole", () => {
     [[part(1, 4), part(2, 4)], /Shards 1\/4, 4\/4 are missing/],
     [[part(0, 20)], /and 11 more are missing/],
     [[part(0, 2), part(1, 2), part(1, 2, "copy")], /Shard 2\/2 is given twice: part-2 and copy/],
-    [[part(0, 2), part(1, 3)], /part 1\/2 and part-2 is part 2\/3. The number of shards must be the same/],
+    [[part(0, 2), part(1, 3)], /shard 1\/2 and part-2 is shard 2\/3. The number of shards must be the same/],
   ])("%j is refused", (parts, message) => {
     expect(() => completeShards(parts)).toThrow(message);
   });

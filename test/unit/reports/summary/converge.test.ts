@@ -173,8 +173,8 @@ it("a data type is said to have held only in a run that has a verdict", () => {
   const shown = (status: "passed" | "interrupted" | "unknown") =>
     JSON.stringify(convergeDocument({ ...convergeResult(), status }).sections[0]);
   expect(shown("passed")).toContain("✓ passed");
-  expect(shown("interrupted")).not.toContain("held");
-  expect(shown("unknown")).not.toContain("held");
+  expect(shown("interrupted")).not.toContain("passed");
+  expect(shown("unknown")).not.toContain("passed");
 });
 
 it("says that a counterexample on a page that passed is the baseline's", () => {

@@ -47,7 +47,7 @@ describe("what the configuration file says of another way to run", () => {
     await expect(request({ agents, schedules: ["64"], time: ["10s"] })).rejects.toThrow("leave out --time");
     await expect(request({ zoo: ["true"], crdt: ["document"] })).rejects.toThrow("document is not one of them");
     expect((await request({ zoo: ["true"], crdt: ["row-lww"] })).plan.crdts).toHaveLength(1);
-    await expect(request({ depth: ["6"] })).rejects.toThrow("add it");
+    await expect(request({ depth: ["6"] })).rejects.toThrow("requires --exhaustive");
     await expect(request({ exhaustive: ["true"], ops: ["6"] })).rejects.toThrow("remove it");
   });
 });

@@ -15,7 +15,7 @@ test("the headline names the defect that was asked for", () => {
 });
 
 test("the verdict asks for no control, and keeps other doubts", () => {
-  expect(aboutDefect(unknown, defect).statusReason).not.toContain("control");
+  expect(aboutDefect(unknown, defect).statusReason).not.toContain("baseline");
   expect(aboutDefect({ ...unknown, statusReason: "Redis died." }, defect).statusReason).toBe("Redis died.");
 });
 

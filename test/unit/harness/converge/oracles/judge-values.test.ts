@@ -104,6 +104,6 @@ test("a node that stays when the one above it is erased is named as what must go
   });
   expect(replay(keepsOthers, steps)).toMatchObject({
     oracle: "RESURRECTED",
-    expected: 'folders does not have "n1", since "n0" was erased',
+    expected: 'folders does not have "n1", since its ancestor "n0" was erased',
   });
 });

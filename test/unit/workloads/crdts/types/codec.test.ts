@@ -30,7 +30,7 @@ describe("the codec of states", () => {
   });
 
   it("refuses what is no data, and text that it did not write", () => {
-    expect(() => encodeState(() => 1)).toThrow("no data");
+    expect(() => encodeState(() => 1)).toThrow("not plain data");
     expect(() => decodeState('{"$odd":1}')).toThrow("$odd");
     expect(() => decodeState("{")).toThrow(SyntaxError);
   });

@@ -261,8 +261,8 @@ describe("the table", () => {
     ];
     expect(limitLines(limits)).toEqual([
       { arm: "a", message: has("loses writes") },
-      { arm: "b", property: "p", message: has("after the lease's end") },
-      { arm: "a", property: "p", message: has("after the lease's end") },
+      { arm: "b", property: "p", message: has("longer than the TTL") },
+      { arm: "a", property: "p", message: has("longer than the TTL") },
       { arm: "a", property: "p", message: "its own" },
       { arm: "a", property: "q", message: "its own" },
     ]);
