@@ -10,52 +10,6 @@ import {
   type ServerEnvironment,
   startRunServers,
 } from "../run/run-servers.ts";
-import { type ConnectedProcess, type StartWorkerProcess, startWorkerProcess } from "../run/worker-process.ts";
-
-/**
- * Worker processes that cells reuse, because starting a process takes more processor time than most cells. A
- * process comes back only if it ended its work in good order and left nothing open. It is used for the same lock only, so that
- * no library can disturb another.
- */
-export interface WorkerPool {
-  start: StartWorkerProcess;
-  /** Ends the idle processes. */
-  close(): void;
-}
-
-/** If more processes than this are idle, the oldest ones are ended. */
-const MAX_IDLE = 64;
-
-export function createWorkerPool(startProcess: StartWorkerProcess = startWorkerProcess): WorkerPool {
-  let idle: { lock: string; child: ConnectedProcess }[] = [];
-  const leave = (child: ConnectedProcess) => {
-    idle = idle.filter((entry) => entry.child !== child);
-  };
-
-  return {
-    start(options) {
-      const lock = options.assignment.arm.lock.path;
-      const waiting = idle.findLast((entry) => entry.lock === lock);
-      if (waiting) leave(waiting.child);
-      return startProcess({
-        ...options,
-        reused: waiting?.child,
-        recycle(child) {
-          idle.push({ lock, child });
-          void child.exited.then(() => leave(child));
-          for (const { child: oldest } of idle.slice(0, Math.max(0, idle.length - MAX_IDLE))) {
-            leave(oldest);
-            oldest.signal("SIGKILL");
-          }
-        },
-      });
-    },
-    close() {
-      for (const { child } of idle) child.signal("SIGKILL");
-      idle = [];
-    },
-  };
-}
 
 interface ServerPoolOptions {
   redis: RedisInstallation;

@@ -11,11 +11,12 @@ import type { RedisInstallation } from "../../redis/find-system.ts";
 import { NOT_REACHED } from "../checks/as-planned.ts";
 import { playTurns } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";
+import { createWorkerPool, type WorkerPool } from "../run/worker-pool.ts";
 import { WorkerRefusal } from "../run/worker-process.ts";
 import { planOfCell } from "./cell-plan.ts";
 import type { Cell, CellOutcome, MatrixWorkloads } from "./cells.ts";
 import { createJudge, type JudgeProcess } from "./judge-process.ts";
-import { createServerPool, createWorkerPool, type ServerPool, type WorkerPool } from "./pools.ts";
+import { createServerPool, type ServerPool } from "./pools.ts";
 import {
   createCapacity,
   createSemaphore,

@@ -17,6 +17,7 @@ import { watchProcessors } from "./processors.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
 import { loadProducer, type Turn, turnsInOrder, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
+import { createWorkerPool, wasBaseline } from "./worker-pool.ts";
 import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
 
 /** The progress of a run. It is reported at each change of phase. */
@@ -79,8 +80,13 @@ export async function startServersAndRun(options: LockRunOptions): Promise<Bench
   const [servers, ...spareServers] = opened as [RunServers, ...RunServers[]];
   const playing = { ...options, servers, triesLocksFirst: options.triesLocksFirst ?? true };
   const benchmarks = onBenchmark && new BenchmarkRunner({ ...playing, onBenchmark });
+  // With benchmarks, all baselines run first, and their warm processes then serve the locks.
+  const pool = createWorkerPool(undefined, wasBaseline);
+  const reusing = benchmarks ? { ...playing, startProcess: pool.start } : playing;
   try {
-    await playTurns({ ...playing, spareServers, onLastLoad: () => benchmarks?.startWorkersAhead() });
+    await playTurns({ ...reusing, spareServers, onLastLoad: () => benchmarks?.startWorkersAhead() }).finally(
+      pool.close,
+    );
     // Even idle servers wake up many times a second, which would disturb the benchmarks.
     await Promise.all(opened.splice(1).map((one) => one.close()));
     return await benchmarks?.run();

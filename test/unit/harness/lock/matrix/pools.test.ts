@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { createWorkerPool } from "../../../../../harness/lock/matrix/pools.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
+import { createWorkerPool } from "../../../../../harness/lock/run/worker-pool.ts";
 import type {
   ConnectedProcess,
   WorkerProcess,
