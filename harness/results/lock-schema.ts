@@ -350,7 +350,7 @@ export const fullLoadSchema = z.object({
   jobsPerSecond: z.number(),
   /** Absent for the baseline, and before 0.5. */
   slices: fullLoadSlicesSchema.optional(),
-  /** The length of one slice. Absent for the baseline, and before 0.6. */
+  /** The mean length of a slice. Absent for the baseline, and before 0.6. */
   sliceMs: z.number().optional(),
   /** How busy the machine and the workers were during the slices. Absent for the baseline, and before 0.6. */
   machine: machineUsageSchema.optional(),

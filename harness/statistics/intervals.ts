@@ -1,3 +1,4 @@
+import { mean } from "./quantiles.ts";
 import { sum } from "./sums.ts";
 
 /** The lower and the upper end, both from 0 to 1. */
@@ -21,6 +22,19 @@ function exactInterval(seen: number, n: number): Interval {
 export function studentT975(degreesOfFreedom: number): number {
   const share = betaQuantile(0.05, degreesOfFreedom / 2, 0.5);
   return Math.sqrt((degreesOfFreedom * (1 - share)) / share);
+}
+
+/** Half the width of the 95% interval for the ratio of two means from paired values, by Student's t. Undefined: too few values. */
+export function ratioMargin95(numerators: readonly number[], denominators: readonly number[]): number | undefined {
+  const [numerator, denominator, pairs] = [mean(numerators), mean(denominators), numerators.length];
+  if (numerator === null || !denominator || pairs < 2) return undefined;
+  const residuals = numerators.map(
+    (value, pair) => value - (numerator / denominator) * (denominators[pair] ?? denominator),
+  );
+  return (
+    (studentT975(pairs - 1) * Math.sqrt(sum(residuals, (residual) => residual ** 2) / (pairs - 1) / pairs)) /
+    denominator
+  );
 }
 
 /** 97.5th percentile of the standard normal distribution. */

@@ -163,7 +163,7 @@ export const saturation: Benchmark = {
 export const acquireTail: Benchmark = {
   name: "acquire latency",
   method:
-    "The latency benchmark of `harness lock --faults none`: 4 workers, 300 acquires/s for 8 s, 3 runs. The peer is 4 warm ioredis processes on the same schedule",
+    "The latency benchmark of `harness lock --faults none`: 4 workers, 300 acquires/s for 7 s, 3 runs. The peer is 4 warm ioredis processes on the same schedule",
   async run() {
     const runs = [];
     for (let round = 0; round < ROUNDS; round += 1) {
@@ -189,7 +189,7 @@ function bareLatency(perSecond: number): Promise<Latency> {
   return withRedis(async ({ port }) => {
     const startMs = Date.now() + 3_000;
     const start = (worker: number) => {
-      const args = [port, startMs + (1_000 * worker) / perSecond, perSecond / WORKERS, sized(8, 1)].map(String);
+      const args = [port, startMs + (1_000 * worker) / perSecond, perSecond / WORKERS, sized(7, 1)].map(String);
       return execa(process.execPath, ["test/bench/programs/bare-acquire.mjs", ...args], { detached: true });
     };
     const outputs = await Promise.all(Array.from({ length: WORKERS }, (_, worker) => start(worker)));

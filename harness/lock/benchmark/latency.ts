@@ -11,7 +11,7 @@ const CALLS_PER_SECOND = 300;
 const WARM_UP_MS = 1_000;
 /** After the warm-up at full speed, V8 finishes compiling in the background, and optimizes the code that waits for timers. */
 const SETTLE_MS = 500;
-const MEASURE_MS = 8_000;
+const MEASURE_MS = 7_000;
 /** Even a short run gets the 1,000 samples that a p99 needs. */
 const MIN_MEASURE_MS = 3_600;
 const SLICES = 8;

@@ -46,7 +46,7 @@ export class BenchmarkRunner {
     this.steps = planSteps(options.plan);
   }
 
-  /** Saves time by starting the first lock's workers while the last trial still runs. */
+  /** Saves time by starting the first lock's workers while the last baseline runs. They are idle until their turn. */
   startWorkersAhead(): void {
     for (const step of this.steps.slice(0, 2)) step.workers ??= startWorkers(step, this.options);
   }

@@ -1,6 +1,7 @@
 import type { QueueProducer } from "../../contracts/queue.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { FullLoad, FullLoadSlices } from "../../results/lock-schema.ts";
+import { ratioMargin95 } from "../../statistics/intervals.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
@@ -9,7 +10,11 @@ import type { BenchmarkPhase } from "./phase.ts";
 import { type JobSpan, type SliceSchedule, sliceAt, type TimedJobs, usesLock } from "./time-jobs.ts";
 
 const WARM_UP_MS = 3_500;
-const MEASURE_MS = 6_000;
+/** The measurement runs in blocks until its 95% interval is this narrow on each side, within the two time limits. */
+const TARGET_MARGIN = 0.04;
+const MIN_MEASURE_MS = 5_000;
+const MAX_MEASURE_MS = 9_000;
+const BLOCK_MS = 1_000;
 const MIN_SLICE_MS = 60;
 const MAX_SLICE_MS = 1_000;
 const MIN_PAIRS = 4;
@@ -51,25 +56,41 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
     sliceNs: sliceMs * 1e6,
     pairs: Math.max(MIN_PAIRS, Math.round((forMs * scale) / sliceMs / 2)),
   });
-  const warmUp = plan(MIN_SLICE_MS, WARM_UP_MS);
-  const sliceMs = chooseSliceMs(spansOf(await workers.timeJobs(warmUp)), warmUp);
-  const schedule = plan(sliceMs, MEASURE_MS);
+  let schedule = plan(MIN_SLICE_MS, WARM_UP_MS);
+  let timed = await workers.timeJobs(schedule);
+  const slices: FullLoadSlices = { withLock: [], withoutLock: [] };
+  let workerCpuMs = 0;
   const readBusyShare = watchProcessors();
-  const timed = await workers.timeJobs(schedule);
+  let measuredMs = 0;
+  do {
+    // Jobs get faster as V8 optimizes them. Slices can then be shorter, which gives more pairs.
+    schedule = plan(chooseSliceMs(spansOf(timed), schedule), BLOCK_MS);
+    timed = await workers.timeJobs(schedule);
+    const rates = ratesBySlice(spansOf(timed), schedule);
+    slices.withLock.push(...rates.withLock);
+    slices.withoutLock.push(...rates.withoutLock);
+    workerCpuMs += sum(timed, ({ cpuMs }) => cpuMs);
+    measuredMs += (2 * schedule.pairs * schedule.sliceNs) / 1e6;
+  } while (needsMoreSlices(slices, measuredMs / scale));
   const machine = {
     busyShare: readBusyShare(),
     workerBusyShare: Math.max(...timed.map(({ busyShare }) => busyShare)),
-    workerCpuMs: sum(timed, ({ cpuMs }) => cpuMs),
+    workerCpuMs,
   };
-  const slices = ratesBySlice(spansOf(timed), schedule);
+  const sliceMs = measuredMs / (2 * slices.withLock.length);
   return { jobsPerSecond: mean(slices.withLock) ?? 0, slices, sliceMs, machine };
+}
+
+export function needsMoreSlices({ withLock, withoutLock }: FullLoadSlices, measuredMs: number): boolean {
+  const isPrecise = (ratioMargin95(withLock, withoutLock) ?? 1) <= TARGET_MARGIN;
+  return measuredMs + BLOCK_MS / 2 < (isPrecise ? MIN_MEASURE_MS : MAX_MEASURE_MS);
 }
 
 const spansOf = (timed: readonly TimedJobs[]): JobSpan[] => timed.flatMap(({ spans }) => spans);
 
 /** Makes a slice long enough for an average job with the lock to finish during the handover. */
-export function chooseSliceMs(spans: readonly JobSpan[], warmUp: SliceSchedule): number {
-  const locked = spans.filter(([startNs]) => usesLock(sliceAt(warmUp, startNs))).sort(([a], [b]) => a - b);
+export function chooseSliceMs(spans: readonly JobSpan[], previous: SliceSchedule): number {
+  const locked = spans.filter(([startNs]) => usesLock(sliceAt(previous, startNs))).sort(([a], [b]) => a - b);
   const warm = locked.slice(Math.floor(locked.length / 2));
   const jobMs = mean(warm.map(([startNs, endNs]) => (endNs - startNs) / 1e6)) ?? MAX_SLICE_MS;
   return Math.round(Math.min(MAX_SLICE_MS, Math.max(MIN_SLICE_MS, jobMs / HANDOVER_SHARE)));

@@ -38,7 +38,8 @@ export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: 
       await delivery.ack();
       isDone = true;
     };
-    const lock = usesLock(sliceAt(schedule, startNs)) ? tools.lock : noLock;
+    // Jobs from before the first slice use the lock, as that slice does.
+    const lock = usesLock(Math.max(0, sliceAt(schedule, startNs))) ? tools.lock : noLock;
     await execute({ ...delivery, look: () => delivery.look(), ack }, { ...tools, lock });
     if (isDone) spans.push([startNs, now()]);
   });

@@ -84,7 +84,7 @@ export async function startServersAndRun(options: LockRunOptions): Promise<Bench
   const pool = createWorkerPool(undefined, wasBaseline);
   const reusing = benchmarks ? { ...playing, startProcess: pool.start } : playing;
   try {
-    await playTurns({ ...reusing, spareServers, onLastLoad: () => benchmarks?.startWorkersAhead() }).finally(
+    await playTurns({ ...reusing, spareServers, onLastBaseline: () => benchmarks?.startWorkersAhead() }).finally(
       pool.close,
     );
     // Even idle servers wake up many times a second, which would disturb the benchmarks.
@@ -112,8 +112,8 @@ function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone
 interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment">, WorkerSetup {
   /** Further sets of servers. Then the load of a round begins while the queue of the round before drains. */
   spareServers?: readonly RunServers[] | undefined;
-  /** Called when the load of the last known turn has begun, if other processes may start beside it. */
-  onLastLoad?: (() => void) | undefined;
+  /** Called when the load of the last baseline has begun, if other processes may start beside it. */
+  onLastBaseline?: (() => void) | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
   /** How long workers may take to end, beyond the TTL and the longest job, ms. */
@@ -299,7 +299,7 @@ class TurnPlayer {
         if (phase.phase !== "load") endLoad();
         else if (hasRoom) {
           this.startNextWorkers(countTurnsAhead(turn));
-          if (index === turns.length - 1) options.onLastLoad?.();
+          if (index === turns.findLastIndex(({ arm }) => arm.role === "control")) options.onLastBaseline?.();
         }
         if (phase.phase !== (hasRoom && this.hasRoom(index + 1) ? "load" : "drain")) return;
         this.startNextWorkers();

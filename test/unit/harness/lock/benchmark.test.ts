@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { permanentJitter, summariseCycles, summariseFromSchedule } from "../../../../harness/lock/benchmark/latency.ts";
-import { chooseSliceMs, ratesBySlice } from "../../../../harness/lock/benchmark/throughput.ts";
+import { chooseSliceMs, needsMoreSlices, ratesBySlice } from "../../../../harness/lock/benchmark/throughput.ts";
 import { timeCalls } from "../../../../harness/lock/benchmark/time-calls.ts";
 import { sliceAt, usesLock } from "../../../../harness/lock/benchmark/time-jobs.ts";
 import { hasEnoughSamples } from "../../../../harness/statistics/quantiles.ts";
@@ -22,6 +22,16 @@ describe("throughput", () => {
       spans.push([atNs, atNs + (usesLock(sliceAt(schedule, atNs)) ? lockedMs : 1) * 1e6]);
     return spans;
   }
+
+  test.each([
+    [1, 500, true],
+    [1, 5_000, false],
+    [30, 5_000, true],
+    [30, 9_000, false],
+  ])("with a noise of %d points after %d ms, more slices are needed: %s", (noise, measuredMs, expected) => {
+    const withLock = Array.from({ length: 20 }, (_, pair) => 70 + (pair % 2 ? noise : -noise));
+    expect(needsMoreSlices({ withLock, withoutLock: Array(20).fill(100) }, measuredMs)).toBe(expected);
+  });
 
   test.each([1.5, 17, 170])("no slice counts jobs of the other kind if a locked job takes %d ms", (lockedMs) => {
     const warmUp = { startNs: 0, sliceNs: 60e6, pairs: 16 };
