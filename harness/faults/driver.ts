@@ -153,8 +153,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     await once(injections, fault, inject);
     await unwatch(fault);
     const forMs = fault.takeoverWaitMs ?? fault.forMs ?? Math.max(0, roundMs - sinceLoadStartMs());
-    const early = takeovers.get(fault)?.signal ?? fulfilled?.(fault);
-    const ends = early ? AbortSignal.any([signal, early]) : signal;
+    const early = [takeovers.get(fault)?.signal, fulfilled?.(fault)].filter((one) => one !== undefined);
+    const ends = early.length > 0 ? AbortSignal.any([signal, ...early]) : signal;
     if (definitionOf(fault.name).lasts) await sleepUnlessAborted(forMs, ends);
     await once(healings, fault, heal);
     begun.delete(fault);

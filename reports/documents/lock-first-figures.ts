@@ -35,7 +35,14 @@ export function firstFigures(result: LockResult): Table | undefined {
 export function summaryFigures(result: LockResult): Table | undefined {
   const { duplicates, lost, acquire, fullLoad, pace, waits } = listRows(result);
   const isPaceOfInterest = !fullLoad.some(Boolean) || !firstArms(result).every(hasKeptUp);
-  return tableOf(result, [duplicates, lost, ...acquire, waits, ...fullLoad, isPaceOfInterest && pace]);
+  return tableOf(result, [
+    duplicates,
+    lost,
+    ...acquire,
+    result.config.keys !== "per-job" && waits,
+    ...fullLoad,
+    isPaceOfInterest && pace,
+  ]);
 }
 
 /** The three charts, and the first figures that they do not show. */

@@ -95,6 +95,7 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
   await unlessAborted(signal, queue?.setup());
   const keys = await unlessAborted(signal, workers.connect(journal));
   await unlessAborted(signal, trace?.start(keys ?? [], journal));
+  const takeoversOver = new AbortController();
   const driver = driveFaults({
     faults: round.faults,
     system: { workers: workers.targets, ...system },
@@ -103,6 +104,7 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
     journal,
     roundMs: plan.roundMs,
     signal,
+    fulfilled: ({ takeoverWaitMs }) => (takeoverWaitMs ? takeoversOver.signal : undefined),
     isControl: options.arm.role === "control",
   });
   workers.onTrigger(driver.triggered);
@@ -123,7 +125,13 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
     await sleepUnlessAborted(plan.roundMs - (journal.now() - loadStartNs) / 1e6, signal);
     await production?.sent;
     mark(journal, "load-end", journal.now(), readBusyShare && { busyShare: readBusyShare() });
-    await driver.allOver();
+    const faultsOver = driver.allOver();
+    if (queue && round.faults.some(({ takeoverWaitMs }) => takeoverWaitMs)) {
+      // Once no job is left, no worker can take over a lock, so a fault must not wait for that.
+      const drained = drainQueue(queue, Number.POSITIVE_INFINITY, takeoversOver.signal);
+      await Promise.race([faultsOver, drained]).finally(() => takeoversOver.abort());
+    }
+    await faultsOver;
     await driver.healAll();
     mark(journal, "healed");
     await unlessAborted(signal, verifyAnswers(options, journal));
