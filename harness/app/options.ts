@@ -58,21 +58,21 @@ export const appOptions = {
     type: text("FILE"),
     examples: ["checkout.scenario.mjs", "scenarios.mjs#coupon"],
     summary:
-      "Let the requests of this file overlap and fail, and compare the outcome with serial runs. Beside --tests, --start or --bullmq, it only adds stand-ins and what to ignore",
+      "Run this file's requests concurrently and with faults, and compare the outcome with sequential runs. With --tests, --start or --bullmq, it only adds stubs and what to ignore",
   }),
   tests: option({
     group: program,
     type: text("COMMAND"),
     examples: ["npm run test:e2e", "pytest tests/api"],
     summary:
-      "Your own tests, which call the application in their process or send HTTP to BASE_URL. Each request that writes then overlaps with itself, and fails",
+      "Your own tests, which call the application in their process or send HTTP to BASE_URL. Each request that writes is then raced against itself, and hit by faults",
   }),
   backgroundWithin: option({
     group: program,
     type: duration(),
-    whenAbsent: "2 s; 300 ms with --tests; 3 s for a job",
+    whenAbsent: "2 s; 300 ms with --tests; 3 s for redeliver",
     summary:
-      "How long the work of a request may go on after its answer, or a job that comes twice may rest between two steps",
+      "How long a request may keep working after its response, or a job may be idle between two steps",
   }),
   showOutput: flag({
     group: program,
@@ -96,7 +96,7 @@ export const appOptions = {
     group: effects,
     type: text("COMMAND"),
     examples: ["psql -Atc 'SELECT order_id FROM payouts'"],
-    summary: "Command that prints one line for each effect so far. The run calls it again and again",
+    summary: "Command that prints one line for each effect so far. Holdfast runs it repeatedly",
   }),
   effectSql: option({
     group: effects,
@@ -117,7 +117,7 @@ export const appOptions = {
     type: oneOf(...GUARANTEES),
     default: "exactly-once",
     summary:
-      "How often a job may have its effect after a fault. A graceful stop excuses no loss or repeat of an accepted job",
+      "How often a job may have its effect after a fault. A graceful shutdown must never lose or duplicate an accepted job",
   }),
   check: option({
     variable: "HARNESS_CHECK_COMMAND",
@@ -137,14 +137,14 @@ export const appOptions = {
   recoverWithin: option({
     group: properties,
     type: duration(),
-    whenAbsent: "30 s beyond the program's own timeouts",
+    whenAbsent: "30 s plus the TTLs of job locks; a day for an interrupted job",
     summary: "How soon work must resume after a fault has healed",
   }),
   answerWithin: option({
     group: properties,
     type: duration(),
     examples: ["2s"],
-    summary: "How soon each request to APP_URL must be answered, also during a fault",
+    summary: "How soon each request to APP_URL must be answered, even during a fault",
   }),
 
   assume: listOption({
@@ -153,7 +153,7 @@ export const appOptions = {
     split: false,
     examples: ["job-lock=lock:*", "no-job-names"],
     summary:
-      "State what the run would guess: job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials. With no- in front, the opposite",
+      "Override an inference: job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials. Prefix no- to deny it",
   }),
 
   start: option({
@@ -167,7 +167,7 @@ export const appOptions = {
     group: work,
     type: text("WHEN"),
     examples: ["51 0 * * *", "10m", "CRON_TZ=Europe/Berlin 30 2 * * *"],
-    summary: "The program runs a job by this cron expression or period, and each tick owes one effect",
+    summary: "The program runs a job by this cron expression or period, and each scheduled run must have one effect",
   }),
   bullmq: option({ group: work, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
   jobOptions: option({
@@ -199,7 +199,7 @@ export const appOptions = {
     type: text("JSON"),
     default: '{"id":"{id}"}',
     summary:
-      "Data of the jobs for --bullmq, or the body for --request. {id} is the number of the job, and {uuid} a UUID that it keeps in every try",
+      "Data of the jobs for --bullmq, or the body for --request. {id} is the number of the job, and {uuid} a UUID that stays the same across retries",
   }),
   jobs: option({
     group: work,
@@ -214,7 +214,7 @@ export const appOptions = {
     group: trouble,
     type: text("PLAN"),
     split: false,
-    whenAbsent: "the faults of production, fitted to the program",
+    whenAbsent: "the default faults, adapted to the program",
     examples: ["none", "worker-stop(at=1s, for=35s)"],
     summary: "What goes wrong: faults with parameters, or a file",
   }),
@@ -222,13 +222,13 @@ export const appOptions = {
     group: trouble,
     type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
     examples: ["worker-clock"],
-    summary: "Leave out these default faults",
+    summary: "Skip these default faults",
   }),
   onlyFaults: listOption({
     group: trouble,
     type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
     examples: ["worker-kill"],
-    summary: "Run only these default faults. A failure that would be a limit in a full run is then a violation",
+    summary: "Run only these default faults. Rare faults that a full run tolerates then fail the run",
   }),
   bail: flag({
     group: trouble,
@@ -238,7 +238,7 @@ export const appOptions = {
     group: trouble,
     type: duration(),
     default: "30s",
-    summary: "How long the part of the run with the faults of --faults takes",
+    summary: "Length of the phase in which --faults are injected",
   }),
   seed: option({
     group: trouble,
@@ -270,7 +270,7 @@ export const appOptions = {
     type: whole({ min: 0, max: 65_535 }),
     examples: ["6380"],
     whenAbsent: "6379, if it is free",
-    summary: "A further port of Redis, for programs that always use the same port. 0: none",
+    summary: "An extra Redis port, for programs with a hard-coded port. 0: none",
   }),
   redisBin: redisBinOption(servers),
 } as const;

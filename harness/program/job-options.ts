@@ -16,6 +16,6 @@ export function chooseJobOptions(plan: AppPlan): Record<string, unknown> | undef
 
 export function describeRetries(plan: AppPlan): Assumption | undefined {
   if (!needsRetries(plan)) return undefined;
-  const message = `Your producer was taken to let failed jobs be tried again, so the run added them with ${JSON.stringify(WITH_RETRIES)}. With BullMQ's default of one attempt, a job whose statement fails is lost.`;
+  const message = `Holdfast assumed that your producer enables retries, and added the jobs with ${JSON.stringify(WITH_RETRIES)}. With BullMQ's default of one attempt, a job whose statement fails is lost.`;
   return { name: "job-options", message, override: "--job-options" };
 }

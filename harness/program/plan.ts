@@ -125,7 +125,7 @@ export function listUnseenWork({ work, effects }: AppPlan, unplayed: "month" | "
   if (work.from !== "program" || !effects) return [];
   return work.due
     ? [`failures that need many ticks, such as a key whose name returns each ${unplayed}`]
-    : ["missed work, because nobody offered any (for a scheduled job, say when it must run with --due)"];
+    : ["missed work, because Holdfast submitted no jobs (for a scheduled job, say when it must run with --due)"];
 }
 
 /** Whether the workers listen for requests, behind the balancer or at ports that the user chose. */

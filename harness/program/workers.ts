@@ -206,7 +206,7 @@ function refusal(
   const how = signal ? `was ended by ${signal}` : `ended by itself with code ${code}`;
   const advice =
     code === 0
-      ? "A worker has to stay: if it goes into the background, start it in the foreground."
+      ? "A worker must keep running: if it daemonizes, start it in the foreground."
       : lines.some((line) => /EADDRINUSE|address already in use/i.test(line))
         ? "Each worker must listen at its own PORT. For a program with a fixed port, add --workers 1 --env PORT=THAT_PORT."
         : "Start it by hand to see whether it works without the harness.";

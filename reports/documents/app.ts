@@ -118,11 +118,11 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): 
       harm ? MARKS[harm] : struck ? "" : { text: "not tested", tone: "quiet" },
     ];
   });
-  const head = ["Trial", "Offered", "Refused", "Lost", "Twice", "Recovered after", "Failure"];
+  const head = ["Trial", "Jobs", "Rejected", "Lost", "Duplicated", "Recovered after", "Failure"];
   const isShared = ({ id, harm }: TrialRow) => harm && trials.some(({ sharesWith }) => sharesWith === id);
   const overlap = trials.some(isShared)
     ? [
-        "″ marks faults that overlapped. A failure that the events do not tie to one of them is in the row above the marks.",
+        "″ marks faults that overlapped. A failure that cannot be attributed to one of them is listed under the first.",
       ]
     : [];
   const details = { details: "What the program did during each fault", blocks: outcomeTable({ outcomes }) };
@@ -164,7 +164,7 @@ function outputLinks({ output = [] }: AppResult): Block[] {
   if (files.length === 0) return [];
   const links = () => html`<p>${files.map((file) => html`<a href="${file}">${file.slice("output/".length)}</a> `)}</p>`;
   return [
-    { picture: links, instead: "What the workers and commands printed is in the folder output, beside the report." },
+    { picture: links, instead: "The workers' and commands' logs are in the output folder, next to the report." },
   ];
 }
 
@@ -184,7 +184,7 @@ export function appHeadline(result: AppResult): string {
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const injected = faults.length + (result.crashSteps?.steps.length ?? 0);
-    const under = injected === 0 ? "without faults" : `through ${plural(injected, "fault", "faults")}`;
+    const under = injected === 0 ? "without faults" : `with ${plural(injected, "fault", "faults")}`;
     const isPerfect = done > 0 && twice + lost === 0 && !result.limits?.length;
     if (isPerfect)
       return `No job was done twice${expected === null ? "" : ", and none was lost"}: ${all} jobs, ${under}.`;
@@ -211,13 +211,13 @@ export function appHeadline(result: AppResult): string {
     (isStuck || (has("lost work") && !undone)) && "work did not resume",
     undone && `${undone} never done`,
     repeated && `${repeated} done twice`,
-    result.redelivery?.counterexample !== undefined && "the job is not safe if it comes twice",
+    result.redelivery?.counterexample !== undefined && "the job is not idempotent",
     has("cluster") && "Redis Cluster refused a command",
     has("check") && "the check failed",
     has("never") && "a worker printed a forbidden line",
     has("answers") && "requests waited too long",
-    ofLocks.includes("lock too short") && "a lock ended while its holder worked",
-    ofLocks.some((name) => name !== "lock too short") && "a worker deleted the lock of another",
+    ofLocks.includes("lock too short") && "a lock expired while its holder was working",
+    ofLocks.some((name) => name !== "lock too short") && "a worker deleted another worker's lock",
     has("crashes") && "a worker crashed",
     has("producer") && "the producer failed",
   ].filter((text) => typeof text === "string");
@@ -227,7 +227,7 @@ export function appHeadline(result: AppResult): string {
 /** The locks that were seen, a sentence for each. */
 function lockSentences({ locks }: AppResult): string[] {
   return locks.slice(0, 8).map(({ name, of, leaseMs, granted, refused, extended, released }) => {
-    const lease = leaseMs === null ? "never runs out" : `runs out after ${formatDuration(leaseMs)}`;
+    const lease = leaseMs === null ? "never expires" : `expires after ${formatDuration(leaseMs)}`;
     const steps = [
       `acquired ${formatNumber(granted)} ×`,
       ...(refused > 0 ? [`refused ${formatNumber(refused)} ×`] : []),

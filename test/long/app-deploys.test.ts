@@ -13,7 +13,7 @@ const deploy = (effect: string, guarantee: string, ...variables: string[]) =>
 describe("stops in virtual time", { timeout: 300_000 }, () => {
   test("a job that SIGTERM cuts off before its effect is a warning", async () => {
     const { exitCode, result } = await deploy("finished", "at-least-once", "JOB_MS=5000");
-    expect([exitCode, result.warnings]).toEqual([0, [expect.stringMatching(/cuts a job off.*ended at once.*lock:\d/)]]);
+    expect([exitCode, result.warnings]).toEqual([0, [expect.stringMatching(/interrupts a job.*ended at once.*lock:\d/)]]);
   });
 
   test("a repeat after the stop of the quiet hour names SIGTERM", async () => {
@@ -30,8 +30,8 @@ describe("stops in virtual time", { timeout: 300_000 }, () => {
   test("a drain that outlasts the grace is a kill", async () => {
     const { exitCode, result } = await deploy("began", "at-least-once", "JOB_MS=50000", "DRAINS=1");
     expect(exitCode).toBe(0);
-    expect(result.warnings.join()).toMatch(/cuts a job off.*killed after its grace of 30 s/);
+    expect(result.warnings.join()).toMatch(/interrupts a job.*killed after its grace period of 30 s/);
     const strict = await deploy("began", "exactly-once", "JOB_MS=50000", "DRAINS=1");
-    expect(strict.result.counterexample.message).toContain("killed after its grace of 30 s");
+    expect(strict.result.counterexample.message).toContain("killed after its grace period of 30 s");
   });
 });

@@ -27,7 +27,7 @@ describe.runIf(process.platform === "linux").concurrent("the trials of a worker"
   test("that uses only Redis run side by side", async ({ expect }) => {
     expect(await run("nothing")).toEqual({
       overlap: true,
-      reason: expect.stringContaining("2 trials run side by side"),
+      reason: expect.stringContaining("2 trials run in parallel"),
     });
   });
 

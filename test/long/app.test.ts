@@ -238,7 +238,7 @@ test.concurrent("workers at one port are told apart, and neither a stubborn one 
   expect(exitCode).toBe(0);
   expect(result?.jobs).toMatchObject({ done: 40, twice: 0 });
   expect(result?.locks).toMatchObject([{ name: "lock:*", granted: 40, ofJobs: true }]);
-  expect(result?.warnings).toEqual([expect.stringMatching(/did not end within its grace after SIGTERM/)]);
+  expect(result?.warnings).toEqual([expect.stringMatching(/did not exit within the grace period after SIGTERM/)]);
   expect(spawnSync("pgrep", ["-fx", daemon], { encoding: "utf8" }).stdout).toBe("");
 });
 

@@ -74,14 +74,14 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
     ],
     [
       mode.work === "jobs" && values.scenario !== undefined && plan.redelivery === undefined && !plan.killsAtEachStep,
-      "Beside jobs, --scenario serves only the fault redeliver, which this run does not have. Leave out --scenario.",
+      "With jobs, --scenario applies only to redeliver and the step-by-step worker-kill, and this run has neither. Leave out --scenario.",
     ],
     [
       mode.work === "jobs" &&
         values.backgroundWithin !== undefined &&
         plan.redelivery === undefined &&
         !plan.killsAtEachStep,
-      "Beside jobs, --background-within serves only the fault redeliver, which this run does not have. Leave out --background-within.",
+      "With jobs, --background-within applies only to redeliver and the step-by-step worker-kill, and this run has neither. Leave out --background-within.",
     ],
   ];
   for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
@@ -102,7 +102,7 @@ function requireProperty(values: AppValues, plan: AppPlan, mode: Mode): void {
   const sentences = [
     "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'.",
     `If a file, a database or an HTTP request shows it, use ${joinWithOr(listAddable(EFFECT_OPTIONS.slice(1), values, mode))}.`,
-    ...(plan.redelivery ? ["To ask only whether a job is safe if it comes twice, add --only-faults redeliver."] : []),
+    ...(plan.redelivery ? ["To test only whether a job is idempotent, add --only-faults redeliver."] : []),
     ...(others.length > 0 ? [`Or say what else must hold, with ${joinWithOr(others)}.`] : []),
   ];
   throw new UsageError(sentences.join(" "), { code: "NO_EFFECT" });
@@ -125,7 +125,7 @@ export function refuseMissingReceiver(plan: AppPlan, mode: Mode): void {
   if (place === undefined) return;
   const remedy = effects ? "Use --effect-http as the only effect option" : "Add --effect-http";
   const advice = refusesOption(mode, "effectHttp")
-    ? `Write an address in place of ${EFFECTS_PLACEHOLDER}, and give the scenario file a stand-in for it.`
+    ? `Write an address in place of ${EFFECTS_PLACEHOLDER}, and give the scenario file a stub for it.`
     : `${remedy}, or write an address in place of ${EFFECTS_PLACEHOLDER}.`;
   throw impossible(`${place} has ${EFFECTS_PLACEHOLDER}, but this run has no address that receives effects. ${advice}`);
 }

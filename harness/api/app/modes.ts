@@ -73,7 +73,7 @@ const NOT_IN_VIRTUAL_TIME: RefusedOptions = {
 };
 const NOT_ON_WARM_PROCESSES: RefusedOptions = {
   options: ["faults", "topology", "redis"],
-  reason: "does not work on warm processes, which have one private Redis and faults of their own",
+  reason: "does not work on reused processes, which have one private Redis and faults of their own",
 };
 
 const IGNORED_IN_VIRTUAL_TIME = ["showOutput", "duration", "listen", "redisBin", "sentinelName"] as const;
@@ -91,7 +91,7 @@ export const MODES: readonly Mode[] = [
     name: "jobs on real processes",
     work: "jobs",
     isVirtual: false,
-    summary: "A job that comes twice, and trials in rounds, in any language",
+    summary: "Redelivery, crashes and outages, in any language",
     refuses: [ONLY_FOR_SEARCHES],
     ignores: [],
     needs: ["reachableTicks"],
@@ -117,7 +117,7 @@ export const MODES: readonly Mode[] = [
     name: "actions on real processes",
     work: "actions",
     isVirtual: false,
-    summary: "A search for races on warm processes, in any language",
+    summary: "A search for races on reused processes, in any language",
     refuses: [ONLY_FOR_JOBS, NOT_ON_WARM_PROCESSES],
     ignores: [...IGNORED_BY_ACTIONS, "duration", "sentinelName", "cores"],
     needs: [],

@@ -23,10 +23,10 @@ export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName)
   if ((start ?? bullmq) === undefined) return "it needs the jobs of --start or --bullmq";
   if (http) return "with --http, the command of --start sends requests, and adds no job itself";
   if (topology !== "single" || redis) return "it needs one Redis that the run starts itself";
-  if (effectCommand !== undefined) return "it cannot put back what --effect-command reads";
+  if (effectCommand !== undefined) return "it cannot restore the data that --effect-command reads";
   // A command that adds all jobs may have none left for the trials.
   const isBatch = start !== undefined && !start.includes("{id}");
-  return isBatch && !onlyFaults.includes(fault) ? "--start has no {id}, so it runs only if you name it" : undefined;
+  return isBatch && !onlyFaults.includes(fault) ? "--start has no {id}, so this runs only if you name the fault in --only-faults" : undefined;
 }
 
 /** @throws UsageError if the user has named the fault, and it cannot be injected */

@@ -157,9 +157,9 @@ function showProgress({ progress }: CommandIo) {
     const [oldest, ...others] = phases;
     if (!oldest) return;
     const elapsedMs = performance.now() - startedMs;
-    const beside = others.length > 0 ? `${others.length} more beside it` : undefined;
+    const beside = others.length > 0 ? `${others.length} more in parallel` : undefined;
     progress.update({
-      phase: `${oldest.step.name}: ${oldest.activity}`,
+      phase: `${oldest.step.name === "calm" ? "baseline" : oldest.step.name}: ${oldest.activity}`,
       done: leftMs === undefined ? count(oldest.effects(), "effect") : beside,
       elapsedMs,
       totalMs: leftMs === undefined ? undefined : elapsedMs + leftMs,

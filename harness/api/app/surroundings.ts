@@ -135,8 +135,8 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
 }
 
 const BYPASSES_ROW_SECURITY_WARNING =
-  "The database has row-level security, which the superuser of the run's DATABASE_URL passes. " +
-  `For a role of your setup, add --env 'DATABASE_URL=postgres://ROLE@127.0.0.1:${POSTGRES_PORT_PLACE}/${MAIN_DATABASE}'.`;
+  "The database has row-level security, which the superuser in the run's DATABASE_URL bypasses. " +
+  `To use one of your own roles, add --env 'DATABASE_URL=postgres://ROLE@127.0.0.1:${POSTGRES_PORT_PLACE}/${MAIN_DATABASE}'.`;
 
 const POSTGRES_UNUSED_MESSAGE =
   "In its round without faults, the program never connected to the private PostgreSQL. So it uses another one, or none, and the run was stopped. " +
@@ -153,7 +153,7 @@ function listProtectedAddresses(wanted: SurroundingsOptions, project: Project, {
   const used = all.find((one) => !addresses.includes(one) && one.isInUse && one.file?.isLoaded !== false);
   if (used && !isInPrivateNetwork())
     progress.note(
-      `${used.label} names a PostgreSQL of yours, and the program can write to it. For a private one, add --postgres.`,
+      `${used.label} points to your own PostgreSQL, and the program can write to it. For a private one, add --postgres.`,
     );
   return addresses;
 }

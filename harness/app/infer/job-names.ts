@@ -91,7 +91,7 @@ export function chooseMatching(
   if (!areOffered) {
     // If only some effect names match job numbers, those matches may be accidental.
     const isMixed = !batch && unknown.length > 0 && names.some((name) => findJobs(name).length === 1);
-    const evidence = `The effect "${unknown[0]}" has the name of no job, so the effects were only counted.`;
+    const evidence = `The effect "${unknown[0]}" does not match any job's name, so the effects were only counted.`;
     return { isByName: false, findJobs, isStray, ...(isMixed && { guess: makeGuess(false, evidence) }) };
   }
   if (
@@ -105,10 +105,10 @@ export function chooseMatching(
 
   const own = batch ? undefined : unknown.find((name) => findJobs(name).length > 1 || mayComeFromCounter(name, events));
   if (own !== undefined) {
-    const evidence = `The effect "${own}" has the number of no job. So the program was taken to number its effects itself, and they were only counted.`;
+    const evidence = `The effect "${own}" does not match any job's number, so effects were counted instead of matched by name.`;
     return { isByName: false, findJobs, isStray, guess: makeGuess(false, evidence) };
   }
-  const evidence = `Without faults, each effect had the name of its job. So "${unknown[0]}" was taken for the effect of no job.`;
+  const evidence = `Without faults, each effect had the name of its job. So "${unknown[0]}" was not counted for any job.`;
   // The baseline's batch defines the job names, so none of its names can be unknown.
   const hasOffers = batch !== undefined || events.some(({ op, job }) => op === "arrive" && job !== undefined);
   return { isByName: true, findJobs, isStray, guess: hasOffers && unknown[0] ? makeGuess(true, evidence) : undefined };

@@ -115,7 +115,7 @@ export const nameLockGuess = ({ name }: Pick<SeenLock, "name">): string => `job-
 export function describeLockGuess(lock: SeenLock): Guess {
   const { name, granted, released, ofJobs } = lock;
   const counts = `It was acquired ${count(granted, "time")}, and released ${count(released, "time")}.`;
-  const evidence = `${name} was ${ofJobs ? "" : "not "}taken for the lock of a job, which its holder releases for at least half of the grants. ${counts}`;
+  const evidence = `${name} was ${ofJobs ? "" : "not "}treated as a job lock (one that its holder releases at least half of the time). ${counts}`;
   return { name: nameLockGuess(lock), isAssumed: ofJobs, evidence };
 }
 

@@ -110,5 +110,5 @@ function indexNextEffects(events: readonly AppEvent[], pattern: string): Map<App
 const describeGuess = (name: string, granted: number, returned: number): Guess => ({
   name: nameLockGuess({ name }),
   isAssumed: true,
-  evidence: `${name} was taken for a lock that must last until its holder is done. Its holder came back to release it for ${returned} of ${count(granted, "grant")}.`,
+  evidence: `${name} was treated as a lock that must outlast its job, because its holder tried to release it after ${returned} of ${count(granted, "grant")}.`,
 });

@@ -20,5 +20,5 @@ export const isDeniedPeriodic = (key: string, stated: UserAssumptions): boolean 
 export const describePeriodicGuess = (key: string): Guess => ({
   name: nameGuess(key),
   isAssumed: true,
-  evidence: `${key} was taken for the lock of periodic work, because it was acquired again and again without faults.`,
+  evidence: `${key} was treated as the lock of periodic work, because it was acquired repeatedly without faults.`,
 });

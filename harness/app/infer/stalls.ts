@@ -36,7 +36,7 @@ export function findStalls(
     .filter(({ forNs }) => forNs > leaseNs * STALL_SHARE_OF_LEASE);
   if (long.length === 0) return { stalls: [] };
   const longestNs = Math.max(...long.map(({ forNs }) => forNs));
-  const evidence = `This machine stalled for ${duration(longestNs)}, which was taken to be enough to end a lease of ${duration(leaseNs)}.`;
+  const evidence = `This machine stalled for ${duration(longestNs)}, which may have expired a lease of ${duration(leaseNs)}.`;
   return {
     stalls: long.map(({ atNs, forNs }) => ({ startNs: atNs - forNs, endNs: atNs + leaseNs })),
     guess: { name: GUESS_NAME, isAssumed: true, evidence },
@@ -69,7 +69,7 @@ export function guessStalledHolder(
   const delayNs = sumDelaysNs(grant.atNs, doneNs) + UNRECORDED_MS * 1e6;
   const mayMissRenewal = sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * STALL_SHARE_OF_LEASE;
   if (doneNs - delayNs > leaseEndNs && !mayMissRenewal) return undefined;
-  const evidence = `This machine may have kept the holder of a lock waiting for ${duration(delayNs)}, which was taken to be why its lease ended.`;
+  const evidence = `This machine may have kept the holder of a lock waiting for ${duration(delayNs)}, which may be why its lease expired.`;
   return { name: GUESS_NAME, isAssumed: true, evidence };
 }
 
@@ -86,7 +86,7 @@ export function guessStarvedCrash(
     0,
   );
   if (waitedMs <= BEFORE_CRASH_MS * MAX_CPU_WAIT_SHARE) return undefined;
-  const evidence = `Before worker ${worker} crashed, a process of the run waited for a processor for ${duration(waitedMs * 1e6)}. That was taken to be the cause of its timeout.`;
+  const evidence = `Before worker ${worker} crashed, a process of the run waited for a processor for ${duration(waitedMs * 1e6)}. That may be the cause of its timeout.`;
   return { name: GUESS_NAME, isAssumed: true, evidence };
 }
 
@@ -100,7 +100,7 @@ export function guessStarvedRecovery(events: readonly AppEvent[], stated: UserAs
   const wholeNs = attempt.atNs - healing.atNs;
   const wasInTime = wholeNs <= healing.detail.boundMs * 1e6;
   if (wasInTime || waitedNs <= wholeNs * MAX_CPU_WAIT_SHARE) return undefined;
-  const evidence = `For ${duration(waitedNs)} of the ${duration(wholeNs)} after a fault, a process of the run waited for a processor. That was taken to be why work did not resume.`;
+  const evidence = `For ${duration(waitedNs)} of the ${duration(wholeNs)} after a fault, a process of the run waited for a processor. That may be why work did not resume.`;
   return { name: GUESS_NAME, isAssumed: true, evidence };
 }
 
@@ -125,7 +125,7 @@ export function measureDelayByStalls(
 export const describeDelayGuess = (delayMs: number): Guess => ({
   name: GUESS_NAME,
   isAssumed: true,
-  evidence: `This machine kept the run waiting for ${duration(delayMs * 1e6)}, which was taken to be the cause of a late answer.`,
+  evidence: `This machine kept the run waiting for ${duration(delayMs * 1e6)}, which may explain a late response.`,
 });
 
 /** For each answer: since when its worker has had an open request without a break. */

@@ -30,6 +30,6 @@ export function guessLease(ttlsMs: Iterable<number>, longestMs = MAX_LEASE_MS): 
   return {
     name: "lease",
     ms,
-    evidence: `A TTL of ${duration(ms * 1e6)} was taken for a lease, for which a job may wait.`,
+    evidence: `A TTL of ${duration(ms * 1e6)} was treated as a lease that can delay a job.`,
   };
 }

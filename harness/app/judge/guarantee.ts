@@ -51,7 +51,7 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFi
     if (mistake) inconclusiveReasons.push(`${mistake} ${NAME_ADVICE}`);
     if (surplus)
       inconclusiveReasons.push(
-        `The effect "${surplus.name}" belongs to no job that still lacked one. So a job that is done twice may look like two. ${NAME_ADVICE}`,
+        `The effect "${surplus.name}" matches no pending job, so a duplicate could be mistaken for a separate job. ${NAME_ADVICE}`,
       );
     const plain = { ...trial, losesWrites: false };
     const wouldViolate =
@@ -79,7 +79,7 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFi
 }
 
 const NO_JOB_HIT_MESSAGE =
-  "No fault is known to have hit a worker in a job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.";
+  "No fault is known to have hit a running job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.";
 
 function describeWaitingRows(units: readonly WorkUnit[]): string {
   const { tables, longTimeoutMs } = units[0]!.inRow!;
@@ -115,7 +115,7 @@ function mayBeCausedByStall(unit: WorkUnit, trial: Trial): boolean {
 }
 
 const NAME_ADVICE =
-  "Let --effect match one line for each job, and let the parentheses hold exactly what names the job. The name must stay the same in a retry, as {id} does.";
+  "Make --effect match one line per job, with the job's name as its capture group. The name must stay the same in a retry, as {id} does.";
 
 /** Detects a wrong `--effect` pattern: one that matches two lines of every job, or gives all jobs the same name. */
 function findPatternMistake(units: readonly WorkUnit[]): string | undefined {
@@ -133,7 +133,7 @@ function findPatternMistake(units: readonly WorkUnit[]): string | undefined {
   if (done.length > 1) {
     const isOneWorker = ({ effects }: WorkUnit) =>
       effects.every(({ worker }) => worker > 0 && worker === effects[0]!.worker);
-    return done.every(isOneWorker) ? `Every job showed twice in the same worker, such as ${texts}.` : undefined;
+    return done.every(isOneWorker) ? `--effect matched two lines of every job, such as ${texts}.` : undefined;
   }
   const isOneName = !/\d/.test(`${unit.name}`) && first.text !== second.text;
   return isOneName ? `All effects count as the job "${unit.name}", such as ${texts}.` : undefined;

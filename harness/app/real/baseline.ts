@@ -132,7 +132,7 @@ function explainNoWork({ plan, servers, workers, observation, recorder }: RealTe
   const { effects, work } = plan;
   const lines = workers.lastLines();
   const heldBack =
-    " The program wrote nothing. Perhaps it collects its output, as most languages do when it does not go to a terminal. Let it write each line at once (in Ruby: $stdout.sync = true).";
+    " The program wrote nothing. Its output may be buffered, as is usual without a terminal. Flush each line (in Ruby: $stdout.sync = true).";
   const failed = listAnswers(recorder.events).flatMap(({ phase, detail }) => (phase === "fail" ? detail : []));
   const refused = observation.lastError();
   const away = servers.connected.has(0)
@@ -145,7 +145,7 @@ function explainNoWork({ plan, servers, workers, observation, recorder }: RealTe
       : "";
   function findHint(): string {
     if (failed.length > 0) return "";
-    if (refused !== undefined) return ` The last error of Redis: ${refused}`;
+    if (refused !== undefined) return ` The last Redis error: ${refused}`;
     if (!servers.node.owned || work.from === "program" || servesHttp(plan)) return "";
     if (depth > 0)
       return ` Jobs wait in Redis (${depth}), but no worker takes them. Check that the program uses this queue.`;

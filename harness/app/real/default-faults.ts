@@ -242,8 +242,8 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Trial
 export function describeTimeouts(plan: Pick<AppPlan, "recoverWithinMs">, profile: Profile): string {
   const { jobLocks, leaseMs, timeoutsMs, paceMs } = profile;
   const lock = jobLocks.find((one) => one.leaseMs === leaseMs && leaseMs !== null);
-  const lease = lock ? `The lock ${lock.name} ends after ${time(leaseMs ?? 0)}. ` : "";
-  const waits = timeoutsMs > (leaseMs ?? 0) ? `The job of a dead worker may wait for ${time(timeoutsMs)}. ` : "";
+  const lease = lock ? `The lock ${lock.name} expires after ${time(leaseMs ?? 0)}. ` : "";
+  const waits = timeoutsMs > (leaseMs ?? 0) ? `Redelivering a dead worker's job may take ${time(timeoutsMs)}. ` : "";
   const [soonMs, lateMs] = [recoveryBoundMs(plan, { timeoutsMs: 0, paceMs }), recoveryBoundMs(plan, profile)];
   const late = lateMs > soonMs ? `, or within ${time(lateMs)} if the fault has left a job waiting` : "";
   return `${lease}${waits}Work must resume within ${time(soonMs)} after a fault${late} (--recover-within).`;

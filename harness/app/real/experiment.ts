@@ -134,7 +134,7 @@ async function playBaseline(
     1,
   );
   const isAllKnown = violations > 0 && newViolations === 0;
-  if (hasBaselineFailed && !isAllKnown) return { leftOut: ["all faults, as it went wrong without them"] };
+  if (hasBaselineFailed && !isAllKnown) return { leftOut: ["all faults, because the baseline already failed"] };
   return {
     profile: profiler.profileOf(plan, baselineEvents, facts),
     footprint,
@@ -151,7 +151,7 @@ async function playFaults(
   const { plan, folder, bail, tell, signal } = options;
   const { profile } = profiled;
   const timeouts = describeTimeouts(plan, profile);
-  tell(profiled.wasHealthy ? `Nothing went wrong without faults. ${timeouts}` : timeouts);
+  tell(profiled.wasHealthy ? `The baseline without faults passed. ${timeouts}` : timeouts);
   const { steps, leftOut, ...width } = planSteps(options, profiled);
   const pace = { lanes: width.lanes, batchMs: profile.batchMs };
   const longRun = describeLongRun(steps, pace);

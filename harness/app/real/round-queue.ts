@@ -65,7 +65,7 @@ export class RoundQueue {
   private keep({ tries }: PlannedRound, { newViolations, again }: RoundOutcome): PlannedRound[] {
     this.violations += newViolations;
     if (again === undefined || tries === MAX_TRIES) return [];
-    this.options.tell("Some faults need a job that is under way, and found none. So they are tried again.");
+    this.options.tell("Some faults did not hit a running job, and will be retried.");
     return [{ round: ++this.lastRound, step: again, tries: tries + 1 }];
   }
 
@@ -117,7 +117,7 @@ export class RoundQueue {
       this.disturbed ??= name;
     } else if (ending.signal.aborted || outcome.dependsOnLoad) {
       if (!ending.signal.aborted)
-        tell(`The load of other trials may have decided ${name}, so it will run again alone.`);
+        tell(`Parallel trials may have affected ${name}, so it will run again alone to confirm its result.`);
       discard(planned.round);
       this.alone.push(planned);
     } else {
@@ -129,4 +129,4 @@ export class RoundQueue {
 }
 
 export const describeDisturbance = (name: string): string =>
-  `Beside other trials, ${name} went wrong in a way that its fault does not explain. Copies of the program may share something, or overload this machine. So all trials run again, one at a time.`;
+  `While other trials were running, ${name} failed in a way that its fault does not explain. Copies of the program may share state, or overload this machine. So all trials run again, one at a time.`;

@@ -41,7 +41,7 @@ const TRIAL_OVERHEAD_MS = 3_000;
 const FULL_RATE_MS = 12_000;
 
 /** The reason given for a trial whose warm-up jobs failed. */
-export const FAILED_BEFORE = "was left out, as work failed before it";
+export const FAILED_BEFORE = "was skipped, because jobs failed before it was injected";
 
 const MAX_STOPPED = 20;
 
@@ -207,7 +207,7 @@ async function hangPrimary(testbed: ProfiledTestbed, text: string, release: Abor
   const hanging = untilWorkFlows(testbed).then(async () => {
     const injected = inject(testbed, parseFault(testbed, text), 0, release.signal);
     if (await until(signal, isReplaced, FAILOVER_MS * clock.slowdown())) return injected;
-    recorder.mark("missed", { trial: 0, why: "made the sentinels promote no replica. Run it on a quieter machine" });
+    recorder.mark("missed", { trial: 0, why: "did not trigger a Sentinel failover. Run it on a quieter machine" });
     release.abort();
     await injected.over;
     return injected;
@@ -259,7 +259,7 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
             const [write] = writes.flatMap(({ at }) => (typeof at === "object" ? nameWrite(at) : []));
             const isMissed = own.length === trial.aims?.length;
             if (!isMissed && write === undefined) continue;
-            const what = write ? `never came between ${write} and the effect of its job` : "took no job from a worker";
+            const what = write ? `could not be injected between ${write} and the effect of its job` : "did not hit a running job";
             testbed.recorder.mark("missed", { trial: index, why: `${what}. Give the program more jobs` });
             again.push({ ...trial, aims: isMissed ? own : writes });
           }

@@ -142,7 +142,7 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
       (faults.length === 0
         ? "did not happen"
         : isGiven && !faults.some((fault) => hitsWork(plan, fault, round, units))
-          ? "hit no work. Let it come later or at an event, as with on=effect, or use --only-faults, which injects it into a job"
+          ? "hit no work. Schedule it later or on an event, such as on=effect, or use --only-faults, which injects it into a job"
           : undefined);
     const name = `${kind.fault}${kind.role ? ` of the role ${kind.role}` : ""}`;
     const isOwn = (fault: AppFault) => index === lead || faults.includes(fault);

@@ -198,12 +198,12 @@ function describePass(
   const faults = [...new Set(trials.flatMap(({ fault, missed }) => (!missed && fault) || []))];
   return [
     faults.length === 0
-      ? "There were no faults. So this run does not show what happens when things go wrong."
+      ? "No faults were injected, so this run does not test failure handling."
       : describeFaults(faults),
-    harmless > 0 && `${count(harmless, "effect")} came again, with a key by which the receiver knew it.`,
+    harmless > 0 && `${count(harmless, "effect")} had a known idempotency key, and did not count as duplicated.`,
     guarantee &&
       expected === null &&
-      "The run does not know how many jobs were accepted. So it would not notice a lost one. For a scheduled job, give --due.",
+      "The run does not know how many jobs were accepted, so it cannot detect a lost job. For a scheduled job, give --due.",
   ]
     .filter(Boolean)
     .join(" ");
@@ -211,7 +211,7 @@ function describePass(
 
 /** The table of trials names every fault, so the verdict names them only if they fit on a line. */
 const describeFaults = (faults: readonly string[]): string =>
-  faults.length <= 3 ? `These faults happened: ${faults.join(", ")}.` : "Each trial of the report names its fault.";
+  faults.length <= 3 ? `Injected faults: ${faults.join(", ")}.` : "The table of trials lists the injected faults.";
 
 const STEPS = 60;
 const NO_LATENCIES = { acquireP50Ms: null, acquireP90Ms: null, acquireP99Ms: null, acquireMaxMs: null };

@@ -48,7 +48,7 @@ function findAbandonedRows(record: AppRecord): Assumption[] {
   return [{ name: "abandoned-row", message, override: "--recover-within" }];
 }
 
-const HYPOTHETICAL_STATE_TEXTS = { held: "would hold", violated: "would be violated", "not tested": "would be open" };
+const HYPOTHETICAL_STATE_TEXTS = { held: "would pass", violated: "would be violated", "not tested": "would be inconclusive" };
 
 /** How the properties would change under the opposite guess. A passing property that appears or disappears is ignored. */
 function listChanges(record: AppRecord, opposite: AppRecord): string[] {
@@ -75,7 +75,7 @@ function findUsedAllowances({ trials, ledger, eventsOf }: GuessedRecord): Assump
       : allowances) {
       if (neededMs <= allowedMs) break;
       allowedMs += ms;
-      const waited = `Work stood still for ${duration(neededMs * 1e6)} after a fault`;
+      const waited = `Work stalled for ${duration(neededMs * 1e6)} after a fault`;
       const message = `${evidence} ${waited}, which would otherwise violate "recovery".`;
       if (!used.has(name)) used.set(name, { name, message, override: "--recover-within" });
     }

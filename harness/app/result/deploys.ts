@@ -10,14 +10,14 @@ import type { RecordedTrial } from "../record/read-record.ts";
 import type { IndexedRound } from "../record/read-round.ts";
 
 export const OUTLASTS_GRACE =
-  "The program, or a process that it started, did not end within its grace after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.";
+  "The program, or a process that it started, did not exit within the grace period after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.";
 
 /** A process that exits this soon after SIGTERM did not drain its jobs. */
 const IMMEDIATE_EXIT_NS = 10e6;
 
 export function describeStop({ startNs, endNs, wasKilled }: Stop, name: string): string {
   const tookNs = endNs - startNs;
-  if (wasKilled) return `${name} got SIGTERM, and was killed after its grace of ${duration(tookNs)}`;
+  if (wasKilled) return `${name} got SIGTERM, and was killed after its grace period of ${duration(tookNs)}`;
   return `${name} got SIGTERM, and ended ${tookNs < IMMEDIATE_EXIT_NS ? "at once" : `${duration(tookNs)} later`}`;
 }
 
@@ -25,9 +25,9 @@ export function describeStop({ startNs, endNs, wasKilled }: Stop, name: string):
 export function describeCutJob(stop: Stop, name: string, key?: string): string {
   const when = key === undefined ? "before its job had an effect" : `while it still held ${cut(key, 80)}`;
   const advice = stop.wasKilled
-    ? "Make the job shorter, or give your deployment a longer grace."
-    : "On SIGTERM, take no new jobs, and finish those in hand before you exit.";
-  return `A deploy cuts a job off: ${describeStop(stop, name)}, ${when}. ${advice}`;
+    ? "Make the job shorter, or give your deployment a longer grace period."
+    : "On SIGTERM, take no new jobs, and finish the running ones before you exit.";
+  return `A deploy interrupts a job: ${describeStop(stop, name)}, ${when}. ${advice}`;
 }
 
 /** Describes the first job that SIGTERM interrupted. Rounds with other faults are skipped, since those can leave locks behind too. */

@@ -147,10 +147,10 @@ function lostLock({ faults, endOf, workerEvents }: IndexedRound, lost: SeenHold)
     ? own.find(({ effects }) => effects.worker !== "stopped")
     : (during.find((one) => own.includes(one)) ??
       during.find((one) => one.process === undefined && reachesWorker(one, lost.worker)));
-  const handOver = `The ${lock} of ${who(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "was gone before its time" : "ran out"}, and ${who(next)} got it.`;
+  const handOver = `The ${lock} of ${who(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "ran out"}, and ${who(next)} got it.`;
   const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
-    const message = `${capital(howEnded(ended))}. It went on with its job, but stopped renewing the lock while it shut down. ${handOver}`;
+    const message = `${capital(howEnded(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
     return { class: "renewal stopped", message, fault };
   }
   if (ended)
@@ -269,7 +269,7 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
     const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));
     const unseen =
       round.hasSelfReportedEffects && knewOfIt && (later !== undefined || !gets)
-        ? " If the line that shows the effect follows this command, the job may be done, and only its line is lost. --effect-http, --effect-sql and --effect-command see effects where they arrive."
+        ? " If the worker logs the effect after this command, the job may have finished without being logged. --effect-http, --effect-sql and --effect-command observe the real effect instead of the log."
         : "";
     return {
       class: !later && isForgotten ? "never done" : "no effect",

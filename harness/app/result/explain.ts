@@ -52,7 +52,7 @@ export function explain(harm: Harm, record: RunRecord): Explanation {
     best.message,
     keys.length > 0 ? describeBlockers(trial.events, keys) : (death ?? describeUnknownCause(trial, best)),
     storedIn.length > 0 && `Job data may still be in ${storedIn.join(", ")}.`,
-    givenUp.length > 0 && `Jobs that the queue has given up are in ${givenUp.join(", ")}.`,
+    givenUp.length > 0 && `The queue's failed jobs are in ${givenUp.join(", ")}.`,
   ];
   return {
     check: kind === "lost" ? "lost work" : "duplicates",
@@ -93,8 +93,8 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: Record
 }
 
 export const RESTART_OUTCOME_MESSAGES: Partial<Record<Harm["kind"], string>> = {
-  "stuck process": "New workers went on, so the processes were stuck, or slower than --recover-within allows.",
-  "stuck data": "New workers did not go on either.",
+  "stuck process": "Restarted workers resumed work, so the old processes were stuck, or slower than --recover-within allows.",
+  "stuck data": "Restarting the workers did not help.",
   "keeps losing": "New workers lost jobs too.",
 };
 
@@ -109,7 +109,7 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
   const faults = round.faults.flatMap(eventsOfFault).slice(-12);
   const stillHangs = round.faults.some(({ name, endNs }) => name === "redis-pause" && endNs > healing.healedNs + 1e9);
   const after = stillHangs
-    ? "The test let the primary hang for good, and the sentinels promoted a replica"
+    ? "The test froze the primary permanently, and the sentinels promoted a replica"
     : capital(whatHappenedIn(round.faults));
   if (units === trial.late) {
     const message = `${after}. ${count(units.length, "job")} came back only after the deadline of ${bound}.`;
@@ -181,7 +181,7 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
     class: name,
     message: [
       `${after}. ${when}, ${facts.filter(Boolean).join(", and ")}.`,
-      error && `The last error of Redis was "${error}".`,
+      error && `The last Redis error was "${error}".`,
       ...why,
     ]
       .filter(Boolean)
@@ -207,7 +207,7 @@ function classifyErrors(errors: string): string {
 }
 
 export const NOBODY_COULD_RUN =
-  "A tick at which no server could run, as in an outage or a deploy of all servers, was not made up for.";
+  "A tick at which no server could run, as in an outage or a deploy of all servers, was not run later.";
 
 /** Describes tolerated failures that have the same reason, in one message. */
 export function describeLimit(harms: readonly Harm[], record: RunRecord): string {
@@ -226,7 +226,7 @@ export function describeLimit(harms: readonly Harm[], record: RunRecord): string
   const explained = explain(harm, record);
   const wentOn = typeof measureRecovery(trial.healing ?? NO_HEALING, ledgerOfRound(record, trial)) === "number";
   const what =
-    kind === "lost" && wentOn ? `${jobs}: only stored work was lost, and the program went on.` : explained.message;
+    kind === "lost" && wentOn ? `${jobs}: only stored jobs were lost, and the program recovered.` : explained.message;
   const fix = property === "recovery" || kind === "incident" ? findFix(explained.class, record.rounds) : undefined;
   return [`With ${trial.fault}:`, what, fix, `If your Redis can do this, test it with --only-faults ${trial.fault}.`]
     .filter(Boolean)
@@ -239,7 +239,7 @@ export function describeLongWait(waitedNs: number, events: readonly AppEvent[]):
   if (later)
     return `A fault can delay a job. It was done within ${duration(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " of moved time, by restarted workers"}. To set a deadline, use --recover-within.`;
   const kept = listMarks(events, "hour-passed")[0]?.detail.kept.join(", ");
-  return `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was taken out when the run let an hour pass in Redis.`;
+  return `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was redelivered after Holdfast aged the Redis data by an hour.`;
 }
 
 /** The fix for a class of findings. It names an option only of the client library that the program has told Redis it uses. */

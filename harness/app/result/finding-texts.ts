@@ -4,14 +4,14 @@ import type { FindingText } from "../../contracts/check.ts";
 type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
 
 const idempotent =
-  "Make the job idempotent: send the same key with every try of a job, such as an Idempotency-Key or a unique row, so that the receiver recognises a repetition. To test this, use --effect-http, --effect-sql or --effect-command. If repeats are fine: --guarantee at-least-once.";
+  "Make the job idempotent: send the same key with every attempt of a job, such as an Idempotency-Key or a unique row, so that the receiver can ignore duplicates. To test this, use --effect-http, --effect-sql or --effect-command. If duplicates are acceptable, use --guarantee at-least-once.";
 
 const foreignLock = {
-  why: "It had lost its lock, or never had it, and deleted the key without an atomic check of its token. Then a third worker can get the lock while the second still works.",
+  why: "The worker no longer held the lock, and deleted the key without an atomic check of its token. Then a third worker can get the lock while the second still works.",
   fix: "Delete a lock only if it still has your token. Compare and delete in one script.",
 };
 
-const SEE_EVENTS = "The events show the commands of the job. They do not prove one cause.";
+const SEE_EVENTS = "The timeline shows the job's commands, but they do not prove a single cause.";
 
 /** Classes that only stored results of version 0.1 have, with their titles. Their fix is in the result. */
 const LEGACY_FINDING_TITLES: Readonly<Record<string, string>> = {
@@ -43,67 +43,67 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   ),
   "worker stood still": {
     title: "A worker was paused, and another did its job",
-    why: "While a process or its machine is paused, its lock ends. When it goes on, it does not know that another worker has the job.",
+    why: "A lock can expire while its holder is paused. When the holder resumes, it does not know that another worker has the job.",
     fix: `A lock alone cannot prevent this. ${idempotent}`,
   },
   "worker ended": {
-    title: "A worker ended before it had finished its job in the queue",
-    why: "The queue does not know that the job was done. It gives the job of a dead worker to another worker.",
+    title: "A worker died before it acknowledged its job",
+    why: "The queue does not know that the job was done, so it redelivers the job to another worker.",
     fix: idempotent,
   },
   "Redis away": {
     title: "Redis did not answer for longer than the lease",
-    why: "In this time, no worker can renew a lock or acknowledge a job, and the leases end.",
+    why: "During the outage, no worker can renew a lock or acknowledge a job, so the leases expire.",
     fix: `${idempotent} With a longer lease, this happens less often.`,
   },
   "PostgreSQL away": {
     title: "PostgreSQL restarted, and a job was done again",
-    why: "A job whose statement fails is tried again from its start. And without the reply to a COMMIT, a worker cannot know whether it took effect.",
+    why: "A job whose statement fails is retried from the start. Without the reply to a COMMIT, a worker cannot know whether it took effect.",
     fix: idempotent,
   },
   "connection lost": {
-    title: "A reply of a server came late or never, and a job was done again",
-    why: "Without the reply, a worker cannot know whether the server executed the command. If it comes late, a lock that it grants may have ended.",
+    title: "A server's reply was late or lost, and a job ran twice",
+    why: "Without the reply, a worker cannot know whether the server executed the command. A late reply can grant a lock that has already expired.",
     fix: idempotent,
   },
   "lock too short": {
-    title: "The lock ended while its holder worked",
+    title: "The lock expired while its holder was working",
     why: "The job took longer than the lease, and nobody renewed the lock.",
     fix: "Renew the lock while the job runs, or use a lease that is longer than the longest job.",
   },
   "lock removed by another": {
     ...foreignLock,
-    title: "A worker deleted the lock of another, and a job was done twice",
+    title: "A worker deleted another worker's lock, and a job was done twice",
   },
-  "lock deleted": { ...foreignLock, title: "A worker deleted the lock of another" },
+  "lock deleted": { ...foreignLock, title: "A worker deleted another worker's lock" },
   "added twice": {
     title: "A job was added to the queue twice",
     why: "For the queue, these are two jobs, and it gives both to workers.",
-    fix: "Give each job an id with which the queue refuses a second one, such as jobId in BullMQ. Or make the job idempotent.",
+    fix: "Give each job an id that the queue uses to reject duplicates, such as jobId in BullMQ. Or make the job idempotent.",
   },
   "new key": {
     title: "The same effect had two Idempotency-Keys",
     why: "The receiver recognises a repetition only by its key.",
-    fix: "Make the key from what the effect is about, such as the number of the order. It must be the same with every try, also if the job was added to the queue a second time. So it must not be random, contain a time, or be the id that the queue gives the job.",
+    fix: "Derive the key from business data, such as the order number. It must be the same on every retry, even if the job was added to the queue a second time. So it must not be random, contain a time, or be the id that the queue gives the job.",
   },
   "shared key": {
     title: "Different jobs share one Idempotency-Key",
     why: "A receiver carries out the first request with a key. It answers each later one with the stored result, or refuses it.",
-    fix: "Make the key from what the effect is about, such as the number of the order. Look for a field that is misspelt or missing.",
+    fix: "Derive the key from business data, such as the order number. Look for a field that is misspelt or missing.",
   },
   "locked for ever": {
     title: "Jobs stay locked for ever",
-    why: "The lock has no TTL. If its holder ends, nobody can release it.",
+    why: "The lock has no TTL. If its holder dies, nobody can release it.",
     fix: "Set the lock and its TTL in one command: SET key token NX PX 30000.",
   },
   "key without a TTL": {
     title: "Work was stuck, and a key was left without a TTL",
-    why: "The program went on asking for this key, and nothing removes it. It is the likely cause.",
+    why: "The program kept checking this key, and nothing removes it. It is the likely cause.",
     fix: "Write a flag or a counter and its TTL in one command, transaction or script. Do not count on a later command of the same process.",
   },
   "renewal stopped": {
     title: "A worker stopped renewing its lock while it shut down",
-    why: "After SIGTERM it finished its job, but the lock ran out meanwhile, and the queue gave the job to another worker.",
+    why: "After SIGTERM it finished its job, but the lock expired meanwhile, and the queue gave the job to another worker.",
     fix: "Renew the locks until the last job has ended. If a library does the renewing, look for a newer version.",
   },
   "check then act": {
@@ -111,12 +111,12 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "The key that says that the job is done is written only after the effect. Until then, every check finds nothing.",
     fix: "Claim the key in one command before the effect (SET key value NX), which gives at-most-once. For exactly-once, the receiver must recognise a repetition.",
   },
-  "without any fault": { title: "Jobs are done twice although nothing goes wrong", why: SEE_EVENTS },
+  "without any fault": { title: "Jobs run twice even without faults", why: SEE_EVENTS },
   unexplained: { title: "Jobs were done twice", why: SEE_EVENTS },
   "never done": {
     title: "Jobs were lost with their worker",
     why: "The queue forgets a job, or sets it aside, once a worker has taken or acknowledged it.",
-    fix: "Keep a job in its queue until it is done, and give the job of a dead worker to another. If losses are fine: --guarantee at-most-once.",
+    fix: "Keep a job in its queue until it is done, and redeliver it if its worker dies. If lost jobs are acceptable, use --guarantee at-most-once.",
   },
   "half-done": {
     title: "A crash left a job half-done",
@@ -126,17 +126,17 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "no effect": { title: "Jobs had no effect", why: SEE_EVENTS },
   "stuck process": {
     title: "Work did not resume until the workers were restarted",
-    why: "Redis had what new workers needed. The old processes did not use it.",
+    why: "New workers succeeded with the same data, so the problem is in the state of the old processes.",
   },
   "library defect": {
     title: "A defect of the queue library stopped the workers",
-    why: "The library connected again, and never asked for a job. Your jobs did not cause this, but it stops them in production, too.",
+    why: "The library reconnected, but never asked for a job. Your jobs did not cause this, but it stops them in production, too.",
     fix: "Upgrade the library, or use the workaround that the finding names. Then run these trials again, because the defect may hide other findings.",
   },
   "stays on the replica": {
     title: "Workers stayed connected to the old primary after a failover",
     why: "The address stays the same in such a failover. Open connections stay on the demoted server, which refuses writes with READONLY.",
-    fix: "Close the connection after READONLY, and connect again.",
+    fix: "Reconnect after a READONLY error.",
   },
   "stays on the hung primary": {
     title: "Workers stayed connected to a hung primary after a failover",
@@ -150,19 +150,19 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   },
   "stuck data": {
     title: "Work was stuck, even with new workers",
-    why: "The likely cause is in the data that the faults left. If the program has a timeout that its commands do not show, set --recover-within.",
+    why: "The likely cause is in the data that the faults left. If the program needs longer to recover, set --recover-within.",
   },
   stuck: {
     title: "Work did not resume",
-    why: "New workers got no work, so it is open whether the processes or the data were stuck.",
+    why: "There were no jobs left to test new workers with, so the cause may be in the processes or in the data.",
   },
   "keeps losing": {
     title: "Jobs were still lost long after a fault",
-    why: "The workers went on, and new workers lost jobs too. So the fault may not be the cause.",
+    why: "Both the old and the new workers kept losing jobs, so the fault may not be the cause.",
   },
   "slow recovery": {
     title: "Work resumed too late",
-    why: "It took longer than the recovery bound, which --recover-within sets.",
+    why: "Recovery took longer than the deadline, which --recover-within sets.",
   },
   "check failed": {
     title: "The check failed",
@@ -172,7 +172,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "late answer": { title: "Requests waited too long", why: "They took longer than --answer-within allows." },
   "worker crashed": {
     title: "A worker crashed",
-    why: "Its process ended with an error, and the run started it again.",
+    why: "Its process exited with an error, and Holdfast restarted it.",
   },
   // Only stored results have this class.
   "producer failed": {

@@ -22,7 +22,7 @@ export function findWarnings(
     listWorkerEvents(events, "killed").some(({ detail }) => detail.ignoredSigterm) && OUTLASTS_GRACE,
     findCutJob(trials) ?? false,
     unguarded.length > 0 &&
-      `The program deletes the lock ${unguarded.join(", ")} without an atomic check of its token. If the lock runs out first, even just after a GET, this deletes the lock of another worker. Compare the token and delete the key in one script.`,
+      `The program deletes the lock ${unguarded.join(", ")} without an atomic check of its token. If the lock expires first, even just after a GET, this deletes another worker's lock. Compare the token and delete the key in one script.`,
   ].filter((warning) => typeof warning === "string");
 }
 
@@ -31,7 +31,7 @@ export function warnOfPossibleLock(rounds: readonly IndexedRound[], stated: User
   const ended = rounds.flatMap((round) => readEndedLeases(round, stated)).find(({ cause }) => cause === "design");
   if (!ended) return [];
   return [
-    `A key ran out before its writer deleted it. It was not taken for a lock: no token or name says so, and the writer held another lock. If it is one, add --assume '${ended.guess.name}'.`,
+    `A key expired before its writer deleted it. It was not treated as a lock, because it has no token or lock-like name, and the writer held another lock. If it is one, add --assume '${ended.guess.name}'.`,
   ];
 }
 
@@ -53,7 +53,7 @@ function findStoppedCommands(trials: readonly RecordedTrial[]): string[] {
   const { kind } = habits[0]!;
   const names = habits.filter((one) => one.kind === kind).map(({ worker }) => trial.events.nameWorker(worker));
   return [
-    `For ${duration(silentMs * 1e6)} after ${trial.fault}, ${names.sort().join(", ")} did not send ${kind}, which came regularly before. Look for a loop or a timer that ends at its first error.`,
+    `For ${duration(silentMs * 1e6)} after ${trial.fault}, ${names.sort().join(", ")} did not send ${kind}, which was sent periodically before the fault. Look for a loop or a timer that ends at its first error.`,
   ];
 }
 

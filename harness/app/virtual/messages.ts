@@ -30,11 +30,11 @@ import { describeSilences } from "./residue.ts";
 type Harm = JudgedHarm<SeenIncident>;
 
 const LOST_OUTPUT_HINT =
-  "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http see effects where they arrive.";
+  "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http observe the real effect instead of the log.";
 const UNNAMED_JOB_HINT =
   "The effects were only counted, so the job has no name. It gets one if each effect has the {id} or {uuid} of its job.";
 const POOL_EXHAUSTED_HINT =
-  "The fault had to happen several times, so each time uses something up. Likely, a pool has run dry, because a client stays out of it after this command fails.";
+  "The failure needed several repetitions of the fault, which suggests a leak. A connection is probably not returned to its pool when this command fails.";
 const MAY_BE_REPEAT =
   "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
 const LATE_TIMER_HINT =
@@ -42,13 +42,13 @@ const LATE_TIMER_HINT =
 const AFTER_QUIET_HOUR = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
 const AFTER_SKIP = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
 const PARTIAL_TIMESTAMP_HINT =
-  "Earlier ticks had run. If a key or a row claims each tick, let it hold the whole date and time: a minute, an hour or a day alone comes again, and so does the time on a 12-hour clock.";
+  "Earlier ticks had run. If a key or a row claims each tick, include the whole date and time: a minute, an hour, a day or a 12-hour time repeats.";
 const MAX_SHOWN_ITEMS = 4;
 
 const LOADS: Record<string, string> = {
   "clocks forward": "The clocks had gone forward, for summer time.",
   "clocks back": "The clocks had gone back, at the end of summer time.",
-  burst: "More jobs came at once than a default pool has connections.",
+  burst: "There were more concurrent jobs than a default pool has connections.",
 };
 
 export function describeHarm(service: Service, record: AppRecord, harm: Harm): string {
@@ -187,7 +187,7 @@ function describeOtherJobsAndGuarantee({ guarantee }: AppRecord, { kind, units, 
   if (guarantee !== (kind === "lost" ? "at-most-once" : "at-least-once")) return others;
   const allowed = `${guarantee.replaceAll("-", " ")} allows ${kind === "lost" ? "a loss" : "a repeat"} only after a failure`;
   return trial.graceful
-    ? `${others} Nothing had failed: a process was only told to stop, and ${allowed}. Every deployment sends SIGTERM, so finish the requests and jobs in hand before you exit.`
+    ? `${others} Nothing had failed: a process was only told to stop, and ${allowed}. Every deployment sends SIGTERM, so finish running requests and jobs before you exit.`
     : `${others} Nothing had failed before, and ${allowed}.`;
 }
 

@@ -11,7 +11,7 @@ export const virtualOptions = {
     group,
     type: duration(),
     whenAbsent: "10 s, or until each kind of command has had each fault",
-    summary: "Processor time for the search, of all cores together",
+    summary: "Total CPU time for the search, across all cores",
   }),
   schedules: option({
     group,

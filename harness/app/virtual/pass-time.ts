@@ -19,7 +19,7 @@ const MAX_REAL_WAIT_MS = 600_000;
 const IDLE_WAITS = {
   name: "idle-waits",
   message:
-    "The program polls or keeps short timers, so it was paused during long waits, and its leases ran out. It was taken to do nothing then that it would not do afterwards.",
+    "The program polls or keeps short timers, so it was paused during long waits, and its leases expired. Holdfast assumes that these pauses do not change its behaviour.",
   override: "--assume no-idle-waits",
 };
 

@@ -89,7 +89,7 @@ export class TickLoad {
       // Stop after a missed tick, because catching up on skipped ticks would hide it.
       if (!this.isIdle()) return;
       if (listEffects(this.service.recorder.events).length > MAX_EFFECTS) {
-        this.service.place.scene.remarks.warnings.calendar = `The program makes up for each skipped tick, so a whole month would take too long. No tick after ${ticker.formatTime(ticker.next.dueNs)} was tested.`;
+        this.service.place.scene.remarks.warnings.calendar = `The program catches up on every skipped tick, so a whole month would take too long. No tick after ${ticker.formatTime(ticker.next.dueNs)} was tested.`;
         return;
       }
       await this.skipTo(tickMs);

@@ -181,7 +181,7 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   }
   if (service.wasStartStruck && harms.some(({ property }) => property === "no crash"))
     scene.remarks.warnings.start =
-      "A process that crashes when a fault meets its start is started again. That is no finding.";
+      "A process crashed when a fault hit it during start-up, and was restarted. This does not fail the run.";
   const violate = (property: string, kind: Harm["kind"], message: string, more: Partial<Violation>) => {
     const { nowMs: atMs } = service.sim;
     scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs, rank: RANKS[kind], ...more });
@@ -207,7 +207,7 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
         span: findSpan(service, harm),
         causes: findCauses(service, harm),
       });
-    else reason ??= "Even without a fault, fresh work was refused or not done.";
+    else reason ??= "Even without a fault, new jobs were rejected or not done.";
   }
   // A schedule with a known failure or a special load may be inconclusive, because other schedules test the same properties.
   const isTestedElsewhere = (wasStruck && harms.some(({ excuse }) => !excuse)) || service.loadName !== undefined;

@@ -72,7 +72,7 @@ test.each([
     `${CALM};; ${kept};; ${LOCKS}`,
     `${trialOf("worker-terminate", "worker:1")};; ${stop}`,
   ]);
-  expect(warnings.filter((warning) => warning.includes("cuts a job off"))).toHaveLength(count);
+  expect(warnings.filter((warning) => warning.includes("interrupts a job"))).toHaveLength(count);
 });
 
 test.each([

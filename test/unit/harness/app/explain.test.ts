@@ -31,7 +31,7 @@ describe("a deploy", () => {
 
   test("warns if the worker ends with the lock of its job", () => {
     expect(judge(`${told};; 111 1 is exited;; ${takeOver}`).warnings).toEqual([
-      expect.stringMatching(/^A deploy cuts a job off: worker 1 got SIGTERM, and ended at once.*lock:7/),
+      expect.stringMatching(/^A deploy interrupts a job: worker 1 got SIGTERM, and ended at once.*lock:7/),
     ]);
     expect(judge(`${told};; 500 1 does 7;; 510 1 unlocks lock:7;; 520 1 is exited`).warnings).toEqual([]);
   });
@@ -203,7 +203,7 @@ describe("the guarantee", () => {
       judge(skipped, { effects: { in: "requests", identity: { in: "path" } } }),
     ];
     expect(results.map(({ verdict }) => verdict)).toEqual(["failed", "failed", "failed"]);
-    expect(results.map(({ first }) => first.message.includes("only its line is lost"))).toEqual([true, false, false]);
+    expect(results.map(({ first }) => first.message.includes("without being logged"))).toEqual([true, false, false]);
   });
 
   test("what follows from writes that Redis lost is a limit, unless the user has asked for this fault", () => {
@@ -264,7 +264,7 @@ describe("recovery in the history of a release", () => {
       first: {
         class: "stuck process",
         message:
-          "The test closed and refused connections for 9 s. For 30 s afterwards, no new work was done, and work was stuck in waiting. New workers went on, so the processes were stuck, or slower than --recover-within allows.",
+          "The test closed and refused connections for 9 s. For 30 s afterwards, no new work was done, and work was stuck in waiting. Restarted workers resumed work, so the old processes were stuck, or slower than --recover-within allows.",
       },
       outcomes: [{ did: "hung", recoveredAfterMs: null }],
     });
@@ -355,8 +355,8 @@ describe("trials", () => {
     const messageWith = (text: string) =>
       judge(`${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 4000
         30000 1 is refused {"command":"XGROUP","text":"${text}"};; ${attempt(35_000, "healing", false)}`).first.message;
-    expect(messageWith("BUSYGROUP exists")).not.toContain("The last error");
-    expect(messageWith("NOGROUP missing")).toContain('The last error of Redis was "NOGROUP missing"');
+    expect(messageWith("BUSYGROUP exists")).not.toContain("The last Redis error");
+    expect(messageWith("NOGROUP missing")).toContain('The last Redis error was "NOGROUP missing"');
   });
 
   test("a trial has not recovered while one worker stays stuck", () => {
@@ -386,7 +386,7 @@ describe("trials", () => {
     );
     expect(ioredis).toMatchObject({ verdict: "passed", trials: [{}, { recoveredAfterMs: null, harm: "limit" }] });
     expect(ioredis.limits[0].message).toMatch(/processes were stuck.*reconnectOnError.*--only-faults managed-failover/);
-    expect(other.limits[0].message).toContain("Close the connection");
+    expect(other.limits[0].message).toContain("Reconnect after");
     expect(other.limits[0].message).not.toContain("reconnectOnError");
   });
 
@@ -519,7 +519,7 @@ describe("a guess that changed a verdict", () => {
       {
         name: "job-names",
         message: expect.stringMatching(
-          /"undefined" was taken for the effect of no job. Otherwise "exactly once" would hold/,
+          /"undefined" was not counted for any job. Otherwise "exactly once" would hold/,
         ),
         override: "--assume no-job-names",
       },

@@ -86,7 +86,7 @@ describe("the baseline decides between names and counting", () => {
     const story = `${offers};; 2 1 does 4;; 3 1 does 5`;
     expect(readAfter(shifted, story).guess).toMatchObject({
       isAssumed: false,
-      evidence: expect.stringContaining('"5" has the name of no job'),
+      evidence: expect.stringContaining('"5" does not match any job'),
     });
     expect(readAfter(counted, `${offers};; 2 1 does order-3;; 3 1 does order-4`).guess).toBeUndefined();
   });
