@@ -71,8 +71,7 @@ export const appOptions = {
     group: program,
     type: duration(),
     whenAbsent: "2 s; 300 ms with --tests; 3 s for redeliver",
-    summary:
-      "How long a request may keep working after its response, or a job may be idle between two steps",
+    summary: "How long a request may keep working after its response, or a job may be idle between two steps",
   }),
   showOutput: flag({
     group: program,

@@ -121,9 +121,7 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): 
   const head = ["Trial", "Jobs", "Rejected", "Lost", "Duplicated", "Recovered after", "Failure"];
   const isShared = ({ id, harm }: TrialRow) => harm && trials.some(({ sharesWith }) => sharesWith === id);
   const overlap = trials.some(isShared)
-    ? [
-        "″ marks faults that overlapped. A failure that cannot be attributed to one of them is listed under the first.",
-      ]
+    ? ["″ marks faults that overlapped. A failure that cannot be attributed to one of them is listed under the first."]
     : [];
   const details = { details: "What the program did during each fault", blocks: outcomeTable({ outcomes }) };
   return [{ table: { head, align: "lrrrrrl", rows } }, ...overlap, ...(outcomes.length > 0 ? [details] : [])];
@@ -163,9 +161,7 @@ function outputLinks({ output = [] }: AppResult): Block[] {
   const files = output.filter((file) => /^output\/[\w.-]+$/.test(file));
   if (files.length === 0) return [];
   const links = () => html`<p>${files.map((file) => html`<a href="${file}">${file.slice("output/".length)}</a> `)}</p>`;
-  return [
-    { picture: links, instead: "The workers' and commands' logs are in the output folder, next to the report." },
-  ];
+  return [{ picture: links, instead: "The workers' and commands' logs are in the output folder, next to the report." }];
 }
 
 function overTime({ series, seriesStepMs, jobs, faults }: AppResult): Markup {

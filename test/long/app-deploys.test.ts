@@ -13,7 +13,10 @@ const deploy = (effect: string, guarantee: string, ...variables: string[]) =>
 describe("stops in virtual time", { timeout: 300_000 }, () => {
   test("a job that SIGTERM cuts off before its effect is a warning", async () => {
     const { exitCode, result } = await deploy("finished", "at-least-once", "JOB_MS=5000");
-    expect([exitCode, result.warnings]).toEqual([0, [expect.stringMatching(/interrupts a job.*ended at once.*lock:\d/)]]);
+    expect([exitCode, result.warnings]).toEqual([
+      0,
+      [expect.stringMatching(/interrupts a job.*ended at once.*lock:\d/)],
+    ]);
   });
 
   test("a repeat after the stop of the quiet hour names SIGTERM", async () => {

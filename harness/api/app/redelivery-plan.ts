@@ -26,7 +26,9 @@ export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName)
   if (effectCommand !== undefined) return "it cannot restore the data that --effect-command reads";
   // A command that adds all jobs may have none left for the trials.
   const isBatch = start !== undefined && !start.includes("{id}");
-  return isBatch && !onlyFaults.includes(fault) ? "--start has no {id}, so this runs only if you name the fault in --only-faults" : undefined;
+  return isBatch && !onlyFaults.includes(fault)
+    ? "--start has no {id}, so this runs only if you name the fault in --only-faults"
+    : undefined;
 }
 
 /** @throws UsageError if the user has named the fault, and it cannot be injected */

@@ -36,14 +36,17 @@ export function countLanes(
   const certain = findCertainSharing(needs);
   if (certain) return inRow(certain);
   const likely = stated ? undefined : findLikelySharing(needs);
-  if (likely) return inRow(`${likely}. If several copies of the program can run independently, add --assume ${GUESS_NAME}`);
+  if (likely)
+    return inRow(`${likely}. If several copies of the program can run independently, add --assume ${GUESS_NAME}`);
 
   const budgetMb = MEMORY_OF_LANES_MB["command" in plan.work ? "withCommands" : "without"];
   const byMemory = Math.min(budgetMb, machine.freeMb / 2) / footprint.memoryMb;
   const byCores = machine.cores / footprint.cores;
   const lanes = Math.floor(Math.min(byMemory, byCores, rounds, hasProc() ? MAX_LANES : 2));
   if (lanes <= 1)
-    return inRow(byMemory < 2 ? `each needs ${Math.round(footprint.memoryMb)} MB` : "a single trial saturates the CPUs");
+    return inRow(
+      byMemory < 2 ? `each needs ${Math.round(footprint.memoryMb)} MB` : "a single trial saturates the CPUs",
+    );
   const guess = stated ? "" : `, because the workers appear to share no other state (--assume no-${GUESS_NAME})`;
   return { lanes, reason: `Up to ${lanes} trials run in parallel on servers of their own${guess}.` };
 }

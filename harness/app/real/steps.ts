@@ -259,7 +259,9 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
             const [write] = writes.flatMap(({ at }) => (typeof at === "object" ? nameWrite(at) : []));
             const isMissed = own.length === trial.aims?.length;
             if (!isMissed && write === undefined) continue;
-            const what = write ? `could not be injected between ${write} and the effect of its job` : "did not hit a running job";
+            const what = write
+              ? `could not be injected between ${write} and the effect of its job`
+              : "did not hit a running job";
             testbed.recorder.mark("missed", { trial: index, why: `${what}. Give the program more jobs` });
             again.push({ ...trial, aims: isMissed ? own : writes });
           }

@@ -48,7 +48,11 @@ function findAbandonedRows(record: AppRecord): Assumption[] {
   return [{ name: "abandoned-row", message, override: "--recover-within" }];
 }
 
-const HYPOTHETICAL_STATE_TEXTS = { held: "would pass", violated: "would be violated", "not tested": "would be inconclusive" };
+const HYPOTHETICAL_STATE_TEXTS = {
+  held: "would pass",
+  violated: "would be violated",
+  "not tested": "would be inconclusive",
+};
 
 /** How the properties would change under the opposite guess. A passing property that appears or disappears is ignored. */
 function listChanges(record: AppRecord, opposite: AppRecord): string[] {

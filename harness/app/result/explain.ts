@@ -93,7 +93,8 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: Record
 }
 
 export const RESTART_OUTCOME_MESSAGES: Partial<Record<Harm["kind"], string>> = {
-  "stuck process": "Restarted workers resumed work, so the old processes were stuck, or slower than --recover-within allows.",
+  "stuck process":
+    "Restarted workers resumed work, so the old processes were stuck, or slower than --recover-within allows.",
   "stuck data": "Restarting the workers did not help.",
   "keeps losing": "New workers lost jobs too.",
 };

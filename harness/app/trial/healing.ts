@@ -40,9 +40,9 @@ interface Limits {
 interface Outcome {
   /** True if the probe was served, or there was none. */
   works: boolean;
-  /** Whether, in addition, every worker took part. */
-  allWorkersServe: boolean;
-  /** Whether, in addition, no job is waiting. */
+  /** Whether every worker has shown that it takes jobs, by serving a probe or by polling. */
+  areWorkersAlive: boolean;
+  /** Whether the probe reached every worker, and no job is waiting. */
   isHealthy: boolean;
   /** The keys that still have entries, also of jobs that are done. */
   left: string[];
@@ -73,7 +73,7 @@ export async function heal(testbed: Testbed, options: HealingOptions): Promise<b
 
   let last = first;
   // Without a deadline, an older job that still waits does not show that the workers are stuck.
-  const mayOnlyBeLate = timeControl && plan.recoverWithinMs === undefined && first.allWorkersServe && !isTolerated;
+  const mayOnlyBeLate = timeControl && plan.recoverWithinMs === undefined && first.areWorkersAlive && !isTolerated;
   if (!first.isHealthy && !mayOnlyBeLate) {
     testbed.show("stuck: trying new workers");
     await testbed.restartWorkers();
@@ -89,6 +89,7 @@ export async function heal(testbed: Testbed, options: HealingOptions): Promise<b
     await waitForLateJobs(testbed, timeControl, {
       healedNs,
       mayRepeat,
+      isBlocked: !last.works,
       ageRedisData: () => letAnHourPass(testbed, last.left),
     });
     if (!last.isHealthy) await attempt(testbed, "a longer wait", limitNewWorkers(testbed, false), options);
@@ -141,6 +142,7 @@ async function attempt(
   // If time can move forward later, a job that waits for a timeout must neither delay the probe nor count as recovery time.
   const defersLateJobs =
     testbed.timeControl !== undefined &&
+    !options.isTolerated &&
     testbed.plan.recoverWithinMs === undefined &&
     !hadRequests &&
     !expected.reusesNames &&
@@ -158,7 +160,8 @@ async function attempt(
   const hadWorkWaiting = older.waiting.length > 0;
 
   let probe: Probe | undefined;
-  if (canProbe(testbed) && !(expected.reusesNames && hadWorkWaiting)) {
+  const hasNewJobs = canProbe(testbed) && !(expected.reusesNames && hadWorkWaiting);
+  if (hasNewJobs) {
     const backlogMs = backlogTimeMs({
       sinceNs,
       firstJobNs,
@@ -192,7 +195,15 @@ async function attempt(
   }
   recorder.mark("attempt", { after, probe, waiting, standstillMs: older.standstillMs });
   const allWorkersServe = works && !probe?.silentWorkers.length;
-  return { works, allWorkersServe, isHealthy: allWorkersServe && waiting.length === 0, left };
+  const isPolling = (worker: number) => activity.activeNs(worker) > probeNs - msToNs(shortMs);
+  const areAllPolling =
+    options.interruptsJob === true && expected.regularWorkers.length > 0 && expected.regularWorkers.every(isPolling);
+  return {
+    works,
+    areWorkersAlive: allWorkersServe && (hasNewJobs || areAllPolling),
+    isHealthy: allWorkersServe && waiting.length === 0,
+    left,
+  };
 }
 
 /** Extra waiting time for queue timeouts that the run cannot see. It is 0 with `--recover-within`. */

@@ -10,6 +10,8 @@ interface LateJobOptions {
   healedNs: number;
   /** Whether a finished job may be delivered again from a place that the run cannot see. */
   mayRepeat: boolean;
+  /** Whether new jobs fail too, as they do behind a dead worker's lock. Time then moves even if no job is missing. */
+  isBlocked: boolean;
   /** The best substitute for a jump if the clocks cannot be moved. */
   ageRedisData(): Promise<unknown>;
 }
@@ -56,6 +58,7 @@ export async function waitForLateJobs(testbed: Testbed, time: TimeControl, optio
       ? planRecovery(JUMPS_MS.slice(-1), [], 0)
       : planRecovery(JUMPS_MS, deadlinesMs, 2 * periodMs);
     for (const { fromMs, untilMs } of periods) if (untilMs > elapsedMs() && !(await isSettled())) await jumpTo(fromMs);
+    if (options.isBlocked && skippedMs === 0) await jumpTo(JUMPS_MS.at(-1)!);
   }
   const mayReturn = (await listStored()).length > 0 && !(plan.guarantee === "at-least-once" && !isMissing());
   if (mayReturn || (obstacle && options.mayRepeat)) {

@@ -67,7 +67,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false,
         for (let added = 0; added < jobs; added++) {
           const name = String(++lastJob);
           recorder.noteOffer(name);
-          const isAccepted = lastJob % world.refusesEvery !== 0;
+          const isAccepted = lastJob % world.refusesEvery !== 0 && !(world.lockedMs > 0);
           recorder.noteOfferEnd(name, isAccepted);
           if (isAccepted) world.queue.push({ name, dueMs: 0 });
         }
@@ -94,7 +94,10 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false,
     show() {},
     timeControl: time && {
       findObstacle: () => time.obstacle,
-      advance: (ms) => world.queue.map((job) => (job.dueMs -= ms)),
+      advance(ms) {
+        for (const job of world.queue) job.dueMs -= ms;
+        world.lockedMs -= ms;
+      },
       listTtlsMs: async () => [],
       listStoredPlaces: async () => [],
     },
@@ -225,4 +228,16 @@ test("without moved clocks, a stored job is lost only after the user's deadline"
   expect((await play(due(NEVER), { time })).states).toEqual(["not tested", "not tested"]);
   expect((await play(due(NEVER), { time, plan: { recoverWithinMs: 5_000 } })).harms).toContain("lost");
   expect((await play((world) => world.queue.pop(), { time })).harms).toEqual(["lost"]);
+});
+
+test("a restart for a clock jump does not hide stuck workers that cannot be probed", async () => {
+  expect((await play(away(NEVER, NEVER), { time: {}, expected: { reusesNames: true } })).harms).toEqual([
+    "stuck process",
+  ]);
+});
+
+test("time moves for a lock that rejects new jobs, even if no job is missing", async () => {
+  expect((await play((world) => (world.lockedMs = 600_000), { time: {} })).harms).toEqual([
+    "stuck data (long timeout)",
+  ]);
 });
