@@ -184,7 +184,7 @@ export function appHeadline(result: AppResult): string {
     const isPerfect = done > 0 && twice + lost === 0 && !result.limits?.length;
     if (isPerfect)
       return `No job was done twice${expected === null ? "" : ", and none was lost"}: ${all} jobs, ${under}.`;
-    return `All checks passed ${under}${result.limits?.length ? ", within the limits above" : ""}.`;
+    return `All checks passed ${under}${result.limits?.length ? ", apart from the failures listed as not guaranteed" : ""}.`;
   }
   const has = (check: string) => findings.some((finding) => finding.check === check);
   // Other trials may have lost or repeated jobs within their limits.

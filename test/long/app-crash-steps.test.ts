@@ -11,7 +11,7 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     ["no sweeper", atLeastOnce, ["WAY=no sweeper"], ["never done"]],
     ["a mark that outlasts the timeout", atLeastOnce, ["TIMEOUT_S=30", "MARK_S=60"], ["never done"]],
     ["an early acknowledgement that the job does not wait for", atLeastOnce, ["WAY=unawaited ack"], ["never done"]],
-    ["a lock without a TTL", atMostOnce, ["WAY=endless lock"], ["stuck data"]],
+    ["a lock without a TTL", atMostOnce, ["WAY=endless lock", "MARK_S=1000000"], ["stuck data"]],
     ["a retry that skips the second write", payments, ["WAY=skips"], ["half-done"]],
     ["a retry that repeats the second write", payments, [], ["worker ended"]],
     ["a mark that expires before the timeout", atLeastOnce, ["TIMEOUT_S=60", "MARK_S=30"], []],

@@ -4,6 +4,7 @@ import { reservePort } from "../../core/ports.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import type { BaselineKeys } from "../infer/stored-work.ts";
 import type { RoundOptions } from "./round.ts";
+import { findTimetable } from "../../program/plan.ts";
 import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
 
 /** The private PostgreSQL and the clock of a lane, as far as the run has them, and the variables that lead there. */
@@ -21,9 +22,18 @@ export interface LaneOptions
 
 export type Lane = LaneSurroundings & Pick<RoundOptions, "servers" | "supervisor" | "temporaryFolder" | "freePorts">;
 
+type OpenLane = Lane & { closers: (() => Promise<unknown>)[]; hasFixedPorts: boolean };
+
+/**
+ * After a clock jump, a database has rows from the future, so its clock cannot go back. Later rounds get a new lane, because a clock that is
+ * ahead breaks some programs, such as gunicorn. A private network has room for only one PostgreSQL.
+ */
+const isStuckInFuture = ({ plan, clock, gateway }: Lane): boolean => clock?.isMoved === true && gateway !== undefined && !findTimetable(plan) && !isInPrivateNetwork();
+
 export class Lanes {
   private readonly options: LaneOptions;
-  private readonly all: Lane[] = [];
+  private readonly all: OpenLane[] = [];
+private areFixedPortsFree = true;
   private readonly baselineKeys: BaselineKeys = {};
   private readonly busy = new Set<Lane>();
   private readonly closers: (() => Promise<unknown>)[][] = [];
@@ -32,12 +42,21 @@ export class Lanes {
     this.options = options;
   }
 
-  /** Runs `work` in the first free lane, or a new one. A round that runs alone thus gets lane 1, the only one with the fixed ports. */
+  /** Runs `work` in the first free lane, or a new one. Only one lane serves the fixed ports, and it comes first. */
   async use<Result>(work: (lane: Lane) => Promise<Result>): Promise<Result> {
     const lane = this.all.find((one) => !this.busy.has(one)) ?? (await this.open());
-    this.busy.add(lane);
-    return await work(lane).finally(() => this.busy.delete(lane));
-  }
+this.busy.add(lane);
+try { return await work(lane); } finally {
+if (isStuckInFuture(lane)) await this.discard(lane);
+this.busy.delete(lane);
+}
+}
+
+private async discard(lane: OpenLane): Promise<void> {
+this.all.splice(this.all.indexOf(lane), 1);
+for (const close of lane.closers.splice(0).reverse()) await close();
+if (lane.hasFixedPorts) this.areFixedPortsFree = true;
+}
 
   async close(): Promise<void> {
     await Promise.all(
@@ -47,7 +66,9 @@ export class Lanes {
     );
   }
 
-  private async open(): Promise<Lane> {
+  private async open(): Promise<OpenLane> {
+const hasFixedPorts = this.areFixedPortsFree;
+this.areFixedPortsFree = false;
     const closers: (() => Promise<unknown>)[] = [];
     const number = this.closers.push(closers);
     const own = { ...this.options };
@@ -73,13 +94,13 @@ export class Lanes {
       seed: plan.seed,
     });
     closers.push(servers.close);
-    if (number === 1) {
+    if (hasFixedPorts) {
       if (listen) await servers.serveAt(listen);
       if (listen === undefined || (isInPrivateNetwork() && listen !== USUAL_PORT)) await servers.serveUsualPort();
     }
     const freePorts = await Promise.all(Array.from({ length: plan.workers }, takePort));
-    const lane = { ...own, servers, freePorts };
-    this.all.push(lane);
+    const lane = { ...own, servers, freePorts, closers, hasFixedPorts };
+this.all.splice(hasFixedPorts ? 0 : this.all.length, 0, lane);
     return lane;
   }
 }
