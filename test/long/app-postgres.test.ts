@@ -130,12 +130,22 @@ describe.skipIf(bin === undefined)("faults of a worker that claims rows", { time
   });
 
   test("run in the next trial after a clock jump", async ({ expect }) => {
-const faults = ["--only-faults", "worker-kill,reset", "--assume", "no-separate-trials", "--env", "TIMEOUT=15 minutes"];
-const { exitCode, why } = await runApp([...letters, ...atLeastOnce, ...faults], ["node", fixture("table-queue.mjs")]);
-expect(exitCode, why).toBe(0);
-});
+    const faults = [
+      "--only-faults",
+      "worker-kill,reset",
+      "--assume",
+      "no-separate-trials",
+      "--env",
+      "TIMEOUT=15 minutes",
+    ];
+    const { exitCode, why } = await runApp(
+      [...letters, ...atLeastOnce, ...faults],
+      ["node", fixture("table-queue.mjs")],
+    );
+    expect(exitCode, why).toBe(0);
+  });
 
-test("repeat a job whose row comes back after its effect", async ({ expect }) => {
+  test("repeat a job whose row comes back after its effect", async ({ expect }) => {
     const { result, why } = await run(...rows, "--env", "TIMEOUT=10 seconds");
     expect(result?.jobs.lost, why).toBe(0);
     expect(result?.jobs.twice, why).toBeGreaterThan(0);

@@ -190,8 +190,10 @@ async function playFaults(
     leftOut.push(`${queue.waiting.map(({ step }) => step.name).join(", ")} (${why})`);
   }
   const howPlayed = queue.disturbed ? describeDisturbance(queue.disturbed) : width.reason;
-  const unconfirmed = queue.unconfirmed.map((name) => `With ${name}, work was missing or late once, but not when the trial ran again alone.`);
-return { faultsReason: [timeouts, howPlayed, ...unconfirmed].filter(Boolean).join(" "), leftOut };
+  const unconfirmed = queue.unconfirmed.map(
+    (name) => `With ${name}, work was missing or late once, but not when the trial ran again alone.`,
+  );
+  return { faultsReason: [timeouts, howPlayed, ...unconfirmed].filter(Boolean).join(" "), leftOut };
 }
 
 /** The steps with faults in their order, and how many of them may run at once. */

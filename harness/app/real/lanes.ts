@@ -2,9 +2,9 @@
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { reservePort } from "../../core/ports.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { findTimetable } from "../../program/plan.ts";
 import type { BaselineKeys } from "../infer/stored-work.ts";
 import type { RoundOptions } from "./round.ts";
-import { findTimetable } from "../../program/plan.ts";
 import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
 
 /** The private PostgreSQL and the clock of a lane, as far as the run has them, and the variables that lead there. */
@@ -28,12 +28,13 @@ type OpenLane = Lane & { closers: (() => Promise<unknown>)[]; hasFixedPorts: boo
  * After a clock jump, a database has rows from the future, so its clock cannot go back. Later rounds get a new lane, because a clock that is
  * ahead breaks some programs, such as gunicorn. A private network has room for only one PostgreSQL.
  */
-const isStuckInFuture = ({ plan, clock, gateway }: Lane): boolean => clock?.isMoved === true && gateway !== undefined && !findTimetable(plan) && !isInPrivateNetwork();
+const isStuckInFuture = ({ plan, clock, gateway }: Lane): boolean =>
+  clock?.isMoved === true && gateway !== undefined && !findTimetable(plan) && !isInPrivateNetwork();
 
 export class Lanes {
   private readonly options: LaneOptions;
   private readonly all: OpenLane[] = [];
-private areFixedPortsFree = true;
+  private areFixedPortsFree = true;
   private readonly baselineKeys: BaselineKeys = {};
   private readonly busy = new Set<Lane>();
   private readonly closers: (() => Promise<unknown>)[][] = [];
@@ -45,18 +46,20 @@ private areFixedPortsFree = true;
   /** Runs `work` in the first free lane, or a new one. Only one lane serves the fixed ports, and it comes first. */
   async use<Result>(work: (lane: Lane) => Promise<Result>): Promise<Result> {
     const lane = this.all.find((one) => !this.busy.has(one)) ?? (await this.open());
-this.busy.add(lane);
-try { return await work(lane); } finally {
-if (isStuckInFuture(lane)) await this.discard(lane);
-this.busy.delete(lane);
-}
-}
+    this.busy.add(lane);
+    try {
+      return await work(lane);
+    } finally {
+      if (isStuckInFuture(lane)) await this.discard(lane);
+      this.busy.delete(lane);
+    }
+  }
 
-private async discard(lane: OpenLane): Promise<void> {
-this.all.splice(this.all.indexOf(lane), 1);
-for (const close of lane.closers.splice(0).reverse()) await close();
-if (lane.hasFixedPorts) this.areFixedPortsFree = true;
-}
+  private async discard(lane: OpenLane): Promise<void> {
+    this.all.splice(this.all.indexOf(lane), 1);
+    for (const close of lane.closers.splice(0).reverse()) await close();
+    if (lane.hasFixedPorts) this.areFixedPortsFree = true;
+  }
 
   async close(): Promise<void> {
     await Promise.all(
@@ -67,8 +70,8 @@ if (lane.hasFixedPorts) this.areFixedPortsFree = true;
   }
 
   private async open(): Promise<OpenLane> {
-const hasFixedPorts = this.areFixedPortsFree;
-this.areFixedPortsFree = false;
+    const hasFixedPorts = this.areFixedPortsFree;
+    this.areFixedPortsFree = false;
     const closers: (() => Promise<unknown>)[] = [];
     const number = this.closers.push(closers);
     const own = { ...this.options };
@@ -100,7 +103,7 @@ this.areFixedPortsFree = false;
     }
     const freePorts = await Promise.all(Array.from({ length: plan.workers }, takePort));
     const lane = { ...own, servers, freePorts, closers, hasFixedPorts };
-this.all.splice(hasFixedPorts ? 0 : this.all.length, 0, lane);
+    this.all.splice(hasFixedPorts ? 0 : this.all.length, 0, lane);
     return lane;
   }
 }

@@ -34,9 +34,9 @@ export class RoundQueue {
   /** The rounds that have not begun, in their order. */
   waiting: PlannedRound[];
   violations = 0;
-/** The names of the rounds that failed in parallel with others, and passed alone. */
-readonly unconfirmed: string[] = [];
-private readonly suspects = new Set<Step>();
+  /** The names of the rounds that failed in parallel with others, and passed alone. */
+  readonly unconfirmed: string[] = [];
+  private readonly suspects = new Set<Step>();
   /** The name of a round that went wrong beside others in a way that its fault does not explain. */
   disturbed: string | undefined;
   private readonly options: RoundQueueOptions;
@@ -67,7 +67,7 @@ private readonly suspects = new Set<Step>();
   /** Counts the violations of a round. Returns its next try, if it needs one. */
   private keep({ step, tries }: PlannedRound, { newViolations, again }: RoundOutcome): PlannedRound[] {
     this.violations += newViolations;
-if (this.suspects.has(step) && newViolations === 0) this.unconfirmed.push(step.name);
+    if (this.suspects.has(step) && newViolations === 0) this.unconfirmed.push(step.name);
     if (again === undefined || tries === MAX_TRIES) return [];
     this.options.tell("Some faults did not hit a running job, and will be retried.");
     return [{ round: ++this.lastRound, step: again, tries: tries + 1 }];
@@ -124,7 +124,7 @@ if (this.suspects.has(step) && newViolations === 0) this.unconfirmed.push(step.n
         tell(`Parallel trials may have affected ${name}, so it will run again alone to confirm its result.`);
       discard(planned.round);
       this.alone.push(planned);
-if (outcome.newViolations > 0) this.suspects.add(planned.step);
+      if (outcome.newViolations > 0) this.suspects.add(planned.step);
     } else {
       for (const next of this.keep(planned, outcome))
         (next.tries < MAX_TRIES ? this.waiting : this.alone).unshift(next);

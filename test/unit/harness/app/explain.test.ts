@@ -518,7 +518,7 @@ describe("a guess that changed a verdict", () => {
     expect(judge(story).assumptions).toEqual([
       {
         name: "job-names",
-        message: expect.stringMatching(/"undefined" was not counted for any job. Otherwise "exactly once" would hold/),
+        message: expect.stringMatching(/"undefined" was not counted for any job. Otherwise "exactly once" would pass/),
         override: "--assume no-job-names",
       },
     ]);

@@ -89,13 +89,13 @@ describe("the queue of rounds", () => {
 describe.runIf(process.platform === "linux")("the number of lanes", () => {
   const stated = (isAssumed) => ({ assume: { "separate-trials": isAssumed } });
   test.for([
-    [5, "side by side", {}],
-    [3, "side by side", { rounds: 3 }],
-    [2, "side by side", { freeMb: 1_200 }],
+    [5, "in parallel", {}],
+    [3, "in parallel", { rounds: 3 }],
+    [2, "in parallel", { freeMb: 1_200 }],
     [1, "each needs 3000 MB", { footprint: { memoryMb: 3_000 } }],
-    [1, "processors busy", { footprint: { cores: 1.5 } }],
+    [1, "saturates the CPUs", { footprint: { cores: 1.5 } }],
     [1, "writes to files", { footprint: { shared: "writes to files" } }],
-    [5, "side by side", { footprint: { shared: "writes to files" }, plan: stated(true) }],
+    [5, "in parallel", { footprint: { shared: "writes to files" }, plan: stated(true) }],
     [1, "", { plan: stated(false) }],
     [1, "--redis", { topology: "external", plan: stated(true) }],
     [1, "--effect-file", { plan: { ...stated(true), effects: { in: "file" } } }],
