@@ -1,17 +1,17 @@
 import type { CommandFaultName } from "../contracts/command-fault.ts";
 
-export interface DefaultFault {
+export interface FaultTraits {
   /** The equivalent faults in a virtual-time search. Absent if only real runs have this fault. */
   inSearch?: readonly CommandFaultName[];
   /** True if the fault affects only Redis. */
   isRedisOnly?: true;
-  /** True if only some setups have it. Unless the user names it, a real run reports its failures as not guaranteed, and the search leaves it out. */
+  /** True if the fault occurs only in some deployments. Unless the user selects it, real runs report its failures as not guaranteed, and virtual time skips it. */
   isRare?: true;
 }
 
-/** Do not reorder: the order determines which faults a seed selects. */
-const table = {
-  // The `redis-kill` of the search keeps the keys, so it is only an outage.
+/** The traits of each default fault. Do not reorder: the order determines which faults a seed selects. */
+const FAULT_TRAITS = {
+  // In virtual time, `redis-kill` keeps the data, so it is the equivalent of refused connections.
   refuse: { inSearch: ["redis-kill"] },
   "reset-handshake": { inSearch: ["reset-handshake", "close-handshake"] },
   "redis-restart": { inSearch: ["redis-restart"], isRedisOnly: true },
@@ -32,17 +32,17 @@ const table = {
   reset: { inSearch: ["reset", "lose-reply"] },
   partition: { inSearch: ["partition", "delay-reply"] },
   "redis-pause": { isRedisOnly: true },
-  // Redelivery has its own search instead of a trial.
+  // The `redeliver` fault has no traits, because a separate search tests it.
   redeliver: {},
-} satisfies Record<string, DefaultFault>;
+} satisfies Record<string, FaultTraits>;
 
-export type DefaultFaultName = keyof typeof table;
+export type DefaultFaultName = keyof typeof FAULT_TRAITS;
 
 /** The default faults, as `--only-faults` and `--skip-faults` name them. */
-export const DEFAULT_FAULTS = Object.keys(table) as [DefaultFaultName, ...DefaultFaultName[]];
+export const DEFAULT_FAULTS = Object.keys(FAULT_TRAITS) as [DefaultFaultName, ...DefaultFaultName[]];
 
-export const lookUpFault = (name: string): DefaultFault => table[name as DefaultFaultName] ?? {};
+export const getFaultTraits = (name: string): FaultTraits => FAULT_TRAITS[name as DefaultFaultName] ?? {};
 
-/** The default faults that include this search fault. */
-export const listFaultsWith = (part: string): DefaultFaultName[] =>
-  DEFAULT_FAULTS.filter((name) => lookUpFault(name).inSearch?.some((other) => other === part));
+/** Lists the default faults that are implemented with the given virtual-time fault. */
+export const listDefaultFaultsUsing = (part: string): DefaultFaultName[] =>
+  DEFAULT_FAULTS.filter((name) => getFaultTraits(name).inSearch?.some((other) => other === part));

@@ -4,35 +4,35 @@ import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
 import { DEFAULT_FAULTS } from "./default-faults.ts";
 
-const program = "Program";
-const effects = "Effects";
-const properties = "What must hold";
-const work = "Work";
-const trouble = "Faults";
-const servers = "Redis";
+const PROGRAM_HELP_GROUP = "Program";
+const EFFECTS_HELP_GROUP = "Effects";
+const PROPERTIES_HELP_GROUP = "What must hold";
+const WORK_GROUP = "Work";
+const FAULTS_HELP_GROUP = "Faults";
+const REDIS_HELP_GROUP = "Redis";
 
 export const appOptions = {
   workers: option({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: whole({ max: 64 }),
     default: "3",
     summary: "How many processes of the command after -- run",
   }),
   role: listOption({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: text("NAME=COMMAND"),
     split: false,
     examples: ["api=node api.js", "worker:3=celery -A tasks worker"],
     summary: "A kind of process of the service. One process runs, or as many as NAME:N says",
   }),
   startWithin: option({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: duration(),
     whenAbsent: "30 s, and up to 60 s on a busy machine",
     summary: "How long the run waits for the processes to listen, or to connect to Redis",
   }),
   env: listOption({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: text("NAME=VALUE"),
     split: false,
     examples: ["QUEUE_REDIS={url}"],
@@ -40,71 +40,71 @@ export const appOptions = {
       "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {nodes}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data. {effects} needs --effect-http",
   }),
   postgres: option({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: text("SETUP"),
     examples: ["empty", "schema.sql", "npx prisma migrate deploy"],
     summary:
       "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command. Addresses in the environment and in .env files lead to it, too",
   }),
   network: option({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: oneOf("host", "private"),
     summary:
       "private: the run has a network of its own, in which localhost:5432 and localhost:6379 are its private servers. Needs Linux",
   }),
   scenario: option({
     variable: "HARNESS_SCENARIO_FILE",
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: text("FILE"),
     examples: ["checkout.scenario.mjs", "scenarios.mjs#coupon"],
     summary:
       "Run this file's requests concurrently and with faults, and compare the outcome with sequential runs. With --tests, --start or --bullmq, it only adds stubs and what to ignore",
   }),
   tests: option({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: text("COMMAND"),
     examples: ["npm run test:e2e", "pytest tests/api"],
     summary:
       "Your own tests, which call the application in their process or send HTTP to BASE_URL. Each request that writes is then raced against itself, and hit by faults",
   }),
   backgroundWithin: option({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     type: duration(),
     whenAbsent: "2 s; 300 ms with --tests; 3 s for redeliver",
     summary: "How long a request may keep working after its response, or a job may be idle between two steps",
   }),
   showOutput: flag({
-    group: program,
+    group: PROGRAM_HELP_GROUP,
     summary: "Show the output of the workers, each line with the number of its worker",
   }),
 
   effect: option({
-    group: effects,
+    group: EFFECTS_HELP_GROUP,
     type: text("REGEX"),
     whenAbsent: "a whole line, with --effect-file, --effect-command or --effect-sql",
     examples: ["sent invoice (\\S+)"],
     summary: "The line that shows that a job was done. The part in parentheses identifies the job",
   }),
   effectFile: option({
-    group: effects,
+    group: EFFECTS_HELP_GROUP,
     type: text("FILE"),
     whenAbsent: "the output of the program",
     summary: "The file to which the program writes these lines",
   }),
   effectCommand: option({
-    group: effects,
+    group: EFFECTS_HELP_GROUP,
     type: text("COMMAND"),
     examples: ["psql -Atc 'SELECT order_id FROM payouts'"],
     summary: "Command that prints one line for each effect so far. Holdfast runs it repeatedly",
   }),
   effectSql: option({
-    group: effects,
+    group: EFFECTS_HELP_GROUP,
     type: text("QUERY"),
     examples: ["SELECT order_id FROM payouts"],
     summary: "Query that has one row for each effect so far, with the name of the job first. Needs --postgres",
   }),
   effectHttp: option({
-    group: effects,
+    group: EFFECTS_HELP_GROUP,
     type: text("WHERE"),
     examples: ["path", "header:X-Invoice", "body:invoice.id"],
     summary:
@@ -112,7 +112,7 @@ export const appOptions = {
   }),
 
   guarantee: option({
-    group: properties,
+    group: PROPERTIES_HELP_GROUP,
     type: oneOf(...GUARANTEES),
     default: "exactly-once",
     summary:
@@ -120,34 +120,34 @@ export const appOptions = {
   }),
   check: option({
     variable: "HARNESS_CHECK_COMMAND",
-    group: properties,
+    group: PROPERTIES_HELP_GROUP,
     type: text("COMMAND"),
     examples: ["node check-balances.js"],
     summary:
       "Command that ends with code 0 if the data is right. It runs at the end of each trial, and finds the effects in the file EFFECTS_FILE",
   }),
   never: listOption({
-    group: properties,
+    group: PROPERTIES_HELP_GROUP,
     type: text("REGEX"),
     split: false,
     examples: ["STALE"],
     summary: "No line of the program's output may match this",
   }),
   recoverWithin: option({
-    group: properties,
+    group: PROPERTIES_HELP_GROUP,
     type: duration(),
     whenAbsent: "30 s plus the TTLs of job locks; a day for an interrupted job",
     summary: "How soon work must resume after a fault has healed",
   }),
   answerWithin: option({
-    group: properties,
+    group: PROPERTIES_HELP_GROUP,
     type: duration(),
     examples: ["2s"],
     summary: "How soon each request to APP_URL must be answered, even during a fault",
   }),
 
   assume: listOption({
-    group: properties,
+    group: PROPERTIES_HELP_GROUP,
     type: text("GUESS"),
     split: false,
     examples: ["job-lock=lock:*", "no-job-names"],
@@ -156,61 +156,61 @@ export const appOptions = {
   }),
 
   start: option({
-    group: work,
+    group: WORK_GROUP,
     type: text("COMMAND"),
     examples: ["node enqueue.js", "node enqueue.js {id}"],
     whenAbsent: "the program finds its work by itself",
     summary: "Command that adds all jobs. If it contains {id}, it runs once for each job",
   }),
   due: option({
-    group: work,
+    group: WORK_GROUP,
     type: text("WHEN"),
     examples: ["51 0 * * *", "10m", "CRON_TZ=Europe/Berlin 30 2 * * *"],
     summary: "The program runs a job by this cron expression or period, and each scheduled run must have one effect",
   }),
-  bullmq: option({ group: work, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
+  bullmq: option({ group: WORK_GROUP, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
   jobOptions: option({
-    group: work,
+    group: WORK_GROUP,
     type: text("JSON"),
     whenAbsent: "those of BullMQ; with --effect-sql, 50 attempts 2 s apart",
     examples: ['{"attempts":3,"backoff":1000}'],
     summary: "The options with which --bullmq adds each job",
   }),
   http: flag({
-    group: work,
+    group: WORK_GROUP,
     summary: "The program serves HTTP. Each worker gets a free PORT, and APP_URL balances over them",
   }),
   request: option({
-    group: work,
+    group: WORK_GROUP,
     type: text("REQUEST"),
     examples: ["POST /orders/{id}"],
     summary: "Send this request for each job, with the retries of a usual client. Implies --http",
   }),
   header: listOption({
-    group: work,
+    group: WORK_GROUP,
     type: text("HEADER"),
     split: false,
     examples: ["Authorization: Bearer test"],
     summary: "A header for --request. {id} and {uuid} are replaced, as in --data",
   }),
   data: option({
-    group: work,
+    group: WORK_GROUP,
     type: text("JSON"),
     default: '{"id":"{id}"}',
     summary:
       "Data of the jobs for --bullmq, or the body for --request. {id} is the number of the job, and {uuid} a UUID that stays the same across retries",
   }),
   jobs: option({
-    group: work,
+    group: WORK_GROUP,
     type: whole({ max: 100_000 }),
     default: "100",
     summary:
       "How many jobs --bullmq, --request, or --start with {id} adds with --faults or --virtual. The default faults of a real run add as many as they need",
   }),
-  rate: option({ group: work, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
+  rate: option({ group: WORK_GROUP, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
 
   faults: listOption({
-    group: trouble,
+    group: FAULTS_HELP_GROUP,
     type: text("PLAN"),
     split: false,
     whenAbsent: "the default faults, adapted to the program",
@@ -218,58 +218,58 @@ export const appOptions = {
     summary: "What goes wrong: faults with parameters, or a file",
   }),
   skipFaults: listOption({
-    group: trouble,
+    group: FAULTS_HELP_GROUP,
     type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
     examples: ["worker-clock"],
     summary: "Skip these default faults",
   }),
   onlyFaults: listOption({
-    group: trouble,
+    group: FAULTS_HELP_GROUP,
     type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
     examples: ["worker-kill"],
     summary: "Run only these default faults. Rare faults that a full run tolerates then fail the run",
   }),
   bail: flag({
-    group: trouble,
+    group: FAULTS_HELP_GROUP,
     summary: "Stop at the first violation. Otherwise the run goes on, and lists each finding",
   }),
   duration: option({
-    group: trouble,
+    group: FAULTS_HELP_GROUP,
     type: duration(),
     default: "30s",
     summary: "Length of the phase in which --faults are injected",
   }),
   seed: option({
-    group: trouble,
+    group: FAULTS_HELP_GROUP,
     type: seed,
     whenAbsent: "random",
     summary: "Seed of everything random in the faults",
   }),
 
   topology: option({
-    group: servers,
+    group: REDIS_HELP_GROUP,
     type: oneOf(...topologyNames),
     default: "single",
     summary: "The Redis servers that the run starts",
   }),
   sentinelName: option({
-    group: servers,
+    group: REDIS_HELP_GROUP,
     type: text("NAME"),
     default: "mymaster",
     summary: "The name by which the sentinels know the primary",
   }),
   redis: option({
-    group: servers,
+    group: REDIS_HELP_GROUP,
     type: redisUrl,
     whenAbsent: "a server of the run",
     summary: "Use this Redis server. The run removes nothing from it, and does not stop it",
   }),
   listen: option({
-    group: servers,
+    group: REDIS_HELP_GROUP,
     type: whole({ min: 0, max: 65_535 }),
     examples: ["6380"],
     whenAbsent: "6379, if it is free",
     summary: "An extra Redis port, for programs with a hard-coded port. 0: none",
   }),
-  redisBin: redisBinOption(servers),
+  redisBin: redisBinOption(REDIS_HELP_GROUP),
 } as const;

@@ -1,4 +1,4 @@
-// Reads the user's tables for both testbeds.
+// Reads the schema and rows of the user's PostgreSQL tables, in both real and virtual time.
 import type pg from "pg";
 import { IN_USER_SCHEMA, readChanges } from "../postgres/journal.ts";
 import { parseExactly } from "./exact-json.ts";
@@ -6,8 +6,8 @@ import type { Catalog, Row, Table, Tables } from "./outcome.ts";
 
 type Client = pg.Client | pg.Pool;
 
-// Catalog queries here return a single row. If one returned several, the simulation would assume that the service inspects its schema, and use slower
-// resets.
+// Lists the user's tables as a single JSON row. If the query returned several, the simulation would assume that the service inspects its
+// schema, and use slower resets.
 const LIST_TABLES = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tables FROM (SELECT c.oid::regclass::text AS name,
   ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
   ARRAY(SELECT attname::text FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
@@ -21,16 +21,16 @@ const LIST_TABLES = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tab
   EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'holdfast_rows') AS "hasJournal"
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind IN ('r', 'p') AND NOT relispartition AND ${IN_USER_SCHEMA}) found`;
-const GENERATED_DEFAULT = String.raw`(nextval|random|uuid\w*)\(`;
+const GENERATED_DEFAULT_PATTERN = String.raw`(nextval|random|uuid\w*)\(`;
 
-const LIST_OPAQUE = `SELECT ARRAY(
+const LIST_VIEWS_AND_FUNCTIONS = `SELECT ARRAY(
   SELECT relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE ${IN_USER_SCHEMA}
     AND (relhasrules OR relrowsecurity OR relispartition
       OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal AND tgname !~ '^holdfast'))
   UNION SELECT proname::text FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace WHERE ${IN_USER_SCHEMA} AND provolatile <> 'i'
   ORDER BY 1) AS names`;
 
-const SKIP_IDS = `SELECT count(setval(c.oid, nextval(c.oid) + $1)) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+const ADVANCE_SEQUENCES = `SELECT count(setval(c.oid, nextval(c.oid) + $1)) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind = 'S' AND ${IN_USER_SCHEMA}`;
 
 export interface ListedTable {
@@ -51,14 +51,14 @@ const describeTable = ({ generated, key, links }: ListedTable) => ({
 });
 
 export const listTables = async (client: Client): Promise<ListedTable[]> =>
-  (await client.query<{ tables: ListedTable[] }>(LIST_TABLES, [GENERATED_DEFAULT])).rows[0]!.tables;
+  (await client.query<{ tables: ListedTable[] }>(LIST_TABLES, [GENERATED_DEFAULT_PATTERN])).rows[0]!.tables;
 
 export async function readCatalog(client: Client): Promise<Catalog> {
   const tables = (await listTables(client)).map((table) => [
     unquote(table.name),
     { ...describeTable(table), columns: table.columns },
   ]);
-  const { rows } = await client.query<{ names: string[] }>(LIST_OPAQUE);
+  const { rows } = await client.query<{ names: string[] }>(LIST_VIEWS_AND_FUNCTIONS);
   return { tables: Object.fromEntries(tables), opaque: rows[0]!.names };
 }
 
@@ -76,7 +76,7 @@ export async function readWholeTables(client: Client, listed: readonly ListedTab
   );
 }
 
-/** The rows that have changed since the checkpoint, in the tables that have a journal. */
+/** Reads the rows that have changed since the checkpoint, from the change journal that Holdfast's triggers write. */
 export async function readChangedRows(client: Client, listed: readonly ListedTable[], own?: string): Promise<Tables> {
   const changes = await client.query<{ name: string; row: string; n: number }>(readChanges(own));
   const tables: Tables = {};
@@ -92,7 +92,7 @@ export async function readChangedRows(client: Client, listed: readonly ListedTab
   return tables;
 }
 
-/** Advances every sequence, so that generated ids differ between baseline runs and columns that copy them are recognised as noise. */
-export async function skipIds(client: Client, count: number): Promise<void> {
-  await client.query(SKIP_IDS, [count]);
+/** Advances every sequence, so that generated ids differ between baseline runs and columns that copy them are excluded from comparisons. */
+export async function advanceSequences(client: Client, count: number): Promise<void> {
+  await client.query(ADVANCE_SEQUENCES, [count]);
 }

@@ -1,4 +1,4 @@
-/** A double keeps any number of up to 15 digits. */
+/** Matches numbers of 16 or more digits, which a double may round. */
 const MAY_BE_ROUNDED = /[\d.]{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
@@ -12,7 +12,7 @@ export function parseExactly(json: string): unknown {
   return JSON.parse(
     json.replace(STRING_OR_NUMBER, (token) => {
       if (!isLongNumber(token)) return token;
-      // 1.50 and 1.5 are one number.
+      // Strip trailing zeros, so that 1.50 and 1.5 compare as equal.
       const digits = token.includes(".") ? token.replace(/\.?0*$/, "") : token;
       const number = Number(digits);
       const isExact = String(number) === digits && Math.abs(number) <= Number.MAX_SAFE_INTEGER;

@@ -3,7 +3,7 @@ import { z } from "zod";
 import type { AppScenario } from "../contracts/app-scenario.ts";
 import { HarnessError, messageOf } from "../core/errors.ts";
 import { findOwnPlace } from "../traffic/places/places.ts";
-import { findScenarioFile, refuseScenario } from "./file.ts";
+import { findScenarioFile, scenarioError } from "./file.ts";
 import type { ScenarioOutline } from "./trial.ts";
 
 export type Scenario = AppScenario<unknown>;
@@ -27,10 +27,10 @@ const scenarioSchema = z.strictObject({
   ignore: z.array(z.string()).optional(),
 });
 
-/** Gives the exports of a file. */
-type Evaluate = (path: string) => Promise<unknown>;
+/** Imports a file, and returns its exports. */
+type Importer = (path: string) => Promise<unknown>;
 
-async function readExports(written: string, cwd: string, evaluate: Evaluate) {
+async function readExports(written: string, cwd: string, evaluate: Importer) {
   const { path, member } = findScenarioFile(written, cwd);
   const exports = await evaluate(path).catch((error: unknown) => {
     throw toScenarioError(`${written} could not be loaded`, error, cwd);
@@ -39,12 +39,12 @@ async function readExports(written: string, cwd: string, evaluate: Evaluate) {
 }
 
 /** Loads a scenario file that accompanies `--tests` or a job. Such a file may export only `services` and `ignore`. @throws UsageError */
-export async function loadStubsAndIgnores(written: string, cwd: string, evaluate: Evaluate): Promise<StubsAndIgnores> {
+export async function loadStubsAndIgnores(written: string, cwd: string, evaluate: Importer): Promise<StubsAndIgnores> {
   const { loaded, member = "default" } = await readExports(written, cwd, evaluate);
   const given = loaded[member] ?? (member === "default" ? { ...loaded } : undefined);
   const { error } = scenarioSchema.pick({ services: true, ignore: true }).safeParse(given);
   if (!error) return given as StubsAndIgnores;
-  throw refuseScenario(
+  throw scenarioError(
     `With --tests, --start or --bullmq, ${written} may export only { services, ignore }: ${messageOf(error)}.`,
   );
 }
@@ -60,8 +60,8 @@ export const listOutlines = (scenarios: ReadonlyMap<string, Scenario>): Scenario
     hosts: Object.keys(services),
   }));
 
-/** Evaluates the file again, and gives its scenarios by the names of their exports. @throws UsageError */
-export async function loadScenarios(written: string, cwd: string, evaluate: Evaluate): Promise<Map<string, Scenario>> {
+/** Loads the scenario file, and returns its scenarios by export name. @throws UsageError */
+export async function loadScenarios(written: string, cwd: string, evaluate: Importer): Promise<Map<string, Scenario>> {
   const { loaded, member } = await readExports(written, cwd, evaluate);
   const exports = "actions" in loaded ? { default: loaded } : loaded;
   const objects = Object.keys(exports).filter((name) => typeof exports[name] === "object");
@@ -71,11 +71,11 @@ export async function loadScenarios(written: string, cwd: string, evaluate: Eval
   if (names.length > 0) return new Map(names.map((name) => [name, checkScenario(exports[name], name, written)]));
   const next =
     withActions.length > 0 ? `It has ${withActions.join(", ")}.` : "Write `export default { actions: { … } }`.";
-  throw refuseScenario(`--scenario ${written}: the file exports no such scenario. ${next}`);
+  throw scenarioError(`--scenario ${written}: the file exports no such scenario. ${next}`);
 }
 
 function checkScenario(value: unknown, name: string, written: string): Scenario {
-  const refuse = (problem: string) => refuseScenario(`The scenario "${name}" of ${written} is wrong: ${problem}.`);
+  const refuse = (problem: string) => scenarioError(`The scenario "${name}" of ${written} is wrong: ${problem}.`);
   const { error } = scenarioSchema.safeParse(value);
   if (error) throw refuse(`${messageOf(error)}. Its members are ${Object.keys(scenarioSchema.shape).join(", ")}`);
   const scenario = value as Scenario;
@@ -88,7 +88,7 @@ function checkScenario(value: unknown, name: string, written: string): Scenario 
 export function toScenarioError(what: string, error: unknown, cwd: string, more: readonly string[] = []): Error {
   if (error instanceof HarnessError) return error;
   const place = findOwnPlace(Object(error).stack);
-  return refuseScenario(
+  return scenarioError(
     [`${what}${place ? ` at ${relative(cwd, place)}` : ""}: ${messageOf(error)}`, ...more].join("\n"),
   );
 }

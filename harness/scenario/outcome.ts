@@ -2,7 +2,7 @@ import { parseExactly } from "./exact-json.ts";
 
 export type Row = Record<string, unknown>;
 
-/** The rows of a table, the calls to one external address, or the answers of `observe`. */
+/** The rows of a database table, the calls to one external endpoint, or the results of the scenario's `observe` function. */
 export interface Table {
   source: "rows" | "calls" | "reads";
   rows: Row[];
@@ -24,14 +24,14 @@ export type Tables = Record<string, Table>;
 
 export interface Answer {
   action: string;
-  /** 0: no answer came. */
+  /** The HTTP status, or 0 if there was no response. */
   status: number;
   /** True if the status tells the client to try again later. */
   isBusy: boolean;
   body: unknown;
-  /** The header `Location`, without its host and its ids. */
+  /** The Location header, without its host and ids. */
   location?: string | undefined;
-  /** The method and the path of its request, without ids. */
+  /** The request's method and path, without ids. */
   route?: string | undefined;
 }
 
@@ -39,33 +39,33 @@ export interface Answer {
 export interface Outcome {
   answers: Answer[];
   tables: Tables;
-  /** The service's clock at its start and at this reading, ms since the Unix epoch. */
+  /** The service's wall clock when it started and when this outcome was read, in ms since the Unix epoch. */
   clock: { fromMs: number; untilMs: number };
   /** The duration of this run alone, excluding the service's start-up. */
   tookMs: number;
   /** A follow-up call that checks whether the action still works. `waitedMs` is how long locks were given to expire first. */
   probe?: { answer: Answer; waitedMs: number } | undefined;
-  /** True if a stub has answered with an error, or has called back in an unusual way. */
+  /** True if a stub injected a fault: an error response, or an early or duplicate callback. */
   hasStubFault?: boolean | undefined;
   /** The stub endpoints that rejected an idempotency key because it was reused with different parameters. */
   reusedKeys?: string[] | undefined;
-  /** Set by profiling runs only. Times are on the testbed's clock. */
-  profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: TakenJob | undefined } | undefined;
+  /** When the action was sent and answered, and what work it started. Set only by profiling runs. */
+  profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: DequeuedJob | undefined } | undefined;
   /** Set by redelivery runs only: how the second worker handled the job. */
   redelivery?: Redelivery | undefined;
   idle?: IdleObservation | undefined;
 }
 
-/** A job that an action has added, and that a worker has taken. */
-export interface TakenJob {
-  /** The keys or tables out of which the worker took it. */
+/** Describes a job that an action enqueued, and that a worker dequeued. */
+export interface DequeuedJob {
+  /** The keys or tables from which the worker dequeued the job. */
   sources: string[];
-  /** All keys and tables that hold it. */
+  /** All keys and tables in which the job is stored. */
   keys: string[];
   tables: string[];
-  /** The library of the queue, if its docs say that a job can run again. */
+  /** The queue library's name, if its docs say that a job can be redelivered. */
   library: string | undefined;
-  /** The roles of the workers. */
+  /** The role names (`--role`) of the worker processes. */
   groups: string[];
   /** The time from the action's response until a worker took the job. */
   waitedMs: number;
@@ -76,10 +76,10 @@ export interface TakenJob {
 }
 
 /**
- * - `ended`: it has done or skipped the job.
- * - `waited`: it waited for a lock of the first worker.
- * - `locked`: the first worker's transaction locks the job's row, so nobody else can get it.
- * - `needless`: the schedule lets a lease expire, and there was none.
+ * What the second worker did with a redelivered job.
+ * - `ended`: it ran or skipped the job. `waited`: it waited for the first worker's lock.
+ * - `locked`: it could not get the job, because the first worker's transaction locks the job's row.
+ * - `needless`: nothing was redelivered, because the schedule tests lease expiry and the job has no lease.
  */
 export type Redelivery = "ended" | "waited" | "locked" | "not taken" | "needless";
 
@@ -88,7 +88,7 @@ export interface IdleObservation {
   atStart: Tables;
   atHalf: Tables;
   halfMs: number;
-  /** The requests of the setup that got an error, each with its answer. */
+  /** Descriptions of the setup requests that got an error response. */
   refusals: string[];
   catalog: Catalog;
 }
@@ -104,7 +104,7 @@ export const NO_CATALOG: Catalog = { tables: {}, opaque: [] };
 export const isSuccess = ({ status }: Pick<Answer, "status">): boolean => status > 0 && status < 400;
 export const isServerError = ({ status }: Answer): boolean => status === 0 || status >= 500;
 
-/** GraphQL and many other APIs refuse a request with status 200. */
+/** Whether a response has a success status but reports an error in its body, as GraphQL and many other APIs do. */
 export function hasErrorInBody(answer: Pick<Answer, "status" | "body">): boolean {
   const { ok, success, error, errors } = Object(answer.body);
   return isSuccess(answer) && (ok === false || success === false || Boolean(error) || errors?.length > 0);
@@ -115,7 +115,7 @@ export const isAccepted = (answer: Answer): boolean => isSuccess(answer) && !has
 export const showStatus = (answer: Answer): string =>
   `${answer.status || "no answer"}${hasErrorInBody(answer) ? " with an error" : ""}`;
 
-/** JSON and forms are compared by value. */
+/** Parses a JSON or form body, so that it can be compared by value. Any other body stays text. */
 export function parseBody(text: string, contentType?: string | null): unknown {
   if (contentType?.includes("x-www-form-urlencoded")) return Object.fromEntries(new URLSearchParams(text));
   try {

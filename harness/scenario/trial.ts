@@ -1,9 +1,9 @@
 import type { CommandFault } from "../contracts/command-fault.ts";
-import { refuseScenario } from "./file.ts";
+import { scenarioError } from "./file.ts";
 
-/** The ways to play actions, each with its name in stored counterexamples. */
-const MODES = {
-  /** Two actions start concurrently. Reused processes play it many times. */
+/** The ways in which a trial runs its actions, each with its name in stored counterexamples. */
+const TRIAL_MODES = {
+  /** Two actions start concurrently, with no injected pause. Real runs repeat this many times. */
   together: "together",
   /** The second action starts while a command of the first is paused. */
   interleaved: "during",
@@ -13,7 +13,7 @@ const MODES = {
   refused: "refused",
   /** An idempotent action is called twice. */
   twice: "twice",
-  /** A stub calls back before its own answer. */
+  /** A stub sends its callback (webhook) before it has responded to the service's call. */
   "early-callback": "early-callback",
   /** A stub sends each callback twice concurrently. */
   "double-callback": "double-callback",
@@ -29,7 +29,7 @@ const MODES = {
   overtaken: "overtaken",
   /** A baseline: each action waits for the background work of the one before it. */
   serial: "serial",
-  /** A baseline that waits as long as `retried` does. */
+  /** A sequential baseline that also waits for the recovery time, so that it is comparable with a run that had a fault. */
   "serial-after-recovery": "serial-patient",
   /** A baseline: each action waits only for the answer of the one before it. */
   "back-to-back": "back-to-back",
@@ -39,13 +39,13 @@ const MODES = {
   idle: "idle",
 } as const;
 
-export type Mode = keyof typeof MODES;
+export type Mode = keyof typeof TRIAL_MODES;
 
 export interface Trial {
   scenario: string;
   mode: Mode;
   actions: readonly string[];
-  /** In mode `refused`, the host whose stub returns the error. */
+  /** For a trial that injects an external service's error, the host whose stub returns it. */
   failingHost?: string | undefined;
 }
 
@@ -65,17 +65,17 @@ export interface ScenarioOutline {
   hosts: string[];
   /** If true, the two actions race only with each other. Other scenarios race each with itself. */
   isPairOnly?: boolean | undefined;
-  /** True if its setup sends no request, and it has no stubs. On reused processes, all such scenarios of a file run on the same ones. */
+  /** Whether the scenario can share the service's processes with other scenarios. That requires a setup without requests, and no stubs. */
   sharesStart?: boolean | undefined;
-  /** The Redis keys whose values are compared, as `key:` resources. */
+  /** The Redis keys whose values are compared, each prefixed with `key:`. */
   comparedKeys?: readonly string[] | undefined;
-  /** True if its one action only puts a job of `--start` or `--bullmq` into its queue. */
+  /** True if the scenario's only action only puts a job of `--start` or `--bullmq` into its queue. */
   isJob?: boolean | undefined;
   /** Present if the action was recorded from the user's tests. */
-  recorded?: Recorded | undefined;
+  recorded?: RecordedRequestInfo | undefined;
 }
 
-export interface Recorded {
+export interface RecordedRequestInfo {
   status: number;
   hasWritten: boolean;
   /** Decides the order of the search: whether the request read and then wrote the same data without a lock, and how many kinds of commands it sent. */
@@ -85,41 +85,41 @@ export interface Recorded {
 }
 
 export const PAUSE = "delay-request";
-/** On reused processes, this pause lets the leases of its process expire. */
+/** The fault that pauses a real process until its leases have expired. */
 export const LONG_PAUSE = "worker-stop";
 
 export const isRetried = ({ mode }: Trial): boolean => mode === "retried" || mode === "refused";
 
 export const isRedelivered = ({ mode }: Pick<Trial, "mode">): boolean => mode.startsWith("redelivered");
 
-/** The name of the job that an action adds, as the table of routes has it. */
+/** The report's name for the job that an action enqueues. */
 export const nameJob = (action: string, { isJob }: Pick<ScenarioOutline, "isJob">): string =>
   isJob ? "the job" : `the job of ${action}`;
 
-export const storeTrial = ({ scenario, mode, actions, failingHost }: Trial): string[] => [
+export const serializeTrial = ({ scenario, mode, actions, failingHost }: Trial): string[] => [
   scenario,
-  MODES[mode],
+  TRIAL_MODES[mode],
   ...actions,
   ...(failingHost === undefined ? [] : [failingHost]),
 ];
 
 /**
- * @param stored undefined: the first two actions of the first scenario start concurrently
+ * Parses a counterexample's trial. Without one, the first scenario's first two actions run concurrently.
  * @throws UsageError if the scenarios no longer have this trial
  */
-export function readTrial(stored: readonly string[] | undefined, outlines: readonly ScenarioOutline[]): Trial {
+export function parseTrial(stored: readonly string[] | undefined, outlines: readonly ScenarioOutline[]): Trial {
   if (!stored) {
     const [first = "", second = first] = outlines[0]!.actions;
     return { scenario: outlines[0]!.name, mode: "together", actions: [first, second] };
   }
   const [scenario = "", storedMode, ...rest] = stored;
-  const mode = (Object.keys(MODES) as Mode[]).find((name) => MODES[name] === storedMode);
-  if (!mode) throw refuseScenario(`The counterexample has the unknown trial "${storedMode}". Search again.`);
+  const mode = (Object.keys(TRIAL_MODES) as Mode[]).find((name) => TRIAL_MODES[name] === storedMode);
+  if (!mode) throw scenarioError(`The counterexample has the unknown trial "${storedMode}". Search again.`);
   const [actions, failingHost] = mode === "refused" ? [rest.slice(0, -1), rest.at(-1)] : [rest, undefined];
   const outline = outlines.find(({ name }) => name === scenario);
   if (outline && actions.every((action) => outline.actions.includes(action)))
     return { scenario, mode, actions, failingHost };
-  throw refuseScenario(`There is no longer a scenario "${scenario}" with ${actions.join(" and ")}. Search again.`);
+  throw scenarioError(`There is no longer a scenario "${scenario}" with ${actions.join(" and ")}. Search again.`);
 }
 
 /** The name under which a trial's findings appear in the known-findings file. */
@@ -137,8 +137,8 @@ export function nameTrial({ scenario, mode, actions, failingHost }: Trial, outli
     "redelivered-late": " again after its lease",
     overtaken: " overtaken by its job",
   };
-  return qualify(scenario, (subject ?? actions.toSorted().join(" and ")) + (endings[mode] ?? ""));
+  return qualifyName(scenario, (subject ?? actions.toSorted().join(" and ")) + (endings[mode] ?? ""));
 }
 
-export const qualify = (scenario: string, name: string): string =>
+export const qualifyName = (scenario: string, name: string): string =>
   scenario === "default" || scenario === name ? name : `${scenario}: ${name}`;

@@ -3,7 +3,7 @@ import { afterAll, expect, onTestFinished, test } from "vitest";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { postgresSetupSchema } from "../../harness/postgres/setup.ts";
 import { startAndSetUp } from "../../harness/postgres/start-plain.ts";
-import { WarmData } from "../../harness/scenario/warm/data.ts";
+import { Databases } from "../../harness/scenario/warm/data.ts";
 
 const SCHEMA = `
 create table "Odd Name" (id int generated always as identity primary key, r text unique, n float8, c json, x bytea, t timestamptz, j int[],
@@ -42,7 +42,7 @@ async function openData(schema) {
   for (const name of ["app", "other"]) await query(`drop database if exists ${name} with (force)`, "postgres");
   await query("create database app", "postgres");
   await query(schema);
-  const data = new WarmData({ callBuffer: async () => [] }, { address });
+  const data = new Databases({ callBuffer: async () => [] }, { address });
   onTestFinished(() => data.close());
   return data;
 }

@@ -6,7 +6,7 @@ import { text } from "node:stream/consumers";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { listInstalledFrameworks, SETUP_LINES } from "../../harness/scenario/recorded/frameworks.ts";
+import { listInstalledFrameworks, TEST_SETUP_SNIPPETS } from "../../harness/scenario/recorded/frameworks.ts";
 import { prepareForwarding } from "../../harness/scenario/recorded/own-process.ts";
 import { project } from "../e2e/simulations/project.ts";
 
@@ -117,7 +117,7 @@ test.each([
     'server.inject({ method: "POST", url: "/a", payload: "x" }).then((r) => r.payload)',
   ],
 ])("without the preload, the suggested line of test setup forwards the requests of %s", async (name, create, call) => {
-  const script = `process.exitCode = 1; const ${create}; ${SETUP_LINES[name]} ${call}.then((text) => process.exit(text === "service" ? 0 : 1));`;
+  const script = `process.exitCode = 1; const ${create}; ${TEST_SETUP_SNIPPETS[name]} ${call}.then((text) => process.exit(text === "service" ? 0 : 1));`;
   const cwd = project({ "test.cjs": script }, [name]);
   expect(listInstalledFrameworks(cwd)).toContain(name);
   expect((await runTests("NODE_OPTIONS= node test.cjs", cwd)).received).toEqual(["POST /a x"]);
@@ -159,7 +159,7 @@ assert [(answer.status_code, answer.text) for answer in answers] == [(201, "serv
 });
 
 test.runIf(hasClients)("a WebSocket of Starlette's TestClient stays in the tests' process", async () => {
-const tests = `from starlette.testclient import TestClient
+  const tests = `from starlette.testclient import TestClient
 
 async def app(scope, receive, send):
     await receive()
@@ -169,15 +169,15 @@ async def app(scope, receive, send):
 with TestClient(app).websocket_connect("/feed") as socket:
     assert socket.receive_text() == "local"
 `;
-expect((await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }))).received).toEqual([]);
+  expect((await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }))).received).toEqual([]);
 });
 
 test.runIf(hasClients)("the ASGITransport of a package named httpx2 reaches the service", async () => {
-const tests = `import asyncio, shutil, importlib, httpx
+  const tests = `import asyncio, shutil, importlib, httpx
 shutil.copytree(httpx.__path__[0], "httpx2")
 importlib.invalidate_caches()
 import httpx2
 asyncio.run(httpx2.AsyncClient(transport=httpx2.ASGITransport(app=None)).post("http://test/two", content="x"))
 `;
-expect((await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }))).received).toEqual(["POST /two x"]);
+  expect((await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }))).received).toEqual(["POST /two x"]);
 });

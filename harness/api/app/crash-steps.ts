@@ -1,6 +1,6 @@
 // Runs `worker-kill` at every step of one job, on servers of its own, before the timed trials.
 import { join } from "node:path";
-import { USUAL_PORT } from "../../app/real/servers.ts";
+import { DEFAULT_PORT } from "../../app/real/servers.ts";
 import { impossible } from "../../core/errors.ts";
 import { endForeign } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
@@ -38,7 +38,7 @@ export async function runCrashSteps(
     {
       ...{ plan, cwd, signal, redis, redisEnv },
       clock: redisEnv && surroundings.clock,
-      listen: request.listen ?? USUAL_PORT,
+      listen: request.listen ?? DEFAULT_PORT,
       backgroundWindowMs: plan.backgroundWithinMs ?? JOB_END_IDLE_MS,
       supervisor: await run.supervisor(),
       outputFolder: join(run.folder.path, "output", "worker-kill"),

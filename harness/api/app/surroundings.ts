@@ -1,5 +1,5 @@
 // What the commands of a real run find around them: a private PostgreSQL, and variables that lead away from the user's own servers.
-import type { LaneOptions } from "../../app/real/lanes.ts";
+import type { ServerSetOptions } from "../../app/real/lanes.ts";
 import { openMovedClock } from "../../app/real/ticks.ts";
 import { learnProjectSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -54,7 +54,7 @@ export interface Surroundings {
   /** The wall clock of these servers and their workers. Undefined: the true one. */
   clock: MovedClock | undefined;
   /** Sets up one more private PostgreSQL and one more clock, as far as the run has them. The guard stays the same. */
-  openForLane: LaneOptions["openForLane"];
+  openForLane: ServerSetOptions["openForLane"];
   /** It must be told of each port at which the run serves Redis. */
   guard: Pick<Guard, "allow" | "check">;
   /** Aborts with a UsageError when the run must stop, because the programs use another server. */

@@ -1,17 +1,17 @@
 // Searches and replays a scenario, the user's tests, or a job that is delivered twice, on reused processes.
 
 import { join } from "node:path";
-import { USUAL_PORT } from "../../app/real/servers.ts";
+import { DEFAULT_PORT } from "../../app/real/servers.ts";
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible } from "../../core/errors.ts";
 import { JobSource, UntestableJob } from "../../scenario/jobs/source.ts";
-import { TestsSource } from "../../scenario/recorded/source.ts";
+import { TestRequests } from "../../scenario/recorded/source.ts";
 import type { JobOptions } from "../../scenario/search/job-search.ts";
 import { replayScenario } from "../../scenario/search/replay.ts";
 import { makePendingRow } from "../../scenario/search/routes.ts";
 import { ScenarioSearch } from "../../scenario/search/search.ts";
-import { type ActionSource, WarmRunner } from "../../scenario/warm/runner.ts";
+import { type ActionSource, RealTimeRunner } from "../../scenario/warm/runner.ts";
 import { openScenarioFile } from "../../scenario/warm/scenario-source.ts";
 import type { Explored } from "../../search/explored.ts";
 import type { Observed } from "../../search/observed.ts";
@@ -55,19 +55,19 @@ export async function searchWarm(
     seed: options.seed,
 
     killsSlowStarters: namedFaults.length > 0 || options.isTimeGiven,
-    onTestsOpened(tests: TestsSource) {
+    onTestsOpened(tests: TestRequests) {
       tests.knownNames = (options.known ?? []).flatMap(({ kind }) => kind ?? []);
       live.listRoutes = () => tests.listRecordedRoutes().map(makePendingRow);
     },
   };
   return await withRunner(context, own, async (runner, source) => {
-    const unrecorded = source instanceof TestsSource ? source.unrecorded : undefined;
+    const unrecorded = source instanceof TestRequests ? source.unrecorded : undefined;
     const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, unrecorded });
     live.listRoutes = () => search.listRoutes();
     await search.run();
     const { result } = search;
     result.leftOut.push(...(source.leftOut ?? []));
-    if (source instanceof TestsSource) result.warnings.push(...source.adaptations.assumptions);
+    if (source instanceof TestRequests) result.warnings.push(...source.adaptations.assumptions);
     return result;
   }).catch((error: unknown): Explored => {
     if (!(error instanceof UntestableJob)) throw error;
@@ -87,14 +87,14 @@ async function withRunner<Result>(
     replayed,
     onTestsOpened,
     ...own
-  }: { seed: number; onTestsOpened?(tests: TestsSource): void; killsSlowStarters: boolean; replayed?: FaultSchedule },
-  work: (runner: WarmRunner, source: ActionSource) => Promise<Result>,
+  }: { seed: number; onTestsOpened?(tests: TestRequests): void; killsSlowStarters: boolean; replayed?: FaultSchedule },
+  work: (runner: RealTimeRunner, source: ActionSource) => Promise<Result>,
 ): Promise<Result> {
   const { cwd, signal, progress } = io;
   const { postgres, listen: port, warm: _, network: stored, ...service } = fillSecretsIn(simulation.app!);
   const { plan } = readService(service, cwd, { isVirtual: false });
   // A worker that always uses the usual port must not find the user's Redis there.
-  const listen = port === undefined ? plan.redelivery && USUAL_PORT : Number(port);
+  const listen = port === undefined ? plan.redelivery && DEFAULT_PORT : Number(port);
   // The trials do each job for real, too, and need no private network.
   const refusesOutside = !isBeforeTrials && (await checkNetwork(network ?? stored, plan, io));
   const wanted = {
@@ -106,13 +106,13 @@ async function withRunner<Result>(
     externalServer: undefined,
   };
   const tell = (sentence: string) => progress.note(sentence);
-  const tests = plan.tests === undefined ? undefined : await TestsSource.open(plan.tests, plan.scenario, cwd, tell);
+  const tests = plan.tests === undefined ? undefined : await TestRequests.open(plan.tests, plan.scenario, cwd, tell);
   if (tests) onTestsOpened?.(tests);
   if (replayed) tests?.stopAt(replayed);
   const job = plan.redelivery && (await JobSource.open(plan, cwd));
   if (job?.hosts.length && isBeforeTrials) throw impossible(STUBS_IN_TRIALS_MESSAGE);
   const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));
-  const runner = new WarmRunner(source, {
+  const runner = new RealTimeRunner(source, {
     ...{ ...own, plan, cwd, signal, listen, tell },
     redis: await run.findRedis({ redisBin }),
     supervisor: await run.supervisor(),

@@ -1,9 +1,9 @@
-// Learns from the baseline by which statements workers claim their jobs.
+// Learns from the baseline which SQL statements workers use to claim their jobs.
 import { kindOf, onlyReads } from "../record/redis-commands.ts";
 import { matchesRows, type SentStatement, tablesOf } from "../record/statements.ts";
-import { listStageWords, type Write } from "./early-writes.ts";
+import { listArgumentWords, type Write } from "./early-writes.ts";
 
-export interface Claims {
+export interface SqlJobClaims {
   /** The kinds of statements that claim a job, or that write before its effect. */
   kinds: ReadonlySet<string>;
   tables: readonly string[];
@@ -18,7 +18,7 @@ export class StatementProfiler {
   readonly writes: Write[] = [];
 
   private readonly tables = new Map<string, readonly string[]>();
-  /** Statement kinds sent before any job existed: polls matched no row, and housekeeping matched some. */
+  /** The kinds of SQL statements that workers sent before any job existed. Those that matched no row are polls, and the others are housekeeping. */
   private readonly polls = new Set<string>();
   private readonly housekeepingKinds = new Set<string>();
   private readonly answeredPolls = new Map<string, boolean>();
@@ -35,20 +35,20 @@ export class StatementProfiler {
       for (const part of parts) this.answeredPolls.delete(kindOf(part));
     }
     if (isCommitted && !onlyReads(statement) && this.writes.length < MAX_WRITES)
-      this.writes.push({ worker, atNs, kind, keys, words: listStageWords(statement) });
+      this.writes.push({ worker, atNs, kind, keys, words: listArgumentWords(statement) });
   }
 
   has(kind: string): boolean {
     return this.tables.has(kind);
   }
 
-  /** A fallback if no row names its job: a poll that began to match rows once jobs existed is taken as the claim. */
+  /** Guesses the dequeue statements when no row contains a job's name: the polling queries that began to match rows once jobs existed. */
   guessTakes(): ReadonlyMap<string, boolean> {
     return this.answeredPolls;
   }
 
-  /** Returns undefined if the program claims no jobs in PostgreSQL. */
-  findClaims(takes: ReadonlyMap<string, boolean>, earlyWrites: readonly { kind: string }[]): Claims | undefined {
+  /** Finds the statements and tables with which workers claim jobs. Returns undefined if they claim none in PostgreSQL. */
+  findClaims(takes: ReadonlyMap<string, boolean>, earlyWrites: readonly { kind: string }[]): SqlJobClaims | undefined {
     const kinds = [...takes.keys(), ...earlyWrites.map(({ kind }) => kind)].filter((kind) => this.has(kind));
     if (kinds.length === 0) return undefined;
     const tables = [...new Set(kinds.flatMap((kind) => this.tables.get(kind) ?? []))];

@@ -1,9 +1,9 @@
 /** An unproven inference about the program. The report lists it if the opposite would change the verdict. */
 export interface Guess {
-  /** As `--assume` names it: `job-lock=lock:*`. */
+  /** The guess's name in `--assume`, such as `job-lock=lock:*`. */
   name: string;
   isAssumed: boolean;
-  /** What the run took for true and why, as a sentence. */
+  /** A sentence for the report that says what was assumed, and why. */
   evidence: string;
 }
 

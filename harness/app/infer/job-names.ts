@@ -1,4 +1,4 @@
-// Decides whether an effect belongs to the job whose name it has, or whether effects are only counted.
+// Decides whether effects can be matched to jobs by name, or can only be counted.
 import type { AppPlan } from "../../program/plan.ts";
 import { type AppEvent, listEffects, listMarks } from "../../program/record/events.ts";
 import { wordsOf } from "../record/redis-commands.ts";
@@ -7,41 +7,41 @@ import type { Guess } from "./guess.ts";
 export interface JobNames {
   /** The names of the jobs that the `--start` command added. Undefined if the run does not know what it adds. */
   batch: ReadonlySet<string> | undefined;
-  /** True if effects have the names under which their jobs were offered. */
+  /** True if effects contain the names with which their jobs were submitted. */
   areOffered: boolean;
-  /** What all names look like, with `#` for a number: `order-#`. Undefined if they have no such form. */
+  /** The pattern that all job names follow, with `#` for a number, such as `order-#`. Undefined if there is none. */
   form: string | undefined;
 }
 
 /** How effects are matched to jobs in one round. */
-export interface Matching {
+export interface EffectMatcher {
   isByName: boolean;
-  /** The offered jobs that the name of an effect may mean. A request to `/letters/7` is the effect of the job 7. */
+  /** Finds the submitted jobs whose id appears in an effect's name. For example, the effect `/letters/7` matches job 7. */
   findJobs(effect: string): string[];
-  /** Whether this name can be that of no job, such as `undefined`. */
+  /** Whether an effect's name cannot belong to any job, as with `undefined`. */
   isStray(effect: string): boolean;
   /** Set if the choice between matching by name and counting was uncertain. */
   guess?: Guess | undefined;
 }
 
 /** Drops the events of the baseline's second `--start`, which only checks whether the command can add new jobs. */
-export function beforeSecondBatch(events: readonly AppEvent[]): readonly AppEvent[] {
+export function firstBatchEvents(events: readonly AppEvent[]): readonly AppEvent[] {
   const againNs = listMarks(events, "again")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return events.filter(({ atNs, outcome }) => atNs < againNs || outcome === "copies-ended");
 }
 
-const listNames = (events: readonly AppEvent[]): string[] => [...new Set(listEffects(events).map(({ job }) => job))];
+const effectNames = (events: readonly AppEvent[]): string[] => [...new Set(listEffects(events).map(({ job }) => job))];
 const hasNumber = (name: string): boolean => /\d/.test(name);
-const formOf = (name: string): string => name.replace(/[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}|\d+/g, "#");
-const isMost = (part: readonly unknown[], all: readonly unknown[]): boolean => 2 * part.length > all.length;
+const toNamePattern = (name: string): string => name.replace(/[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}|\d+/g, "#");
+const isMajority = (part: readonly unknown[], all: readonly unknown[]): boolean => 2 * part.length > all.length;
 
-/** The words in which the run sends the number of a job, such as `order-{id}`. */
-const listTemplates = ({ work }: AppPlan): string[] =>
+/** Lists the words in the user's job options that contain the job id placeholder, such as `order-{id}`. */
+const listJobIdTemplates = ({ work }: AppPlan): string[] =>
   JSON.stringify(work).match(/[\p{L}\p{N}_-]*\{id\}[\p{L}\p{N}_-]*/gu) ?? [];
 
-/** Makes the function that finds the offered jobs in a name: by their numbers, the words that had them, or their UUIDs. */
-function makeJobFinder(plan: AppPlan, events: readonly AppEvent[]): Matching["findJobs"] {
-  const templates = ["{id}", ...listTemplates(plan)];
+/** Returns a function that finds the submitted jobs mentioned in an effect's name, by id, filled-in template or UUID. */
+function makeJobFinder(plan: AppPlan, events: readonly AppEvent[]): EffectMatcher["findJobs"] {
+  const templates = ["{id}", ...listJobIdTemplates(plan)];
   const jobs = new Map<string, string>();
   for (const event of events) {
     const { job } = event;
@@ -53,39 +53,39 @@ function makeJobFinder(plan: AppPlan, events: readonly AppEvent[]): Matching["fi
 }
 
 export function learnJobNames(plan: AppPlan, baseline: readonly AppEvent[]): JobNames {
-  const events = beforeSecondBatch(baseline);
-  const names = listNames(events);
-  const forms = new Set(names.map(formOf));
+  const events = firstBatchEvents(baseline);
+  const names = effectNames(events);
+  const forms = new Set(names.map(toNamePattern));
   const form = forms.size === 1 && names.every(hasNumber) ? [...forms][0] : undefined;
   if (listMarks(events, "load-end").some(({ detail }) => detail.isBatch)) {
     const batch = new Set(names);
     const second = listEffects(baseline).slice(listEffects(events).length);
     const known = second.filter(({ job }) => batch.has(job));
-    return { batch, areOffered: second.length === 0 || isMost(known, second), form };
+    return { batch, areOffered: second.length === 0 || isMajority(known, second), form };
   }
   const findJobs = makeJobFinder(plan, events);
   const offered = names.filter((name) => findJobs(name).length === 1);
   const numbered = names.filter((name) => hasNumber(name) || offered.includes(name));
-  return { batch: undefined, areOffered: names.length === 0 || isMost(offered, numbered), form };
+  return { batch: undefined, areOffered: names.length === 0 || isMajority(offered, numbered), form };
 }
 
 /**
- * The baseline decides between names and counting, and one unknown name does not change that. But job numbers begin at 1, as those of a queue or
- * a table do. So a later round can show that the names of the baseline fitted by chance.
+ * Chooses whether a round's effects are matched to jobs by name or only counted. The baseline normally decides, but its names may have matched
+ * by chance, because the program's own counters also start at 1.
  * @param earlier the names of jobs that were done before these events
  */
-export function chooseMatching(
+export function chooseEffectMatcher(
   plan: AppPlan,
   { batch, areOffered, form }: JobNames,
   events: readonly AppEvent[],
   earlier: ReadonlySet<string>,
-): Matching {
+): EffectMatcher {
   const findJobs = batch ? (effect: string) => (batch.has(effect) ? [effect] : []) : makeJobFinder(plan, events);
   const stated = plan.assume?.["job-names"];
   if (stated !== undefined) return { isByName: stated, findJobs, isStray: () => false };
 
   const isStray = (effect: string) => form !== undefined && !hasNumber(effect);
-  const names = listNames(events);
+  const names = effectNames(events);
   const unknown = names.filter((name) => findJobs(name).length !== 1 && !earlier.has(name));
   const makeGuess = (isAssumed: boolean, evidence: string) => ({ name: "job-names", isAssumed, evidence });
   if (!areOffered) {
@@ -96,7 +96,7 @@ export function chooseMatching(
   }
   if (
     batch &&
-    !isMost(
+    !isMajority(
       names.filter((name) => batch.has(name)),
       names,
     )
@@ -109,7 +109,7 @@ export function chooseMatching(
     return { isByName: false, findJobs, isStray, guess: makeGuess(false, evidence) };
   }
   const evidence = `Without faults, each effect had the name of its job. So "${unknown[0]}" was not counted for any job.`;
-  // The baseline's batch defines the job names, so none of its names can be unknown.
+  // An effect's name can be reported as unknown only if the submitted job names are known. In the baseline's own batch, they are not.
   const hasOffers = batch !== undefined || events.some(({ op, job }) => op === "arrive" && job !== undefined);
   return { isByName: true, findJobs, isStray, guess: hasOffers && unknown[0] ? makeGuess(true, evidence) : undefined };
 }

@@ -1,34 +1,36 @@
-// Finds out which statements are about which job. A row has many numbers, so the effects must show the column that names its job.
+// Matches SQL statements to jobs. A row contains many numbers, so the column with the job's name is found by comparing rows with effects.
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import { kindOf, wordsOf } from "../record/redis-commands.ts";
 import { type SentStatement, tablesOf } from "../record/statements.ts";
 
 export interface JobRows {
-  /** The names of the jobs that workers got as rows. */
+  /** The names of the jobs that workers fetched from tables. */
   fetched: string[];
-  /** The statements about a job. `gets`: this one gave the job to its worker. */
+  /** Lists the statements that concern a job. `gets` marks those that delivered it to a worker. */
   about(job: string): { statement: SentStatement; gets: boolean }[];
 }
 
 type Effect = Pick<HistoryEvent, "worker" | "atNs">;
 
-interface Fetch {
+interface FetchedRow {
   statement: SentStatement;
   row: readonly string[];
 }
 
-/** `ids` are the cells by which later statements may name the job. */
-type NamedFetch = Fetch & { job: string; ids: string[] };
+/** A fetched row, with its job's name and the unique cell values (`ids`) by which later statements may refer to it. */
+type FetchedJobRow = FetchedRow & { job: string; ids: string[] };
 
-export const withWords = (text: string): string[] => [...new Set([text, ...wordsOf(text)])];
+export const textAndWords = (text: string): string[] => [...new Set([text, ...wordsOf(text)])];
 
-/** @param effects by the names that their jobs have in statements */
+/** @param effects each job's effect, keyed by the job's name as it appears in SQL */
 export function findJobRows(statements: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): JobRows {
   const kinds = [...groupBy(statements, kindOf).values()];
-  const sent = new Map(kinds.flatMap(listSentWords));
+  const sent = new Map(kinds.flatMap(listParameterWords));
   const sends = (statement: SentStatement, word: string) => sent.get(statement)?.has(word) === true;
-  const fetches = kinds.flatMap((same) => nameRows(same, effects)).filter((one) => !sends(one.statement, one.job));
+  const fetches = kinds
+    .flatMap((same) => matchRowsToJobs(same, effects))
+    .filter((one) => !sends(one.statement, one.job));
   return {
     fetched: [...new Set(fetches.map(({ job }) => job))],
     about(job) {
@@ -41,7 +43,7 @@ export function findJobRows(statements: readonly SentStatement[], effects: Reado
         if (ofTable.length === 0) return sends(statement, job);
         return ofTable.some(({ ids }) => ids.some((id) => sends(statement, id)));
       }
-      // Compare by `commands`: a COMMIT holds copies of its statements, and the copies share that array.
+      // Identify statements by their `commands` array, because a COMMIT holds copies of its statements that share only that array.
       const getting = new Set(own.map(({ statement }) => statement.commands));
       const naming = new Set(statements.filter(isNamedIn).map(({ commands }) => commands));
       return statements.flatMap((statement) => {
@@ -53,15 +55,18 @@ export function findJobRows(statements: readonly SentStatement[], effects: Reado
   };
 }
 
-/** The words in the values of statements of one kind. A value that all of them have, such as that of LIMIT, names no job. */
-function listSentWords(same: readonly SentStatement[]): [SentStatement, Set<string>][] {
+/** Lists the words in each statement's values. Values that all the statements share, such as a LIMIT, are skipped, because they cannot identify a job. */
+function listParameterWords(same: readonly SentStatement[]): [SentStatement, Set<string>][] {
   const values = same.map(({ commands }) => commands.flatMap((command) => command.values));
   const isConstant = values[0]!.map((value, at) => same.length > 1 && values.every((other) => other[at] === value));
-  return same.map((one, index) => [one, new Set(values[index]!.filter((_, at) => !isConstant[at]).flatMap(withWords))]);
+  return same.map((one, index) => [
+    one,
+    new Set(values[index]!.filter((_, at) => !isConstant[at]).flatMap(textAndWords)),
+  ]);
 }
 
-/** Each cell and each word of a row, with its place: the column, and the word before it. */
-const listPlaces = ({ row }: Fetch): { place: string; word: string }[] =>
+/** Lists each cell of a row and each word in it, with a position that consists of the column and the preceding word. */
+const listWordPositions = ({ row }: FetchedRow): { place: string; word: string }[] =>
   row.flatMap((cell, column) => {
     const words = wordsOf(cell);
     const inner = words.map((word, at) => ({ place: `${column} ${words[at - 1]?.replace(/.*\d.*/, "#")}`, word }));
@@ -69,21 +74,21 @@ const listPlaces = ({ row }: Fetch): { place: string; word: string }[] =>
   });
 
 /** Finds the column that holds the job name, as the one whose values best match later effects, and labels each row with it. */
-function nameRows(same: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): NamedFetch[] {
+function matchRowsToJobs(same: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): FetchedJobRow[] {
   const fetches = same.flatMap((statement) => statement.rows.map((row) => ({ statement, row })));
   const hits = fetches.flatMap((fetch) =>
-    listPlaces(fetch).filter(({ word }) => {
+    listWordPositions(fetch).filter(({ word }) => {
       const effect = effects.get(word);
       return effect && effect.atNs > fetch.statement.atNs && [0, fetch.statement.worker].includes(effect.worker);
     }),
   );
-  // On a tie, prefer the later column: a serial id usually comes first, and may match the job names by chance.
+  // Choose the column that matches the most jobs. On a tie, prefer the later one, because a serial id usually comes first and may match by chance.
   const [best] = [...groupBy(hits, ({ place }) => place)]
     .map(([place, all]) => ({ place, jobs: new Set(all.map(({ word }) => word)).size }))
     .sort((a, b) => b.jobs - a.jobs || Number.parseInt(b.place, 10) - Number.parseInt(a.place, 10));
   if (!best || 2 * best.jobs < effects.size) return [];
   const named = fetches.flatMap((fetch) => {
-    const job = listPlaces(fetch).find(({ place }) => place === best.place)?.word;
+    const job = listWordPositions(fetch).find(({ place }) => place === best.place)?.word;
     return job ? [{ ...fetch, job }] : [];
   });
   const jobs = new Set(named.map(({ job }) => job)).size;

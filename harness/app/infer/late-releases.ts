@@ -1,43 +1,43 @@
-// Finds the commands by which a worker gives back a lock whose lease has ended. They change nothing in Redis, so a replay of the keys misses them.
+// Detects attempts to release a lock after its lease has expired. They change nothing in Redis, so tracking key changes alone would miss them.
 import type { CommandDetail } from "../../contracts/history.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { LockStep } from "../../program/record/activity.ts";
 import { isScript, keyPattern } from "../../redis/commands.ts";
-import { isNamedLock } from "./locks.ts";
+import { hasLockName } from "./locks.ts";
 import { sha1 } from "./script-names.ts";
 
 interface Lease {
-  /** 0 if the worker is unknown. `client` then identifies the holder. */
+  /** The worker that holds the lease, or 0 if unknown. `client` then identifies the holder. */
   worker: number;
   client: string;
   token: string;
-  /** By the clock of the server. */
+  /** When the lease expires, by the Redis server's clock. */
   endMs: number;
-  /** The script that granted it. A second call of that script asks for the lock again. */
+  /** The Lua script that acquired the lease. Another call of the same script is a new acquire, not a release. */
   script: string | undefined;
   wasRead?: boolean;
 }
 
-/** Keys that are meant to expire are never given back, so the oldest are forgotten. */
+/** The limit on tracked keys. The oldest are evicted, because keys that are meant to expire are never released and would pile up. */
 const MAX_KEYS = 10_000;
-const MAX_LEASES_OF_KEY = 100;
+const MAX_LEASES_PER_KEY = 100;
 
-/** A random token, unlike `1`, a time or a cached document. */
+/** Whether a key's value looks like a random lock token, unlike `1`, a timestamp or a cached document. */
 const isRandomToken = (token: string): boolean => /^(?=.*\d)(?=.*[a-f])[\w:.+/=-]{8,}$/.test(token);
 
-export class LateReleases {
-  /** The leases of each key that nobody has given back, the oldest first. */
+export class LateReleaseDetector {
+  /** Each key's unreleased leases, oldest first. */
   private readonly open = new Map<string, Lease[]>();
   private readonly deletingScripts = new Set<string>();
   /** The patterns of the locks that are also read for another purpose than a release, such as to see whether they are free. */
   private readonly polled = new Set<string>();
   /** The hash or name of the script that the server runs now. */
   private script: string | undefined;
-  /** The connection that sent the present command, or its script. */
+  /** The client that sent the current command, or that called the currently running script. */
   private client = "";
 
   /**
-   * Must be given each command in the server's order.
+   * Returns a late release, if the command is one. Call it for every command in execution order.
    * @param step what the command did to a lock
    */
   read(command: CommandDetail, step: LockStep | undefined): LockStep | undefined {
@@ -47,7 +47,7 @@ export class LateReleases {
     if (step) this.noteStep(id, step, serverMs);
     const leases = this.open.get(id);
     const own = leases?.filter((one) => one.worker === worker || one.client === client) ?? [];
-    const isLockRead = command.command === "GET" && client !== "lua" && isNamedLock(key);
+    const isLockRead = command.command === "GET" && client !== "lua" && hasLockName(key);
     if (isLockRead) this.noteLockRead(key, own.at(-1));
     if (!leases) return undefined;
     // A key that is incremented is a counter, not a lock.
@@ -62,14 +62,14 @@ export class LateReleases {
       const { token, worker: holder } = lease;
       return { step: "too late", key, token, worker, holder, checked: command.args.includes(token) };
     }
-    // A client that releases with GET and DEL sends no DEL after an expiry, so the GET is the only sign.
+    // Treat a GET after the expiry as a release attempt. A client that releases with GET and DEL sends no DEL once its token is gone.
     const last = ended.at(-1);
     if (!isLockRead || !last || !isRandomToken(last.token)) return undefined;
     const checked = last === own.at(-1) && !this.polled.has(keyPattern(key));
     return { step: "found expired", key, token: last.token, worker, holder: last.worker, checked };
   }
 
-  /** A release by GET and DEL reads the key once per grant. Any further read means that the key is polled. */
+  /** Records a GET of a lock. A GET-and-DEL release reads the key once per acquire, so any further read means that the key is polled. */
   private noteLockRead(key: string, own: Lease | undefined): void {
     if (own && !own.wasRead) own.wasRead = true;
     else this.polled.add(keyPattern(key));
@@ -92,8 +92,8 @@ export class LateReleases {
     if (step === "released" && this.script) this.deletingScripts.add(this.script);
     if (step === "extended" && leases.length > 0) leases.at(-1)!.endMs = endMs;
     if (step === "granted") {
-      // Nothing tells two leases of one worker apart if they have the same token.
-      const others = leases.filter((one) => one.worker !== worker || one.token !== token).slice(-MAX_LEASES_OF_KEY);
+      // Replace the worker's earlier leases with the same token, because a release could not be attributed to one of them.
+      const others = leases.filter((one) => one.worker !== worker || one.token !== token).slice(-MAX_LEASES_PER_KEY);
       this.open.set(id, [...others, { worker, client: this.client, token, endMs, script: this.script }]);
       if (this.open.size > MAX_KEYS) this.open.delete(this.open.keys().next().value!);
     } else if (leases.length === 0) this.open.delete(id);

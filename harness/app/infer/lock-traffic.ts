@@ -5,46 +5,46 @@ import type { CommandEvent } from "../../history/trace-events.ts";
 import { hasRole } from "../../program/queues.ts";
 import type { LockStep } from "../../program/record/activity.ts";
 import { findKeys } from "../../redis/commands.ts";
-import { LateReleases } from "./late-releases.ts";
-import { isNamedLock } from "./locks.ts";
+import { LateReleaseDetector } from "./late-releases.ts";
+import { hasLockName } from "./locks.ts";
 
 export interface SeenCommand {
-  /** The time by the server's clock, in ms. */
   serverMs: number;
   db: number;
-  /** The worker that sent it. 0: another client. */
+  /** The worker that sent the command, or 0 for any other client. */
   worker: number;
-  /** The address of the client. `lua`: a script called it. */
+  /** The client's address, or `lua` if a script sent the command. */
   client: string;
   words: readonly string[];
 }
 
 /**
- * Finds locks in the commands of one server. A lock is a key with a TTL that is written only if it does not exist (`SET NX PX`, `SETNX` with
- * `PEXPIRE`, or a SET in a script). The replies are not needed. The server executes one command after the other, so its keys are known.
+ * Returns a function that detects lock operations in a server's command stream. A lock is a key with a TTL that is written only if absent
+ * (`SET NX PX`, `SETNX` with `PEXPIRE`, or SET in a script). Replies are not needed, because replaying the commands in order gives each key's
+ * state.
  */
 export function createLockReader(): (command: SeenCommand) => LockStep[] {
   const replay = new ServerReplay(1);
-  const lateReleases = new LateReleases();
+  const lateReleases = new LateReleaseDetector();
   return ({ words: [name = "", ...args], ...seen }) => {
     const command = name.toUpperCase();
     const keys = findKeys(command, args);
     return (keys.length > 0 ? keys : [""]).flatMap((physicalKey) => {
       const detail: CommandDetail = { kind: "command", node: 1, timeErrorNs: 0, command, args, physicalKey, ...seen };
-      const step = readStep(replay, detail);
+      const step = readLockOperation(replay, detail);
       return [step, lateReleases.read(detail, step)].filter((one) => one !== undefined);
     });
   };
 }
 
 /** Replays a command on one of its keys, and compares the key before and after. */
-function readStep(replay: ServerReplay, detail: CommandDetail): LockStep | undefined {
+function readLockOperation(replay: ServerReplay, detail: CommandDetail): LockStep | undefined {
   const { physicalKey: key, worker = 0, serverMs } = detail;
   const change = keyChangeOf(detail);
   const held = replay.findString(detail);
-  // The program's other data stays out of the replay, which would keep a copy of it.
+  // Do not replay writes to keys that are not locks, or the replay would hold a copy of all the program's data.
   const mayStore = !["read", "none", "delete", "flush"].includes(change.kind);
-  if (mayStore && !held && !asksForLock(change, detail, replay)) return undefined;
+  if (mayStore && !held && !isAcquireAttempt(change, detail, replay)) return undefined;
 
   const [token, holder] = [held?.value ?? "", held?.written.worker];
   const event = { op: "trace", detail } as CommandEvent;
@@ -63,10 +63,10 @@ function readStep(replay: ServerReplay, detail: CommandDetail): LockStep | undef
   return { step: "refused", key, token: change.members[0]![1], worker, holder };
 }
 
-function asksForLock(change: KeyChange, detail: CommandDetail, replay: ServerReplay): boolean {
+function isAcquireAttempt(change: KeyChange, detail: CommandDetail, replay: ServerReplay): boolean {
   if (change.kind !== "write" || change.type !== "string") return false;
   const { client, physicalKey } = detail;
   // A script that checks a key before it sets it with a TTL takes a lock. A cache write has no such check.
   const hasReadKey = client === "lua" && typeof change.ttlMs === "number" && replay.isGuarded(detail);
-  return change.onlyIf === "absent" || hasReadKey || isNamedLock(physicalKey) || hasRole("recheck", physicalKey);
+  return change.onlyIf === "absent" || hasReadKey || hasLockName(physicalKey) || hasRole("recheck", physicalKey);
 }

@@ -11,11 +11,11 @@ import {
 import { keyPattern } from "../../redis/commands.ts";
 import type { Guess, UserAssumptions } from "./guess.ts";
 
-/** All locks whose keys have the same pattern. */
-export interface SeenLock {
-  /** The common pattern of their keys: `bull:invoices:*:lock`. */
+/** Statistics for all locks whose keys have the same pattern. */
+export interface LockStats {
+  /** The locks' key pattern, such as `bull:invoices:*:lock`. */
   name: string;
-  /** The library or queue whose locks have such names. null: not known. */
+  /** The library that is known to use this key pattern, or null. */
   of: string | null;
   /** The longest lease, in ms. null: the lock has no TTL. */
   leaseMs: number | null;
@@ -31,21 +31,20 @@ export interface SeenLock {
   isLeaderLock: boolean;
 }
 
-/** The parts of a key: `lock:7` has `lock` and `7`. */
-export const partsOf = (key: string): string[] => key.split(/[:/.{}|]+/);
+/** Splits a Redis key at its separators: `lock:7` gives `lock` and `7`. */
+export const splitKey = (key: string): string[] => key.split(/[:/.{}|]+/);
 
-/** Whether the name of a key says that it is a lock. */
-export const isNamedLock = (key: string): boolean => /(?<![bc])lock|mutex|(?<!re)lease|semaphore|leader/i.test(key);
+export const hasLockName = (key: string): boolean => /(?<![bc])lock|mutex|(?<!re)lease|semaphore|leader/i.test(key);
 
-/** A lock of jobs is acquired for at least this share of all effects. The share is small, because each kind of job may have its own lock. */
+/** A lock counts as a per-job lock if its acquires number at least this fraction of all effects. The fraction is low, because each job type may have its own lock. */
 const JOB_LOCK_MIN_EFFECT_SHARE = 0.2;
-/** The lock of a leader is held during this share of all effects. */
+/** A lock counts as a leader-election lock if at least this fraction of all effects came from a worker that was holding it. */
 const LEADER_MIN_EFFECT_SHARE = 0.9;
 
-interface LockCounts extends Omit<SeenLock, "ofJobs" | "isLeaderLock"> {
+interface LockUsageCounters extends Omit<LockStats, "ofJobs" | "isLeaderLock"> {
   releasedByHolder: number;
   extendedByHolder: number;
-  /** The effects of workers while they had the lock. */
+  /** The number of effects that workers produced while holding this lock. */
   covered: number;
   holders: Set<string>;
 }
@@ -54,8 +53,8 @@ interface LockCounts extends Omit<SeenLock, "ofJobs" | "isLeaderLock"> {
  * The locks in these events, those that were acquired most often first. A key is a lock if its holders release or renew it themselves,
  * or if its name says so. Cache entries, counters and "done" markers are written in the same way, but nobody holds them.
  */
-export function seenLocks(events: readonly AppEvent[], stated?: UserAssumptions): SeenLock[] {
-  const locks = new Map<string, LockCounts>();
+export function inferLocks(events: readonly AppEvent[], stated?: UserAssumptions): LockStats[] {
+  const locks = new Map<string, LockUsageCounters>();
   const holderOf = new Map<string, number>();
   let effects = 0;
   for (const event of events) {
@@ -68,7 +67,7 @@ export function seenLocks(events: readonly AppEvent[], stated?: UserAssumptions)
     if (!isLockEvent(event) || (op === "release" && phase !== "ok")) continue;
     const { key, detail } = event;
     const name = keyPattern(key);
-    const lock = locks.get(name) ?? emptyLockCounts(name);
+    const lock = locks.get(name) ?? emptyLockCounters(name);
     locks.set(name, lock);
     const isHolder = holderOf.get(key) === worker;
     if (op === "acquire" && phase !== "ok") lock.refused += 1;
@@ -83,43 +82,43 @@ export function seenLocks(events: readonly AppEvent[], stated?: UserAssumptions)
       lock.released += 1;
       lock.holders.delete(holder);
       if (isHolder) lock.releasedByHolder += 1;
-      // A lock without a lease never expires. So a worker that deletes it unchecked still deletes its own lock.
+      // Flag a delete without a token check, but only if the lock has a TTL. Otherwise it cannot have expired and passed to another worker.
       if (worker > 0 && lock.leaseMs !== null && detail.checked === false) lock.unguarded = true;
     }
     if (typeof detail.leaseMs === "number") lock.leaseMs = Math.max(lock.leaseMs ?? 0, detail.leaseMs);
   }
   const all = [...locks.values()].filter(({ name, granted }) => granted > 0 && !hasRole("recheck", name));
-  const isReleased = ({ releasedByHolder, released }: LockCounts) =>
+  const isReleased = ({ releasedByHolder, released }: LockUsageCounters) =>
     releasedByHolder > 0 && 2 * releasedByHolder >= released;
-  const isForEach = (lock: LockCounts) =>
+  const isForEach = (lock: LockUsageCounters) =>
     isReleased(lock) &&
     2 * lock.releasedByHolder >= lock.granted &&
     lock.granted >= JOB_LOCK_MIN_EFFECT_SHARE * effects;
-  const isHeld = (lock: LockCounts) =>
-    isReleased(lock) || isNamedLock(lock.name) || (lock.granted <= 2 && lock.extendedByHolder > lock.granted);
+  const isHeld = (lock: LockUsageCounters) =>
+    isReleased(lock) || hasLockName(lock.name) || (lock.granted <= 2 && lock.extendedByHolder > lock.granted);
   const hasLeader = effects > 0 && !all.some(isForEach);
   return all
-    .filter((lock) => isHeld(lock) || stated?.[nameLockGuess(lock)])
+    .filter((lock) => isHeld(lock) || stated?.[lockAssumptionName(lock)])
     .map((counted) => {
       const { releasedByHolder: _, extendedByHolder: __, holders: ___, covered, ...lock } = counted;
       const belongsToLeader = hasLeader && lock.granted <= 2 && covered >= LEADER_MIN_EFFECT_SHARE * effects;
-      const ofJobs = stated?.[nameLockGuess(lock)] ?? (belongsToLeader || isForEach(counted));
+      const ofJobs = stated?.[lockAssumptionName(lock)] ?? (belongsToLeader || isForEach(counted));
       return { ...lock, isLeaderLock: ofJobs && belongsToLeader, ofJobs };
     })
     .sort((a, b) => b.granted - a.granted);
 }
 
-export const nameLockGuess = ({ name }: Pick<SeenLock, "name">): string => `job-lock=${name}`;
+export const lockAssumptionName = ({ name }: Pick<LockStats, "name">): string => `job-lock=${name}`;
 
-/** Ownership is tested only for the job locks. */
-export function describeLockGuess(lock: SeenLock): Guess {
+/** Explains why a key was or was not classified as a per-job lock. Only such locks are checked for deletion by other workers. */
+export function describeLockGuess(lock: LockStats): Guess {
   const { name, granted, released, ofJobs } = lock;
   const counts = `It was acquired ${count(granted, "time")}, and released ${count(released, "time")}.`;
   const evidence = `${name} was ${ofJobs ? "" : "not "}treated as a job lock (one that its holder releases at least half of the time). ${counts}`;
-  return { name: nameLockGuess(lock), isAssumed: ofJobs, evidence };
+  return { name: lockAssumptionName(lock), isAssumed: ofJobs, evidence };
 }
 
-const emptyLockCounts = (name: string): LockCounts => ({
+const emptyLockCounters = (name: string): LockUsageCounters => ({
   name,
   of: queueWith("locks", name) ?? null,
   leaseMs: null,
@@ -140,11 +139,11 @@ export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, 
     ({ job }) => job,
   );
 
-/** The output of a worker and its commands are read separately, so that their times differ by up to this much, ns. */
-export const OUTPUT_SKEW_NS = 500e6;
+/** The maximum error between the timestamps of a worker's output and of its commands, which are read through separate channels. */
+export const OUTPUT_DELAY_NS = 500e6;
 
-/** The time in which one process had a lock. */
-export interface SeenHold {
+/** One period during which a process held a lock. */
+export interface LockHold {
   key: string;
   worker: number;
   incarnation: number;
@@ -157,17 +156,17 @@ export interface SeenHold {
   lateRelease?: LockEvent;
   /** The holder's first read of the key after its lease had ended. */
   lateRead?: LockEvent;
-  /** True if another worker deleted the lock, and did not know whose it was. */
+  /** True if another worker deleted the lock without verifying that it was the owner. */
   isStolen?: boolean;
-  next?: SeenHold;
+  next?: LockHold;
 }
 
-export function seenHolds(events: readonly AppEvent[]): SeenHold[] {
-  const latest = new Map<string, SeenHold>();
+export function listLockHolds(events: readonly AppEvent[]): LockHold[] {
+  const latest = new Map<string, LockHold>();
   /** The last token with which each process tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();
-  const byToken = new Map<string, SeenHold>();
-  const holds: SeenHold[] = [];
+  const byToken = new Map<string, LockHold>();
+  const holds: LockHold[] = [];
   for (const event of events.filter(isLockEvent)) {
     const { op, phase, key, worker, incarnation = 1, atNs, detail } = event;
     const byProcess = `${processOf(event)} ${key}`;
@@ -180,7 +179,7 @@ export function seenHolds(events: readonly AppEvent[]): SeenHold[] {
     const current = latest.get(key);
     const leaseEndNs = typeof detail.leaseMs === "number" ? atNs + detail.leaseMs * 1e6 : Number.POSITIVE_INFINITY;
     if (op === "acquire") {
-      const hold: SeenHold = { key, worker, incarnation, grant: event, leaseEndNs };
+      const hold: LockHold = { key, worker, incarnation, grant: event, leaseEndNs };
       if (current) current.next = hold;
       latest.set(key, hold);
       byToken.set(`${byProcess} ${event.token}`, hold);

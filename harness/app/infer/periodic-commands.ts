@@ -7,16 +7,16 @@ export interface StoppedCommand {
   kind: string;
 }
 
-/** When each process sent each kind of command. A probe does not reach a timer or a standby, but their commands show that they are alive. */
+/** Tracks the commands that each process sends periodically. They show that its timers are still running after a fault, which new jobs cannot test. */
 export interface PeriodicCommands {
   note(request: Pick<Request, "worker" | "commands">): void;
-  /** The kinds that one process sent repeatedly, each with the longest time between two of them, in ms. */
+  /** Returns the kinds of commands that a process sent regularly, each with its longest interval in ms. */
   measurePeriods(): Map<string, number>;
-  /** The kinds that have stopped since this time: no process of a role sends them, or their process sends nothing at all. */
+  /** Finds the periodic commands that have stopped since `sinceNs`: no process of the role sends them, or their process sends nothing at all. */
   findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedCommand[];
 }
 
-interface SentRequest extends StoppedCommand {
+interface CommandTiming extends StoppedCommand {
   incarnation: number;
   times: number;
   firstNs: number;
@@ -24,17 +24,17 @@ interface SentRequest extends StoppedCommand {
   longestGapNs: number;
 }
 
-/** What counts as regular. A short burst may belong to the start of a process, and a long gap would take too long to wait for. */
-const REGULAR = { times: 3, overNs: 1e9, gapNs: 5e9 };
-/** Keys with random names make a new kind each time. */
-const MAX_KINDS = 10_000;
+/** The thresholds for a command to count as periodic. A short burst may be part of start-up, and a long interval would take too long to wait for. */
+const PERIODICITY = { times: 3, overNs: 1e9, gapNs: 5e9 };
+/** Limits memory use, because each command on a randomly named key counts as a new kind. */
+const MAX_COMMAND_KINDS = 10_000;
 
 export function watchPeriodicCommands(
   plan: AppPlan,
   now: () => number,
   incarnationOf: (worker: number) => number,
 ): PeriodicCommands {
-  const sent = new Map<string, SentRequest>();
+  const sent = new Map<string, CommandTiming>();
   function noteKind(worker: number, kind: string): void {
     const [incarnation, atNs] = [incarnationOf(worker), now()];
     const name = `${worker}.${incarnation} ${kind}`;
@@ -51,17 +51,17 @@ export function watchPeriodicCommands(
     // Re-insert the entry, so that the map evicts the least recently used one.
     sent.delete(name);
     sent.set(name, { ...known, times: known.times + 1, lastNs: atNs, longestGapNs });
-    if (sent.size > MAX_KINDS) sent.delete(sent.keys().next().value!);
+    if (sent.size > MAX_COMMAND_KINDS) sent.delete(sent.keys().next().value!);
   }
   return {
     note({ worker, commands }) {
-      // Each command counts alone, because transactions vary in length. Its first key is enough to name it.
+      // Track a transaction's commands separately, because transactions vary in length. A command is identified by its name and first key.
       for (const one of commands) noteKind(worker, kindOf({ commands: [{ ...one, keys: one.keys.slice(0, 1) }] }));
     },
     measurePeriods() {
       const periods = new Map<string, number>();
       for (const { kind, times, firstNs, lastNs, longestGapNs } of sent.values())
-        if (times >= REGULAR.times && lastNs - firstNs >= REGULAR.overNs && longestGapNs <= REGULAR.gapNs)
+        if (times >= PERIODICITY.times && lastNs - firstNs >= PERIODICITY.overNs && longestGapNs <= PERIODICITY.gapNs)
           periods.set(kind, Math.max(periods.get(kind) ?? 0, longestGapNs / 1e6));
       return periods;
     },

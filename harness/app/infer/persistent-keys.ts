@@ -1,4 +1,4 @@
-// Follows the flags and counters that are written without a TTL. If a dead worker leaves one behind, it can block work forever.
+// Tracks the flags and counters that are written without a TTL. If a dead worker leaves one behind, it can block work forever.
 import { type KeyChange, keyChangeOf } from "../../history/key-changes.ts";
 import { hasRole } from "../../program/queues.ts";
 import type { PersistentKey } from "../../program/record/events.ts";
@@ -8,9 +8,9 @@ import type { SeenCommand } from "./lock-traffic.ts";
 type KeyWrite = Pick<PersistentKey, "command" | "worker" | "incarnation" | "writtenNs">;
 
 interface KeyState {
-  /** The writes that nobody has undone, the oldest first. A counter has one for each step up. */
+  /** The key's writes that have not been undone, oldest first. For a counter, each increment is one write. */
   writes: KeyWrite[];
-  /** Until this time the key has a TTL, so writes to it are not permanent. */
+  /** When the key's TTL ends. Writes before then are not permanent. */
   expiresNs: number;
   askedNs?: number;
   wasRefused?: boolean;
@@ -19,7 +19,7 @@ interface KeyState {
 const MAX_KEYS = 10_000;
 const MAX_WRITES = 100;
 
-/** The commands do not show a restart or a refused write. So Redis must confirm that a listed key is there, and has no TTL. */
+/** Infers from commands which keys have no TTL. Callers must confirm the result with Redis, because commands do not reveal restarts or rejected writes. */
 export class PersistentKeys {
   /** The patterns of the written keys that the program also deletes, counts down, or gives a TTL. */
   readonly temporary = new Set<string>();

@@ -12,26 +12,26 @@ import {
 } from "../../program/record/events.ts";
 import { isScript, keyPattern } from "../../redis/commands.ts";
 import { type Command, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
-import { type Claims, StatementProfiler } from "./claims.ts";
-import { type EarlyWrite, earlyWritesIn, listStageWords, type Write } from "./early-writes.ts";
-import { beforeSecondBatch, type JobNames, learnJobNames } from "./job-names.ts";
-import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
+import { type SqlJobClaims, StatementProfiler } from "./claims.ts";
+import { findPreEffectWrites, listArgumentWords, type PreEffectWrite, type Write } from "./early-writes.ts";
+import { firstBatchEvents, type JobNames, learnJobNames } from "./job-names.ts";
+import { commandsByJob, inferLocks, type LockHold, type LockStats, listLockHolds } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
 import type { TickProfile } from "./tick-profile.ts";
 
-/** What the baseline shows about a program. The default faults, and the time that the run waits, follow from it. */
+/** What the baseline revealed about the program. It determines the default faults and the run's timeouts. */
 export interface Profile extends BaselineFacts {
   names: JobNames;
-  /** How long the `--start` command takes to add a batch, in ms. 0: there is no batch. */
+  /** How long the `--start` command takes to add its batch of jobs, or 0 if jobs are added one by one. */
   batchMs: number;
-  /** False if the `--start` command runs once in a round, because it has no new work for a second time. */
+  /** Whether running `--start` again in the same round adds new jobs. */
   canRepeat: boolean;
   /** True if `--start` reuses job names. It must not run again while jobs are queued, because the queue might deduplicate them. */
   reusesNames: boolean;
   /** True if a second run of `--start` produced no effects. */
   skipsKnownJobs: boolean;
-  jobLocks: readonly SeenLock[];
-  /** The longest lease of these locks that a run can wait for, in ms. null: there is none. */
+  jobLocks: readonly LockStats[];
+  /** The longest TTL among the job locks, ignoring those too long to wait for. null if there is none. */
   leaseMs: number | null;
   /** How long the program may wait until it gives the job of a dead worker to another, in ms: the TTL of its lock, plus two checks for stalled jobs. */
   timeoutsMs: number;
@@ -40,19 +40,19 @@ export interface Profile extends BaselineFacts {
   jobMs: number;
   /** The longest job, or the longest time between two effects, in ms. */
   paceMs: number;
-  /** The kinds of requests by which a worker begins a job. True if the reply has the job. */
+  /** The kinds of commands with which a worker takes a job. The value is true if the reply contains the job. */
   dequeueCommands: ReadonlyMap<string, boolean>;
-  /** Undefined if no job sends a statement to the private PostgreSQL that a fault could be aimed at. */
-  claims: Claims | undefined;
+  /** How workers claim jobs in PostgreSQL. Undefined if they do not. */
+  claims: SqlJobClaims | undefined;
   /** Dequeue commands of Redis that workers also send while the queue is empty. */
   pollCommands: ReadonlySet<string>;
-  /** The kind of the last read before a worker acts on what it has read. */
+  /** The kind of read that usually precedes a worker's write or effect. Pausing a worker there makes it act on stale data. */
   lastRead: string | undefined;
-  /** What a worker writes after it has taken a job and before the effect is seen, in this order. Such a write may end the job too early. */
-  earlyWrites: readonly EarlyWrite[];
-  /** The writes, with their replies, that are followed by a separate EXPIRE. */
+  /** The writes between taking a job and its effect, in order. One of them may mark the job as done too early. */
+  earlyWrites: readonly PreEffectWrite[];
+  /** The kinds of writes whose TTL is set by a separate EXPIRE. A crash between the two leaves a key without a TTL. */
   withoutTtl: ReadonlySet<string>;
-  /** The write that most often follows a read of its key, in the words of the fault language. */
+  /** The write that most often follows a read of its key, as the `command` and `key` parameters of a fault. */
   lateWrite: { command: string; key: string } | undefined;
   /** The locks that are acquired repeatedly under the same key. */
   periodicLocks: readonly string[];
@@ -60,7 +60,7 @@ export interface Profile extends BaselineFacts {
   usesKeys: boolean;
   /** The workers that must show activity after a fault, because every worker of their role was active in the baseline. */
   regularWorkers: readonly number[];
-  /** The workers that took jobs from a server, or had their locks. */
+  /** The workers that dequeued jobs or held job locks. */
   consumerWorkers: readonly number[];
 }
 
@@ -74,19 +74,19 @@ export interface BaselineFacts {
   eagerWorkers: readonly number[];
   listeners: readonly number[];
   producerUsesRedis: boolean;
-  /** Set only if the run moves its clocks for `--due`. */
+  /** The cron job's timing. Set only if the run skips ahead to each tick of `--due`. */
   ticks?: TickProfile | undefined;
   /** True if no worker connected to Redis. */
   usesOnlyPostgres: boolean;
-  /** True if a worker outlasted its grace at the end of the baseline. */
+  /** True if a worker did not exit within its grace period after SIGTERM at the end of the baseline. */
   ignoresSigterm: boolean;
-  /** True if the producer reaches Redis through the proxy, so faults must name the workers. */
+  /** True if the job producer also reaches Redis through the fault proxy. Faults must then target the workers explicitly, to spare it. */
   isProducerProxied: boolean;
 }
 
 /** The run does not wait for a timeout that is longer than this, in ms. */
 const MAX_WAIT_MS = 120_000;
-/** What happens less often than this in the baseline may be chance. */
+/** A command pattern must occur this often in the baseline before it is treated as typical. */
 const MIN_OCCURRENCES = 3;
 
 /** Collects the baseline's commands, which the history does not store, and builds the profile from them. */
@@ -100,7 +100,7 @@ export interface Profiler {
 
 type SentRequest = Request & { hasLock: boolean };
 
-const MAX_NOTED = 10_000;
+const MAX_RECORDED_COMMANDS = 10_000;
 
 interface BaselineCommands {
   statements: StatementProfiler;
@@ -134,26 +134,26 @@ export function createProfiler(): Profiler {
         before.find((one) => onlyReads(one) && !/EXPIRE/.test(kindOf(one))),
         commands.find(({ does }) => does !== "reads"),
       ];
-      if (read && write && (value !== "null" || isScript(write.name)) && changes.length < MAX_NOTED)
+      if (read && write && (value !== "null" || isScript(write.name)) && changes.length < MAX_RECORDED_COMMANDS)
         changes.push({ read, write });
-      if (write && value !== "null" && writes.length < MAX_NOTED)
+      if (write && value !== "null" && writes.length < MAX_RECORDED_COMMANDS)
         writes.push({
           worker,
           atNs: request.atNs,
           kind: kindOf(request),
           keys: commands.flatMap(({ keys }) => keys),
-          words: listStageWords(request),
+          words: listArgumentWords(request),
         });
       const only = (one: Request | undefined, names: RegExp) =>
         one?.commands.length === 1 && names.test(`${one.commands[0]?.name}`);
       if (before[0] && only(request, /^P?EXPIRE/) && only(before[0], /^(SETNX|H?INCR(BY)?)$/))
         withoutTtl.add(kindWithReply(before[0]));
-      if (latest.size > MAX_NOTED) latest.clear();
+      if (latest.size > MAX_RECORDED_COMMANDS) latest.clear();
       for (const place of [`${worker}`, ...places]) latest.set(place, { ...request, hasLock });
     },
     noteEffect(worker) {
       const last = latest.get(`${worker}`);
-      if (last && onlyReads(last) && readsBeforeEffects.length < MAX_NOTED) readsBeforeEffects.push(last);
+      if (last && onlyReads(last) && readsBeforeEffects.length < MAX_RECORDED_COMMANDS) readsBeforeEffects.push(last);
     },
     profileOf(plan, events, facts) {
       const usesKeys = latest.size > 0;
@@ -164,14 +164,14 @@ export function createProfiler(): Profiler {
 }
 
 function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFacts, notes: BaselineCommands): Profile {
-  const events = beforeSecondBatch(all);
+  const events = firstBatchEvents(all);
   const effects = listEffects(events);
-  const jobLocks = seenLocks(events, plan.assume).filter(({ ofJobs }) => ofJobs);
+  const jobLocks = inferLocks(events, plan.assume).filter(({ ofJobs }) => ofJobs);
   const isJobLock = (key: string) => jobLocks.some(({ name }) => name === keyPattern(key));
-  // A leader keeps its lock, so its holds say nothing about single jobs.
+  // Exclude leader-election locks: they are held across many jobs, so they do not show how long one job takes.
   const isLockOfOneJob = (key: string) =>
     jobLocks.some(({ name, isLeaderLock }) => !isLeaderLock && name === keyPattern(key));
-  const allHolds = seenHolds(events);
+  const allHolds = listLockHolds(events);
   const holds = allHolds.filter(({ key }) => isLockOfOneJob(key));
 
   const taken = findDequeues(events);
@@ -184,12 +184,12 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const pollCommands = new Set(
     [...dequeueCommands.keys()].filter((kind) => !statements.has(kind) && (findsItsWork || facts.idleKinds.has(kind))),
   );
-  // Exclude dequeue commands and lock operations, which get kills of their own.
+  // Collect the job's writes, after which workers will be killed. Dequeue commands and lock operations are excluded, because separate kills cover them.
   const writesOfJobs = notes.writes.filter(
     ({ kind, keys }) => !dequeueCommands.has(kind) && !facts.idleKinds.has(kind) && !keys.every(isJobLock),
   );
   const writesOfRows = statements.writes.filter(({ kind }) => !dequeueCommands.has(kind));
-  const earlyWrites = earlyWritesIn(events, [...writesOfJobs, ...writesOfRows], taken);
+  const earlyWrites = findPreEffectWrites(events, [...writesOfJobs, ...writesOfRows], taken);
   const claims = statements.findClaims(dequeueCommands, earlyWrites);
   const changesOfData = notes.changes.filter(({ write }) => !isLockOfOneJob(write.keys[0] ?? ""));
   function findLastRead(reads: readonly SentRequest[]): string | undefined {
@@ -203,11 +203,11 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const consumerWorkers = [...allHolds.filter(({ key }) => isJobLock(key)), ...takes].map(({ worker }) => worker);
   return {
     ...facts,
-    ...readSecondBatch(plan, effects, listEffects(all).slice(effects.length), facts),
-    ...readLeases(jobLocks, allHolds),
-    ...measurePace(events, holds, taken),
+    ...checkProducerRerun(plan, effects, listEffects(all).slice(effects.length), facts),
+    ...estimateTimeouts(jobLocks, allHolds),
+    ...measureJobDurations(events, holds, taken),
     periodicCommands: dropLockCommands(facts.periodicCommands, jobLocks),
-    // With moved clocks, gaps between events reflect our restarts, so use the job's duration instead.
+    // If the run skips ahead to each tick, gaps between events reflect Holdfast's worker restarts, so use the job's duration instead.
     ...(facts.ticks && { paceMs: facts.ticks.runMs, jobMs: facts.ticks.runMs, periodicCommands: new Map() }),
     names: learnJobNames(plan, all),
     batchMs: measureBatchMs(events),
@@ -219,7 +219,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     withoutTtl: notes.withoutTtl,
     usesKeys: notes.usesKeys || claims?.isQueue === true,
     lastRead: findLastRead(changesOfData.map(({ read }) => read)) ?? findLastRead(notes.readsBeforeEffects),
-    lateWrite: findLateWrite(changesOfData.map(({ write }) => write)),
+    lateWrite: findUsualWriteAfterRead(changesOfData.map(({ write }) => write)),
     periodicLocks: guessPeriodicLocks(holds, plan.assume),
     regularWorkers: listRoles(plan).flatMap(({ workers }) =>
       canShowReturn && workers.every((worker) => worked.has(worker)) ? workers : [],
@@ -228,13 +228,10 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   };
 }
 
-/**
- * How long the job of a dead worker may wait.
- * Example: BullMQ has a lease of 30 s, and looks for stalled jobs every 30 s. It needs two looks, so `timeoutsMs` is 90,000.
- */
-function readLeases(
-  jobLocks: readonly SeenLock[],
-  holds: readonly SeenHold[],
+/** Estimates how long a dead worker's job waits for redelivery. BullMQ has a 30 s lease and needs two stalled-job checks 30 s apart, which gives 90 s. */
+function estimateTimeouts(
+  jobLocks: readonly LockStats[],
+  holds: readonly LockHold[],
 ): Pick<Profile, "leaseMs" | "timeoutsMs"> {
   const findLongestWait = (timesMs: number[]) => largest(timesMs.filter((ms) => ms <= MAX_WAIT_MS));
   const leasesMs = jobLocks.flatMap(({ leaseMs }) => leaseMs ?? []);
@@ -246,9 +243,9 @@ function readLeases(
 }
 
 /** Measures job durations: from lock acquire to release, from dequeue to effect, or from request to response. */
-function measurePace(
+function measureJobDurations(
   events: readonly AppEvent[],
-  holds: readonly SeenHold[],
+  holds: readonly LockHold[],
   taken: readonly DequeuedJob[],
 ): Pick<Profile, "jobMs" | "paceMs"> {
   const durationsMs = [
@@ -261,19 +258,19 @@ function measurePace(
   return { jobMs: durationsMs[durationsMs.length >> 1] ?? 0, paceMs: largest([...durationsMs, ...gapsMs]) };
 }
 
-/** Commands on a job's lock are periodic only while jobs run, so their absence does not mean that a timer has stopped. */
-function dropLockCommands(periodsMs: ReadonlyMap<string, number>, jobLocks: readonly SeenLock[]): Map<string, number> {
+/** Removes commands on per-job locks from the periodic commands. They recur only while jobs run, so their absence does not mean that a timer has stopped. */
+function dropLockCommands(periodsMs: ReadonlyMap<string, number>, jobLocks: readonly LockStats[]): Map<string, number> {
   const patterns = jobLocks.map(({ name }) => name).filter((name) => name.includes("*"));
   return new Map([...periodsMs].filter(([kind]) => !patterns.some((pattern) => kind.endsWith(` ${pattern}`))));
 }
 
-function findLateWrite(writes: readonly Command[]): Profile["lateWrite"] {
-  const [command, key] = findMostFrequent(writes.map(inFaultLanguage), 0)?.split(/ (.*)/s) ?? [];
+function findUsualWriteAfterRead(writes: readonly Command[]): Profile["lateWrite"] {
+  const [command, key] = findMostFrequent(writes.map(toCommandPattern), 0)?.split(/ (.*)/s) ?? [];
   return command === undefined || key === undefined ? undefined : { command, key };
 }
 
 /** Decides whether `--start` can run again. Reused job names rule that out with `--check` or `--never`, which could see them as duplicates. */
-function readSecondBatch(
+function checkProducerRerun(
   plan: AppPlan,
   first: readonly EffectEvent[],
   second: readonly EffectEvent[],
@@ -291,7 +288,7 @@ function readSecondBatch(
   };
 }
 
-/** Includes the reply, because programs often send EXPIRE only when INCR returns 1. */
+/** Classifies a request by its kind and its reply, because programs often send EXPIRE only when INCR returns 1. */
 export const kindWithReply = (request: Request): string => `${kindOf(request)} ${request.value}`;
 
 const findMostFrequent = (texts: readonly string[], least: number): string | undefined =>
@@ -300,7 +297,7 @@ const findMostFrequent = (texts: readonly string[], least: number): string | und
     .sort((a, b) => b[1].length - a[1].length)[0]?.[0];
 
 /** The name of a command and the pattern of its first key. */
-const inFaultLanguage = ({ name, keys: [key = ""] }: Command): string =>
+const toCommandPattern = ({ name, keys: [key = ""] }: Command): string =>
   `${isScript(name) ? name.replace("SHA", "") : name} ${keyPattern(key.replace(/[*?[\]\\]/g, "\\$&"))}`;
 
 const largest = (numbers: readonly number[]): number => numbers.reduce((most, one) => Math.max(most, one), 0);
@@ -316,14 +313,14 @@ function findDequeues(events: readonly AppEvent[]): DequeuedJob[] {
         one.worker > 0 && one.atNs < effect.atNs && (effect.worker === 0 || processOf(one) === processOf(effect)),
     );
     const ofRedis = own.filter(({ detail }) => !detail.isStatement);
-    // A claim in a transaction holds only from its COMMIT on.
+    // If the job was claimed inside a transaction, the claim takes effect only at the COMMIT.
     const commit = own.find(({ detail }) => detail.gets && detail.command === "COMMIT");
-    const take = findGet(ofRedis) ?? commit ?? findGet(own) ?? ofRedis[0] ?? own[0];
+    const take = findDequeueCommand(ofRedis) ?? commit ?? findDequeueCommand(own) ?? ofRedis[0] ?? own[0];
     return take ? [{ effect, take }] : [];
   });
 }
 
-const findGet = (commands: readonly CommandEvent[]): CommandEvent | undefined =>
+const findDequeueCommand = (commands: readonly CommandEvent[]): CommandEvent | undefined =>
   commands.find(({ detail }) => detail.gets && detail.does !== "reads") ??
   commands.findLast(({ detail }) => detail.gets);
 

@@ -6,12 +6,12 @@ import { QUEUES } from "../../program/queues.ts";
 
 export const sha1 = (text: string): string => createHash("sha1").update(text).digest("hex");
 
-/** The names of the Lua scripts of the queue libraries that the program in this folder has installed, by their SHA-1. */
+/** Maps SHA-1 hashes to names for the Lua scripts of the queue libraries that are installed in `cwd`. */
 export function scriptNames(cwd: string): ReadonlyMap<string, string> {
   const load = createRequire(join(cwd, "package.json"));
   const names = new Map<string, string>();
   for (const [library, file] of QUEUES.flatMap(({ scripts = {} }) => Object.entries(scripts))) {
-    for (const installedAs of [library, ...aliasesOf(library, cwd)]) {
+    for (const installedAs of [library, ...listNpmAliases(library, cwd)]) {
       const path = (load.resolve.paths(installedAs) ?? [])
         .map((each) => join(each, installedAs, file))
         .find(existsSync);
@@ -19,15 +19,15 @@ export function scriptNames(cwd: string): ReadonlyMap<string, string> {
         const scripts: Record<string, { name: string; content: string }> = path === undefined ? {} : load(path);
         for (const { name, content } of Object.values(scripts)) names.set(sha1(content), name);
       } catch {
-        // A version that keeps its scripts in another form. They are shown by their hashes.
+        // This library version stores its scripts differently, so reports show their hashes instead of names.
       }
     }
   }
   return names;
 }
 
-/** Dependencies such as `"old": "npm:bullmq@4"`. */
-function aliasesOf(library: string, cwd: string): string[] {
+/** Lists the npm aliases under which a library is installed, such as `old` for `"old": "npm:bullmq@4"`. */
+function listNpmAliases(library: string, cwd: string): string[] {
   try {
     const { dependencies, devDependencies } = JSON.parse(readFileSync(join(cwd, "package.json"), "utf8"));
     return Object.entries({ ...dependencies, ...devDependencies }).flatMap(([name, version]) =>

@@ -1,19 +1,19 @@
 import type { AppPlan } from "../../program/plan.ts";
 
 /** Whether the run sees neither effects nor responses, and must check by Redis keys that jobs reach the workers. */
-export const needsSharedKeys = ({ effects, http, work }: AppPlan): boolean =>
+export const needsQueueKeyCheck = ({ effects, http, work }: AppPlan): boolean =>
   !effects && !http && work.from !== "program";
 
 /** Checks that the workers use a key that the producer wrote. Activity alone proves nothing, since a worker on the wrong queue polls too. */
-export class SharedKeys {
+export class QueueKeyCheck {
   private readonly keys = { producer: new Map<string, () => boolean>(), worker: new Map<string, () => boolean>() };
 
-  /** @param isConfirmed is asked later, because the first command of a worker may be seen before its connection is known */
+  /** Records the keys that a client used. @param isConfirmed checks the sender later, because a worker's first command may be seen before its connection is identified */
   note(sender: "producer" | "worker", keys: readonly string[], isConfirmed = (): boolean => true): void {
     for (const key of keys) this.keys[sender].set(key, isConfirmed);
   }
 
-  /** Says where the producer's jobs wait, if no worker has named any of its keys. */
+  /** Returns an error message if jobs are waiting in a key that the producer wrote, but no worker has accessed any of the producer's keys. */
   async describeUntaken(readOpen: () => Promise<ReadonlyMap<string, number>>): Promise<string | undefined> {
     const { producer, worker } = this.keys;
     const produced = [...producer].flatMap(([key, isConfirmed]) => (isConfirmed() ? key : []));

@@ -1,4 +1,4 @@
-// What the ticks of a baseline show of a scheduled job, in a real run that moves its clocks.
+// Learns a cron job's timing and claim commands from the baseline of a real run.
 
 import { groupBy } from "../../core/collections.ts";
 import { isBlocking, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
@@ -10,7 +10,7 @@ export interface TickProfile {
   runMs: number;
   /** The writes with which workers claim a tick, in order. */
   claims: readonly TickClaim[];
-  /** The moved clock at the end of the baseline. A program may have stored this time, so no later round begins before it. */
+  /** The fake clock's time at the end of the baseline. Later rounds start after it, because the program may have stored that time. */
   endMs: number;
 }
 
@@ -19,7 +19,7 @@ export interface TickClaim {
   kind: string;
   /** True if the reply was null or 0. That tells the worker that gets a lock from those that do not. */
   isEmpty: boolean;
-  /** A script that polls a queue may always reply with a list, which has strings only if it brings a job. */
+  /** Whether the reply contained strings. A polling script may always return a list, but it has strings only if it delivers a job. */
   hasTexts: boolean;
 }
 
@@ -31,9 +31,8 @@ export const isClaim = (claim: TickClaim, request: Request): boolean =>
   claim.hasTexts === request.texts.length > 0;
 
 /**
- * A guess: a claim is a write between a tick and its effect, which no worker has sent with such a reply before the tick. Of the workers that
- * send the same kind, the one with the effect counts, or else the first that got something.
- * A wrong guess aims a fault at a moment that does not matter.
+ * Guesses the writes with which a worker claims a tick: those between the tick and its effect that never got such a reply before the tick. If
+ * several workers send one, the worker with the effect is preferred. A wrong guess only wastes a fault.
  */
 export function findTickClaims(
   requests: readonly Request[],
@@ -54,7 +53,7 @@ export function findTickClaims(
     .filter((claim) => !idle.some((one) => isClaim(claim, one)));
   return [...groupBy(fresh, ({ kind }) => kind).values()].flatMap((same) => {
     const own = same.filter(({ worker }) => worker === effect.worker);
-    // One worker may have several processes, of which only one wins.
+    // Prefer the write that succeeded, because a worker may consist of several competing processes.
     return (own.length > 0 ? own : same).find(({ isEmpty }) => !isEmpty) ?? own[0] ?? [];
   });
 }

@@ -2,14 +2,14 @@
 import { duration } from "../../core/words.ts";
 import type { Allowance } from "../../program/record/events.ts";
 
-/** A fully loaded machine adds this much to the recovery bound. */
-const BUSY_MACHINE_MS = 15_000;
+/** A fully loaded machine adds this much to the recovery deadline. */
+const BUSY_MACHINE_EXTRA_MS = 15_000;
 /** A longer TTL probably belongs to a cache entry, not to a lease. */
 const MAX_LEASE_MS = 60_000;
 
-export function allowForBusyMachine(slowdown: number): Allowance | undefined {
+export function extraTimeForCpuLoad(slowdown: number): Allowance | undefined {
   if (slowdown <= 1) return undefined;
-  const ms = (slowdown - 1) * BUSY_MACHINE_MS;
+  const ms = (slowdown - 1) * BUSY_MACHINE_EXTRA_MS;
   return {
     name: "busy-machine",
     ms,
@@ -17,14 +17,14 @@ export function allowForBusyMachine(slowdown: number): Allowance | undefined {
   };
 }
 
-export function allowForUnseenTimeout(ms = 0): Allowance | undefined {
+export function extraTimeForTimeout(ms = 0): Allowance | undefined {
   if (ms === 0) return undefined;
   const evidence = `Virtual time does not read the program's timeouts, and lets a job wait for up to ${duration(ms * 1e6)}.`;
   return { name: "unseen-timeout", ms, evidence };
 }
 
-/** The longest of these TTLs that may be a lease. */
-export function guessLease(ttlsMs: Iterable<number>, longestMs = MAX_LEASE_MS): Allowance | undefined {
+/** Extends the recovery deadline by the longest TTL that is short enough to be a lease. */
+export function extraTimeForLease(ttlsMs: Iterable<number>, longestMs = MAX_LEASE_MS): Allowance | undefined {
   const ms = Math.max(0, ...[...ttlsMs].filter((ttlMs) => ttlMs <= longestMs));
   if (ms === 0) return undefined;
   return {

@@ -1,62 +1,67 @@
 import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
-import type { AppRecord, Effect, Harm, PropertyFindings, Trial, WorkUnit } from "./record.ts";
+import type { AppRecord, Effect, Failure, JobRecord, PropertyFindings, Trial } from "./record.ts";
 
-export const isUndone = ({ owesEffect, effects }: WorkUnit): boolean => owesEffect && effects.length === 0;
+export const lacksEffect = ({ owesEffect, effects }: JobRecord): boolean => owesEffect && effects.length === 0;
 
-/** Whether work is undone although it has had its time. */
-export const isMissing = (unit: WorkUnit): boolean => isUndone(unit) && unit.tick?.wasAwaited !== false;
+/** Whether a job has had no effect, although the run waited long enough for it. */
+export const isMissing = (unit: JobRecord): boolean => lacksEffect(unit) && unit.tick?.wasAwaited !== false;
 
-/** The effects that the receiver did not deduplicate. The first always counts, even if an earlier batch used its idempotency key. */
-export const realEffects = ({ effects }: WorkUnit): Effect[] =>
+/** A job's effects, except those deduplicated by an idempotency key. The first always counts, even if an earlier batch used its key. */
+export const countedEffects = ({ effects }: JobRecord): Effect[] =>
   effects.filter(({ harmless }, index) => index === 0 || !harmless);
 
-export const isRepeated = (unit: WorkUnit): boolean => realEffects(unit).length > 1;
+export const isRepeated = (unit: JobRecord): boolean => countedEffects(unit).length > 1;
 
-/** The delivery guarantee: accepted work has an effect, and no work has two. */
+/** Checks the delivery guarantee: every accepted job has an effect, and no job has two. */
 export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFindings {
   const { ledger, trials } = record;
   const name = guarantee.replaceAll("-", " ");
-  const harms: Harm[] = [];
+  const harms: Failure[] = [];
   const inconclusiveReasons: string[] = [];
   for (const trial of trials) {
     const units = ledger.filter((unit) => unit.trial === trial.id);
     const { healing, isComplete } = trials.find(({ id }) => id === trial.sharesWith) ?? trial;
-    const mistake = trial.fault === null ? findPatternMistake(units) : undefined;
+    const mistake = trial.fault === null ? detectWrongEffectPattern(units) : undefined;
     const [repeats, undone] = [mistake ? [] : units.filter(isRepeated), isComplete ? units.filter(isMissing) : []];
     const stalled = repeats.filter((unit) => mayBeCausedByStall(unit, trial));
     const mayCome = !record.hasOwnBound && healing?.longTimeoutMs && healing.attempts.at(-1)?.waiting.length;
-    const add = (kind: Harm["kind"], wrong: readonly WorkUnit[], excuse: (unit: WorkUnit) => Harm["excuse"]) => {
+    const add = (
+      kind: Failure["kind"],
+      wrong: readonly JobRecord[],
+      excuse: (unit: JobRecord) => Failure["excuse"],
+    ) => {
       for (const same of groupBy(wrong, (unit) => `${excuse(unit)}`).values())
         harms.push({ property: name, trial, kind, units: same, excuse: excuse(same[0]!) });
     };
-    const stored = healing?.stillStored ? undone.filter((unit) => !excuseLoss(unit, trial, guarantee)) : [];
+    const stored = healing?.stillStored ? undone.filter((unit) => !whyLossIsAllowed(unit, trial, guarantee)) : [];
     if (stored.length > 0) inconclusiveReasons.push(healing!.stillStored!);
     const inRows = record.hasOwnBound
       ? []
       : undone.filter(
-          (unit) => (unit.inRow?.longTimeoutMs || unit.inRow?.hasUnreadTimeout) && !excuseLoss(unit, trial, guarantee),
+          (unit) =>
+            (unit.inRow?.longTimeoutMs || unit.inRow?.hasUnreadTimeout) && !whyLossIsAllowed(unit, trial, guarantee),
         );
     if (inRows.length > 0) inconclusiveReasons.push(describeWaitingRows(inRows));
     add("lost", mayCome ? [] : undone.filter((unit) => !inRows.includes(unit) && !stored.includes(unit)), (unit) =>
-      excuseLoss(unit, trial, guarantee),
+      whyLossIsAllowed(unit, trial, guarantee),
     );
     add(
       "twice",
       repeats.filter((unit) => !stalled.includes(unit)),
-      (unit) => excuseRepeat(unit, trial, guarantee),
+      (unit) => whyDuplicateIsAllowed(unit, trial, guarantee),
     );
 
     const surplus = units.find(({ isSurplus }) => isSurplus);
-    if (mistake) inconclusiveReasons.push(`${mistake} ${NAME_ADVICE}`);
+    if (mistake) inconclusiveReasons.push(`${mistake} ${EFFECT_PATTERN_ADVICE}`);
     if (surplus)
       inconclusiveReasons.push(
-        `The effect "${surplus.name}" matches no pending job, so a duplicate could be mistaken for a separate job. ${NAME_ADVICE}`,
+        `The effect "${surplus.name}" matches no pending job, so a duplicate could be mistaken for a separate job. ${EFFECT_PATTERN_ADVICE}`,
       );
     const plain = { ...trial, losesWrites: false };
     const wouldViolate =
-      repeats.some((unit) => !excuseRepeat(unit, plain, guarantee)) ||
-      undone.some((unit) => !excuseLoss(unit, plain, guarantee));
+      repeats.some((unit) => !whyDuplicateIsAllowed(unit, plain, guarantee)) ||
+      undone.some((unit) => !whyLossIsAllowed(unit, plain, guarantee));
     if (trial.aimed && trial.losesWrites && wouldViolate)
       inconclusiveReasons.push(
         `Redis failed over by itself during the trial of ${trial.fault}, so either may have caused the failure. Run it again.`,
@@ -81,49 +86,49 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFi
 const NO_JOB_HIT_MESSAGE =
   "No fault is known to have hit a running job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.";
 
-function describeWaitingRows(units: readonly WorkUnit[]): string {
+function describeWaitingRows(units: readonly JobRecord[]): string {
   const { tables, longTimeoutMs } = units[0]!.inRow!;
   const length = longTimeoutMs ? `of ${duration(longTimeoutMs * 1e6)}` : "whose length the run cannot read";
   return `${count(units.length, "job")} may still wait in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Set a short one for the test, and say with --recover-within how long a job may wait.`;
 }
 
-function excuseLoss({ offeredNs, tick }: WorkUnit, trial: Trial, guarantee: string): Harm["excuse"] {
+function whyLossIsAllowed({ offeredNs, tick }: JobRecord, trial: Trial, guarantee: string): Failure["excuse"] {
   if (trial.startNs === undefined) return undefined;
   if (tick?.couldRun === false) return "unavoidable";
-  // At-most-once allows no loss in a graceful shutdown, except of cron ticks and of messages sent after the shutdown began.
+  // A loss is allowed under at-most-once, except in a graceful shutdown. Even then, cron runs and messages sent after the shutdown began may be lost.
   const isAllowed =
     guarantee === "at-most-once" && (!trial.graceful || offeredNs > trial.startNs || tick !== undefined);
-  return excuseOfFault(trial) ?? (isAllowed ? "guarantee" : undefined);
+  return whyFaultIsTolerated(trial) ?? (isAllowed ? "guarantee" : undefined);
 }
 
-function excuseRepeat(unit: WorkUnit, trial: Trial, guarantee: string): Harm["excuse"] {
-  if (!followsFault(unit, trial)) return undefined;
-  return excuseOfFault(trial) ?? (guarantee === "at-least-once" && !trial.graceful ? "guarantee" : undefined);
+function whyDuplicateIsAllowed(unit: JobRecord, trial: Trial, guarantee: string): Failure["excuse"] {
+  if (!isDuplicateAfterFault(unit, trial)) return undefined;
+  return whyFaultIsTolerated(trial) ?? (guarantee === "at-least-once" && !trial.graceful ? "guarantee" : undefined);
 }
 
-const followsFault = (unit: WorkUnit, { startNs }: Trial): boolean =>
-  startNs !== undefined && startNs < realEffects(unit)[1]!.atNs;
+const isDuplicateAfterFault = (unit: JobRecord, { startNs }: Trial): boolean =>
+  startNs !== undefined && startNs < countedEffects(unit)[1]!.atNs;
 
-const excuseOfFault = ({ tolerated, losesWrites }: Trial): Harm["excuse"] =>
+const whyFaultIsTolerated = ({ tolerated, losesWrites }: Trial): Failure["excuse"] =>
   tolerated ? "tolerated" : losesWrites ? "lost writes" : undefined;
 
 /** Whether a machine stall could explain a duplicate that no injected fault explains. */
-function mayBeCausedByStall(unit: WorkUnit, trial: Trial): boolean {
-  if (followsFault(unit, trial) && !trial.graceful) return false;
-  const [first, second] = realEffects(unit) as [Effect, Effect];
+function mayBeCausedByStall(unit: JobRecord, trial: Trial): boolean {
+  if (isDuplicateAfterFault(unit, trial) && !trial.graceful) return false;
+  const [first, second] = countedEffects(unit) as [Effect, Effect];
   return trial.stalls.some(({ startNs, endNs }) => startNs < second.atNs && endNs > first.atNs);
 }
 
-const NAME_ADVICE =
+const EFFECT_PATTERN_ADVICE =
   "Make --effect match one line per job, with the job's name as its capture group. The name must stay the same in a retry, as {id} does.";
 
 /** Detects a wrong `--effect` pattern: one that matches two lines of every job, or gives all jobs the same name. */
-function findPatternMistake(units: readonly WorkUnit[]): string | undefined {
+function detectWrongEffectPattern(units: readonly JobRecord[]): string | undefined {
   const done = units.filter(({ effects }) => effects.length > 0);
   const [unit] = done;
   if (!unit || !done.every(isRepeated)) return undefined;
   const [first, second] = unit.effects as [Effect, Effect];
-  // One command may fork several schedulers, as gunicorn does. The same line twice is then no mistake of the pattern.
+  // For a cron job, identical lines are a real duplicate and not a wrong `--effect` pattern, because one command may fork several schedulers, as gunicorn does.
   if (
     unit.tick &&
     (first.text.replace(/\d+/g, "") === second.text.replace(/\d+/g, "") || first.worker !== second.worker)
@@ -131,7 +136,7 @@ function findPatternMistake(units: readonly WorkUnit[]): string | undefined {
     return undefined;
   const texts = `"${first.text}" and "${second.text}"`;
   if (done.length > 1) {
-    const isOneWorker = ({ effects }: WorkUnit) =>
+    const isOneWorker = ({ effects }: JobRecord) =>
       effects.every(({ worker }) => worker > 0 && worker === effects[0]!.worker);
     return done.every(isOneWorker) ? `--effect matched two lines of every job, such as ${texts}.` : undefined;
   }

@@ -2,24 +2,24 @@ import { groupBy } from "../../core/collections.ts";
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { judgeGuarantee } from "./guarantee.ts";
-import type { AppRecord, Harm, Incident, PropertyFindings, Trial, WorkUnit } from "./record.ts";
+import type { AppRecord, Failure, JobRecord, PropertyFindings, Trial, ViolationEvent } from "./record.ts";
 import { judgeRecovery } from "./recovery.ts";
 
-/** A failure, with the incidents behind it if it has any. */
-export type JudgedHarm<Seen> = Harm & { incidents?: readonly Seen[] };
+/** A failure, with the events (such as crashes) that caused it, if any. */
+export type JudgedFailure<Seen> = Failure & { incidents?: readonly Seen[] };
 
 export interface AppVerdict<Seen> {
-  /** The final state of each property. Later steps change only its message. */
+  /** Whether each property passed, failed or was not tested. Later code may change only its message. */
   properties: Property[];
   /** Violations and tolerated failures, sorted by severity and then by the number of affected jobs. */
-  harms: JudgedHarm<Seen>[];
-  /** True if faults would show nothing, because something is wrong without them. */
+  harms: JudgedFailure<Seen>[];
+  /** True if the program already failed without faults, so that injecting faults would prove nothing. */
   hasBaselineFailed: boolean;
-  /** Says that more than a few requests were refused without any fault. Absent if they were not. */
+  /** A message that is set if too many requests were rejected even without faults. */
   refusals?: string | undefined;
 }
 
-const SEVERITY_ORDER: readonly Harm["kind"][] = [
+const SEVERITY_ORDER: readonly Failure["kind"][] = [
   "stuck process",
   "stuck data",
   "stuck",
@@ -30,13 +30,13 @@ const SEVERITY_ORDER: readonly Harm["kind"][] = [
   "slow",
 ];
 
-/** Says for each property whether it held. A pure function of the ledger, the trials and the incidents. */
-export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): AppVerdict<Seen> {
+/** Decides whether each property passed. It is a pure function of the run's record. */
+export function judgeApp<Seen extends ViolationEvent>(record: AppRecord<Seen>): AppVerdict<Seen> {
   const { guarantee, ledger, trials, incidentProperties } = record;
   const baseline = trials.find(({ fault }) => fault === null);
   if (!baseline) return { properties: [], harms: [], hasBaselineFailed: false };
   const baselineUnits = ledger.filter(({ trial }) => trial === baseline.id);
-  const refusals = findRefusals(baselineUnits);
+  const refusals = checkRejectionRate(baselineUnits);
   const rulings = [
     ...(guarantee ? [judgeGuarantee(record, guarantee)] : []),
     ...(trials.length > 1 ? [judgeRecovery(record)] : []),
@@ -45,14 +45,14 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): AppVer
       claim,
       tested,
       inconclusiveReasons: inconclusiveReason ? [inconclusiveReason] : [],
-      harms: judgeIncidents(record, name),
+      harms: judgeViolations(record, name),
     })),
   ];
   const harms = rulings
     .flatMap((ruling) => ruling.harms)
     .sort((a, b) => SEVERITY_ORDER.indexOf(a.kind) - SEVERITY_ORDER.indexOf(b.kind) || b.units.length - a.units.length);
   return {
-    properties: rulings.map((ruling) => decide(ruling, refusals)),
+    properties: rulings.map((ruling) => decideProperty(ruling, refusals)),
     harms,
     refusals,
     hasBaselineFailed:
@@ -63,7 +63,7 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): AppVer
 }
 
 /** A violation fails the property. Otherwise it passes only if nothing was inconclusive and there is enough evidence. */
-function decide(
+function decideProperty(
   { name, harms, inconclusiveReasons, claim, tested }: PropertyFindings,
   refusals: string | undefined,
 ): Property {
@@ -77,33 +77,33 @@ function decide(
 }
 
 /** The baseline may reject this many requests, or this share if that is more. */
-const TOLERATED_REFUSALS = { units: 2, share: 0.05 };
+const MAX_REJECTED_REQUESTS = { units: 2, share: 0.05 };
 
-function findRefusals(units: readonly WorkUnit[]): string | undefined {
+function checkRejectionRate(units: readonly JobRecord[]): string | undefined {
   const offered = units.filter(({ accepted }) => accepted !== undefined).length;
   const refused = units.filter(({ accepted }) => accepted === false).length;
-  if (refused <= Math.max(TOLERATED_REFUSALS.units, TOLERATED_REFUSALS.share * offered)) return undefined;
+  if (refused <= Math.max(MAX_REJECTED_REQUESTS.units, MAX_REJECTED_REQUESTS.share * offered)) return undefined;
   return `${refused} of ${offered} requests were refused without any fault, so the run tests nothing.`;
 }
 
-function judgeIncidents<Seen extends Incident>(
+function judgeViolations<Seen extends ViolationEvent>(
   { incidents, trials }: AppRecord<Seen>,
   property: string,
-): JudgedHarm<Seen>[] {
+): JudgedFailure<Seen>[] {
   return trials.flatMap((trial) => {
     const own = incidents.filter((one) => one.property === property && one.trial === trial.id);
-    return [...groupBy(own, (one) => `${one.class} ${excuseIncident(one, trial)}`).values()].map((same) => ({
+    return [...groupBy(own, (one) => `${one.class} ${whyViolationIsAllowed(one, trial)}`).values()].map((same) => ({
       property,
       trial,
       kind: "incident",
       units: [],
       incidents: same,
-      excuse: excuseIncident(same[0]!, trial),
+      excuse: whyViolationIsAllowed(same[0]!, trial),
     }));
   });
 }
 
-function excuseIncident({ property, atNs, isUnavoidable }: Incident, trial: Trial): Harm["excuse"] {
+function whyViolationIsAllowed({ property, atNs, isUnavoidable }: ViolationEvent, trial: Trial): Failure["excuse"] {
   if (isUnavoidable) return "unavoidable";
   if (trial.startNs === undefined || atNs < trial.startNs) return undefined;
   if (trial.tolerated) return "tolerated";

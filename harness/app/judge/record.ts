@@ -1,39 +1,39 @@
-// What a run writes down, and all that the judge reads. Plain data: times are ns since the start of the run, on any clock.
+// The record of a run, which is the only input to the verdict. Times are in ns since the run started.
 import type { Evidence } from "../../verdict/evidence.ts";
 import type { Claim } from "../../verdict/needs.ts";
 
 export interface Effect {
   atNs: number;
-  /** 0: not known. */
+  /** The worker that produced the effect, or 0 if unknown. */
   worker: number;
   incarnation: number;
-  /** The line or the request that shows it. */
+  /** The output line or HTTP request in which the effect was observed. */
   text: string;
-  /** True if its receiver recognised it as a repetition. */
+  /** True if the receiving service recognised the effect as a duplicate by its idempotency key. */
   harmless: boolean;
 }
 
-/** A row of the ledger: one job or request. */
-export interface WorkUnit {
+/** One submitted job or request, with the effects that it had. */
+export interface JobRecord {
   /** Only in histories before 0.6: the tables in which a missing job may still be waiting. */
   inRow?: { tables: readonly string[]; longTimeoutMs?: number | undefined; hasUnreadTimeout?: boolean | undefined };
-  /** Undefined for a job of a batch whose effects are only counted. */
+  /** The job's name. Undefined if effects are only counted, and cannot be matched to jobs. */
   name: string | undefined;
   trial: number;
   offeredNs: number;
-  /** False: refused, or never confirmed. Undefined if the run did not offer it, and saw only its effects. */
+  /** Whether the program accepted the job. Undefined if Holdfast did not submit it, and saw only its effects. */
   accepted: boolean | undefined;
-  /** True if the run sees effects, and this unit must have one. */
+  /** True if the job must have an effect: it was accepted, and the run observes effects. */
   owesEffect: boolean;
   /** True if this is an extra effect that matches no submitted job. */
   isSurplus?: boolean;
   effects: Effect[];
-  /** Only the work of `--due` has it. */
+  /** Set only if the job is a scheduled run of a cron job (`--due`). */
   tick?: {
     dueNs: number;
     /** False if the trial ended before this tick's effect was due. */
     wasAwaited: boolean;
-    /** False if faults kept every worker from running it. */
+    /** False if faults kept every worker from running the job at this tick. */
     couldRun: boolean;
   };
 }
@@ -42,30 +42,30 @@ export interface WorkUnit {
 export interface Probe {
   offeredNs: number;
   endNs: number;
-  /** The first work in this time. Absent if there was none. */
+  /** When the program first did work during the probe. Absent if it did none. */
   resumedNs?: number | undefined;
-  /** How much of the time from the end of the faults to `resumedNs` was not spent on recovery: older work, the producer's start, a stalled machine. */
+  /** The time before `resumedNs` that does not count as recovery time, because it was spent on older jobs, producer start-up or machine stalls. */
   excusedMs: number;
-  /** The workers that took part in the work without faults, and have not since the end of the faults. */
+  /** The workers that were active in the baseline, but have been inactive since the faults healed. */
   silentWorkers: number[];
   /** The locks of periodic work that nobody has acquired since the fault ended. */
   silentLocks: string[];
 }
 
-/** One check of whether the program works after a fault. The first uses the original processes. */
-export interface Attempt {
+/** One check of whether the program works after a fault. The first check uses the original processes, and later ones use restarted processes. */
+export interface RecoveryCheck {
   after: "healing" | "new workers" | "an hour" | "a longer wait";
-  /** Absent if there was no new work to offer. */
+  /** The new jobs that tested recovery. Absent if no new jobs could be submitted. */
   probe?: Probe | undefined;
-  /** Where undone work still waited when its time was over. */
+  /** The keys in which unfinished jobs were still queued at the deadline. */
   waiting: string[];
 }
 
-export interface Healing {
+export interface Recovery {
   healedNs: number;
   boundMs: number;
-  attempts: Attempt[];
-  /** Set if missing jobs were still stored at the end, and the clocks could not be moved. It says so in sentences. */
+  attempts: RecoveryCheck[];
+  /** A message that is set if missing jobs were still stored at the end, and time could not be advanced to see whether they return. */
   stillStored?: string | undefined;
   /** Only in histories before 0.6: a timeout of the program that the run did not wait for. */
   longTimeoutMs?: number | undefined;
@@ -73,7 +73,7 @@ export interface Healing {
 
 /** The traits of a trial that decide whether its failures are violations. */
 export interface TrialKind {
-  /** As `--only-faults` names it. null: the trial without faults. */
+  /** The fault's name, as in `--only-faults`, or null for the baseline. */
   fault: string | null;
   role?: string | undefined;
   /** Numbers the trials that have the same fault and role, from 1. */
@@ -84,36 +84,36 @@ export interface TrialKind {
   graceful?: boolean | undefined;
   /** True for a rare fault that the user did not select. Its failures are reported as not guaranteed. */
   tolerated?: boolean | undefined;
-  /** True if Redis lost writes, and the user has not asked for it. No program can keep its data right then. */
+  /** True if Redis lost writes through a fault that the user did not request. No program can keep its data correct then, so failures are tolerated. */
   losesWrites?: boolean | undefined;
 }
 
 export interface Trial extends TrialKind {
   id: number;
   round: number;
-  /** When its fault began. Absent if it never did. */
+  /** When the trial's fault began. Absent if it was never injected. */
   startNs?: number | undefined;
   /** Why the trial tested nothing. Absent if its fault hit as planned. */
   missed?: string | undefined;
-  /** How many of its faults the record shows inside a job. */
+  /** How many of the trial's faults are known to have hit a running job. */
   faultsInJob?: number | undefined;
   /** Trials with overlapping faults share one recovery phase. This is the id of the trial that records it. */
   sharesWith?: number | undefined;
-  healing?: Healing | undefined;
+  healing?: Recovery | undefined;
   /** The jobs that were done only after the recovery deadline. */
-  late?: readonly WorkUnit[] | undefined;
-  /** False if the run was interrupted in it. */
+  late?: readonly JobRecord[] | undefined;
+  /** False if the run was interrupted during this trial. */
   isComplete: boolean;
-  /** True: while the program should have recovered, the machine gave the run little processor time. */
+  /** True if the program was starved of CPU time while it should have been recovering. */
   wasStarved?: boolean | undefined;
   /** When the machine stalled for long enough to end a lease. */
   stalls: { startNs: number; endNs: number }[];
 }
 
-/** Something that a property forbids, such as a failed check or the exit of a process with an error. */
-export interface Incident {
+/** A single event that violates a property, such as a crash or a failed `--check`. */
+export interface ViolationEvent {
   property: string;
-  /** Incidents are grouped into findings by their class. */
+  /** The category by which these events are grouped into findings, such as "worker crashed". */
   class?: string;
   trial: number;
   atNs: number;
@@ -121,14 +121,14 @@ export interface Incident {
   isUnavoidable?: boolean;
 }
 
-export interface AppRecord<Seen extends Incident = Incident> {
-  /** Absent if the run sees no effects. */
+export interface AppRecord<Seen extends ViolationEvent = ViolationEvent> {
+  /** The delivery guarantee to check. Undefined if the run observes no effects. */
   guarantee: "exactly-once" | "at-least-once" | "at-most-once" | undefined;
-  /** True if the user has set the recovery bound, so no timeout of the program excuses a wait. */
+  /** True if the user set a deadline with `--recover-within`, which the program's own timeouts do not extend. */
   hasOwnBound: boolean;
-  ledger: readonly WorkUnit[];
+  ledger: readonly JobRecord[];
   trials: readonly Trial[];
-  /** The other properties, which only an incident violates. */
+  /** The properties that a single event can violate, such as "no crash". */
   incidentProperties: readonly (Pick<PropertyFindings, "name" | "claim" | "tested"> & {
     inconclusiveReason?: string | undefined;
   })[];
@@ -136,11 +136,11 @@ export interface AppRecord<Seen extends Incident = Incident> {
 }
 
 /** What went wrong with one property in one trial. */
-export interface Harm {
+export interface Failure {
   property: string;
   trial: Trial;
   kind: "lost" | "twice" | "stuck process" | "stuck data" | "stuck" | "keeps losing" | "slow" | "incident";
-  units: readonly WorkUnit[];
+  units: readonly JobRecord[];
   /** Why the failure is tolerated. Absent for a violation. */
   excuse?: "guarantee" | "lost writes" | "tolerated" | "long timeout" | "unavoidable" | undefined;
 }
@@ -148,7 +148,7 @@ export interface Harm {
 /** The failures, evidence and inconclusive results for one property. */
 export interface PropertyFindings {
   name: string;
-  harms: Harm[];
+  harms: Failure[];
   inconclusiveReasons: string[];
   claim: Claim;
   tested: Evidence;

@@ -1,68 +1,77 @@
 import { duration } from "../../core/words.ts";
-import { isUndone } from "./guarantee.ts";
-import type { AppRecord, Attempt, Harm, Healing, Probe, PropertyFindings, Trial, WorkUnit } from "./record.ts";
+import { lacksEffect } from "./guarantee.ts";
+import type {
+  AppRecord,
+  Failure,
+  JobRecord,
+  Probe,
+  PropertyFindings,
+  Recovery,
+  RecoveryCheck,
+  Trial,
+} from "./record.ts";
 
 /** The jobs of a trial's round. Rounds run in parallel, so filter by round before you filter by time. */
-export function ledgerOfRound(
+export function listRoundJobs(
   { ledger, trials }: Pick<AppRecord, "ledger" | "trials">,
   { round }: Pick<Trial, "round">,
-): WorkUnit[] {
+): JobRecord[] {
   const ids = trials.filter((trial) => trial.round === round).map(({ id }) => id);
   return ledger.filter(({ trial }) => ids.includes(trial));
 }
 
-export const unitsOfProbe = ({ offeredNs, endNs }: Probe, ledger: readonly WorkUnit[]): WorkUnit[] =>
+export const listProbeJobs = ({ offeredNs, endNs }: Probe, ledger: readonly JobRecord[]): JobRecord[] =>
   ledger.filter((unit) => unit.offeredNs >= offeredNs && unit.offeredNs <= endNs);
 
-/** The units of a probe that were refused, or not done by its end. */
-export const failedUnits = (probe: Probe, ledger: readonly WorkUnit[]): WorkUnit[] =>
-  unitsOfProbe(probe, ledger).filter(
+/** The probe's jobs that were rejected, or were not done by its end. */
+export const listFailedJobs = (probe: Probe, ledger: readonly JobRecord[]): JobRecord[] =>
+  listProbeJobs(probe, ledger).filter(
     ({ accepted, owesEffect, effects }) =>
       accepted === false || (owesEffect && !effects.some(({ atNs }) => atNs <= probe.endNs)),
   );
 
-/** Whether there was new work, and all work of the probe was accepted and done. */
-export const isServed = (probe: Probe, ledger: readonly WorkUnit[]): boolean =>
-  probe.resumedNs !== undefined && probe.silentLocks.length === 0 && failedUnits(probe, ledger).length === 0;
+/** Whether a probe succeeded: work resumed, and all of its jobs were accepted and done. */
+export const probePassed = (probe: Probe, ledger: readonly JobRecord[]): boolean =>
+  probe.resumedNs !== undefined && probe.silentLocks.length === 0 && listFailedJobs(probe, ledger).length === 0;
 
-/** From the end of the faults until the old processes served the probe, in ms. null: they did not. Undefined if there was no probe. */
+/** The recovery time in ms, from healing the faults until the original processes did new work. null if they never recovered; undefined if that was not tested. */
 export function measureRecovery(
-  { healedNs, attempts }: Healing,
-  ledger: readonly WorkUnit[],
+  { healedNs, attempts }: Recovery,
+  ledger: readonly JobRecord[],
 ): number | null | undefined {
   const probe = attempts[0]?.probe;
   if (!probe) return undefined;
-  return isServed(probe, ledger) ? Math.max(0, (probe.resumedNs! - healedNs) / 1e6 - probe.excusedMs) : null;
+  return probePassed(probe, ledger) ? Math.max(0, (probe.resumedNs! - healedNs) / 1e6 - probe.excusedMs) : null;
 }
 
-/** After each fault, new work is done in time, and no older work stays behind. */
+/** Checks recovery: after each fault, new jobs are done in time, and no older job remains stuck. */
 export function judgeRecovery(record: AppRecord): PropertyFindings {
   const { trials, guarantee } = record;
-  const harms: Harm[] = [];
+  const harms: Failure[] = [];
   const inconclusiveReasons: string[] = [];
   for (const trial of trials) {
-    // Report a fault that missed its job here only if the guarantee property does not report it.
+    // A fault that hit no job makes recovery inconclusive, unless the delivery guarantee's check already reports that.
     if (trial.fault !== null && trial.missed && !trial.tolerated && !(trial.aimed && guarantee))
       inconclusiveReasons.push(trial.missed);
     if (trial.late?.length) {
       const excuse = record.hasOwnBound ? undefined : "long timeout";
       harms.push({ property: "recovery", trial, kind: "slow", units: trial.late, excuse });
     }
-    const found = trial.healing && judgeHealing(record, trial, trial.healing);
+    const found = trial.healing && judgeTrialRecovery(record, trial, trial.healing);
     if (found === undefined) continue;
     if (typeof found === "object" && !trial.wasStarved) harms.push(found);
-    else if (!trial.tolerated) inconclusiveReasons.push(typeof found === "string" ? found : describeStarved(trial));
+    else if (!trial.tolerated) inconclusiveReasons.push(typeof found === "string" ? found : describeCpuOverload(trial));
   }
   const probes = trials.filter(({ healing }) => healing?.attempts[0]?.probe).length;
   const claim = record.ledger[0]?.tick ? "app: recovery of ticks" : "app: recovery";
   return { name: "recovery", harms, inconclusiveReasons, claim, tested: { probes } };
 }
 
-const describeStarved = ({ fault }: Trial): string =>
+const describeCpuOverload = ({ fault }: Trial): string =>
   `Work did not resume in time after ${fault}, while this machine was overloaded. Run it on a quieter machine.`;
 
-/** All old workers worked and lost some jobs, and the new ones lost some too. Then neither the processes nor the data are stuck. */
-function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly WorkUnit[]): boolean {
+/** Whether both the original and the restarted workers ran, but lost some jobs. That is a different failure from stuck processes or data. */
+function keepsLosingJobs({ attempts: [first, second] }: Recovery, ledger: readonly JobRecord[]): boolean {
   const [old, fresh] = [first?.probe, second?.probe];
   if (
     old?.resumedNs === undefined ||
@@ -70,28 +79,28 @@ function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly Wo
     old.silentWorkers.length + first!.waiting.length > 0
   )
     return false;
-  const failed = failedUnits(old, ledger);
+  const failed = listFailedJobs(old, ledger);
   const ofNewWorkers = ledger.filter(({ offeredNs }) => offeredNs > old.endNs && offeredNs <= fresh.endNs);
-  return failed.length > 0 && failed.every(isUndone) && ofNewWorkers.some(isUndone);
+  return failed.length > 0 && failed.every(lacksEffect) && ofNewWorkers.some(lacksEffect);
 }
 
 /** Returns the trial's recovery failure, or a text that says why it is inconclusive. */
-function judgeHealing(record: AppRecord, trial: Trial, healing: Healing): Harm | string | undefined {
+function judgeTrialRecovery(record: AppRecord, trial: Trial, healing: Recovery): Failure | string | undefined {
   const { hasOwnBound } = record;
-  const ledger = ledgerOfRound(record, trial);
+  const ledger = listRoundJobs(record, trial);
   const [first, ...later] = healing.attempts;
   if (!first) return undefined;
   const { probe } = first;
-  const harm = (kind: Harm["kind"], excuse?: Harm["excuse"]): Harm => ({
+  const harm = (kind: Failure["kind"], excuse?: Failure["excuse"]): Failure => ({
     property: "recovery",
     trial,
     kind,
-    units: probe ? failedUnits(probe, ledger) : [],
+    units: probe ? listFailedJobs(probe, ledger) : [],
     excuse: trial.tolerated ? "tolerated" : excuse,
   });
-  const works = (attempt: Attempt) => attempt.probe !== undefined && isServed(attempt.probe, ledger);
-  const reachesAll = (attempt: Attempt) => works(attempt) && attempt.probe!.silentWorkers.length === 0;
-  const isDrained = ({ waiting }: Attempt) => waiting.length === 0;
+  const works = (attempt: RecoveryCheck) => attempt.probe !== undefined && probePassed(attempt.probe, ledger);
+  const reachesAll = (attempt: RecoveryCheck) => works(attempt) && attempt.probe!.silentWorkers.length === 0;
+  const isDrained = ({ waiting }: RecoveryCheck) => waiting.length === 0;
 
   const failed = [probe && !works(first) && works, !isDrained(first) && isDrained].filter(
     (one) => one !== undefined && one !== false,
@@ -99,7 +108,7 @@ function judgeHealing(record: AppRecord, trial: Trial, healing: Healing): Harm |
   const cures = failed.map((holds) => later.find(holds)?.after);
   // An inactive worker counts as stuck only if all workers become active after a restart.
   const isOneStuck = works(first) && !reachesAll(first) && later.some(reachesAll);
-  if (!cures.includes("an hour") && !cures.includes("a longer wait") && keepsLosing(healing, ledger))
+  if (!cures.includes("an hour") && !cures.includes("a longer wait") && keepsLosingJobs(healing, ledger))
     return harm("keeps losing");
   if (cures.includes("new workers") || isOneStuck) return harm("stuck process");
   if (cures.includes(undefined)) {

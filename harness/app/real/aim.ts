@@ -3,75 +3,75 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { FaultWorker } from "../../faults/fault.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import { type EarlyWrite, isEarlyWrite } from "../infer/early-writes.ts";
-import { withWords } from "../infer/job-rows.ts";
+import { matchesWrite, type PreEffectWrite } from "../infer/early-writes.ts";
+import { textAndWords } from "../infer/job-rows.ts";
 import { kindWithReply } from "../infer/profile.ts";
-import { isUndone } from "../judge/guarantee.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 import { isQuiet } from "../trial/progress.ts";
 import { type InjectedFault, inject, type ProfiledTestbed, parseFault, type RealTestbed, until } from "./testbed.ts";
 
 /**
- * A fault that must hit a worker in a job. A signal from outside would come too late for a short job. So the proxy holds back each reply to the
- * worker until the run has read it. If the reply begins a job, the fault comes before the worker knows.
+ * A fault that must hit a worker during a job. A signal would arrive too late for a short job, so the proxy holds each reply until Holdfast
+ * has inspected it. If the reply starts a job, the fault is injected before the worker receives it.
  */
-export interface Aim {
-  /** The fault in the fault language, for this worker. */
+export interface TargetedFault {
+  /** Returns the fault for the given worker, in `--faults` syntax. */
   fault(worker: number): string;
   workers: readonly number[];
   /**
-   * `take`: a server has just given the worker a job or its lock. `last read`: the worker has read what it is about to act on.
-   * `effect`: the job has had its effect, and no server knows yet. `in the job`: the worker runs, and has begun a job.
-   * `before the TTL`: a key is written, and its TTL would come with the next command.
-   * `any command`: for a worker that takes no jobs. If it sends none for a while, the fault comes without one.
-   * An early write: a server has executed or committed it, and the job has not had its effect.
+   * When to inject the fault.
+   * - `take`: a server has just given the worker a job or its lock. `last read`: the worker has read the data that it is about to act on.
+   * - `effect`: after the job's effect, before its acknowledgement. `in the job`: while the worker is running a job.
+   * - `before the TTL`: between writing a key and setting its TTL. A write: after that write, before the job's effect.
+   * - `any command`: for a worker that takes no jobs. If it sends no command for a while, the fault is injected anyway.
    */
-  at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | EarlyWrite;
+  at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | PreEffectWrite;
   /** Recognises the request that starts a job. By default, the baseline's profile decides. */
   isMoment?(request: Request): boolean;
-  /** The pattern of the lock that the job must have. Absent: any. */
+  /** If set, only a job that holds a lock with this key pattern is targeted. */
   lock?: string;
-  /** True if the fault ends as soon as other workers have done the jobs of this one. */
+  /** True if the fault heals as soon as other workers have done the affected worker's jobs. */
   endsWhenTakenOver?: boolean;
 }
 
-/** An aim of the trial with this index in its round. */
-type TrialAim = Aim & { trial: number };
+/** A targeted fault, with the index of its trial within the round. */
+type TrialFault = TargetedFault & { trial: number };
 
-const STEP_MS = 20;
+const POLL_MS = 20;
 /** How long a worker may take to start and to get a job, in ms. */
-const AIM_LIMIT_MS = 15_000;
+const WAIT_FOR_JOB_TIMEOUT_MS = 15_000;
 /** A job may need this many round trips to Redis before its effect. */
 const MAX_ROUND_TRIPS = 12;
-/** While statements are held, they are released this many times per job duration. */
-const STEPS_IN_A_JOB = 50;
-/** How long the output of an effect may be in progress, in ms. */
-const OUTPUT_MS = 300;
-/** The extra wait for an effect that names no worker, as in a file, in ms. On a busy machine, a job may take many times its usual time. */
-const UNATTRIBUTED_EFFECT_MS = 5_000;
+/** While a worker's SQL statements are paused, they are let through this many times per job duration. */
+const POLLS_PER_JOB = 50;
+/** How long an effect's output line may take to reach Holdfast. */
+const OUTPUT_DELAY_MS = 300;
+/** The extra wait for an effect whose worker is unknown, such as a line in a file. On a busy machine, a job may take many times longer than usual. */
+const EXTRA_EFFECT_WAIT_MS = 5_000;
 /** A job that takes this long may have to renew its lock, in ms. */
 const LONG_JOB_MS = 2_000;
-const IDLE_MS = 3_000;
-/** How long to wait for a worker's claim of the backlog before held replies are released. */
-const CLAIM_MS = 750;
+const MAX_IDLE_MS = 3_000;
+/** How long to wait for a worker to claim the queued jobs before its paused replies are released. */
+const CLAIM_TIMEOUT_MS = 750;
 
 const UNATTRIBUTED_EFFECT_WARNING =
   "A request to the EFFECTS_URL of the producer does not show which worker sent it. So the kill after an effect may have come too early, and a repeated job may be missed. Let each worker read its own EFFECTS_URL.";
 
-/** Whether this name can be found in a reply. A number cannot, because replies have many other numbers. */
+/** Whether a text is distinctive enough to identify a job in a reply. A bare number is not, because replies contain many numbers. */
 const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text).length === 1;
 
 const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 
-/** The words of a request that may be the name of its job. The key of a row is often a number, so in a statement numbers count. */
-const listNames = (request: Request): string[] =>
+/** Lists the words in a request that may be its job's name. In SQL, numbers are included, because primary keys are often numeric. */
+const listPossibleJobNames = (request: Request): string[] =>
   isStatement(request)
-    ? [...request.texts, ...request.commands.flatMap(({ values }) => values)].flatMap(withWords)
+    ? [...request.texts, ...request.commands.flatMap(({ values }) => values)].flatMap(textAndWords)
     : [...request.texts, ...keysOf(request)].flatMap(wordsOf).filter(isJobName);
 
-/** Holds back the bytes between a worker and these servers in one direction. */
-export function gate(
+/** Creates a gate that pauses the traffic between a worker and the given servers, in one direction. */
+export function trafficGate(
   { servers: { proxy }, startedAtMonotonicNs }: RealTestbed,
   worker: number,
   direction: "requests" | "replies",
@@ -81,7 +81,7 @@ export function gate(
   const targets = nodes.map((name) => `client:${worker}-${name}`);
   let isClosed = false;
   return {
-    /** Releases the held bytes, and holds all later ones. Resolves with the current time in ns. */
+    /** Forwards the bytes paused so far, and pauses all later ones. Resolves with the current time in ns. */
     async close(): Promise<number> {
       isClosed = true;
       const parameters = { direction, mode: "hold", way: "both", toxicity: 1 };
@@ -96,18 +96,18 @@ export function gate(
   };
 }
 
-interface AimedFaults {
-  /** Resolves when each fault has begun, or has found no job to hit. Gives those that found none. */
-  fired: Promise<readonly TrialAim[]>;
+interface ArmedFaults {
+  /** Resolves once every fault has begun or given up, with the faults that found no job to hit. */
+  fired: Promise<readonly TrialFault[]>;
   over: Promise<void>;
 }
 
-/** Lets each fault hit the first worker that fits. Resolves when the run is ready for the jobs. */
-export async function aimFaults(
+/** Arms each fault to hit the first worker that reaches its target point. Resolves when jobs can be submitted. */
+export async function armTargetedFaults(
   testbed: ProfiledTestbed,
-  aims: readonly TrialAim[],
+  aims: readonly TrialFault[],
   hasBacklog = false,
-): Promise<AimedFaults> {
+): Promise<ArmedFaults> {
   const { plan, profile, activity, load, workers, journal, observation } = testbed;
   const startedNs = journal.now();
   const waiting = [...aims];
@@ -121,9 +121,9 @@ export async function aimFaults(
   const { topology, postgres } = testbed.servers;
   const redisNodes = topology.nodes.map(({ name }) => name);
   const aimedKinds = aims.flatMap(({ at }) => (typeof at === "object" ? at.kind : [...profile.dequeueCommands.keys()]));
-  // A tick is claimed only once. Release requests and replies alternately, so that the claim's reply cannot slip through.
+  // For cron jobs, release requests and replies alternately. A tick is claimed only once, so the claim's reply must not slip through.
   const takesTurns = aims.some(({ isMoment }) => isMoment);
-  // Each held reply slows a job down, so those of PostgreSQL are held only for a fault that waits for one.
+  // Pause PostgreSQL's replies only if a fault targets an SQL statement, because each paused reply slows the job down.
   const awaitsStatement = takesTurns || aimedKinds.some((kind) => claims?.kinds.has(kind));
   const holdsStatements = postgres !== undefined && awaitsStatement;
   const noMore = new AbortController();
@@ -135,25 +135,25 @@ export async function aimFaults(
       .filter((hold) => hold.worker === worker && hold.incarnation === testbed.recorder.incarnationOf(worker));
 
   function fits(
-    { at, lock, isMoment }: Aim,
+    { at, lock, isMoment }: TargetedFault,
     held: readonly Request[],
     holds: readonly HeldLock[],
     sinceNs: number,
   ): boolean {
     if (isMoment) {
-      // Long after the effect, the same request is no longer a part of the job.
+      // Ignore matching requests long after the effect, because they are no longer part of the job.
       const endNs = (activity.firstWorkNs(startedNs) ?? Number.POSITIVE_INFINITY) + LONG_JOB_MS * 1e6;
       return held.some((one) => one.atNs > sinceNs && one.atNs < endNs && isMoment(one));
     }
-    if (at === "any command") return held.length > 0 || journal.now() - startedNs > IDLE_MS * 1e6;
+    if (at === "any command") return held.length > 0 || journal.now() - startedNs > MAX_IDLE_MS * 1e6;
     if (held.length === 0 && profile.usesKeys) return false;
-    // A worker that does not wait for the reply may have had its effect by now. Then the next job is tried.
+    // Skip this job if the worker did not await the write's reply and has already produced the effect. The fault then targets the next job.
     if (typeof at === "object")
       return held.some(
         (one) =>
-          isEarlyWrite(one, at) &&
+          matchesWrite(one, at) &&
           one.value !== "null" &&
-          (at.leadMs < 2 * STEP_MS || activity.workedNs(one.worker) < one.atNs),
+          (at.leadMs < 2 * POLL_MS || activity.workedNs(one.worker) < one.atNs),
       );
     if (at === "before the TTL") return held.some((one) => profile.withoutTtl.has(kindWithReply(one)));
     if (profile.jobLocks.length > 0 && holds.length === 0) return false;
@@ -163,13 +163,14 @@ export async function aimFaults(
       return holds.some((hold) => hold.sinceNs > sinceNs && (lock ?? keyPattern(hold.key)) === keyPattern(hold.key));
     if (profile.dequeueCommands.size > 0) return held.some(isTake);
     if (holdsMessage(sinceNs)) return true;
-    // If nothing shows a job for a while, the fault comes all the same. It then tests only recovery.
+    // If no command reveals a running job for a while, inject the fault anyway. It then tests only recovery.
     const mayBeBlind =
-      !(profile.usesKeys || holdsStatements || profile.producerUsesRedis) || journal.now() - startedNs > IDLE_MS * 1e6;
+      !(profile.usesKeys || holdsStatements || profile.producerUsesRedis) ||
+      journal.now() - startedNs > MAX_IDLE_MS * 1e6;
     return activity.workedNs() > startedNs && (held.some(belongsToJob) || mayBeBlind);
   }
 
-  /** A subscriber never polls. It has a job if the producer has published since its replies were held. */
+  /** Whether a Pub/Sub subscriber, which never polls, has a job: the producer has published since the subscriber's replies were paused. */
   const holdsMessage = (heldSinceNs: number) => !profile.usesKeys && observation.producedNs() > heldSinceNs;
 
   function isTake(request: Request): boolean {
@@ -187,14 +188,14 @@ export async function aimFaults(
     return isPop || (request.value !== "null" && !profile.idleKinds.has(kind));
   }
 
-  /** A request that only removes something may be the acknowledgement, after which the worker has no job. */
+  /** Whether a request proves that its worker has a job. A mere removal does not, because it may be the job's final acknowledgement. */
   const provesJob = (request: Request) =>
     isTake(request) ||
     (belongsToJob(request) && (request.texts.length > 0 || request.commands.every(({ does }) => does !== "removes")));
 
-  /** Whether a job that these replies name has had an effect since then. */
+  /** Whether a job that is mentioned in these replies has had an effect since `sinceNs`. */
   const hasEffect = (held: readonly Request[], sinceNs: number) =>
-    held.flatMap(listNames).some((word) => (activity.done.get(word) ?? 0) > sinceNs);
+    held.flatMap(listPossibleJobNames).some((word) => (activity.done.get(word) ?? 0) > sinceNs);
 
   /** Aborts once other workers have taken over the paused worker's jobs, and have changed the keys that it has read. */
   function takenOver(holds: readonly HeldLock[], held: readonly Request[]): AbortSignal {
@@ -222,11 +223,11 @@ export async function aimFaults(
     return taken.signal;
   }
 
-  /** Aims faults at one worker, sequentially. */
-  async function aimAtWorker(worker: number, replies: ReturnType<typeof gate>, closedNs: number): Promise<void> {
+  /** Watches one worker's commands, and injects the faults that target it, one at a time. */
+  async function aimAtWorker(worker: number, replies: ReturnType<typeof trafficGate>, closedNs: number): Promise<void> {
     const target = workers.all[worker - 1] as FaultWorker;
-    const requests = gate(testbed, worker, "requests", redisNodes);
-    const statements = postgres && gate(testbed, worker, "requests", [postgres.node]);
+    const requests = trafficGate(testbed, worker, "requests", redisNodes);
+    const statements = postgres && trafficGate(testbed, worker, "requests", [postgres.node]);
     const openAll = () => Promise.all([requests.open(), statements?.open(), replies.open()]);
     const own = () => waiting.filter((aim) => aim.workers.includes(worker));
     let held: Request[] = [];
@@ -238,8 +239,8 @@ export async function aimFaults(
     };
 
     /**
-     * Lets the held requests of the worker pass, unless its job is done. Resolves with false if it is. The worker stands still meanwhile,
-     * or it might have its effect and acknowledge it between the look and the passing.
+     * Forwards the worker's paused requests, or resolves with false if its job is done. The process is suspended meanwhile, or it could finish and
+     * acknowledge the job between the check and the forwarding.
      */
     async function passUnless(isDone: () => boolean, closed = requests): Promise<boolean> {
       await target.stop().catch(() => {});
@@ -253,11 +254,11 @@ export async function aimFaults(
       }
     }
 
-    /** Waits for an effect. Statements pass one by one meanwhile, because the effect may need them, or be one of them. */
+    /** Waits for a job's effect while forwarding its SQL statements one by one, because the effect may depend on a statement or be one. */
     function stepUntil(isDone: () => boolean, limitMs: number): Promise<boolean> {
-      if (!statements || !(claims || takesTurns)) return until(testbed.signal, isDone, limitMs, STEP_MS);
+      if (!statements || !(claims || takesTurns)) return until(testbed.signal, isDone, limitMs, POLL_MS);
       const step = async () => isDone() || !(await passUnless(isDone, statements));
-      return until(testbed.signal, step, limitMs, Math.max(STEP_MS, profile.jobMs / STEPS_IN_A_JOB));
+      return until(testbed.signal, step, limitMs, Math.max(POLL_MS, profile.jobMs / POLLS_PER_JOB));
     }
 
     /** Lets the job run to its effect, but holds back what the worker then tells the servers. Resolves with false if it saw no effect. */
@@ -266,28 +267,28 @@ export async function aimFaults(
       const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
       // Effects in a file or database do not identify their worker, so match them by the job name in the dequeue reply.
       const isNamed = [...profile.dequeueCommands.values()].includes(true) && [...activity.done.keys()].some(isJobName);
-      // Stop at an unattributed effect too: it may be this worker's, whose next command would be the acknowledgement.
+      // An effect from an unknown worker also ends the wait. It may be this worker's, whose next command would acknowledge the job.
       const isDone = () =>
         isSeen ? Math.max(activity.workedNs(worker), activity.workedNs(0)) > sinceNs : hasEffect(held, sinceNs);
-      const tripMs = 2 * profile.jobMs + OUTPUT_MS;
+      const tripMs = 2 * profile.jobMs + OUTPUT_DELAY_MS;
       await requests.close();
       if (claims) await statements?.close();
       await replies.open();
       for (let trips = 1; ; trips++) {
-        const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : UNATTRIBUTED_EFFECT_MS)) * testbed.clock.slowdown();
+        const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : EXTRA_EFFECT_WAIT_MS)) * testbed.clock.slowdown();
         if (await stepUntil(isDone, limitMs)) break;
         if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS : 1) || !(await passUnless(isDone))) break;
       }
       // The effect may have come from another worker, so wait for this worker's own.
       const isOwn = () => activity.workedNs(worker) > sinceNs || hasEffect(held, sinceNs);
-      const waitMs = (tripMs + UNATTRIBUTED_EFFECT_MS) * testbed.clock.slowdown();
+      const waitMs = (tripMs + EXTRA_EFFECT_WAIT_MS) * testbed.clock.slowdown();
       if (isSeen && isDone() && !(await stepUntil(isOwn, waitMs)))
         testbed.recorder.noteWorker(worker, "warning", { text: UNATTRIBUTED_EFFECT_WARNING });
       heldSinceNs = journal.now();
       return isDone();
     }
 
-    async function fire(aim: TrialAim): Promise<InjectedFault> {
+    async function fire(aim: TrialFault): Promise<InjectedFault> {
       const fault = parseFault(testbed, aim.fault(worker));
       const isKill = fault.name === "worker-kill";
       let inJob =
@@ -297,18 +298,18 @@ export async function aimFaults(
         holdsOf(worker).length > 0 ||
         held.some((one) => provesJob(one) || aim.isMoment?.(one) || kindOf(one) === profile.lastRead);
       if (aim.at === "effect") {
-        // Without an effect, nothing proves that the worker was still in a job.
+        // Wait for the job's effect. If none is seen, the fault does not count as having hit a running job.
         if (!(await untilEffect()) && (claims?.isQueue || (plan.effects && holdsOf(worker).length === 0)))
           inJob = false;
-      } else if (aim.at === "in the job" && profile.jobMs > OUTPUT_MS) {
-        // On a busy machine, a short job is over before the signal. The worker must not get the next one meanwhile.
+      } else if (aim.at === "in the job" && profile.jobMs > OUTPUT_DELAY_MS) {
+        // Pause the worker's requests, so that it cannot take another job if a short one finishes before the signal arrives.
         if (profile.jobMs < LONG_JOB_MS) await Promise.all([requests.close(), claims?.isQueue && statements?.close()]);
         await replies.open();
         await sleepUnlessAborted(Math.min(profile.jobMs / 4, 1_000), testbed.signal);
       } else if (isKill && typeof aim.at === "string")
         await sleepUnlessAborted(Math.min(2 * profile.jobMs, 500) + 100, testbed.signal);
       if (isKill) {
-        // What the worker has sent must not reach a server after its death.
+        // Drop the worker's paused requests before the kill, so that they do not reach a server after its death.
         await target.stop().catch(() => {});
         await testbed.servers.proxy.setFault(`drop-${worker}`, parseFault(testbed, `reset(target=client:${worker})`));
         await testbed.servers.proxy.clearFault(`drop-${worker}`);
@@ -320,26 +321,26 @@ export async function aimFaults(
       const one = inject(testbed, fault, aim.trial, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
       testbed.recorder.mark("aimed", { fault: one.id, heldSinceNs, inJob, keys: holds.map(({ key }) => key) });
       injected.push(one.over);
-      // A worker that is told to end needs its replies to do so.
-      await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * STEP_MS, testbed.signal) : one.begun);
+      // After SIGTERM, wait only briefly, because the worker needs its paused replies in order to shut down.
+      await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * POLL_MS, testbed.signal) : one.begun);
       return one;
     }
 
     const stopListening = observation.onRequest((request) => {
       if (isStatement(request) && !holdsStatements) return;
-      // A report can arrive late. A reply from before the hold has reached the worker, whose job may be over.
+      // Collect only replies that are really paused. The proxy may report an earlier one late, after the worker has received it.
       if (request.worker === worker && request.value !== "error" && request.atNs > heldSinceNs) held.push(request);
     });
     try {
       const limitNs =
-        (AIM_LIMIT_MS * testbed.clock.slowdown() +
+        (WAIT_FOR_JOB_TIMEOUT_MS * testbed.clock.slowdown() +
           2 * testbed.expected.startupMs +
           2 * profile.paceMs +
           (leaders.size > 0 ? profile.timeoutsMs : 0)) *
         1e6;
       for (let freeNs = journal.now(); own().length > 0 && !ending.aborted; ) {
         if (journal.now() - Math.max(freeNs, lastHitNs) > limitNs) break;
-        await sleepUnlessAborted(STEP_MS, ending);
+        await sleepUnlessAborted(POLL_MS, ending);
         if (held.length > 0 || takesTurns) await observation.caughtUp();
         const holds = holdsOf(worker);
         const isSecondTry = ({ key, sinceNs }: HeldLock) => {
@@ -353,17 +354,17 @@ export async function aimFaults(
           lastHitNs = journal.now();
           await openAll();
           await Promise.race([over, until(ending, () => own().length === 0, Number.POSITIVE_INFINITY).catch(() => {})]);
-          // A worker that goes on after a pause acts on what it had read. The next fault must not prevent that.
+          // Give a resumed worker time to act on its stale read before the next fault hits it.
           if (aim.at === "last read" && own().length > 0)
             await sleepUnlessAborted(
-              Math.min(2 * profile.jobMs + OUTPUT_MS, LONG_JOB_MS) * testbed.clock.slowdown(),
+              Math.min(2 * profile.jobMs + OUTPUT_DELAY_MS, LONG_JOB_MS) * testbed.clock.slowdown(),
               ending,
             );
           freeNs = journal.now();
         }
-        // Keep holding replies until the backlog is claimed, or the claim's reply could slip through.
-        const awaitsClaim = hasBacklog && held.length === 0 && journal.now() - startedNs < IDLE_MS * 1e6;
-        if (!awaitsClaim || journal.now() - heldSinceNs > CLAIM_MS * 1e6) await pass();
+        // Keep replies paused until a worker has claimed the queued jobs, or the claim's reply could slip through unnoticed.
+        const awaitsClaim = hasBacklog && held.length === 0 && journal.now() - startedNs < MAX_IDLE_MS * 1e6;
+        if (!awaitsClaim || journal.now() - heldSinceNs > CLAIM_TIMEOUT_MS * 1e6) await pass();
       }
     } finally {
       stopListening();
@@ -372,16 +373,16 @@ export async function aimFaults(
   }
 
   const heldNodes = holdsStatements ? [...redisNodes, postgres.node] : redisNodes;
-  const gates = workers.all.map((_, index) => gate(testbed, index + 1, "replies", heldNodes));
+  const gates = workers.all.map((_, index) => trafficGate(testbed, index + 1, "replies", heldNodes));
   const closedNs = await Promise.all(gates.map((each) => each.close()));
   const watching = Promise.all(gates.map((each, index) => aimAtWorker(index + 1, each, closedNs[index] ?? 0)));
-  // When all jobs are done and no more can be added, nothing is left to hit.
+  // Stop waiting for a job to hit once all jobs are done and no more can be added.
   const isUsedUp = () =>
     load.calls > 0 &&
     !load.canAdd() &&
     load.pending() === 0 &&
     plan.effects !== undefined &&
-    !testbed.ledger().some(isUndone) &&
+    !testbed.ledger().some(lacksEffect) &&
     isQuiet(testbed, 0, profile.paceMs);
   until(ending, isUsedUp, Number.POSITIVE_INFINITY).then(
     () => noMore.abort(),

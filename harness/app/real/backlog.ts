@@ -1,40 +1,37 @@
-// A deploy can drop the rest of a claimed batch only if several jobs waited. Jobs that come one by one rarely do.
+// Queues several jobs before a SIGTERM, to catch workers that claim a batch and drop the rest of it at shutdown.
 import { listWorkers } from "../../program/plan.ts";
 import type { Profile } from "../infer/profile.ts";
-import { gate } from "./aim.ts";
+import { trafficGate } from "./aim.ts";
 import { type ProfiledTestbed, until } from "./testbed.ts";
 
 const MAX_JOBS = 4;
-/** One worker must finish the backlog in this time, which is far below the grace period. */
-const WORK_MS = 5_000;
-const HOLD_MS = 2_000;
+/** The backlog is sized so that one worker can finish it in this time, which is far below the shutdown grace period. */
+const MAX_BACKLOG_DURATION_MS = 5_000;
+const MAX_WORKER_PAUSE_MS = 2_000;
 
-/**
- *  A queue in Redis gets no backlog, because some of its clients give
- * a request up after a second, and a held pop would then lose its job.
- */
-export function sizeBacklog({
+/** Chooses how many jobs to queue. Redis queues get no backlog, because some clients time out after a second, and a paused pop would then lose its job. */
+export function chooseBacklogSize({
   claims,
   jobMs,
 }: Pick<Profile, "claims" | "jobMs">): { jobs: number; holdMs: number } | undefined {
   if (!claims?.isQueue) return undefined;
 
-  const jobs = Math.min(MAX_JOBS, Math.floor(WORK_MS / jobMs));
-  return jobs > 1 ? { jobs, holdMs: HOLD_MS } : undefined;
+  const jobs = Math.min(MAX_JOBS, Math.floor(MAX_BACKLOG_DURATION_MS / jobMs));
+  return jobs > 1 ? { jobs, holdMs: MAX_WORKER_PAUSE_MS } : undefined;
 }
 
-/** Holds the statements of the workers back until a few jobs are added and `aim` has resolved. */
+/** Pauses the workers' SQL statements until a few jobs are queued and `aim` has armed the faults. */
 export async function withBacklog<Aimed>(
   testbed: ProfiledTestbed,
   aim: (hasBacklog: boolean) => Promise<Aimed>,
 ): Promise<Aimed> {
   const { plan, load, signal } = testbed;
   const { postgres } = testbed.servers;
-  const size = sizeBacklog(testbed.profile);
-  // If jobs are submitted through the workers, holding the workers would block the submission.
+  const size = chooseBacklogSize(testbed.profile);
+  // A backlog needs a producer that bypasses the workers, because pausing them would otherwise block the submission.
   const addsSingleJobs = "command" in plan.work && "perSecond" in plan.work && !load.isClient();
   if (!size || !postgres || !addsSingleJobs) return await aim(false);
-  const gates = listWorkers(plan).map((worker) => gate(testbed, worker, "requests", [postgres.node]));
+  const gates = listWorkers(plan).map((worker) => trafficGate(testbed, worker, "requests", [postgres.node]));
   try {
     await Promise.all(gates.map((each) => each.close()));
     await load.add(size.jobs, { isBurst: true });

@@ -5,47 +5,46 @@ import { listRoles, servesHttp } from "../../program/plan.ts";
 import { listAnswers } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { capital } from "../../results/causes.ts";
-import { isRepeated, isUndone } from "../judge/guarantee.ts";
-import { who } from "../record/evidence.ts";
-import { refuseOtherTimetable } from "../trial/other-timetable.ts";
-import { holdsJobLock, isQuiet, readOpenWork, sum } from "../trial/progress.ts";
-import { describeOtherRedis, hasConnected } from "./start.ts";
-import { type RealTestbed, type Step, until } from "./testbed.ts";
+import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
+import { nameActor } from "../record/evidence.ts";
+import { verifyCronSchedule } from "../trial/other-timetable.ts";
+import { holdsJobLock, isQuiet, readQueueSizes, sum } from "../trial/progress.ts";
+import { hasConnected, wrongRedisError } from "./start.ts";
+import { type RealTestbed, type RoundSpec, until } from "./testbed.ts";
 import { playBaselineTicks } from "./tick-baseline.ts";
 
 /** If nothing happens for this time, in ms, the round ends, even if work is left. */
 const NO_PROGRESS_TIMEOUT_MS = 15_000;
-/** How long a job may take, if a worker has its lock or it is known to be missing, in ms. */
-const LONG_JOB_MS = 50_000;
+/** The timeout for a job that is known to be unfinished, because a worker holds its lock or its effect is missing. */
+const JOB_TIMEOUT_MS = 50_000;
 /** How long the first job may take on an idle machine, in ms. */
-const FIRST_WORK_MS = 30_000;
+const FIRST_JOB_TIMEOUT_MS = 30_000;
 /** The length of the baseline for a program that finds its own work. */
-const SELF_DRIVEN_BASELINE_MS = 8_000;
-/** How long a job may be in progress from the producer, in ms: to workers that wait in Redis, and to others, which may poll a database. */
+const BASELINE_DURATION_MS = 8_000;
+/** How long a submitted job may take to reach a worker: one that waits in Redis, or one that may be polling a database. */
 const DELIVERY_MS = { redis: 1_000, other: 10_000 };
 
-/** This many whole ticks show whether the program follows `--due`. */
+/** The baseline observes this many complete ticks, to check that the program follows the schedule in `--due`. */
 const MIN_TICKS = 3;
 
 /** The round without faults. It shows that the program can be tested, and how it works. */
-export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
+export const baselineRound = (jobs: number, isFollowed: boolean): RoundSpec => ({
   name: "calm",
-  lastsMs: SELF_DRIVEN_BASELINE_MS,
+  lastsMs: BASELINE_DURATION_MS,
   async play(testbed) {
     const { plan, load, servers } = testbed;
     // Add one job first, so that a misconfigured producer sends only one job to the wrong Redis.
-    if ("command" in plan.work) await firstJobArrives(testbed, plan.work.command);
+    if ("command" in plan.work) await verifyFirstJobArrives(testbed, plan.work.command);
     if (plan.work.from !== "command") await load.add(jobs - load.calls);
     if (testbed.movedTicks) await playBaselineTicks(testbed, testbed.movedTicks);
-    else if (await untilDone(testbed)) await servers.stored.noteAllDone();
+    else if (await waitForAllJobs(testbed)) await servers.stored.noteAllDone();
     if (testbed.ticker && !testbed.movedTicks) {
       await until(testbed.signal, () => testbed.ledger().length > MIN_TICKS, Number.POSITIVE_INFINITY);
       await testbed.catchUp();
-      refuseOtherTimetable(plan, testbed.ticker, testbed.recorder.events);
+      verifyCronSchedule(plan, testbed.ticker, testbed.recorder.events);
     }
-    // A cron job that ran once without our servers must keep its lock elsewhere, out of reach of the faults.
-    if (testbed.ticker && !hasConnected(testbed) && !testbed.ledger().some(isRepeated))
-      throw describeOtherRedis(testbed);
+    // Reject a cron job that avoided duplicates without connecting to the run's servers. Its lock must be elsewhere, where faults cannot reach it.
+    if (testbed.ticker && !hasConnected(testbed) && !testbed.ledger().some(isRepeated)) throw wrongRedisError(testbed);
     return { isHealthy: true };
   },
   /** Runs `--start` again, to learn whether it can add new jobs for the recovery probes. */
@@ -54,19 +53,19 @@ export const baselineStep = (jobs: number, isFollowed: boolean): Step => ({
     if (plan.work.from !== "command" || !isFollowed || !plan.effects || activity.done.size === 0) return;
     testbed.recorder.mark("again", {});
     await load.add(0, { mayFail: true });
-    await until(signal, () => load.pending() === 0, LONG_JOB_MS);
+    await until(signal, () => load.pending() === 0, JOB_TIMEOUT_MS);
     const addedNs = journal.now();
     await until(
       signal,
       () => activity.workedNs() > addedNs,
       load.isClient() ? 0 : DELIVERY_MS.redis * testbed.clock.slowdown(),
     );
-    await untilDone(testbed);
+    await waitForAllJobs(testbed);
   },
 });
 
 /** @throws UsageError if neither Redis nor a worker gets anything from the producer */
-async function firstJobArrives(testbed: RealTestbed, command: string): Promise<void> {
+async function verifyFirstJobArrives(testbed: RealTestbed, command: string): Promise<void> {
   const { plan, load, observation, signal } = testbed;
   await load.add(1);
   const hasArrived = async () => {
@@ -83,9 +82,9 @@ async function firstJobArrives(testbed: RealTestbed, command: string): Promise<v
   );
 }
 
-/** Resolves with false if Redis has refused the commands of the program, as a cluster does. */
-async function untilDone(testbed: RealTestbed): Promise<boolean> {
-  const firstWorkMs = Math.max(FIRST_WORK_MS * testbed.clock.slowdown(), testbed.plan.startWithinMs ?? 0);
+/** Waits until the baseline's jobs are done. Resolves with false if Redis Cluster rejected the program's commands with CROSSSLOT. */
+async function waitForAllJobs(testbed: RealTestbed): Promise<boolean> {
+  const firstWorkMs = Math.max(FIRST_JOB_TIMEOUT_MS * testbed.clock.slowdown(), testbed.plan.startWithinMs ?? 0);
   const { plan, servers, activity, load, journal, observation, signal } = testbed;
   const startedNs = journal.now();
   let [movedNs, leastDepth, lastWorkedNs, longestGapMs] = [startedNs, Number.POSITIVE_INFINITY, 0, 0];
@@ -93,7 +92,7 @@ async function untilDone(testbed: RealTestbed): Promise<boolean> {
   await until(
     signal,
     async () => {
-      const depth = sum((await readOpenWork(testbed, false)).values());
+      const depth = sum((await readQueueSizes(testbed, false)).values());
       const [nowNs, workedNs] = [journal.now(), activity.workedNs()];
       const msSince = (ns: number) => (nowNs - ns) / 1e6;
       if (depth < leastDepth || load.pending() > 0) [movedNs, leastDepth] = [nowNs, depth];
@@ -101,26 +100,26 @@ async function untilDone(testbed: RealTestbed): Promise<boolean> {
       lastWorkedNs = workedNs;
       const idleMs = msSince(Math.max(movedNs, plan.effects || plan.http || depth === 0 ? workedNs : 0));
       if (workedNs === 0 || (plan.effects && activity.done.size === 0)) {
-        if (isRefused()) return msSince(startedNs) > SELF_DRIVEN_BASELINE_MS / 2;
+        if (isRefused()) return msSince(startedNs) > BASELINE_DURATION_MS / 2;
         // All requests have finished, and none succeeded.
         const isAnswered = workedNs === 0 && plan.work.from === "requests" && load.pending() === 0;
         if (isAnswered || (msSince(startedNs) > firstWorkMs && !holdsJobLock(testbed)))
           throw explainNoWork(testbed, depth);
         return false;
       }
-      const untaken = await observation.sharedKeys?.describeUntaken(() => readOpenWork(testbed, false));
+      const untaken = await observation.sharedKeys?.describeUntaken(() => readQueueSizes(testbed, false));
       if (untaken && msSince(startedNs) > firstWorkMs) throw new UsageError(untaken, { code: "NO_EFFECTS" });
       if (untaken) return false;
-      if (plan.work.from === "program") return msSince(startedNs) > SELF_DRIVEN_BASELINE_MS;
+      if (plan.work.from === "program") return msSince(startedNs) > BASELINE_DURATION_MS;
       if (load.pending() > 0) return false;
-      const missing = plan.effects && "jobs" in plan.work ? testbed.ledger().filter(isUndone).length : undefined;
+      const missing = plan.effects && "jobs" in plan.work ? testbed.ledger().filter(lacksEffect).length : undefined;
       const isDrained = missing === undefined ? depth === 0 && (servers.node.owned || load.isClient()) : missing === 0;
       // Without locks, a running job is invisible in Redis, so look for dequeued jobs without an effect.
       const isInProgress =
         missing === undefined && depth === 0 && idleMs > 2 * longestGapMs && observation.undone().length > 0;
       if (isDrained && !isInProgress && isQuiet(testbed, movedNs, longestGapMs)) return true;
       const mayBeLong = holdsJobLock(testbed) || isInProgress || (missing ?? 0) > 0;
-      return idleMs > (mayBeLong ? LONG_JOB_MS : NO_PROGRESS_TIMEOUT_MS);
+      return idleMs > (mayBeLong ? JOB_TIMEOUT_MS : NO_PROGRESS_TIMEOUT_MS);
     },
     Number.POSITIVE_INFINITY,
     250,
@@ -138,7 +137,7 @@ function explainNoWork({ plan, servers, workers, observation, recorder }: RealTe
   const away = servers.connected.has(0)
     ? []
     : listRoles(plan).filter((role) => !role.workers.some((one) => servers.connected.has(one)));
-  const names = away.flatMap(({ name, workers }) => workers.map((worker) => who({ worker, role: name })));
+  const names = away.flatMap(({ name, workers }) => workers.map((worker) => nameActor({ worker, role: name })));
   const absent =
     names.length > 0
       ? ` ${capital(names.join(" and "))} ${names.length === 1 ? "has" : "have"} not connected to Redis. If a start takes longer: --start-within.`
@@ -153,11 +152,11 @@ function explainNoWork({ plan, servers, workers, observation, recorder }: RealTe
   }
   const withoutLines = effects?.in === "output" && failed.length === 0 ? heldBack : "";
   const output = lines.length > 0 ? quotedLines(lines) : withoutLines;
-  const message = `${whatIsMissing(plan)}${plan.roles ? absent : ""}${findHint()}${output}${quotedAnswers(failed)}`;
+  const message = `${describeMissingEffects(plan)}${plan.roles ? absent : ""}${findHint()}${output}${quotedAnswers(failed)}`;
   return new UsageError(message, { code: "NO_EFFECTS" });
 }
 
-function whatIsMissing({ effects, http }: RealTestbed["plan"]): string {
+function describeMissingEffects({ effects, http }: RealTestbed["plan"]): string {
   switch (effects?.in) {
     case undefined:
       return http

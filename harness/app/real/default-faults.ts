@@ -9,16 +9,16 @@ import type { MovedClock } from "../../program/moved-clock.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../../program/plan.ts";
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
-import { lookUpFault } from "../default-faults.ts";
-import { type EarlyWrite, nameWrite } from "../infer/early-writes.ts";
+import { getFaultTraits } from "../default-faults.ts";
+import { nameWrite, type PreEffectWrite } from "../infer/early-writes.ts";
 import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
-import { findsOwnWork } from "../trial/testbed.ts";
-import type { Aim } from "./aim.ts";
-import { announcesAddresses } from "./servers.ts";
+import { createsOwnJobs } from "../trial/testbed.ts";
+import type { TargetedFault } from "./aim.ts";
+import { isSentinelOrCluster } from "./servers.ts";
 import type { PlannedTrial } from "./steps.ts";
 import { PAST_CLIENT_TIMEOUT_MS, RECEIVER_HANG } from "./testbed.ts";
-import { listLeftOutOfTicks, listTickTrials } from "./tick-trials.ts";
+import { listSkippedCronFaults, listTickTrials } from "./tick-trials.ts";
 
 interface TrialContext {
   plan: AppPlan;
@@ -26,7 +26,7 @@ interface TrialContext {
   topology: TopologyName;
   hasPostgres: boolean;
   skipped: readonly string[];
-  /** Empty: all. */
+  /** The faults selected with `--only-faults`. If empty, all default faults run. */
   only: readonly string[];
   hasTestedKills: boolean;
   temporaryFolder: string;
@@ -34,36 +34,36 @@ interface TrialContext {
   environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** Google documents that a failover of Memorystore takes this long on average, if a repair is its cause. */
+/** The duration of a simulated outage. Google documents this as the average for a Memorystore failover that is caused by a repair. */
 const OUTAGE_MS = 30_000;
-/** The PostgreSQL restart is short, because `refuse` already tests a long outage. */
+/** The PostgreSQL restart is short, because the `refuse` fault already tests a long outage. */
 const POSTGRES_RESTART_MS = 5_000;
 const CLOCK_OFFSET_MS = 2_000;
 
-/** How many of a job's last writes get a kill, by effect source. Sources that report effects late need more. */
-const LAST_WRITES = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
+/** After how many of a job's last writes a worker is killed, by where effects are observed. Sources that report effects late need more. */
+const KILL_POINTS_BY_EFFECT_SOURCE = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
 /** The maximum number of kills for a write that a job repeats with different values. */
-const MAX_STAGES = 5;
+const MAX_KILLS_PER_WRITE = 5;
 
-const time = (ms: number) => formatDurationMs(Math.ceil(ms));
+const formatMs = (ms: number) => formatDurationMs(Math.ceil(ms));
 
 /**
- * The trials of each round, and what is left out.
+ * Plans the trials of each round, and lists the faults that are skipped.
  * @throws UsageError if a fault of `--only-faults` does not apply
  */
 export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial[][]; leftOut: string[] } {
   const { plan, profile, skipped, only } = context;
   const roles = listRoles(plan);
-  const clocks = profile.ticks ? [] : roles.map((role) => withWrongClock(role, context));
+  const clocks = profile.ticks ? [] : roles.map((role) => clockSkewTrial(role, context));
   const trials = profile.ticks
     ? listTickTrials(plan, profile, context.hasPostgres)
     : [
-        ...faultsOfConnections(context),
+        ...listConnectionTrials(context),
         ...clocks.filter((clock) => typeof clock === "object"),
-        ...roles.flatMap((role) => faultsOfWorkers(role, context)),
-        ...faultsOfServers(context),
+        ...roles.flatMap((role) => listWorkerTrials(role, context)),
+        ...listServerTrials(context),
       ];
-  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && lookUpFault(fault).isRedisOnly));
+  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && getFaultTraits(fault).isRedisOnly));
   const isWanted = (fault: string) =>
     !(fault === "worker-kill" && context.hasTestedKills) &&
     (only.length === 0 || only.includes(fault)) &&
@@ -71,7 +71,7 @@ export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial
     !skipped.includes(fault.split("(")[0]!);
   const wanted = all
     .filter(({ fault }) => isWanted(fault))
-    .map((trial) => (only.length === 0 && lookUpFault(trial.fault).isRare ? { ...trial, tolerated: true } : trial));
+    .map((trial) => (only.length === 0 && getFaultTraits(trial.fault).isRare ? { ...trial, tolerated: true } : trial));
   const unfit = only.find((fault) => !all.some((trial) => trial.fault === fault));
   if (unfit !== undefined) {
     const others = [...new Set(all.map(({ fault }) => fault))].join(", ");
@@ -81,8 +81,8 @@ export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial
   return {
     rounds: profile.ticks ? wanted.map((trial) => [trial]) : groupIntoRounds(wanted, context),
     leftOut: [
-      ...(profile.ticks ? listLeftOutOfTicks(profile) : []),
-      ...(!profile.ticks && isWanted("worker-kill") ? listLeftOutKills(plan, profile) : []),
+      ...(profile.ticks ? listSkippedCronFaults(profile) : []),
+      ...(!profile.ticks && isWanted("worker-kill") ? listSkippedKills(plan, profile) : []),
       ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
       ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
       ...(profile.usesOnlyPostgres ? ["the faults of Redis (no worker connected to the Redis of this run)"] : []),
@@ -91,13 +91,13 @@ export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial
   };
 }
 
-/** Whether the fault of this trial takes a job from its worker. The job then comes again only after the program's timeouts. */
-const takesJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
+/** Whether the trial's fault interrupts a running job, which is then redelivered only after the program's timeouts. */
+const interruptsJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
 
 /** Each trial has its own round. But if the program's timeouts are long, the trials that wait for them do so in parallel, in one round. */
 function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext): PlannedTrial[][] {
   const { profile, topology } = context;
-  // Sentinels answer a pause with a failover, whose lost writes would excuse the failure of the other faults.
+  // A Redis pause can share a round with other faults, except under Sentinel. There it causes a failover, whose lost writes would mask their failures.
   const endsLeases = ({ fault }: PlannedTrial) => fault === "redis-pause" && topology !== "sentinel";
   const canSkipWaits =
     context.clock &&
@@ -105,23 +105,23 @@ function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext)
     context.plan.check === undefined &&
     !profile.reusesNames &&
     profile.canRepeat &&
-    !findsOwnWork(context);
-  const isWaitLong = !canSkipWaits && profile.timeoutsMs > PAST_CLIENT_TIMEOUT_MS && trials.some(takesJob);
-  const together = isWaitLong ? trials.filter((trial) => takesJob(trial) || endsLeases(trial)) : [];
+    !createsOwnJobs(context);
+  const isWaitLong = !canSkipWaits && profile.timeoutsMs > PAST_CLIENT_TIMEOUT_MS && trials.some(interruptsJob);
+  const together = isWaitLong ? trials.filter((trial) => interruptsJob(trial) || endsLeases(trial)) : [];
   return trials.flatMap((trial) => {
     if (together.includes(trial)) return trial === together[0] ? [together] : [];
-    return [[endsLeases(trial) ? aimAtLease(trial, context) : trial]];
+    return [[endsLeases(trial) ? triggerWhileLockHeld(trial, context) : trial]];
   });
 }
 
 /** Times a Redis pause to start while a worker holds a job's lock, which random timing would often miss. */
-function aimAtLease(trial: PlannedTrial, { plan, profile }: TrialContext): PlannedTrial {
+function triggerWhileLockHeld(trial: PlannedTrial, { plan, profile }: TrialContext): PlannedTrial {
   const { text, ...rest } = trial;
   if (text === undefined || !profile.jobLocks.some(({ isLeaderLock }) => !isLeaderLock)) return trial;
   return { ...rest, aimed: true, aims: [{ at: "take", workers: listWorkers(plan), fault: () => text }] };
 }
 
-/** The parameter that aims a fault at the connections of all workers, and spares those of the user's commands. */
+/** Builds the `target=` fault parameter that selects all workers' connections, but not those of the producer or `--check`. */
 const targetWorkers = (plan: AppPlan): string =>
   `target=${listWorkers(plan)
     .map((worker) => `client:${worker}`)
@@ -134,15 +134,15 @@ const makeTrial = (fault: string, parameters: string, lastsMs: number, timing: P
   text: `${fault.split("(")[0]}(${parameters})`,
 });
 
-/** Connection faults start between jobs, so that their trials need not wait for a lease to expire. */
-function faultsOfConnections({ plan, profile, topology }: TrialContext): PlannedTrial[] {
+/** Lists the trials with connection faults. Connection faults start between jobs, so that their trials need not wait for a lease to expire. */
+function listConnectionTrials({ plan, profile, topology }: TrialContext): PlannedTrial[] {
   const target = targetWorkers(plan);
   const { lateWrite, isProducerProxied } = profile;
   const write = lateWrite && `command=${quoteIfNeeded(lateWrite.command)}, key=${quoteIfNeeded(lateWrite.key)}`;
-  // Target the whole server if possible, because only that closes its port.
+  // Refuse connections for the whole server if possible, because only that closes its port. Otherwise target just the workers.
   const ofWorkers = isProducerProxied || topology !== "single" ? `, ${target}` : "";
   return [
-    makeTrial("refuse", `for=${time(OUTAGE_MS)}${ofWorkers}`, OUTAGE_MS),
+    makeTrial("refuse", `for=${formatMs(OUTAGE_MS)}${ofWorkers}`, OUTAGE_MS),
     makeTrial("reset-handshake", `for=2s, ${target}`, 2_000),
     // Keep running after the restart: a script that only a timer uses fails with NOSCRIPT long after the probe.
     topology !== "external" && {
@@ -155,48 +155,52 @@ function faultsOfConnections({ plan, profile, topology }: TrialContext): Planned
   ].filter((trial) => trial !== false);
 }
 
-function faultsOfServers({ plan, profile, topology, hasPostgres }: TrialContext): PlannedTrial[] {
+function listServerTrials({ plan, profile, topology, hasPostgres }: TrialContext): PlannedTrial[] {
   const target = targetWorkers(plan);
   const awayMs = (profile.leaseMs ?? PAST_CLIENT_TIMEOUT_MS - 1_000) + 1_000;
   const away =
     topology === "sentinel"
       ? makeTrial("redis-pause", "for=1h, target=node:1", PAST_CLIENT_TIMEOUT_MS, "until replaced")
-      : makeTrial("redis-pause", `for=${time(awayMs)}`, awayMs, "amid");
+      : makeTrial("redis-pause", `for=${formatMs(awayMs)}`, awayMs, "amid");
   const isPausable = topology !== "external" && topology !== "cluster";
-  const isManaged = !announcesAddresses(topology);
+  const isManaged = !isSentinelOrCluster(topology);
   return [
-    hasPostgres && makeTrial("postgres-restart", `for=${time(POSTGRES_RESTART_MS)}`, POSTGRES_RESTART_MS, "amid"),
-    isPausable ? away : { ...away, text: `partition(for=${time(awayMs)}, ${target})` },
+    hasPostgres && makeTrial("postgres-restart", `for=${formatMs(POSTGRES_RESTART_MS)}`, POSTGRES_RESTART_MS, "amid"),
+    isPausable ? away : { ...away, text: `partition(for=${formatMs(awayMs)}, ${target})` },
     isManaged && makeTrial("managed-failover(old=closed)", `old=closed, ${target}`, 0, "idle"),
     isManaged && makeTrial("managed-failover", target, OUTAGE_MS, "idle"),
     topology === "cluster" && makeTrial("redis-reshard", "slots=16", 2_000, "amid"),
     !isManaged && { ...makeTrial("redis-failover", "for=5s", 5_000, "amid"), losesWrites: true },
-    // Clients may wait for a while until they connect again, and jobs until their lease has ended.
+    // This trial lasts longer, because clients may wait before they reconnect, and jobs wait for their leases to expire.
     topology !== "external" && makeTrial("redis-kill", "for=500ms, target=node:1", 6_000 + awayMs, "amid"),
   ].filter((trial) => trial !== false);
 }
 
 /** Chooses the writes after which to kill a worker, separately for Redis and PostgreSQL. */
-function chooseWrites(plan: AppPlan, { earlyWrites, claims }: Profile): EarlyWrite[] {
+function chooseKillPoints(plan: AppPlan, { earlyWrites, claims }: Profile): PreEffectWrite[] {
   return [...groupBy(earlyWrites, ({ kind }) => `${claims?.kinds.has(kind)}`).values()].flatMap((writes) =>
     [...groupBy(writes.toReversed(), ({ kind }) => kind).values()]
-      .slice(0, LAST_WRITES[plan.effects?.in ?? "requests"])
-      .flatMap((stages) => stages.slice(0, MAX_STAGES))
+      .slice(0, KILL_POINTS_BY_EFFECT_SOURCE[plan.effects?.in ?? "requests"])
+      .flatMap((stages) => stages.slice(0, MAX_KILLS_PER_WRITE))
       .reverse(),
   );
 }
 
-function listLeftOutKills(plan: AppPlan, profile: Profile): string[] {
-  const chosen = chooseWrites(plan, profile);
+function listSkippedKills(plan: AppPlan, profile: Profile): string[] {
+  const chosen = chooseKillPoints(plan, profile);
   const names = profile.earlyWrites.filter((write) => !chosen.includes(write)).map(nameWrite);
   return names.length > 0 ? [`a kill after ${names.join(", ")} (only the last writes of a job get one)`] : [];
 }
 
-function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: TrialContext): PlannedTrial[] {
+function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: TrialContext): PlannedTrial[] {
   const { timeoutsMs, paceMs, leaseMs, lateWrite, consumerWorkers } = profile;
   // A role that takes no jobs from Redis, such as an API or a scheduler, is hit at any of its commands.
   const takesJobs = role === undefined || workers.some((worker) => consumerWorkers.includes(worker));
-  const aimed = (fault: string, parameters: string, ...moments: Pick<Aim, "at" | "lock" | "endsWhenTakenOver">[]) => ({
+  const aimed = (
+    fault: string,
+    parameters: string,
+    ...moments: Pick<TargetedFault, "at" | "lock" | "endsWhenTakenOver">[]
+  ) => ({
     fault,
     role,
     aimed: true,
@@ -212,15 +216,15 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Trial
     "worker-kill",
     "target=worker",
     { at: "effect" },
-    ...chooseWrites(plan, profile).map((at) => ({ at })),
-    // For a job lock, the kill at acquire already falls between SETNX and EXPIRE.
+    ...chooseKillPoints(plan, profile).map((at) => ({ at })),
+    // Kill a worker between writing a key and setting its TTL, unless it uses job locks: the kill at acquire already covers that gap.
     ...(profile.withoutTtl.size > 0 && locks.length === 0 ? [{ at: "before the TTL" } as const] : []),
     ...(locks.length > 1 ? locks.map(({ name }) => ({ at: "take" as const, lock: name })) : [{ at: "take" as const }]),
   );
-  // The pause's upper bound. It allows for kills in the same round, each of which can block a shared key for one lease.
+  // The longest time for which a worker is paused. It allows for kills in the same round, each of which can block a shared key for one lease.
   const pauseMs =
     PAST_CLIENT_TIMEOUT_MS + (takesJobs ? timeoutsMs + 2 * paceMs + (lateWrite ? 2 * (leaseMs ?? 0) : 0) : 0);
-  const stop = `grace=${time(STOP_GRACE_MS)}, target=worker`;
+  const stop = `grace=${formatMs(STOP_GRACE_MS)}, target=worker`;
   // Subscribers and directly addressed servers cannot be drained before SIGTERM, so they are stopped between jobs.
   const getsWorkUnasked = (servesHttp(plan) && !plan.http && profile.jobLocks.length === 0) || !profile.usesKeys;
   return [
@@ -231,37 +235,38 @@ function faultsOfWorkers({ name: role, workers }: Role, { plan, profile }: Trial
       graceful: true,
     },
     workers.length > 1 &&
-      aimed("worker-stop", `for=${time(pauseMs)}, target=worker`, { at: "last read", endsWhenTakenOver: true }),
+      aimed("worker-stop", `for=${formatMs(pauseMs)}, target=worker`, { at: "last read", endsWhenTakenOver: true }),
     kills,
     aimed("reset", "for=1ms, target=client", { at: "take" }),
-    aimed("partition", `direction=replies, for=${time(PAST_CLIENT_TIMEOUT_MS)}, target=client`, { at: "take" }),
+    aimed("partition", `direction=replies, for=${formatMs(PAST_CLIENT_TIMEOUT_MS)}, target=client`, { at: "take" }),
   ].filter((trial) => trial !== false);
 }
 
-/** Says where the length of the faults comes from. */
+/** Describes the program's lock TTL and the resulting recovery deadline, for the user. */
 export function describeTimeouts(plan: Pick<AppPlan, "recoverWithinMs">, profile: Profile): string {
   const { jobLocks, leaseMs, timeoutsMs, paceMs } = profile;
   const lock = jobLocks.find((one) => one.leaseMs === leaseMs && leaseMs !== null);
-  const lease = lock ? `The lock ${lock.name} expires after ${time(leaseMs ?? 0)}. ` : "";
-  const waits = timeoutsMs > (leaseMs ?? 0) ? `Redelivering a dead worker's job may take ${time(timeoutsMs)}. ` : "";
+  const lease = lock ? `The lock ${lock.name} expires after ${formatMs(leaseMs ?? 0)}. ` : "";
+  const waits =
+    timeoutsMs > (leaseMs ?? 0) ? `Redelivering a dead worker's job may take ${formatMs(timeoutsMs)}. ` : "";
   const [soonMs, lateMs] = [recoveryBoundMs(plan, { timeoutsMs: 0, paceMs }), recoveryBoundMs(plan, profile)];
-  const late = lateMs > soonMs ? `, or within ${time(lateMs)} if the fault has left a job waiting` : "";
-  return `${lease}${waits}Work must resume within ${time(soonMs)} after a fault${late} (--recover-within).`;
+  const late = lateMs > soonMs ? `, or within ${formatMs(lateMs)} if the fault has left a job waiting` : "";
+  return `${lease}${waits}Work must resume within ${formatMs(soonMs)} after a fault${late} (--recover-within).`;
 }
 
 /** The trial in which the wall clock of one process is ahead from its start, or the reason why there is none. */
-function withWrongClock({ name: role, command, workers: [first] }: Role, context: TrialContext): PlannedTrial | string {
+function clockSkewTrial({ name: role, command, workers: [first] }: Role, context: TrialContext): PlannedTrial | string {
   const { plan, temporaryFolder, environment } = context;
   if (plan.workers === 1) return "it needs two workers";
   const timetable = findTimetable(plan);
   const offsetMs = timetable ? chooseSkewMs(Math.min(...listGapsMs(timetable, Date.now()))) : CLOCK_OFFSET_MS;
   const trial = {
-    ...makeTrial("worker-clock", `offset=${time(offsetMs)}, for=4s, target=worker:${first}`, 4_000),
+    ...makeTrial("worker-clock", `offset=${formatMs(offsetMs)}, for=4s, target=worker:${first}`, 4_000),
     role,
   };
   if (/^(node|npm|npx|pnpm|yarn|tsx|ts-node)$/.test(basename(command[0]?.split(" ")[0] ?? ""))) {
     const file = join(temporaryFolder, "wrong-clock.cjs");
-    writeFileSync(file, writeWrongDate(offsetMs));
+    writeFileSync(file, makeClockSkewScript(offsetMs));
     const options = plan.env.NODE_OPTIONS ?? environment.NODE_OPTIONS ?? "";
     const variables = { NODE_OPTIONS: `${options} --require ${JSON.stringify(file)}` };
     return { ...trial, environmentOf: (worker) => (worker === first ? variables : {}) };
@@ -270,7 +275,7 @@ function withWrongClock({ name: role, command, workers: [first] }: Role, context
   return { ...trial, clockBehindS: (worker) => (worker === first ? -offsetMs / 1000 : 0) };
 }
 
-const writeWrongDate = (offsetMs: number): string => `const trueNow = Date.now;
+const makeClockSkewScript = (offsetMs: number): string => `const trueNow = Date.now;
 const now = () => trueNow() + ${offsetMs};
 Date.now = now;
 globalThis.Date = new Proxy(Date, {

@@ -7,44 +7,44 @@ import type { AppResult } from "../../results/app-schema.ts";
 import type { FindingKey } from "../../verdict/finding-key.ts";
 import { createProfiler, type Profile } from "../infer/profile.ts";
 import { scriptNames } from "../infer/script-names.ts";
-import { baselineStep } from "./baseline.ts";
+import { baselineRound } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
-import { type Footprint, watchFootprint } from "./footprint.ts";
-import { describeLongRun, FAILED_RUN_MS, forecastMs, orderRounds } from "./forecast.ts";
+import { monitorResourceUsage, type ResourceUsage } from "./footprint.ts";
+import { describeLongRun, FAILED_RUN_TIME_LIMIT_MS, forecastMs, orderRounds } from "./forecast.ts";
 import { judgeRound } from "./judge-round.ts";
-import { countLanes, type LaneCount } from "./lane-count.ts";
-import { type Lane, type LaneOptions, Lanes } from "./lanes.ts";
-import { ProducerTurns } from "./producer-turns.ts";
+import { chooseParallelism, type Parallelism } from "./lane-count.ts";
+import { type ServerSet, type ServerSetOptions, ServerSetPool } from "./lanes.ts";
+import { ProducerThrottle } from "./producer-turns.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
-import { describeDisturbance, RoundQueue } from "./round-queue.ts";
-import { USUAL_PORT } from "./servers.ts";
-import { trialStep, userFaultsStep } from "./steps.ts";
-import type { Step } from "./testbed.ts";
+import { describeInterference, RoundQueue } from "./round-queue.ts";
+import { DEFAULT_PORT } from "./servers.ts";
+import { makeFaultRound, userFaultsRound } from "./steps.ts";
+import type { RoundSpec } from "./testbed.ts";
 
 export interface ExperimentOptions
-  extends LaneOptions,
+  extends ServerSetOptions,
     Pick<RoundOptions, "folder" | "cwd" | "startedAtMonotonicNs" | "onLine" | "signal"> {
   skipped: readonly string[];
-  /** The only default faults that run. Empty: all. */
+  /** The faults selected with `--only-faults`. If empty, all default faults run. */
   only: readonly string[];
   /** Whether `worker-kill` has been tested step by step, and needs no timed trial. */
   hasTestedKills: boolean;
   /** True if the first new violation ends the run. */
   bail: boolean;
-  /** The numbers of the jobs begin after this one. Default: 0. */
+  /** The highest job id that is already used. New ids start after it. */
   usedIds?: number | undefined;
   /** Known findings, which do not stop the run. */
   known?: readonly FindingKey[] | undefined;
   /** Called after the round without faults. It may abort `signal`. */
   afterBaseline?(): void;
   tell(sentence: string): void;
-  /** Gets the function that tells the progress from now on. */
+  /** Receives a function that reports the run's current progress. */
   onProgress(read: () => ExperimentProgress): void;
 }
 
 export interface ExperimentProgress {
   phases: readonly RoundPhase[];
-  /** About how long the rest of the run takes. Undefined: not known yet. */
+  /** The estimated remaining time, or undefined if it is not known yet. */
   leftMs: number | undefined;
   violations: number;
 }
@@ -58,12 +58,12 @@ type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
 
 interface ProfiledBaseline {
   profile: Profile;
-  footprint: Footprint;
+  footprint: ResourceUsage;
   /** False if the baseline had a known finding or an inconclusive result. */
   wasHealthy: boolean;
 }
 
-/** Plays a round without faults, which shows how the program works, and then rounds with faults. The journals have what happened. */
+/** Plays a round without faults, which shows how the program works, and then rounds with faults. Events are written to each round's journal file. */
 export async function runAppExperiment(options: ExperimentOptions): Promise<Outcome> {
   const { folder } = options;
   const startedMs = performance.now();
@@ -74,7 +74,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
   const common: SharedRoundOptions = {
     ...options,
     nextId: () => ++lastId,
-    producers: new ProducerTurns(),
+    producers: new ProducerThrottle(),
     runSequentially(check) {
       checking = checking.then(check, check);
       return checking;
@@ -84,7 +84,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
       return scripts.get(hash);
     },
   };
-  const lanes = new Lanes(options);
+  const lanes = new ServerSetPool(options);
   try {
     const baseline = await lanes.use((lane) => playBaseline(common, lane));
     if ("leftOut" in baseline) return { faultsReason: null, leftOut: baseline.leftOut };
@@ -97,7 +97,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
 /** Resolves with what the baseline shows of the program, or with the reason why no faults follow. */
 async function playBaseline(
   options: SharedRoundOptions,
-  lane: Lane,
+  lane: ServerSet,
 ): Promise<ProfiledBaseline | { leftOut: string[] }> {
   const { plan, given, signal } = options;
   const hasNoFaults = given?.faults.length === 0;
@@ -108,14 +108,14 @@ async function playBaseline(
   const profiler = createProfiler();
   const onPhase = (phase: RoundPhase) =>
     options.onProgress(() => ({ phases: [phase], leftMs: undefined, violations: 0 }));
-  const step = baselineStep(jobs, !isLastRound);
-  let footprint!: Footprint;
-  const playWithFootprint: Step["play"] = async (testbed) => {
-    const finishFootprint = await watchFootprint({
+  const step = baselineRound(jobs, !isLastRound);
+  let footprint!: ResourceUsage;
+  const playWithFootprint: RoundSpec["play"] = async (testbed) => {
+    const finishFootprint = await monitorResourceUsage({
       listWorkerPids: () => listWorkers(plan).flatMap((worker) => testbed.workers.pidOf(worker) ?? []),
       supervisorPid: lane.supervisor.pid,
       givenPorts: lane.freePorts,
-      fixedPorts: [USUAL_PORT, options.listen ?? USUAL_PORT],
+      fixedPorts: [DEFAULT_PORT, options.listen ?? DEFAULT_PORT],
     });
     return await step.play(testbed).finally(async () => {
       footprint = await finishFootprint();
@@ -144,7 +144,7 @@ async function playBaseline(
 
 async function playFaults(
   options: SharedRoundOptions,
-  lanes: Lanes,
+  lanes: ServerSetPool,
   profiled: ProfiledBaseline,
   startedMs: number,
 ): Promise<Outcome> {
@@ -152,7 +152,7 @@ async function playFaults(
   const { profile } = profiled;
   const timeouts = describeTimeouts(plan, profile);
   tell(profiled.wasHealthy ? `The baseline without faults passed. ${timeouts}` : timeouts);
-  const { steps, leftOut, ...width } = planSteps(options, profiled);
+  const { steps, leftOut, ...width } = planRounds(options, profiled);
   const pace = { lanes: width.lanes, batchMs: profile.batchMs };
   const longRun = describeLongRun(steps, pace);
   for (const sentence of [width.reason, longRun]) if (sentence) tell(sentence);
@@ -162,12 +162,12 @@ async function playFaults(
     bail,
     tell,
     signal,
-    isOverdue: () => longRun !== undefined && performance.now() - startedMs > FAILED_RUN_MS,
+    isOverdue: () => longRun !== undefined && performance.now() - startedMs > FAILED_RUN_TIME_LIMIT_MS,
     discard: (round) => rmSync(journalPath(folder, round, 0, "app"), { force: true }),
     async play({ round, step }, signal, onStarted) {
       const beganMs = performance.now();
       const onPhase = (phase: RoundPhase) => running.set(round, { ...phase, beganMs });
-      const play: Step["play"] = (testbed) => {
+      const play: RoundSpec["play"] = (testbed) => {
         onStarted();
         return step.play(testbed);
       };
@@ -189,22 +189,22 @@ async function playFaults(
     const why = bail ? "--bail" : "the run was long and had failed; --only-faults runs them";
     leftOut.push(`${queue.waiting.map(({ step }) => step.name).join(", ")} (${why})`);
   }
-  const howPlayed = queue.disturbed ? describeDisturbance(queue.disturbed) : width.reason;
+  const howPlayed = queue.disturbed ? describeInterference(queue.disturbed) : width.reason;
   const unconfirmed = queue.unconfirmed.map(
     (name) => `With ${name}, work was missing or late once, but not when the trial ran again alone.`,
   );
   return { faultsReason: [timeouts, howPlayed, ...unconfirmed].filter(Boolean).join(" "), leftOut };
 }
 
-/** The steps with faults in their order, and how many of them may run at once. */
-function planSteps(
+/** Plans the rounds with faults, in order, and how many of them may run in parallel. */
+function planRounds(
   options: ExperimentOptions,
   profiled: ProfiledBaseline,
-): LaneCount & { steps: Step[]; leftOut: string[] } {
+): Parallelism & { steps: RoundSpec[]; leftOut: string[] } {
   const { given } = options;
-  if (given) return { steps: [userFaultsStep(given.faults, given.lastsMs)], leftOut: [], lanes: 1 };
+  if (given) return { steps: [userFaultsRound(given.faults, given.lastsMs)], leftOut: [], lanes: 1 };
   const context = { ...options, ...profiled, hasPostgres: options.gateway !== undefined };
   const { rounds, leftOut } = planDefaultTrials(context);
-  const count = countLanes({ ...context, rounds: rounds.length });
-  return { ...count, leftOut, steps: orderRounds(rounds, count.lanes).map(trialStep) };
+  const count = chooseParallelism({ ...context, rounds: rounds.length });
+  return { ...count, leftOut, steps: orderRounds(rounds, count.lanes).map(makeFaultRound) };
 }

@@ -1,4 +1,4 @@
-// The fault language as a real run has it: with workers that are somebody else's program, and perhaps with a PostgreSQL.
+// Adapts the `--faults` syntax to `harness app`, whose workers are the user's program and may use PostgreSQL.
 import { numbered, type PlannedFault, type TopologyName } from "../../contracts/fault.ts";
 import { impossible } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
@@ -8,7 +8,7 @@ import { keepFittingTargets, namePostgresNode, POSTGRES_RESTART, sparePostgres }
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 
 export interface AppFaultContext extends PlanContext {
-  /** The name of PostgreSQL, which is the node after those of Redis. Undefined if the run has none. */
+  /** PostgreSQL's node name as a fault target. It is numbered after the Redis nodes. Undefined if the run has no PostgreSQL. */
   postgresNode: string | undefined;
 }
 
@@ -34,7 +34,7 @@ export function makeFaultContext(run: {
   };
 }
 
-/** The explicit faults of a plan, each aimed only at the servers that can have it. @throws UsageError */
+/** Expands a fault plan into concrete faults, each targeting only the servers to which it applies. @throws UsageError */
 export function expandAppFaults(plan: FaultPlan, context: AppFaultContext, seed: number): PlannedFault[] {
   const { postgresNode, topology, counts } = context;
   const fitting = keepFittingTargets(plan, postgresNode, (what) => impossible(`--faults: ${what}.`));

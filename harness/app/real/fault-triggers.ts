@@ -7,7 +7,7 @@ interface FaultTriggerOptions {
   currentJobState(worker: number): Promise<JobState>;
 }
 
-/** The events for which the user's faults wait, such as the third job of the second worker. */
+/** Triggers the user's faults at events, such as the second worker's third job. */
 export interface FaultTriggers {
   /** @param onTrigger is called when the event of a fault happens; returns false if the fault no longer waits */
   arm(triggers: readonly (readonly ArmedTrigger[])[], onTrigger: (line: TriggerLine) => boolean): void;
@@ -20,16 +20,14 @@ interface PendingTrigger extends ArmedTrigger {
   isChecking: boolean;
 }
 
-/**
- * A worker should be stopped before the effect of its job. After this many tries, a stop after the effect is accepted.
- */
-const TRIES_FOR_A_JOB = 5;
+/** How often to try to pause a worker before its job's effect. After that, a pause after the effect is accepted. */
+const MAX_TRIES_BEFORE_EFFECT = 5;
 /** After this many tries, a worker is stopped even if it has no job. */
 const MAX_TRIES = 50;
 
 /**
- * The workers of Holdfast stop themselves exactly at the event for which a fault waits. The program of a user is stopped from outside, a little
- * later. Its job may be done by then. In this case the program goes on at once, and the fault waits for the next event.
+ * Creates the fault triggers. The user's program is paused by a signal shortly after the event, so its job may already be done. It is then
+ * resumed immediately, and the fault waits for the next event.
  */
 export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOptions): FaultTriggers {
   let waiting: PendingTrigger[] = [];
@@ -43,13 +41,13 @@ export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOp
       await target.stop();
       const inHand = await currentJobState(moment.worker);
       const tries = moment.seen - moment.nth;
-      if (inHand === "job" || tries >= (inHand === "none" ? MAX_TRIES : TRIES_FOR_A_JOB)) {
+      if (inHand === "job" || tries >= (inHand === "none" ? MAX_TRIES : MAX_TRIES_BEFORE_EFFECT)) {
         waiting = waiting.filter((other) => other !== moment);
-        if (onTrigger(lineOf(moment))) return;
+        if (onTrigger(toTriggerMessage(moment))) return;
       }
       await target.resume();
     } catch {
-      // The process has exited. The trigger stays armed for its replacement.
+      // The process has exited, so the fault waits for the same event in the process that replaces it.
     } finally {
       moment.isChecking = false;
     }
@@ -66,20 +64,20 @@ export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOp
       for (const moment of waiting) {
         if (moment.worker !== worker || moment.event !== event) continue;
         moment.seen += 1;
-        // If the targets of a fault are not workers, the run counts the events itself.
-        if (moment.nth === 0) onTrigger(lineOf(moment));
+        // Pass every event on if `nth` is 0. That marks a fault that does not target workers, whose events the fault driver counts itself.
+        if (moment.nth === 0) onTrigger(toTriggerMessage(moment));
         else if (moment.seen < moment.nth) continue;
         else if (moment.stopHere) void stopAtWork(moment);
         else {
           waiting = waiting.filter((other) => other !== moment);
-          onTrigger(lineOf(moment));
+          onTrigger(toTriggerMessage(moment));
         }
       }
     },
   };
 }
 
-const lineOf = ({ faultId, event, stopHere }: PendingTrigger): TriggerLine => ({
+const toTriggerMessage = ({ faultId, event, stopHere }: PendingTrigger): TriggerLine => ({
   faultId,
   event,
   atNs: 0,

@@ -3,10 +3,10 @@ import { execFile } from "node:child_process";
 import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
 import { sum } from "../trial/progress.ts";
-import { listFamily, readResidentKb } from "./machine.ts";
+import { listProcessTree, readResidentKb } from "./machine.ts";
 
-export interface Footprint {
-  /** What two copies of the program would share, as part of a sentence: `writes to /tmp/jobs.db`. Undefined: nothing was seen. */
+export interface ResourceUsage {
+  /** A file, port or socket that two copies of the program would share, as a phrase such as `writes or locks /tmp/jobs.db`. Undefined if none was seen. */
   shared: string | undefined;
   /** The resident size of the workers and their servers. */
   memoryMb: number;
@@ -14,28 +14,28 @@ export interface Footprint {
   cores: number;
 }
 
-interface FootprintTargets {
-  /** The first process of each worker. */
+interface MonitorOptions {
+  /** Lists the pid of each worker's root process. */
   listWorkerPids(): number[];
   supervisorPid: number;
   givenPorts: readonly number[];
-  /** The ports of the run that are the same forevery copy, such as 6379. */
+  /** Well-known ports, such as 6379, that parallel copies of the program would have to share. */
   fixedPorts: readonly number[];
 }
 
 /** A file or connection that is open for less than this interval may be missed. */
 const POLL_INTERVAL_MS = 50;
-/** Devices, files that no other process can open, and what Python has compiled hold no state of the program. */
+/** Matches files that hold no shared state: devices, /proc, deleted files and Python's bytecode cache. */
 const STATELESS_FILES = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\//;
 
-/** Starts sampling, and resolves with a function that stops it and returns the result. Works only on Linux. */
-export async function watchFootprint(watched: FootprintTargets): Promise<() => Promise<Footprint>> {
-  const listPids = () => watched.listWorkerPids().flatMap(listFamily);
+/** Starts sampling the workers' files, sockets and resource usage, and resolves with a function that stops it and returns the result. Works only on Linux. */
+export async function monitorResourceUsage(watched: MonitorOptions): Promise<() => Promise<ResourceUsage>> {
+  const listPids = () => watched.listWorkerPids().flatMap(listProcessTree);
   const measure = async () => ({
     atMs: performance.now(),
     writtenBytes: sum(
       listPids()
-        .filter((pid) => !hasPrivateFile(pid))
+        .filter((pid) => !hasDeletedFileOpen(pid))
         .map(readWrittenBytes),
     ),
     busyMs: sum(await Promise.all(listPids().map(async (pid) => (await processorTimeMs(pid)) ?? 0))),
@@ -47,7 +47,7 @@ export async function watchFootprint(watched: FootprintTargets): Promise<() => P
   function findShared(): string | undefined {
     const files = listPids().flatMap((pid) => listOpenFiles(pid).map((file) => ({ ...file, pid })));
     const changed = files.find(
-      (file) => file.name.startsWith("/") && !STATELESS_FILES.test(file.name) && mayChange(file),
+      (file) => file.name.startsWith("/") && !STATELESS_FILES.test(file.name) && isWritableOrLocked(file),
     );
     if (changed) return `writes or locks ${changed.name}`;
     const sockets = files
@@ -65,7 +65,7 @@ export async function watchFootprint(watched: FootprintTargets): Promise<() => P
     poll();
     shared ??= await findUnixServer(seenSockets);
     const after = await measure();
-    const started = listFamily(process.pid).filter((pid) => pid !== process.pid && pid !== watched.supervisorPid);
+    const started = listProcessTree(process.pid).filter((pid) => pid !== process.pid && pid !== watched.supervisorPid);
     return {
       shared: shared ?? (after.writtenBytes > before.writtenBytes ? "writes to files" : undefined),
       memoryMb: sum(started.map(readResidentKb)) / 1024,
@@ -74,20 +74,20 @@ export async function watchFootprint(watched: FootprintTargets): Promise<() => P
   };
 }
 
-/** What a process and its ended children have written to a disk. It shows files that were open only for a moment. */
+/** The bytes that a process and its exited children have written to disk. This reveals files that were open too briefly to be sampled. */
 const readWrittenBytes = (pid: number): number =>
   Number(/^write_bytes: (\d+)/m.exec(readProcFile(`${pid}/io`))?.[1] ?? 0);
 
-/** A deleted file, such as the heartbeat of gunicorn, is shared with nobody. Writes to it cannot be told from other writes of its process. */
-const hasPrivateFile = (pid: number): boolean =>
+/** Whether a process has a deleted file open, such as gunicorn's heartbeat. Such a file is not shared, but its writes inflate the process's byte count. */
+const hasDeletedFileOpen = (pid: number): boolean =>
   listOpenFiles(pid).some(({ name }) => /^\/(?!dev\/|memfd:).* \(deleted\)$/.test(name));
 
-/** The last octal digit of the flags is 1 or 2 if a file is open for writing. */
-const mayChange = ({ pid, descriptor }: { pid: number; descriptor: string }): boolean =>
+/** Whether a file descriptor is locked or open for writing, in which case its octal flags end in 1 or 2. */
+const isWritableOrLocked = ({ pid, descriptor }: { pid: number; descriptor: string }): boolean =>
   /^flags:\s*\d*[12]$|^lock:/m.test(readProcFile(`${pid}/fdinfo/${descriptor}`));
 
-function findSharedPort(names: readonly string[], { givenPorts, fixedPorts }: FootprintTargets): string | undefined {
-  const open = listFamily(process.pid).flatMap(listOpenFiles);
+function findSharedPort(names: readonly string[], { givenPorts, fixedPorts }: MonitorOptions): string | undefined {
+  const open = listProcessTree(process.pid).flatMap(listOpenFiles);
   const ofRun = new Set(open.map(({ name }) => name));
   const tcp = [...listTcpSockets("tcp"), ...listTcpSockets("tcp6")];
   const isServed = (port: number) =>
@@ -100,7 +100,7 @@ function findSharedPort(names: readonly string[], { givenPorts, fixedPorts }: Fo
   return undefined;
 }
 
-/** /proc does not show the other end of a Unix socket, so this asks `ss` of iproute2. Without it, no such server is seen. */
+/** Finds a named Unix socket that the workers use. It needs `ss` from iproute2, because /proc does not show a socket's peer. */
 async function findUnixServer(ofWorkers: ReadonlySet<string>): Promise<string | undefined> {
   const table = await new Promise<string>((resolve) => execFile("ss", ["--unix", "--all"], (_, text) => resolve(text)));
   const named = [...table.matchAll(/^u_\S+ +\S+ +\d+ +\d+ +([^*\s].*?) (\d+) +\* (\d+)/gm)];

@@ -1,26 +1,25 @@
 // The order of the rounds of a real run, and how long they will take: for its progress line, and to warn of a long run.
 import { duration } from "../../core/words.ts";
 import type { PlannedTrial } from "./steps.ts";
-import type { Step } from "./testbed.ts";
+import type { RoundSpec } from "./testbed.ts";
 
-/** About how long new workers take to start. */
-const START_MS = 2_000;
-/** A trial adds a batch before its fault, with it, as its probe, and to confirm the probe. */
+const WORKER_STARTUP_MS = 2_000;
+/** A trial runs `--start` up to four times: before its fault, during it, and for two recovery probes. */
 const BATCHES_PER_TRIAL = 4;
 /** The user is warned if the trials add up to more than this. */
-const LONG_RUN_MS = 600_000;
+const LONG_RUN_WARNING_MS = 600_000;
 /** After this time, a long run that has found a violation starts no further trial. */
-export const FAILED_RUN_MS = 210_000;
+export const FAILED_RUN_TIME_LIMIT_MS = 210_000;
 
-/** These find the most bugs, so they come first. */
-const LIKELIEST_FIRST = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];
+/** The faults that find the most bugs, and therefore run first. */
+const PRIORITY_FAULTS = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];
 
-/** With several lanes, the longest of the other rounds come next, so that none of them is left to run alone at the end. */
+/** Sorts rounds so that the most productive faults run first. In parallel runs the longest rounds follow, so that none is left running alone at the end. */
 export function orderRounds(rounds: readonly PlannedTrial[][], lanes: number): PlannedTrial[][] {
   function rank(trials: readonly PlannedTrial[]): number {
     const faults = trials.map(({ fault }) => fault);
-    const place = LIKELIEST_FIRST.findIndex((name) => faults.includes(name));
-    return place < 0 ? LIKELIEST_FIRST.length : place;
+    const place = PRIORITY_FAULTS.findIndex((name) => faults.includes(name));
+    return place < 0 ? PRIORITY_FAULTS.length : place;
   }
   return rounds.toSorted((a, b) => rank(a) - rank(b) || (lanes > 1 ? b[0]!.lastsMs - a[0]!.lastsMs : 0));
 }
@@ -32,33 +31,36 @@ interface RunSpeed {
 }
 
 /**
- * About how long these rounds still take, if each goes to the lane that is free first.
- * @param rounds `beganMs` is by `performance.now()`, and absent if a round has not begun
+ * Estimates the remaining time for these rounds, given how many run in parallel.
+ * @param rounds `beganMs` is a `performance.now()` time, and absent if the round has not begun
  */
-export function forecastMs(rounds: readonly { step: Step; beganMs?: number }[], { lanes, batchMs }: RunSpeed): number {
+export function forecastMs(
+  rounds: readonly { step: RoundSpec; beganMs?: number }[],
+  { lanes, batchMs }: RunSpeed,
+): number {
   const nowMs = performance.now();
   const busyMs = Array.from({ length: lanes }, () => 0);
   for (const { step, beganMs = nowMs } of rounds) {
     const leftMs = step.lastsMs + BATCHES_PER_TRIAL * batchMs - (nowMs - beganMs);
-    busyMs[busyMs.indexOf(Math.min(...busyMs))]! += START_MS + Math.max(0, leftMs);
+    busyMs[busyMs.indexOf(Math.min(...busyMs))]! += WORKER_STARTUP_MS + Math.max(0, leftMs);
   }
   return Math.max(...busyMs);
 }
 
-/** Says how long these steps will take, and how to shorten that. Undefined if they are not long, or there is only one. */
-export function describeLongRun(steps: readonly Step[], pace: RunSpeed): string | undefined {
+/** Warns how long the rounds will take, and says how to shorten them. Returns undefined for a short run or a single round. */
+export function describeLongRun(steps: readonly RoundSpec[], pace: RunSpeed): string | undefined {
   const { batchMs } = pace;
   const rounds = steps.map((step) => ({ step }));
-  if (steps.length <= 1 || forecastMs(rounds, { ...pace, lanes: 1 }) <= LONG_RUN_MS) return undefined;
+  if (steps.length <= 1 || forecastMs(rounds, { ...pace, lanes: 1 }) <= LONG_RUN_WARNING_MS) return undefined;
   const totalMs = forecastMs(rounds, pace);
-  if (totalMs <= FAILED_RUN_MS) return undefined;
-  const isBatchSlow = BATCHES_PER_TRIAL * batchMs > 10 * START_MS;
+  if (totalMs <= FAILED_RUN_TIME_LIMIT_MS) return undefined;
+  const isBatchSlow = BATCHES_PER_TRIAL * batchMs > 10 * WORKER_STARTUP_MS;
   const cause = isBatchSlow
     ? `, because --start takes ${duration(batchMs * 1e6)}, and each trial runs it up to four times`
     : "";
   const smaller = isBatchSlow ? "let --start add fewer jobs, or one job with {id}, or " : "";
   return (
     `This run will take about ${Math.round(totalMs / 60_000)} minutes${cause}. To shorten it, ${smaller}choose trials with --only-faults. ` +
-    `If it finds a violation, it starts no trial after the first ${duration(FAILED_RUN_MS * 1e6)}.`
+    `If it finds a violation, it starts no trial after the first ${duration(FAILED_RUN_TIME_LIMIT_MS * 1e6)}.`
   );
 }

@@ -3,18 +3,18 @@ import { groupBy } from "../../core/collections.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import type { CommandEvent } from "../../program/record/events.ts";
 import { isScript } from "../../redis/commands.ts";
-import { findJobRows, type JobRows, withWords } from "../infer/job-rows.ts";
-import { partsOf } from "../infer/locks.ts";
+import { findJobRows, type JobRows, textAndWords } from "../infer/job-rows.ts";
+import { splitKey } from "../infer/locks.ts";
 import { sha1 } from "../infer/script-names.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
 import { isStatement, type SentStatement } from "../record/statements.ts";
 
 /** Remembers the commands of a round, so that those of one job can be shown as evidence. */
-interface JobTrail {
+interface JobCommandLog {
   note(request: Request): void;
-  /** The commands that name these jobs, as events of the history. The effects show how the names of jobs stand in Redis. */
+  /** Returns the commands that mention these jobs, as history events. `effects` are used to learn how job names appear in Redis. */
   follow(jobs: readonly TrackedJob[], effects: readonly HistoryEvent[]): HistoryEvent[];
-  /** The jobs that workers got from Redis or a table, or that others added, and that had none of these effects. */
+  /** Lists the jobs that were enqueued or dequeued, but have none of these effects. */
   undone(effects: readonly HistoryEvent[]): string[];
   /** The names of the jobs that workers fetched from tables, as the rows and as the effects spell them. */
   fetchedAsRows(effects: readonly HistoryEvent[]): string[];
@@ -22,15 +22,17 @@ interface JobTrail {
 
 export type TrackedJob = Pick<HistoryEvent, "round" | "arm"> & { job: string };
 
-/** The size limit of the trail. Above it, the older half of the requests is dropped. */
+/** The size limit for the stored commands. Above it, the older half is dropped. */
 const MAX_CHARACTERS = 50e6;
-/** Of a job with more commands than this, the first and the last ones are kept. */
+/** The maximum number of commands shown for one job. If it has more, the middle ones are dropped. */
 const MAX_COMMANDS = 60;
 /** How many effects are sampled to learn how job names appear in Redis. */
 const SAMPLED_EFFECTS = 50;
 
 /** @param nameOfScript the name of the script with this SHA-1, if it is known */
-export function createJobTrail(nameOfScript: (hash: string) => string | undefined = () => undefined): JobTrail {
+export function createJobCommandLog(
+  nameOfScript: (hash: string) => string | undefined = () => undefined,
+): JobCommandLog {
   let noted: Request[] = [];
   let characters = 0;
   let byWord: Map<string, Request[]> | undefined;
@@ -53,33 +55,33 @@ export function createJobTrail(nameOfScript: (hash: string) => string | undefine
       characters /= 2;
     },
     follow(jobs, effects) {
-      byWord ??= indexOf(redisOnly());
+      byWord ??= indexByWord(redisOnly());
       const index = byWord;
       const withWord = (word: string) => index.get(word) ?? [];
-      const done = new Set(effects.slice(0, SAMPLED_EFFECTS).map(({ job }) => nameAtServer(`${job}`, index)));
-      const label = labelOf([...done], withWord);
+      const done = new Set(effects.slice(0, SAMPLED_EFFECTS).map(({ job }) => toStoredJobName(`${job}`, index)));
+      const label = findJobIdField([...done], withWord);
       const rows = readRows(noted.filter(isStatement), effects);
       return jobs.flatMap((job) => {
-        const name = nameAtServer(job.job, index);
-        const names = namesOf(name, label, withWord(name));
+        const name = toStoredJobName(job.job, index);
+        const names = listJobAliases(name, label, withWord(name));
         const about = [...new Set([name, ...names].flatMap(withWord))]
-          .filter((each) => isAbout(each, name, names))
-          .map((request) => ({ request, deliversJob: label !== undefined && gets(request, names) }))
+          .filter((each) => mentionsJob(each, name, names))
+          .map((request) => ({ request, deliversJob: label !== undefined && replyHasJob(request, names) }))
           .concat(
             rows.about(rows.nameOf(job.job)).map(({ statement, gets }) => ({ request: statement, deliversJob: gets })),
           )
           .sort((a, b) => a.request.atNs - b.request.atNs);
         about.splice(MAX_COMMANDS / 2, about.length - MAX_COMMANDS);
-        return about.map(({ request, deliversJob }) => eventOf(job, request, deliversJob, nameOfScript));
+        return about.map(({ request, deliversJob }) => toHistoryEvent(job, request, deliversJob, nameOfScript));
       });
     },
     undone(effects) {
-      byWord ??= indexOf(redisOnly());
+      byWord ??= indexByWord(redisOnly());
       const index = byWord;
-      const done = new Set(effects.map(({ job }) => nameAtServer(`${job}`, index)));
-      const fetches = [...redisOnly().filter(isFetch), ...noted.filter(isAdded).map(asReply)];
+      const done = new Set(effects.map(({ job }) => toStoredJobName(`${job}`, index)));
+      const fetches = [...redisOnly().filter(isDequeue), ...noted.filter(isEnqueue).map(argsAsReply)];
       const kinds = groupBy(fetches, (each) => `${each.worker === 0} ${kindOf(each)}`);
-      const names = [...kinds.values()].flatMap((all) => namesAt(placeOfName(all, done), all));
+      const names = [...kinds.values()].flatMap((all) => readJobNamesAt(findJobNamePosition(all, done), all));
       if (names.length > 0) return [...new Set(names)].filter((name) => !done.has(name));
       const { fetched, nameOf } = readRows(noted.filter(isStatement), effects);
       const doneRows = new Set(effects.map(({ job }) => nameOf(`${job}`)));
@@ -93,26 +95,27 @@ function readRows(
   effects: readonly HistoryEvent[],
 ): JobRows & { nameOf(job: string): string } {
   const texts = statements.flatMap(({ commands, texts }) => [...texts, ...commands.flatMap(({ values }) => values)]);
-  const words = new Set(texts.flatMap(withWords));
-  const nameOf = (job: string) => nameAtServer(job, words);
+  const words = new Set(texts.flatMap(textAndWords));
+  const nameOf = (job: string) => toStoredJobName(job, words);
   return { ...findJobRows(statements, new Map(effects.map((effect) => [nameOf(`${effect.job}`), effect]))), nameOf };
 }
 
-/** A request that names no job and got none, such as a pop from an empty list. */
+/** Whether a request neither mentions nor receives a job, such as a pop from an empty list. */
 export const isIdlePoll = ({ commands, value }: Request): boolean =>
   value === "null" &&
   commands.every(({ keys, values }) => !/\d/.test(keys.join()) && values.every((each) => keys.includes(each)));
 
-const moves = ({ commands }: Request): boolean => commands.some(({ does }) => does === "moves");
+const storesOrMovesData = ({ commands }: Request): boolean => commands.some(({ does }) => does === "moves");
 /** Whether a worker received data by a command that also changes Redis, such as a pop. */
-const isFetch = (request: Request): boolean => request.worker > 0 && request.texts.length > 0 && moves(request);
-const isAdded = (request: Request): boolean => request.worker === 0 && moves(request);
+const isDequeue = (request: Request): boolean =>
+  request.worker > 0 && request.texts.length > 0 && storesOrMovesData(request);
+const isEnqueue = (request: Request): boolean => request.worker === 0 && storesOrMovesData(request);
 
-/** Treats the added values as the reply, so that job names are found in the same way. */
-const asReply = (added: Request): Request => ({ ...added, texts: added.commands.flatMap(({ values }) => values) });
+/** Treats the values of an enqueue command as its reply, so that job names are found in it as they are in a dequeue. */
+const argsAsReply = (added: Request): Request => ({ ...added, texts: added.commands.flatMap(({ values }) => values) });
 
 /** The longest suffix of a job's name that occurs in a command. For example, `/invoices/7` may be `7` in Redis. */
-function nameAtServer(job: string, byWord: Pick<ReadonlySet<string>, "has">): string {
+function toStoredJobName(job: string, byWord: Pick<ReadonlySet<string>, "has">): string {
   const starts = [...job.matchAll(/[\p{L}\p{N}]+/gu)].map(({ index }) => index);
   // Never strip a prefix that contains a number, since the number may identify the job.
   const parts = starts.filter((start) => !/(^|\P{L})\d/u.test(job.slice(0, start))).map((start) => job.slice(start));
@@ -120,25 +123,25 @@ function nameAtServer(job: string, byWord: Pick<ReadonlySet<string>, "has">): st
 }
 
 /** The position of a job's name in a reply: the index of the text, and of the word in it. Word -1: the whole text. */
-type Place = readonly [text: number, word: number];
+type WordPosition = readonly [text: number, word: number];
 
 /** The position at which these replies contain the most names of done jobs. */
-function placeOfName(fetches: readonly Request[], done: ReadonlySet<string>): Place | undefined {
+function findJobNamePosition(fetches: readonly Request[], done: ReadonlySet<string>): WordPosition | undefined {
   const named = fetches.flatMap(({ texts }) =>
     texts.flatMap((text, at) =>
-      [text, ...wordsOf(text)].flatMap((word, index): { word: string; place: Place }[] =>
+      [text, ...wordsOf(text)].flatMap((word, index): { word: string; place: WordPosition }[] =>
         done.has(word) ? [{ word, place: [at, index - 1] }] : [],
       ),
     ),
   );
   const places = [...groupBy(named, ({ place }) => String(place)).values()];
-  // Other numbers may look like names, too. But they repeat, so only distinct words count.
+  // Count only distinct words at each position. Other numbers can look like job names too, but they repeat.
   const different = (all: typeof named) => new Set(all.map(({ word }) => word)).size;
   const most = places.toSorted((a, b) => different(b) - different(a))[0] ?? [];
   return 2 * different(most) > fetches.length ? most[0]?.place : undefined;
 }
 
-const namesAt = (place: Place | undefined, fetches: readonly Request[]): string[] =>
+const readJobNamesAt = (place: WordPosition | undefined, fetches: readonly Request[]): string[] =>
   place === undefined
     ? []
     : fetches.flatMap(({ texts }) => {
@@ -148,10 +151,10 @@ const namesAt = (place: Place | undefined, fetches: readonly Request[]): string[
       });
 
 /** Indexes the requests by each word of their commands and replies. */
-function indexOf(noted: readonly Request[]): Map<string, Request[]> {
+function indexByWord(noted: readonly Request[]): Map<string, Request[]> {
   const byWord = new Map<string, Request[]>();
   for (const each of noted) {
-    const sent = each.commands.flatMap(({ keys, values }) => [...keys, ...keys.flatMap(partsOf), ...values]);
+    const sent = each.commands.flatMap(({ keys, values }) => [...keys, ...keys.flatMap(splitKey), ...values]);
     for (const word of new Set([...sent, ...each.texts].flatMap((text) => [text, ...wordsOf(text)]))) {
       const known = byWord.get(word);
       if (known) known.push(each);
@@ -161,33 +164,34 @@ function indexOf(noted: readonly Request[]): Map<string, Request[]> {
   return byWord;
 }
 
-/** The label for a job name that is the whole value. */
-const NO_LABEL = "=";
+/** Stands in for the field name when a job's name is the whole value, and not a field within it. */
+const NO_FIELD_NAME = "=";
 
-/** The words that stand before a name in a text: `invoice` in `{"invoice":7}`. */
-function labelsIn(text: string, name: string): string[] {
-  if (text === name) return [NO_LABEL];
+/** Lists the field names that precede a job's name in a text, such as `invoice` in `{"invoice":7}`. */
+function fieldNamesBefore(text: string, name: string): string[] {
+  if (text === name) return [NO_FIELD_NAME];
   const words = wordsOf(text);
   return words.flatMap((word, at) => (word === name ? [(words[at - 1] ?? "").replace(/.*\d.*/, "#")] : []));
 }
 
 /** The field name that precedes most of these job names in Redis replies, if there is one. */
-function labelOf(names: readonly string[], withWord: (word: string) => readonly Request[]): string | undefined {
+function findJobIdField(names: readonly string[], withWord: (word: string) => readonly Request[]): string | undefined {
   const labels = names.flatMap((name) => [
-    ...new Set(withWord(name).flatMap(({ texts }) => texts.flatMap((text) => labelsIn(text, name)))),
+    ...new Set(withWord(name).flatMap(({ texts }) => texts.flatMap((text) => fieldNamesBefore(text, name)))),
   ]);
-  // A bare number may also be a count, or an id that the queue gave to another job.
-  const weight = ([label, { length }]: readonly [string, readonly string[]]) => (label === NO_LABEL ? 0.8 : 1) * length;
+  // Give less weight to matches without a field name, because a bare number may be a count or another job's id.
+  const weight = ([label, { length }]: readonly [string, readonly string[]]) =>
+    (label === NO_FIELD_NAME ? 0.8 : 1) * length;
   const [best] = [...groupBy(labels, (label) => label)].sort((a, b) => weight(b) - weight(a));
   return best && 2 * best[1].length >= names.length ? best[0] : undefined;
 }
 
 /**
- * All names of a job in Redis. An effect says `7`. The element of the list may be `{"invoice":7}`, and the entry of the stream has an id. If a
- * worker read the job from a hash, the key of the hash or its last part stands in the list.
+ * Lists the strings that identify a job in Redis. Job `7` may appear as the list element `{"invoice":7}`, as a stream entry id, or as the key
+ * of the hash that stores it.
  */
-function namesOf(job: string, label: string | undefined, requests: readonly Request[]): Set<string> {
-  const carries = (text: string) => label !== undefined && labelsIn(text, job).includes(label);
+function listJobAliases(job: string, label: string | undefined, requests: readonly Request[]): Set<string> {
+  const carries = (text: string) => label !== undefined && fieldNamesBefore(text, job).includes(label);
   const names = requests.flatMap(({ texts, commands }) => {
     const sent = commands.flatMap(({ values }) => values.filter(carries));
     const index = texts.findIndex(carries);
@@ -206,18 +210,18 @@ function namesOf(job: string, label: string | undefined, requests: readonly Requ
   return new Set([...names, ...(label === undefined || !/^\d+$/.test(job) ? [job] : [])]);
 }
 
-const gets = ({ texts }: Request, names: ReadonlySet<string>): boolean => texts.some((text) => names.has(text));
+const replyHasJob = ({ texts }: Request, names: ReadonlySet<string>): boolean => texts.some((text) => names.has(text));
 
 /** Whether a request concerns this job. A script's keys do not match by name, because the queue's own ids can look like job names. */
-const isAbout = (request: Request, job: string, names: ReadonlySet<string>): boolean =>
-  gets(request, names) ||
+const mentionsJob = (request: Request, job: string, names: ReadonlySet<string>): boolean =>
+  replyHasJob(request, names) ||
   request.commands.some(
     ({ name, keys, values }) =>
-      [...values, ...keys, ...keys.flatMap(partsOf)].some((word) => names.has(word)) ||
-      (!isScript(name) && keys.flatMap(partsOf).includes(job)),
+      [...values, ...keys, ...keys.flatMap(splitKey)].some((word) => names.has(word)) ||
+      (!isScript(name) && keys.flatMap(splitKey).includes(job)),
   );
 
-const MAX_ARGUMENT = 60;
+const MAX_ARGUMENT_LENGTH = 60;
 const MAX_ARGUMENTS = 12;
 
 /** The name of the script or function that a command calls, or the beginning of its hash. */
@@ -230,7 +234,7 @@ export function nameScript(
   return nameOfScript(hash) ?? (/^EVAL/.test(command) ? hash.slice(0, 8) : source);
 }
 
-function eventOf(
+function toHistoryEvent(
   followed: TrackedJob,
   request: Request,
   deliversJob: boolean,
@@ -252,13 +256,13 @@ function eventOf(
       : (value ?? (onlyReads(request) ? texts[0] : undefined));
   const command: CommandEvent["detail"] = {
     command: name,
-    args: shown.map((arg) => blankSecrets(arg).slice(0, MAX_ARGUMENT)),
+    args: shown.map((arg) => blankSecrets(arg).slice(0, MAX_ARGUMENT_LENGTH)),
     keys,
     does,
     gets: deliversJob,
     ...(isStatement(request) && { isStatement: true }),
     kindOfRequest: kindOf(request),
-    reply: reply === undefined ? undefined : blankSecrets(String(reply)).slice(0, MAX_ARGUMENT),
+    reply: reply === undefined ? undefined : blankSecrets(String(reply)).slice(0, MAX_ARGUMENT_LENGTH),
     ids:
       deliversJob && !isStatement(request)
         ? texts.filter((text) => /^[\w-]{1,60}$/.test(text) && /\d/.test(text)).slice(0, 20)

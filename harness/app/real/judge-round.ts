@@ -5,13 +5,13 @@ import type { AppPlan } from "../../program/plan.ts";
 import type { AppEvent } from "../../program/record/events.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import { covers, type FindingKey } from "../../verdict/finding-key.ts";
-import { type JudgedHarm, judgeApp } from "../judge/judge.ts";
-import type { SeenIncident } from "../record/incidents.ts";
+import { type JudgedFailure, judgeApp } from "../judge/judge.ts";
+import type { ViolationReport } from "../record/incidents.ts";
 import { type RunRecord, readRecord } from "../record/read-record.ts";
 import { type ParsedRound, parseRounds } from "../record/read-round.ts";
 import { findAssumptions } from "../result/assumptions.ts";
 import { findLibraryDefect } from "../result/library-defect.ts";
-import { FAILED_BEFORE } from "./steps.ts";
+import { WARMUP_FAILED } from "./steps.ts";
 
 interface JudgedRun {
   plan: AppPlan;
@@ -28,12 +28,12 @@ export interface JudgedRound {
   newViolations: number;
   /** True if the failures suggest that parallel rounds share state. */
   showsSharing: boolean;
-  /** True: on an idle machine, the round might have had another verdict. */
+  /** True if the round's verdict might have been different on an idle machine. */
   dependsOnLoad: boolean;
   baselineEvents: readonly AppEvent[];
 }
 
-const GUESSES_OF_LOAD = ["machine-stalls", "busy-machine"];
+const CPU_LOAD_ASSUMPTIONS = ["machine-stalls", "busy-machine"];
 
 /** Judges one round together with the baseline. A violation is new unless the file of known findings has it, or it is a known defect of the queue library. */
 export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round: number): Promise<JudgedRound> {
@@ -48,13 +48,13 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
     return !known.some((finding) => covers(finding, found));
   });
   // Ignore load-related guesses from the baseline, since repeating this round cannot change them.
-  const ofBaseline = listGuessesOfLoad(plan, rounds.slice(0, 1));
-  const guessesLoad = listGuessesOfLoad(plan, rounds).some((guess) => !ofBaseline.includes(guess));
+  const ofBaseline = listCpuLoadAssumptions(plan, rounds.slice(0, 1));
+  const guessesLoad = listCpuLoadAssumptions(plan, rounds).some((guess) => !ofBaseline.includes(guess));
   return {
-    showsSharing: showsSharing(record),
-    // An absence must repeat when the trial runs alone. An observed failure, such as a duplicate, needs no confirmation.
+    showsSharing: suggestsSharedState(record),
+    // A lost job or missed deadline may be due to load, so it must recur when the round runs alone. An observed failure, such as a duplicate, need not.
     dependsOnLoad:
-      violations.length > 0 ? violations.every((harm) => isAbsence(harm) && own.includes(harm)) : guessesLoad,
+      violations.length > 0 ? violations.every((harm) => isLostOrLate(harm) && own.includes(harm)) : guessesLoad,
     hasBaselineFailed,
     isBaselineInconclusive: ofBaseline.length > 0,
     violations: violations.length,
@@ -63,24 +63,24 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
   };
 }
 
-/** The guesses about a busy machine that change a property of these rounds, as sentences. */
-function listGuessesOfLoad(plan: AppPlan, rounds: readonly ParsedRound[]): string[] {
+/** Describes the assumptions about machine load that change the verdict of these rounds. */
+function listCpuLoadAssumptions(plan: AppPlan, rounds: readonly ParsedRound[]): string[] {
   const record = readRecord(plan, rounds);
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
   const assumed = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
-  return assumed.filter(({ name }) => GUESSES_OF_LOAD.includes(name)).map(({ message }) => message);
+  return assumed.filter(({ name }) => CPU_LOAD_ASSUMPTIONS.includes(name)).map(({ message }) => message);
 }
 
-/** Whether something did not happen, or not in time. */
-const isAbsence = ({ kind, property, incidents }: JudgedHarm<SeenIncident>): boolean =>
+/** Whether a failure means that something did not happen in time: a lost job, a failed recovery or a late response. */
+const isLostOrLate = ({ kind, property, incidents }: JudgedFailure<ViolationReport>): boolean =>
   kind === "lost" || property === "recovery" || incidents?.[0]?.check === "answers";
 
-/** Signs of shared state, unless the baseline had them too: a failure before any fault, or an effect of a job that this round never submitted. */
-function showsSharing({ rounds: [, round], incidents, ledger }: RunRecord): boolean {
+/** Whether parallel rounds seem to share state: unlike the baseline, this round failed before any fault, or saw the effect of a job that it never submitted. */
+function suggestsSharedState({ rounds: [, round], incidents, ledger }: RunRecord): boolean {
   if (!round) return false;
   const faultNs = round.faults[0]?.startNs ?? Number.POSITIVE_INFINITY;
   const crashes = incidents.filter(({ check, atNs }) => check === "crashes" && atNs < faultNs);
   const strangers = ledger.filter(({ isSurplus, name = "" }) => isSurplus && /\d/.test(name));
   const isNew = (found: readonly { trial: number }[]) => found.length > 0 && found.every(({ trial }) => trial > 0);
-  return round.marks("missed").some(({ detail }) => detail.why === FAILED_BEFORE) || isNew(crashes) || isNew(strangers);
+  return round.marks("missed").some(({ detail }) => detail.why === WARMUP_FAILED) || isNew(crashes) || isNew(strangers);
 }

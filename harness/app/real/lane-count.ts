@@ -4,61 +4,61 @@ import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { hasProc } from "../../core/process-state.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Profile } from "../infer/profile.ts";
-import type { Footprint } from "./footprint.ts";
+import type { ResourceUsage } from "./footprint.ts";
 
-interface LaneNeeds {
+interface ParallelismInputs {
   plan: AppPlan;
   profile: Pick<Profile, "skipsKnownJobs" | "isProducerProxied">;
-  footprint: Footprint;
+  footprint: ResourceUsage;
   topology: string;
   hasPostgres: boolean;
   rounds: number;
 }
 
-/** The memory for all lanes. It leaves room for Holdfast and the producers within a total of 2 GB. */
-const MEMORY_OF_LANES_MB = { withCommands: 1_500, without: 1_700 };
-const MAX_LANES = 8;
-const GUESS_NAME = "separate-trials";
+/** The memory budget for all parallel rounds. It leaves room for Holdfast and the producers within a total of 2 GB. */
+const MEMORY_BUDGET_MB = { withCommands: 1_500, without: 1_700 };
+const MAX_PARALLEL_ROUNDS = 8;
+const ASSUMPTION_NAME = "separate-trials";
 
-export interface LaneCount {
+export interface Parallelism {
   lanes: number;
   reason?: string;
 }
 
-export function countLanes(
-  needs: LaneNeeds,
+export function chooseParallelism(
+  needs: ParallelismInputs,
   machine = { cores: availableParallelism(), freeMb: process.availableMemory() / 2 ** 20 },
-): LaneCount {
+): Parallelism {
   const { plan, footprint, rounds } = needs;
-  const stated = plan.assume?.[GUESS_NAME];
+  const stated = plan.assume?.[ASSUMPTION_NAME];
   if (rounds <= 1 || stated === false) return { lanes: 1 };
   const inRow = (why: string) => ({ lanes: 1, reason: `Trials run one at a time, because ${why}.` });
-  const certain = findCertainSharing(needs);
+  const certain = findSharedResource(needs);
   if (certain) return inRow(certain);
-  const likely = stated ? undefined : findLikelySharing(needs);
+  const likely = stated ? undefined : guessSharedResource(needs);
   if (likely)
-    return inRow(`${likely}. If several copies of the program can run independently, add --assume ${GUESS_NAME}`);
+    return inRow(`${likely}. If several copies of the program can run independently, add --assume ${ASSUMPTION_NAME}`);
 
-  const budgetMb = MEMORY_OF_LANES_MB["command" in plan.work ? "withCommands" : "without"];
+  const budgetMb = MEMORY_BUDGET_MB["command" in plan.work ? "withCommands" : "without"];
   const byMemory = Math.min(budgetMb, machine.freeMb / 2) / footprint.memoryMb;
   const byCores = machine.cores / footprint.cores;
-  const lanes = Math.floor(Math.min(byMemory, byCores, rounds, hasProc() ? MAX_LANES : 2));
+  const lanes = Math.floor(Math.min(byMemory, byCores, rounds, hasProc() ? MAX_PARALLEL_ROUNDS : 2));
   if (lanes <= 1)
     return inRow(
       byMemory < 2 ? `each needs ${Math.round(footprint.memoryMb)} MB` : "a single trial saturates the CPUs",
     );
-  const guess = stated ? "" : `, because the workers appear to share no other state (--assume no-${GUESS_NAME})`;
+  const guess = stated ? "" : `, because the workers appear to share no other state (--assume no-${ASSUMPTION_NAME})`;
   return { lanes, reason: `Up to ${lanes} trials run in parallel on servers of their own${guess}.` };
 }
 
-function findCertainSharing({ plan, profile, topology, hasPostgres }: LaneNeeds): string | undefined {
+function findSharedResource({ plan, profile, topology, hasPostgres }: ParallelismInputs): string | undefined {
   if (topology === "external") return "they share the server of --redis";
   if (plan.effects?.in === "file") return "they share the file of --effect-file";
   if (hasPostgres && isInPrivateNetwork()) return "they share PostgreSQL's usual port in the private network";
   return topology === "single" && profile.isProducerProxied ? "a command uses a fixed port of Redis" : undefined;
 }
 
-function findLikelySharing({ plan, profile, footprint }: LaneNeeds): string | undefined {
+function guessSharedResource({ plan, profile, footprint }: ParallelismInputs): string | undefined {
   if (!hasProc()) return "only Linux shows which files and servers the program uses";
   if (footprint.shared) return `the program ${footprint.shared}`;
   if (plan.effects?.in === "command") return "the run cannot see where the program keeps what --effect-command reads";

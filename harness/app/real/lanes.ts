@@ -5,46 +5,47 @@ import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.t
 import { findTimetable } from "../../program/plan.ts";
 import type { BaselineKeys } from "../infer/stored-work.ts";
 import type { RoundOptions } from "./round.ts";
-import { type AppServerOptions, openAppServers, USUAL_PORT } from "./servers.ts";
+import { type AppServerOptions, DEFAULT_PORT, openAppServers } from "./servers.ts";
 
-/** The private PostgreSQL and the clock of a lane, as far as the run has them, and the variables that lead there. */
-export type LaneSurroundings = Pick<RoundOptions, "plan" | "environment" | "database"> &
+/** The PostgreSQL and fake clock that belong to one set of servers, and the environment variables that point to them. */
+export type ServerEnvironment = Pick<RoundOptions, "plan" | "environment" | "database"> &
   Pick<AppServerOptions, "gateway" | "clock">;
 
-/** The servers and the supervisor in these options belong to the first lane. */
-export interface LaneOptions
+/** The options for starting sets of servers. The PostgreSQL, clock and supervisor given here belong to the first set. */
+export interface ServerSetOptions
   extends Omit<AppServerOptions, "workers" | "seed" | "takePort" | "baselineKeys">,
-    LaneSurroundings {
+    ServerEnvironment {
   /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
   listen: number | undefined;
-  openForLane(supervisor: Supervisor): Promise<LaneSurroundings & { close(): Promise<void> }>;
+  openForLane(supervisor: Supervisor): Promise<ServerEnvironment & { close(): Promise<void> }>;
 }
 
-export type Lane = LaneSurroundings & Pick<RoundOptions, "servers" | "supervisor" | "temporaryFolder" | "freePorts">;
+export type ServerSet = ServerEnvironment &
+  Pick<RoundOptions, "servers" | "supervisor" | "temporaryFolder" | "freePorts">;
 
-type OpenLane = Lane & { closers: (() => Promise<unknown>)[]; hasFixedPorts: boolean };
+type OpenLane = ServerSet & { closers: (() => Promise<unknown>)[]; hasFixedPorts: boolean };
 
 /**
- * After a clock jump, a database has rows from the future, so its clock cannot go back. Later rounds get a new lane, because a clock that is
+ * After a clock jump, a database has rows from the future, so its clock cannot go back. Later rounds get new servers, because a clock that is
  * ahead breaks some programs, such as gunicorn. A private network has room for only one PostgreSQL.
  */
-const isStuckInFuture = ({ plan, clock, gateway }: Lane): boolean =>
+const isStuckInFuture = ({ plan, clock, gateway }: ServerSet): boolean =>
   clock?.isMoved === true && gateway !== undefined && !findTimetable(plan) && !isInPrivateNetwork();
 
-export class Lanes {
-  private readonly options: LaneOptions;
+export class ServerSetPool {
+  private readonly options: ServerSetOptions;
   private readonly all: OpenLane[] = [];
   private areFixedPortsFree = true;
   private readonly baselineKeys: BaselineKeys = {};
-  private readonly busy = new Set<Lane>();
+  private readonly busy = new Set<ServerSet>();
   private readonly closers: (() => Promise<unknown>)[][] = [];
 
-  constructor(options: LaneOptions) {
+  constructor(options: ServerSetOptions) {
     this.options = options;
   }
 
-  /** Runs `work` in the first free lane, or a new one. Only one lane serves the fixed ports, and it comes first. */
-  async use<Result>(work: (lane: Lane) => Promise<Result>): Promise<Result> {
+  /** Runs `work` on the first free set of servers, or on a new one. Only one set serves the fixed ports, and it comes first. */
+  async use<Result>(work: (lane: ServerSet) => Promise<Result>): Promise<Result> {
     const lane = this.all.find((one) => !this.busy.has(one)) ?? (await this.open());
     this.busy.add(lane);
     try {
@@ -76,7 +77,7 @@ export class Lanes {
     const number = this.closers.push(closers);
     const own = { ...this.options };
     if (number > 1) {
-      // Each lane has its own process group, because a round kills its whole group when it ends.
+      // Each set of servers has its own process group, because a round kills its whole group when it ends.
       const supervisor = { ...own.supervisor, group: number };
       const { close, ...surroundings } = await own.openForLane(supervisor);
       closers.push(close);
@@ -99,7 +100,7 @@ export class Lanes {
     closers.push(servers.close);
     if (hasFixedPorts) {
       if (listen) await servers.serveAt(listen);
-      if (listen === undefined || (isInPrivateNetwork() && listen !== USUAL_PORT)) await servers.serveUsualPort();
+      if (listen === undefined || (isInPrivateNetwork() && listen !== DEFAULT_PORT)) await servers.serveUsualPort();
     }
     const freePorts = await Promise.all(Array.from({ length: plan.workers }, takePort));
     const lane = { ...own, servers, freePorts, closers, hasFixedPorts };

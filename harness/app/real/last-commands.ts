@@ -10,13 +10,13 @@ import { isIdlePoll, nameScript } from "./job-trail.ts";
 
 interface LastCommands {
   note(request: Request): void;
-  /** When the last request of a worker was answered, except for a blocking one that got nothing. 0: never. */
+  /** When a worker last got a reply, or 0 if never. Blocking reads that timed out do not count. */
   repliedNs(worker: number): number;
   /** Records the last command of each process that was killed or has crashed. */
   record(): void;
 }
 
-const MAX_TEXT = 160;
+const MAX_COMMAND_LENGTH = 160;
 
 export function watchLastCommands(
   recorder: Pick<Recorder, "events" | "noteWorker">,
@@ -24,7 +24,7 @@ export function watchLastCommands(
 ): LastCommands {
   const latest = new Map<string, Request>();
   const repliesNs = new Map<number, number>();
-  // The values are left out, because they may be the user's data.
+  // Format a command without its values, because they may be the user's data.
   const showCommand = ({ name, args, keys }: Command) =>
     [name, ...(isScript(name) ? [nameScript(name, args, nameOfScript)] : []), ...keys.slice(0, 1)].join(" ");
   return {
@@ -41,7 +41,7 @@ export function watchLastCommands(
       for (const process of new Set(deaths.map(processOf))) {
         const request = latest.get(process);
         if (!request) continue;
-        const command = cut(request.commands.map(showCommand).join("; "), MAX_TEXT);
+        const command = cut(request.commands.map(showCommand).join("; "), MAX_COMMAND_LENGTH);
         recorder.noteWorker(request.worker, "last-command", { command }, request.incarnation);
       }
     },

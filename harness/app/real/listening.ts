@@ -3,32 +3,32 @@ import { QUEUES } from "../../program/queues.ts";
 import { processOf } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 
-/** Heartbeats are counted instead of seconds, because a busy machine delays them as much as it delays the request for a job. */
-const SILENT_HEARTBEATS = 2;
+/** A worker is flagged after this many heartbeats without asking for a job. Unlike a timeout, a count is not affected by a busy machine. */
+const MAX_HEARTBEATS_WITHOUT_POLL = 2;
 
-const DEFECTS = QUEUES.flatMap(({ name, reconnectDefect }) =>
+const KNOWN_RECONNECT_BUGS = QUEUES.flatMap(({ name, reconnectDefect }) =>
   reconnectDefect ? { queue: name, ...reconnectDefect } : [],
 );
 
-/** Returns a function that must be given each command to which Redis has replied. */
-export function watchListening(
+/** Detects workers that reconnect but never ask for a job. Call the returned function with each command that Redis has answered. */
+export function detectStoppedPolling(
   recorder: Pick<Recorder, "now" | "incarnationOf" | "noteWorker">,
 ): (worker: number, words: readonly string[]) => void {
   /** The processes that have not asked for a job since they connected. */
   const silent = new Map<string, { connectedNs: number; heartbeats: number }>();
   return (worker, [name = "", first = ""]) => {
     const command = `${name.toUpperCase()} ${first}`;
-    for (const { queue, connects, heartbeat, listens } of DEFECTS) {
+    for (const { queue, connects, heartbeat, listens } of KNOWN_RECONNECT_BUGS) {
       const id = `${queue} ${processOf({ worker, incarnation: recorder.incarnationOf(worker) })}`;
       const state = silent.get(id);
       if (!state) {
         if (connects.test(command)) silent.set(id, { connectedNs: recorder.now(), heartbeats: 0 });
       } else if (listens.test(command)) {
-        if (state.heartbeats >= SILENT_HEARTBEATS) recorder.noteWorker(worker, "listening", {});
+        if (state.heartbeats >= MAX_HEARTBEATS_WITHOUT_POLL) recorder.noteWorker(worker, "listening", {});
         silent.delete(id);
       } else if (heartbeat.test(command)) {
         state.heartbeats += 1;
-        if (state.heartbeats === SILENT_HEARTBEATS)
+        if (state.heartbeats === MAX_HEARTBEATS_WITHOUT_POLL)
           recorder.noteWorker(worker, "not-listening", { queue, connectedNs: state.connectedNs });
       }
     }

@@ -9,18 +9,16 @@ import type { Workers } from "../../program/workers.ts";
 import type { AppServers } from "./servers.ts";
 
 const POLL_INTERVAL_MS = 100;
-const STALL_MS = 250;
+const MIN_STALL_MS = 250;
 
 interface MonitoredWorker {
   pid: number | undefined;
-  /** The ids of the server and relay processes that may have delayed this worker since then. */
+  /** The ids of the server and relay processes that may have delayed this worker since `sinceNs`. */
   listServing(sinceNs: number): number[];
 }
 
-/**
- * Records when the machine gives this process no time, and for how long the processes of the run wait for a CPU. Both cast doubt on what is late.
- */
-export function watchMachine(
+/** Records event-loop stalls and the time that the run's processes wait for a CPU. Either can make a missed deadline inconclusive. */
+export function monitorCpuStalls(
   journal: Journal,
   recorder: Recorder,
   { runId, group = 0 }: Supervisor,
@@ -32,11 +30,11 @@ export function watchMachine(
     const loopDelayMaxMs = (journal.now() - lastNs) / 1e6 - POLL_INTERVAL_MS;
     lastNs = journal.now();
     stalledMs += Math.max(0, loopDelayMaxMs);
-    if (loopDelayMaxMs > STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
+    if (loopDelayMaxMs > MIN_STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
   }, POLL_INTERVAL_MS);
 
-  // This process counts, too: requests and statements pass through it. The programs of other lanes do not.
-  const listOwn = () => listFamily(process.pid).filter((pid) => (groupOf(pid, runId) ?? group) === group);
+  // Include Holdfast's own process, which relays requests and SQL, but not the processes of parallel rounds.
+  const listOwn = () => listProcessTree(process.pid).filter((pid) => (groupOf(pid, runId) ?? group) === group);
   const readWaits = () => new Map(listOwn().map((pid) => [pid, waitedForProcessorMs(pid)]));
   let before = process.platform === "linux" ? readWaits() : new Map<number, number>();
   let polledNs = 0;
@@ -47,7 +45,7 @@ export function watchMachine(
     const waitedMs = findLongestMs([...now.keys()]);
     if (waitedMs > WAITS_EVERY_MS / 10) {
       const byWorkerMs = listWorkers().map(({ pid, listServing }) =>
-        findLongestMs([...(pid ? listFamily(pid) : []), ...listServing(polledNs)]),
+        findLongestMs([...(pid ? listProcessTree(pid) : []), ...listServing(polledNs)]),
       );
       recorder.mark("waited", { waitedMs, byWorkerMs });
     }
@@ -67,7 +65,7 @@ export async function measureWorkers(testbed: {
   const owners = (await servers.stored.clients().catch(() => [])).map(({ address }) => servers.workerAt(address));
   return workers.all.map((_, index) => {
     const pid = workers.pidOf(index + 1) ?? 0;
-    const family = pid > 0 ? listFamily(pid) : [];
+    const family = pid > 0 ? listProcessTree(pid) : [];
     return {
       incarnation: recorder.incarnationOf(index + 1),
       connections: owners.filter((worker) => worker === index + 1).length,
@@ -76,11 +74,11 @@ export async function measureWorkers(testbed: {
   });
 }
 
-export function listFamily(pid: number): number[] {
+export function listProcessTree(pid: number): number[] {
   const descendants = descendantsOf([{ pid, startTime: "" }]);
   return [...new Set([pid, ...descendants.map((descendant) => descendant.pid)])];
 }
 
-/** 0: the process has ended, or the system is not Linux. */
+/** A process's resident memory, or 0 if it has exited or the system is not Linux. */
 export const readResidentKb = (pid: number): number =>
   Number(/^VmRSS:\s*(\d+)/m.exec(readProcFile(`${pid}/status`))?.[1] ?? 0);

@@ -1,4 +1,4 @@
-// Plays ticks that are too far apart to wait for. Before each, the workers end, the clocks move, and new workers start.
+// Tests a cron job whose ticks are too far apart to wait for. Before each tick, it stops the workers, advances the clocks, and starts new workers.
 
 import { hasRunnableThread } from "../../core/process-state.ts";
 import { descendantsOf } from "../../core/supervisor/process-identity.ts";
@@ -10,68 +10,68 @@ import type { Recorder } from "../../program/record/recorder.ts";
 import { type Tick, Ticker } from "../../program/ticker.ts";
 import { findNextTick } from "../../program/timetable.ts";
 import type { Workers } from "../../program/workers.ts";
-import { seenHolds } from "../infer/locks.ts";
+import { listLockHolds } from "../infer/locks.ts";
 import type { TickProfile } from "../infer/tick-profile.ts";
 import { kindOf, type Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
-import { holdsJobLock, UNTRACED_JOB_WAIT_MS } from "../trial/progress.ts";
+import { holdsJobLock, MISSING_JOB_WAIT_MS } from "../trial/progress.ts";
 import { msToNs, nsToMs, type Testbed } from "../trial/testbed.ts";
 
-const FIRST_LEAD_MS = 3_000;
-const MAX_LEAD_MS = 48_000;
-const LEAD_GROWTH = 4;
+const MIN_STARTUP_MS = 3_000;
+const MAX_STARTUP_MS = 48_000;
+const STARTUP_BACKOFF_FACTOR = 4;
 /** Workers must be ready this long before a tick, which is also when the tick's faults start. */
 const READY_BEFORE_TICK_MS = 700;
 /** An effect may precede its tick by this much, to allow for timers that fire early. */
-const EARLY_MS = 50;
-/** How long to wait for a second effect of a tick, in addition to the time of the job. */
-const REPEAT_MS = 1_500;
+const EARLY_TIMER_SLACK_MS = 50;
+/** How long to wait for a duplicate effect after a tick, in addition to the job's duration. */
+const DUPLICATE_WAIT_MS = 1_500;
 /** How long a worker may keep its lock after the effect. */
-const RELEASE_MS = 50_000;
+const LOCK_RELEASE_TIMEOUT_MS = 50_000;
 /** Workers are idle if none of their threads was runnable in this many consecutive polls. */
-const IDLE_POLLS = 3;
+const POLLS_UNTIL_IDLE = 3;
 
-interface TickStage extends Testbed {
+interface TickTestbed extends Testbed {
   recorder: Recorder;
   workers: Pick<Workers, "pidOf">;
   observation: { onRequest(listener: (request: Request) => void): unknown };
 }
 
-export interface PlayedTick {
+export interface TickResult {
   tick: Tick;
   effects: EffectEvent[];
-  /** What the workers have sent since the tick before it was over. */
+  /** The commands that the workers have sent since the previous tick finished. */
   requests: Request[];
 }
 
-/** Moves the clock to shortly before a tick. Call it before the first workers of a round start. Returns that lead, in ms. */
+/** Advances the clock to shortly before a tick, and returns the ms left until it. Call this before a round's workers start. */
 export function moveToFirstTick(plan: AppPlan, clock: MovedClock, tickProfile: TickProfile | undefined): number {
-  const leadMs = tickProfile?.leadMs ?? plan.startWithinMs ?? FIRST_LEAD_MS * measureSlowdown();
+  const leadMs = tickProfile?.leadMs ?? plan.startWithinMs ?? MIN_STARTUP_MS * measureSlowdown();
   const tickMs = findNextTick(findTimetable(plan)!, Math.max(clock.nowMs(), tickProfile?.endMs ?? 0) + leadMs);
   clock.advance(tickMs - leadMs - clock.nowMs());
   return leadMs;
 }
 
-/** Each tick is played by `approach` and then `finish`. A trial injects its faults between the two. */
-export class MovedTicks {
+/** Runs a cron job's ticks on a fake clock. Call `approach` and then `finish` for each tick, and inject faults in between. */
+export class TickRunner {
   readonly ticker: Ticker;
-  /** Measured in the baseline. The start-up lead time can grow later if the machine slows down. */
+  /** The cron job's timing, as measured in the baseline. The time allowed for start-up grows if the machine slows down. */
   readonly tickProfile: TickProfile;
-  private readonly testbed: TickStage;
+  private readonly testbed: TickTestbed;
   private readonly clock: MovedClock;
   private readonly requests: Request[] = [];
   private startedNs: number;
 
-  constructor(testbed: TickStage, clock: MovedClock, known: Partial<TickProfile> & Pick<TickProfile, "leadMs">) {
+  constructor(testbed: TickTestbed, clock: MovedClock, known: Partial<TickProfile> & Pick<TickProfile, "leadMs">) {
     this.testbed = testbed;
     this.clock = clock;
     this.tickProfile = { runMs: 0, claims: [], endMs: 0, ...known };
     this.startedNs = testbed.recorder.now();
-    // Ticks during the start-up lead time need no effect, because the workers may not be ready.
-    const moved = { nowMs: clock.nowMs(), earlyMs: EARLY_MS, skipsMs: known.leadMs - FIRST_LEAD_MS };
+    // Ticks that occur while the workers are starting are not required to have an effect.
+    const moved = { nowMs: clock.nowMs(), earlyMs: EARLY_TIMER_SLACK_MS, skipsMs: known.leadMs - MIN_STARTUP_MS };
     this.ticker = new Ticker(findTimetable(testbed.plan)!, testbed.recorder, moved);
     testbed.observation.onRequest((request) => {
-      // A claim in a transaction holds only from its COMMIT on.
+      // Ignore uncommitted statements, because a claim inside a transaction takes effect only at its COMMIT.
       if (!isStatement(request) || request.isCommitted) this.requests.push(request);
     });
   }
@@ -85,9 +85,9 @@ export class MovedTicks {
       testbed.show("waiting for the tick");
       const readyByNs = tick.dueNs - msToNs(READY_BEFORE_TICK_MS);
       const becameIdle = await this.waitUntilIdle(readyByNs);
-      const hasHadLead = nsToMs(tick.dueNs - this.startedNs) > tickProfile.leadMs - FIRST_LEAD_MS;
+      const hasHadLead = nsToMs(tick.dueNs - this.startedNs) > tickProfile.leadMs - MIN_STARTUP_MS;
       await testbed.clock.sleep(Math.max(0, nsToMs(readyByNs - testbed.recorder.now())));
-      // A program that is still busy after the longest lead time is never idle, so go ahead.
+      // Use this tick if the workers became idle in time. Also use it if they had the maximum start-up time, because some programs are never idle.
       if (hasHadLead && (becameIdle || !this.lengthenLead())) return tick;
       await this.waitUntilIdle(Math.min(readyByNs + msToNs(tickProfile.leadMs), this.findLastNs(tick)));
       await this.finish(tick, 0);
@@ -95,8 +95,8 @@ export class MovedTicks {
     }
   }
 
-  /** Waits for the effect of the tick, for its repeats, and for the end of the job. */
-  async finish(tick: Tick, maxWaitMs = this.maxWaitMs): Promise<PlayedTick> {
+  /** Waits for the tick's effect, for any duplicates, and for the job to finish. */
+  async finish(tick: Tick, maxWaitMs = this.maxWaitMs): Promise<TickResult> {
     const { testbed, ticker, tickProfile } = this;
     const { clock, recorder, activity } = testbed;
     await waitUntil(clock, () => ticker.next.wallMs > tick.wallMs);
@@ -105,16 +105,16 @@ export class MovedTicks {
       waitUntil(clock, holds, Math.min(limitMs, nsToMs(lastNs - recorder.now())));
     testbed.show("waiting for the effect of the tick");
     await wait(() => activity.workedNs() >= tick.opensNs, maxWaitMs);
-    await wait(() => false, (REPEAT_MS + tickProfile.runMs) * clock.slowdown());
+    await wait(() => false, (DUPLICATE_WAIT_MS + tickProfile.runMs) * clock.slowdown());
     await this.waitUntilIdle(Math.min(lastNs, recorder.now() + msToNs(this.maxWaitMs)));
-    await wait(() => !this.hasOpenLock(tick), RELEASE_MS);
+    await wait(() => !this.hasOpenLock(tick), LOCK_RELEASE_TIMEOUT_MS);
     await testbed.catchUp();
     const effects = listEffects(recorder.events).filter(({ atNs }) => atNs >= tick.opensNs && atNs <= lastNs);
     return { tick, effects, requests: this.requests.splice(0) };
   }
 
-  /** Plays a tick without faults. If nobody wakes for it, the workers may have started too late, so another tick takes its place. */
-  async play(): Promise<PlayedTick> {
+  /** Runs one tick without faults. If no worker reacts, they may have started too late, so it retries at another tick with more start-up time. */
+  async play(): Promise<TickResult> {
     for (;;) {
       const played = await this.finish(await this.approach());
       const counts = played.effects.length > 0 || this.wasAwake(played) || !this.lengthenLead();
@@ -128,10 +128,10 @@ export class MovedTicks {
     this.testbed.recorder.mark("tick-over", { dueNs, counts });
   }
 
-  /** Returns false if the lead is the longest already. */
+  /** Gives the workers more time to start before a tick. Returns false if they already have the maximum. */
   lengthenLead(): boolean {
-    if (this.tickProfile.leadMs >= MAX_LEAD_MS) return false;
-    this.tickProfile.leadMs = Math.min(LEAD_GROWTH * this.tickProfile.leadMs, MAX_LEAD_MS);
+    if (this.tickProfile.leadMs >= MAX_STARTUP_MS) return false;
+    this.tickProfile.leadMs = Math.min(STARTUP_BACKOFF_FACTOR * this.tickProfile.leadMs, MAX_STARTUP_MS);
     return true;
   }
 
@@ -141,7 +141,7 @@ export class MovedTicks {
   }
 
   private get maxWaitMs(): number {
-    return (UNTRACED_JOB_WAIT_MS + 2 * this.tickProfile.runMs) * this.testbed.clock.slowdown();
+    return (MISSING_JOB_WAIT_MS + 2 * this.tickProfile.runMs) * this.testbed.clock.slowdown();
   }
 
   /** The latest time until which to wait for a tick's work, so that the next tick is not missed. */
@@ -153,12 +153,12 @@ export class MovedTicks {
   private async skipWait(): Promise<void> {
     const { testbed, ticker, clock, tickProfile } = this;
     const spareMs = () => ticker.next.wallMs - tickProfile.leadMs - clock.nowMs();
-    if (spareMs() < UNTRACED_JOB_WAIT_MS) return;
+    if (spareMs() < MISSING_JOB_WAIT_MS) return;
     testbed.show("moving the clocks to the next tick");
     const before = ticker.next;
     await testbed.restartWorkers(async () => {
       await testbed.catchUp();
-      // The workers took so long to end that a tick came meanwhile.
+      // Exclude from the verdict any tick that passed while the workers were shutting down.
       for (const { tick } of testbed.ledger())
         if (tick && tick.dueNs >= before.dueNs) this.close({ ...before, dueNs: tick.dueNs }, false);
       ticker.skip(clock.advance(spareMs()));
@@ -166,19 +166,19 @@ export class MovedTicks {
     this.startedNs = testbed.recorder.now();
   }
 
-  /** A process that is starting, or that waits for a CPU on a loaded machine, is runnable. Resolves with false if one is until `endNs`. */
+  /** Waits until no worker thread is running or waiting for a CPU. Resolves with false if that does not happen by `endNs`. */
   private waitUntilIdle(endNs: number): Promise<boolean> {
     const { clock, recorder } = this.testbed;
     let idlePolls = 0;
     const isIdle = () => {
       idlePolls = this.listProcesses().some(hasRunnableThread) ? 0 : idlePolls + 1;
-      return idlePolls >= IDLE_POLLS;
+      return idlePolls >= POLLS_UNTIL_IDLE;
     };
     return waitUntil(clock, isIdle, nsToMs(endNs - recorder.now()));
   }
 
   /** Whether a worker has tried to claim the tick. */
-  private wasAwake({ tick, requests }: PlayedTick): boolean {
+  private wasAwake({ tick, requests }: TickResult): boolean {
     const isTry = (request: Request) => this.tickProfile.claims.some(({ kind }) => kind === kindOf(request));
     return requests.some((request) => request.atNs >= tick.opensNs && isTry(request));
   }
@@ -186,7 +186,7 @@ export class MovedTicks {
   /** Whether a restart now would leave a lock that blocks the next tick. A key with a multi-digit number is assumed to be per tick. */
   private hasOpenLock({ opensNs }: Tick): boolean {
     const { testbed, ticker } = this;
-    const open = seenHolds(testbed.recorder.events).filter(
+    const open = listLockHolds(testbed.recorder.events).filter(
       (hold) => hold.grant.atNs >= opensNs && !hold.release && testbed.isRunning(hold),
     );
     return open.some(

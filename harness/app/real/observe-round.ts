@@ -12,44 +12,44 @@ import { quotable, type Shell } from "../../program/shell.ts";
 import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
 import { PersistentKeys } from "../infer/persistent-keys.ts";
 import type { Profile, Profiler } from "../infer/profile.ts";
-import { needsSharedKeys, SharedKeys } from "../infer/shared-keys.ts";
-import { isUndone } from "../judge/guarantee.ts";
-import { readLedger } from "../record/ledger.ts";
+import { needsQueueKeyCheck, QueueKeyCheck } from "../infer/shared-keys.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
+import { readJobs } from "../record/ledger.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
 import type { FaultTriggers } from "./fault-triggers.ts";
-import { createJobTrail } from "./job-trail.ts";
+import { createJobCommandLog } from "./job-trail.ts";
 import { watchLastCommands } from "./last-commands.ts";
-import { watchListening } from "./listening.ts";
+import { detectStoppedPolling } from "./listening.ts";
 import { observeStatements } from "./observe-statements.ts";
 import type { AppServers } from "./servers.ts";
 import { watchTraffic } from "./traffic.ts";
 
-/** The limit of kept commands of other clients. These commands show how jobs were added. */
-const MAX_FOREIGN_COMMANDS = 100_000;
+/** How many commands from non-worker clients are kept. They show how jobs were enqueued. */
+const MAX_PRODUCER_COMMANDS = 100_000;
 /** Commands are recorded for this many jobs of the baseline. */
 const MAX_TRACED_BASELINE_JOBS = 50;
-const MAX_LASTING_KEYS = 500;
-const SAMPLE_NS = 500e6;
-/** A line that reports an error. Indented lines are the rest of one. */
-const ERROR = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READONLY|NOSCRIPT)/;
+const MAX_NO_TTL_KEYS = 500;
+const SAMPLE_INTERVAL_NS = 500e6;
+/** Matches the first line of an error message. Indented lines are continuations, such as stack frames. */
+const ERROR_LINE = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READONLY|NOSCRIPT)/;
 /** After a refused SENTINEL or CLUSTER command, a client gets this long to fall back to plain Redis. */
-const OTHER_TOPOLOGY_MS = 3_000;
+const TOPOLOGY_FALLBACK_WAIT_MS = 3_000;
 
 /** What is seen of the workers from outside: their output, their effects, their answers, and their commands and statements. */
 export interface Observation {
   effects: EffectObserver;
   periodicCommands: PeriodicCommands;
-  /** Set only in the baseline of a run that sees neither effects nor responses. */
-  sharedKeys: SharedKeys | undefined;
+  /** Checks that workers use the producer's keys. Set only in the baseline, and only if the run sees neither effects nor responses. */
+  sharedKeys: QueueKeyCheck | undefined;
   readLine(worker: number, line: string): void;
-  /** From now on, effects count. Before that, workers do jobs that an earlier run left in a database. */
+  /** Starts counting effects. Earlier ones come from jobs that a previous run left in a database. */
   startAdding(): void;
-  /** The kinds of requests that workers sent before `startAdding`. */
+  /** The kinds of commands that workers sent before any job was submitted. */
   readonly idleKinds: ReadonlySet<string>;
   hadEffects(): boolean;
-  /** When a client that is no worker last wrote to Redis, ns. 0: never. */
+  /** When a non-worker client, such as the producer, last wrote to Redis, or 0 if never. */
   producedNs(): number;
-  /** Whether a worker has shown any sign of a job since `startAdding`. */
+  /** Whether any worker has shown a sign of receiving a job since job submission began. */
   hasReceived(): boolean;
   lastError(): string | undefined;
   /** Calls back for each request of a worker, when Redis or PostgreSQL has replied. Returns a function that stops this. */
@@ -62,11 +62,11 @@ export interface Observation {
   undone(): string[];
   /** Records the commands of these jobs, which were done twice or never. */
   recordJobs(wrong: readonly string[]): void;
-  /** The ids of the processes of the run for which a worker may have waited since then. */
+  /** Lists the pids of the servers and proxies that a worker may have waited for since `sinceNs`. */
   listServing(worker: number, sinceNs: number): number[];
   /** Records the last commands of the workers that died, and the keys that are left without a TTL. */
   recordRemains(): Promise<void>;
-  /** Rejects if the program wants another topology. */
+  /** Rejects if the program needs Sentinel or Cluster, but the run has another Redis topology. */
   readonly broken: Promise<never>;
   close(): Promise<void>;
 }
@@ -76,7 +76,7 @@ export interface ObservationOptions {
   round: number;
   servers: AppServers;
   startedAtMonotonicNs: string;
-  /** The baseline has a profiler. Later rounds have the resulting profile. */
+  /** Collects the program's commands during the baseline. Later rounds get the resulting `profile` instead. */
   profiler: Profiler | undefined;
   profile: Profile | undefined;
   nameOfScript(hash: string): string | undefined;
@@ -92,14 +92,14 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
   const { plan, round, servers, profiler, profile, journal, recorder, activity, moments } = observed;
   const { incarnationOf } = recorder;
   const startNs = BigInt(observed.startedAtMonotonicNs);
-  const trail = createJobTrail(observed.nameOfScript);
+  const trail = createJobCommandLog(observed.nameOfScript);
   const lastCommands = watchLastCommands(recorder, observed.nameOfScript);
   const persistentKeys = new PersistentKeys();
   const listeners = new Set<(request: Request) => void>([lastCommands.note]);
-  const noteListening = watchListening(recorder);
+  const noteListening = detectStoppedPolling(recorder);
   const idleKinds = new Set<string>();
   const periodicCommands = watchPeriodicCommands(plan, journal.now, incarnationOf);
-  const sharedKeys = !profile && needsSharedKeys(plan) ? new SharedKeys() : undefined;
+  const sharedKeys = !profile && needsQueueKeyCheck(plan) ? new QueueKeyCheck() : undefined;
   const foreign: (Request & { client: string })[] = [];
   const blocking = new Map<string, readonly Command[]>();
   const recordedNs = new Map<string, number>();
@@ -112,10 +112,10 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
   let otherTopology: NodeJS.Timeout | undefined;
   const { broken, breakWith } = createFailureChannel();
 
-  /** What may happen very often is recorded at most twice a second for each worker. */
+  /** Records a frequent kind of event at most twice a second for each worker. */
   function sample<Name extends WorkerEventName>(worker: number, name: Name, detail: () => WorkerDetail<Name>): void {
     const [kind, nowNs] = [`${worker} ${name}`, journal.now()];
-    if (nowNs < (recordedNs.get(kind) ?? 0) + SAMPLE_NS) return;
+    if (nowNs < (recordedNs.get(kind) ?? 0) + SAMPLE_INTERVAL_NS) return;
     recordedNs.set(kind, nowNs);
     recorder.noteWorker(worker, name, detail());
   }
@@ -125,7 +125,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     if (!isAdding || statements.isLeftOver(effect.identity)) return;
     recorder.noteEffect(effect, worker);
     profiler?.noteEffect(worker);
-    // A line of a file may come from any worker.
+    // Notify every worker's fault triggers if the effect's worker is unknown, as for a line in a file.
     for (let one = 1; one <= plan.workers; one++) if (worker === 0 || worker === one) moments.notify(one, "effect");
   }
 
@@ -135,7 +135,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     for (const { keys } of request.commands) sharedKeys?.note("worker", keys);
     if (!isAdding) idleKinds.add(kind);
     else if (!idleKinds.has(kind)) hasReceived = true;
-    // A poll shows that a worker is ready. If polls are unknown, any request counts, except from an HTTP service.
+    // Mark a worker as ready when it polls for jobs. If its polling commands are unknown, any command counts, unless it is an HTTP service.
     if (profile && (profile.pollCommands.size > 0 ? profile.pollCommands.has(kind) : !plan.http))
       activity.noteReady(request.worker);
   }
@@ -163,7 +163,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     for (const listener of listeners) listener(request);
     if (value === "error") return;
     noteAccepted(request);
-    // Without effects and answers, only its writes show that a worker works.
+    // If the run observes neither effects nor HTTP responses, treat a worker's writes as evidence of work.
     if (
       !plan.effects &&
       !plan.http &&
@@ -182,7 +182,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
       otherTopology ??= setTimeout(() => {
         const message = `The program sends ${command} commands, which this Redis refuses. Add --topology ${wanted}.`;
         if (!hasUsedKeys) breakWith(new UsageError(message, { code: "OTHER_TOPOLOGY" }));
-      }, OTHER_TOPOLOGY_MS);
+      }, TOPOLOGY_FALLBACK_WAIT_MS);
     }
     if (!hasKeys || worker === 0) return;
     const text = quotable(error);
@@ -207,12 +207,12 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     onStep(step, atNs) {
       const incarnation = incarnationOf(step.worker);
       activity.noteLockStep(step, incarnation);
-      recordStep(journal, step, incarnation, atNs);
+      recordLockOperation(journal, step, incarnation, atNs);
       if (step.step === "granted" && activity.isJobLock(step.key)) moments.notify(step.worker, "grant");
     },
     onExecuted: (command, atNs) => persistentKeys.note(command, incarnationOf(command.worker), atNs),
     onCommand(words, { worker, client, atNs }) {
-      // The proxy reports a command with its reply. A blocking command may never get one.
+      // Of a worker's commands, handle only blocking reads here. The proxy reports the others with their replies, but a blocking read may never get one.
       if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
       const commands = readCommands([words], worker);
       if (commands.some(isBlocking)) {
@@ -220,7 +220,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
         noteAccepted({ worker, commands });
       } else if (worker === 0 && !onlyReads({ commands })) {
         for (const { keys } of commands) sharedKeys?.note("producer", keys, () => isFromProducer({ client }));
-        if (foreign.length === MAX_FOREIGN_COMMANDS) foreign.pop();
+        if (foreign.length === MAX_PRODUCER_COMMANDS) foreign.pop();
         foreign.push({ client, atNs, worker, incarnation: 1, commands, texts: [] });
       }
     },
@@ -244,7 +244,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     readLine(worker, line) {
       effects.read(worker, line);
       recorder.noteLine(worker, line);
-      if (profile && ERROR.test(line)) sample(worker, "error", () => ({ text: quotable(line) }));
+      if (profile && ERROR_LINE.test(line)) sample(worker, "error", () => ({ text: quotable(line) }));
     },
     startAdding() {
       isAdding = true;
@@ -273,7 +273,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
       noteProducer();
       const seen = listEffects(recorder.events);
       statements.finish(() => {
-        const undone = readLedger(plan, recorder.events, { names: profile?.names }).units.filter(isUndone);
+        const undone = readJobs(plan, recorder.events, { names: profile?.names }).units.filter(lacksEffect);
         return [
           ...(profile?.claims?.isQueue ? trail.fetchedAsRows(seen) : []),
           ...undone.flatMap(({ name }) => name ?? []),
@@ -301,10 +301,10 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     },
     async recordRemains() {
       lastCommands.record();
-      const listed = persistentKeys.list().slice(0, MAX_LASTING_KEYS);
+      const listed = persistentKeys.list().slice(0, MAX_NO_TTL_KEYS);
       const confirmed = await servers.stored.withoutTtl(listed.map(({ key }) => key)).catch((): string[] => []);
       const keys = listed.filter(({ key }) => confirmed.includes(key));
-      recorder.mark("lasting-keys", { keys, temporary: [...persistentKeys.temporary].slice(0, MAX_LASTING_KEYS) });
+      recorder.mark("lasting-keys", { keys, temporary: [...persistentKeys.temporary].slice(0, MAX_NO_TTL_KEYS) });
     },
     async close() {
       clearTimeout(otherTopology);
@@ -316,7 +316,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
   };
 }
 
-function recordStep(journal: Journal, step: LockStep, incarnation: number, atNs: number): void {
+function recordLockOperation(journal: Journal, step: LockStep, incarnation: number, atNs: number): void {
   const { key, token, worker, holder, leaseMs, checked } = step;
   const words = {
     granted: { op: "acquire", phase: "ok" },

@@ -8,7 +8,7 @@ import type { SentStatement } from "../record/statements.ts";
 import type { AppServers } from "./servers.ts";
 
 interface StatementObservation {
-  /** Whether this effect is that of a row which an earlier round has left. */
+  /** Whether an effect belongs to a job that an earlier round left in the database. */
   isLeftOver(effect: string): boolean;
   /** Remembers the jobs whose rows may come back in a later round. */
   finish(jobs: () => readonly string[]): void;
@@ -36,7 +36,7 @@ export function observeStatements(
   });
   return {
     isLeftOver(effect) {
-      // The effect `/letters/7` is that of the job 7.
+      // Also match by the number in the effect's name: `/letters/7` belongs to job 7.
       const numbered = wordsOf(effect).filter((word) => /\d/.test(word));
       return [effect, ...(numbered.length === 1 ? numbered : [])].some((name) => postgres?.earlierJobs.has(name));
     },

@@ -18,7 +18,7 @@ import { createStatementReader, type Statement } from "../record/statements.ts";
 
 export interface ProxiedPostgres {
   node: string;
-  /** The port for each source. The first is that of the user's commands, which no fault strikes. */
+  /** The PostgreSQL port for each client. Index 0 is for the producer and `--check`, which get no faults; the rest are the workers'. */
   ports: readonly string[];
   restart: FaultDefinition;
   /** Calls back for each statement of a worker, before its reply reaches the proxy. Returns a function that stops this. */
@@ -29,7 +29,7 @@ export interface ProxiedPostgres {
 
 type StatementListener = (worker: number, statement: Statement) => void;
 
-/** @param sources the names of the user's commands and of each worker at the proxy */
+/** @param sources the clients' names at the proxy: first the producer's, then each worker's */
 export async function proxyPostgres(
   gateway: Gateway,
   proxy: FaultProxy,
@@ -61,7 +61,7 @@ export async function proxyPostgres(
   );
   const ports = await Promise.all(entrances.map(async (accept) => String(await gateway.listen(accept))));
   if (isInPrivateNetwork()) {
-    // All programs share the usual port. A worker's connection must still meet the faults of that worker.
+    // All processes share port 5432, so look up each connection's owner to apply that worker's faults.
     const owners = new ConnectionOwners(runId);
     await gateway.listen((client, from) => {
       const enter = entrances[workers.indexOf(owners.findSource({ from, to: POSTGRES_PORT }) ?? "")];

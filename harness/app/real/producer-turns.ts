@@ -1,17 +1,17 @@
-// A probe starts several commands of `--start` at once. If the probes of several lanes did so together, their memory and load would add up.
+// Limits how many `--start` commands parallel rounds launch at the same time, because their memory and CPU use add up.
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 
 const MAX_PRODUCERS_IN_OTHER_ROUNDS = 2;
 /** A producer may never exit, so it blocks other producers for at most this time. */
-const TURN_MS = 1_000;
+const MAX_WAIT_MS = 1_000;
 const POLL_INTERVAL_MS = 20;
 
-export class ProducerTurns {
+export class ProducerThrottle {
   private readonly running = new Set<{ round: number; startedMs: number }>();
 
-  /** Runs a command when the other rounds are starting few of theirs. A round that is alone never waits. */
+  /** Runs a producer command once other rounds are starting few of their own. Without parallel rounds, it never waits. */
   async run<End>(round: number, signal: AbortSignal, command: () => Promise<End>): Promise<End> {
-    for (let waitedMs = 0; waitedMs < TURN_MS && this.isCrowded(round); waitedMs += POLL_INTERVAL_MS)
+    for (let waitedMs = 0; waitedMs < MAX_WAIT_MS && this.isCrowded(round); waitedMs += POLL_INTERVAL_MS)
       await sleepUnlessAborted(POLL_INTERVAL_MS, signal);
     const own = { round, startedMs: performance.now() };
     this.running.add(own);
@@ -19,7 +19,7 @@ export class ProducerTurns {
   }
 
   private isCrowded(round: number): boolean {
-    const sinceMs = performance.now() - TURN_MS;
+    const sinceMs = performance.now() - MAX_WAIT_MS;
     return (
       [...this.running].filter((one) => one.round !== round && one.startedMs > sinceMs).length >
       MAX_PRODUCERS_IN_OTHER_ROUNDS

@@ -1,50 +1,49 @@
 // Decides when each round with faults is played, and whether it must be played again alone.
 import { HarnessError } from "../../core/errors.ts";
 import type { JudgedRound } from "./judge-round.ts";
-import type { Step } from "./testbed.ts";
+import type { RoundSpec } from "./testbed.ts";
 
 export interface PlannedRound {
-  /** From 2. A round that is played again alone keeps its number. */
+  /** The round's number, starting at 2 because the baseline is 1. A round that is rerun alone keeps its number. */
   round: number;
-  step: Step;
-  /** From 1. It counts the rounds whose faults missed their jobs. */
+  step: RoundSpec;
+  /** The attempt number, from 1. A round is retried if its faults did not hit a running job. */
   tries: number;
 }
 
 export type RoundOutcome = Pick<JudgedRound, "newViolations" | "showsSharing" | "dependsOnLoad"> & {
-  again: Step | undefined;
+  again: RoundSpec | undefined;
 };
 
 export interface RoundQueueOptions {
-  /** Plays a round in a free lane, and judges it. It calls `onStarted` when the workers are ready. */
+  /** Runs a round on a free set of servers, and judges it. It calls `onStarted` when the workers are ready. */
   play(planned: PlannedRound, signal: AbortSignal, onStarted: () => void): Promise<RoundOutcome>;
   discard(round: number): void;
   /** True if the first violation also ends the rounds that are in progress. */
   bail: boolean;
-  /** True: after a violation, no further round begins. */
+  /** Whether the run has taken so long that no further round should start after a violation. */
   isOverdue(): boolean;
   tell(sentence: string): void;
   signal: AbortSignal;
 }
 
-/** A step whose faults missed their jobs is played at most this often. */
+/** The maximum number of attempts for a round whose faults did not hit a running job. */
 const MAX_TRIES = 3;
 
 export class RoundQueue {
-  /** The rounds that have not begun, in their order. */
   waiting: PlannedRound[];
   violations = 0;
   /** The names of the rounds that failed in parallel with others, and passed alone. */
   readonly unconfirmed: string[] = [];
-  private readonly suspects = new Set<Step>();
-  /** The name of a round that went wrong beside others in a way that its fault does not explain. */
+  private readonly suspects = new Set<RoundSpec>();
+  /** The name of a round whose failure suggests that parallel rounds interfere with each other, if any. */
   disturbed: string | undefined;
   private readonly options: RoundQueueOptions;
   private lastRound = 1;
-  /** The rounds that wait until all others are over. */
+  /** The rounds to rerun alone, after all parallel rounds have finished. */
   private alone: PlannedRound[] = [];
 
-  constructor(steps: readonly Step[], options: RoundQueueOptions) {
+  constructor(steps: readonly RoundSpec[], options: RoundQueueOptions) {
     this.options = options;
     this.waiting = steps.map((step) => ({ round: ++this.lastRound, step, tries: 1 }));
   }
@@ -102,8 +101,8 @@ export class RoundQueue {
     this.waiting.unshift(...this.alone.sort((a, b) => a.round - b.round));
     if (this.disturbed === undefined || this.options.signal.aborted) return;
 
-    // Shared state can also hide a bug, so the rounds that went well do not count either.
-    this.options.tell(describeDisturbance(this.disturbed));
+    // Discard all parallel rounds, even those that passed, because shared state can also hide a bug.
+    this.options.tell(describeInterference(this.disturbed));
     for (let round = 2; round <= this.lastRound; round++) this.options.discard(round);
     this.waiting = all;
     this.violations = 0;
@@ -112,7 +111,7 @@ export class RoundQueue {
   private async playInLane(planned: PlannedRound, ending: AbortController, onStarted: () => void): Promise<void> {
     const { play, discard, tell, bail, signal } = this.options;
     const { name } = planned.step;
-    // Treat a usage error as interference. If it is genuine, it recurs when the round runs alone.
+    // Treat a usage error as interference between parallel rounds. If it is genuine, it recurs when the round runs alone.
     const outcome = await play(planned, AbortSignal.any([signal, ending.signal]), onStarted).catch((error: unknown) =>
       error instanceof HarnessError ? undefined : Promise.reject(error),
     );
@@ -133,5 +132,5 @@ export class RoundQueue {
   }
 }
 
-export const describeDisturbance = (name: string): string =>
+export const describeInterference = (name: string): string =>
   `While other trials were running, ${name} failed in a way that its fault does not explain. Copies of the program may share state, or overload this machine. So all trials run again, one at a time.`;

@@ -19,20 +19,20 @@ import { ARM, Recorder } from "../../program/record/recorder.ts";
 import { type Environment, outputFile, quotedLines, runCommand, type Shell } from "../../program/shell.ts";
 import { Ticker } from "../../program/ticker.ts";
 import { startWorkers, type Workers } from "../../program/workers.ts";
-import { beforeSecondBatch } from "../infer/job-names.ts";
+import { firstBatchEvents } from "../infer/job-names.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
-import { readLedger } from "../record/ledger.ts";
+import { readJobs } from "../record/ledger.ts";
 import { MAX_DIAGNOSED_JOBS } from "../record/read-record.ts";
-import { findsOwnWork } from "../trial/testbed.ts";
+import { createsOwnJobs } from "../trial/testbed.ts";
 import { makeExpectations } from "./expectations.ts";
 import { createFaultTriggers } from "./fault-triggers.ts";
-import { watchMachine } from "./machine.ts";
-import { MovedTicks, moveToFirstTick } from "./moved-ticks.ts";
+import { monitorCpuStalls } from "./machine.ts";
+import { moveToFirstTick, TickRunner } from "./moved-ticks.ts";
 import { type Observation, type ObservationOptions, observeRound } from "./observe-round.ts";
-import type { ProducerTurns } from "./producer-turns.ts";
+import type { ProducerThrottle } from "./producer-turns.ts";
 import { hasConnected, rejectIfNeverConnected, untilStarted } from "./start.ts";
-import { makeRealTime, type RealTestbed, type Step } from "./testbed.ts";
+import { makeRealClock, type RealTestbed, type RoundSpec } from "./testbed.ts";
 import { findStartDelayMs } from "./ticks.ts";
 import { makeTimeControl } from "./time-control.ts";
 
@@ -44,11 +44,11 @@ export interface RoundOptions
   topology: TopologyName;
   /** A free port for each worker, if the program serves HTTP. */
   freePorts: readonly number[];
-  /** All jobs of a run have different numbers. */
+  /** Returns a job id that is unique within the run. */
   nextId(): number;
-  /** Runs the checks of all rounds sequentially, because they may share scratch files. */
+  /** Runs the `--check` commands of all rounds sequentially, because they may share scratch files. */
   runSequentially(check: () => Promise<void>): Promise<void>;
-  producers: ProducerTurns;
+  producers: ProducerThrottle;
   supervisor: Supervisor;
   folder: string;
   temporaryFolder: string;
@@ -60,48 +60,44 @@ export interface RoundOptions
 }
 
 export interface RoundPhase {
-  step: Step;
+  step: RoundSpec;
   activity: string;
   effects(): number;
   activeFaults(): readonly string[];
 }
 
 interface PlayedRound {
-  again: Step | undefined;
+  again: RoundSpec | undefined;
   facts: BaselineFacts;
 }
 
 /** The grace period for workers whose shutdown is not under test. */
 const CLEANUP_GRACE_MS = 1_000;
-const CHECK_LIMIT_MS = 300_000;
-const MAX_UNDONE = 1_000;
+const CHECK_TIMEOUT_MS = 300_000;
+const MAX_LOST_JOBS = 1_000;
 const REQUEST_TIMEOUT_MS = { baseline: 60_000, least: 5_000 };
 
-/** How long a request of the run waits for its answer. After the baseline, that is long enough for the slowest job, and to see a late answer. */
+/** Chooses the timeout for Holdfast's HTTP requests: long enough for the slowest job, and to observe a response that misses `--answer-within`. */
 function chooseRequestTimeoutMs({ plan, profile }: RoundOptions): number {
   if (!profile) return REQUEST_TIMEOUT_MS.baseline;
   return Math.max(3 * profile.paceMs, 2 * (plan.answerWithinMs ?? 0), REQUEST_TIMEOUT_MS.least);
 }
 
 /**
- * Plays one round. The journal has what happened.
- *
- * 1. New workers start on an empty Redis.
- * 2. The step is played, and the user's check runs.
- * 3. The workers are ended, and the commands of the jobs that went wrong are recorded.
- *
- * @throws UsageError if the program cannot be tested. The message says why.
+ * Runs one round, and writes its events to a journal file. It starts new workers on an empty Redis, runs the trial and the user's check, stops
+ * the workers, and records the commands of failed jobs.
+ * @throws UsageError if the program cannot be tested
  */
-export async function playRound(options: RoundOptions, step: Step): Promise<PlayedRound> {
+export async function playRound(options: RoundOptions, step: RoundSpec): Promise<PlayedRound> {
   const { plan, round, profile, folder, servers, supervisor, cwd, startedAtMonotonicNs } = options;
   await servers.empty();
-  // Rows outlast a round, and must not lie in the future. Without them, a clock that has jumped can go back.
+  // Reset the fake clock to real time, unless there is a PostgreSQL: its rows survive the round, and their timestamps must not lie in the future.
   if (!servers.postgres && !findTimetable(plan)) servers.clock?.set(Date.now());
   const file = journalPath(folder, round, 0, "app");
   const journal = openJournal({ file, startedAtMonotonicNs, round, arm: ARM, worker: 0 });
   const over = new AbortController();
   const signal = AbortSignal.any([options.signal, over.signal]);
-  // Every fault and every command that adds a job listens, and Node warns of a leak from the eleventh listener on.
+  // Lift the listener limit. Every fault and producer command listens to this signal, and Node warns above ten.
   setMaxListeners(0, signal);
   const activity = new Activity(journal.now, profile && new Set(profile.jobLocks.map(({ name }) => name)));
   const recorder = new Recorder({
@@ -116,13 +112,13 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
   const logOf = (who: string) => join("output", `${step.name.replace(/\W+/g, "-").replace(/-$/, "")}-${who}.log`);
   const nameOf = (worker: number) => `${roleOf(plan, worker).name ?? "worker"}-${worker}`;
   const producerOutput = "command" in plan.work ? outputFile(join(folder, logOf("start"))) : undefined;
-  const machine = watchMachine(journal, recorder, supervisor, () =>
+  const machine = monitorCpuStalls(journal, recorder, supervisor, () =>
     listWorkers(plan).map((worker) => ({
       pid: workers?.pidOf(worker),
       listServing: (sinceNs) => observation?.listServing(worker, sinceNs) ?? [],
     })),
   );
-  // Each of these is closed at the end, if the round came far enough to open it.
+  // These resources are declared here so that `finally` can close whichever of them were opened.
   let workers: Workers | undefined;
   let observation: Observation | undefined;
   let balancer: Balancer | undefined;
@@ -213,12 +209,12 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     const testbed: RealTestbed = {
       plan,
       expected,
-      clock: { ...makeRealTime(signal), stalledMs: machine.stalledMs, slowdown: measureSlowdown },
+      clock: { ...makeRealClock(signal), stalledMs: machine.stalledMs, slowdown: measureSlowdown },
       recorder,
       activity,
       load,
       stored: servers.stored,
-      ledger: () => readLedger(plan, recorder.events, { names: profile?.names }).units,
+      ledger: () => readJobs(plan, recorder.events, { names: profile?.names }).units,
       catchUp: async () => void (await Promise.all([seen.effects.caughtUp(), seen.noteBlocked()])),
       isRunning: ({ worker, incarnation }) => incarnation === recorder.incarnationOf(worker),
       restartWorkers: running.restart,
@@ -239,7 +235,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       signal,
     };
 
-    if (!findsOwnWork(testbed)) testbed.timeControl = makeTimeControl(testbed);
+    if (!createsOwnJobs(testbed)) testbed.timeControl = makeTimeControl(testbed);
     testbed.show("starting the workers");
     const broken = Promise.race([
       workers.broken,
@@ -249,18 +245,18 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       rejectIfNeverConnected(testbed),
     ]);
     broken.catch(() => {});
-    let played: Awaited<ReturnType<Step["play"]>> = { isHealthy: false };
+    let played: Awaited<ReturnType<RoundSpec["play"]>> = { isHealthy: false };
     let started: Pick<BaselineFacts, "eagerWorkers" | "listeners"> = { eagerWorkers: [], listeners: [] };
     let baselineUndone: string[] = [];
     const play = async () => {
       const startedMs = performance.now();
-      if (tickClock) testbed.movedTicks = new MovedTicks(testbed, tickClock, { ...profile?.ticks, leadMs });
+      if (tickClock) testbed.movedTicks = new TickRunner(testbed, tickClock, { ...profile?.ticks, leadMs });
       else started = await untilStarted(testbed, ports);
       expected.startupMs = performance.now() - startedMs;
       seen.startAdding();
       const timetable = findTimetable(plan);
       testbed.ticker = testbed.movedTicks?.ticker ?? (timetable && new Ticker(timetable, recorder));
-      // The ticker ends by rejecting when the round is over.
+      // Ignore the rejection with which the tick timer stops at the end of the round.
       testbed.ticker?.run(testbed.clock.sleep).catch(() => {});
       testbed.loadStartNs = journal.now();
       const commands = [...(producerOutput ? ["start"] : []), ...(plan.check ? ["check"] : [])];
@@ -273,11 +269,13 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       await seen.recordRemains();
       recorder.mark("drained", { givenUp: await servers.stored.givenUp().catch(() => []) });
       if (plan.check !== undefined)
-        await options.runSequentially(() => check(plan.check!, testbed, { ...options, shell, log: logOf("check") }));
+        await options.runSequentially(() =>
+          runUserCheck(plan.check!, testbed, { ...options, shell, log: logOf("check") }),
+        );
       if (!profile && plan.work.from === "command") baselineUndone = seen.undone();
       await step.afterwards?.(testbed);
     };
-    // If the run is interrupted, what it has recorded until now counts.
+    // Ignore the error from an interruption, so that the events recorded so far are still judged.
     await Promise.race([broken, unlessAborted(signal, play())]).catch((error: unknown) => {
       if (!signal.aborted) throw error;
     });
@@ -286,7 +284,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     over.abort();
     const ignoresSigterm = await endWorkers(testbed, played.isHealthy && !options.signal.aborted);
     const producerUsesRedis = seen.producedNs() > 0;
-    recordWrongJobs(testbed, baselineUndone);
+    recordFailedJobs(testbed, baselineUndone);
     const facts = {
       ...started,
       idleKinds: seen.idleKinds,
@@ -304,16 +302,13 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     stopWatchingSentinels?.();
     await Promise.all([workers?.close(), load?.close(), balancer?.close()]);
     await Promise.all([observation?.close(), producerOutput?.close()]);
-    // A daemon of this round would take jobs of the next.
+    // Kill any daemons that the workers left behind, or they would take the next round's jobs.
     endForeign(supervisor);
     journal.close();
   }
 }
 
-/**
- * Resolves with true if a worker outlasted its grace. Waiting that long would show nothing new if the workers are stuck, or if those of the
- * baseline have ignored SIGTERM already.
- */
+/** Stops the workers, and resolves with true if one exceeded its grace period. Workers that are stuck, or known to ignore SIGTERM, get only a short one. */
 async function endWorkers({ workers, profile, observation }: RealTestbed, areHealthy: boolean): Promise<boolean> {
   let isInTime = true;
   if (areHealthy && !profile?.ignoresSigterm) isInTime = await workers.stop();
@@ -323,20 +318,19 @@ async function endWorkers({ workers, profile, observation }: RealTestbed, areHea
 }
 
 /**
- * Records the commands of the jobs that were done twice or never. Where effects are only counted, a lost job has no name in the ledger, and
- * only its traces in Redis give one.
- * @param baselineUndone the jobs of the baseline's first batch that had no effect, which no ledger can show
+ * Records the commands of duplicated and lost jobs. If effects are only counted, lost jobs are identified from Redis traffic.
+ * @param baselineUndone the jobs in the baseline's first batch that had no effect
  */
-function recordWrongJobs({ plan, profile, recorder, observation }: RealTestbed, baselineUndone: string[]): void {
-  const { units } = readLedger(plan, beforeSecondBatch(recorder.events), { names: profile?.names });
+function recordFailedJobs({ plan, profile, recorder, observation }: RealTestbed, baselineUndone: string[]): void {
+  const { units } = readJobs(plan, firstBatchEvents(recorder.events), { names: profile?.names });
   const wrong = units.filter((unit) => isMissing(unit) || isRepeated(unit));
   const named = wrong.flatMap(({ name }) => name ?? []);
-  const undone = (named.length < wrong.length ? observation.undone() : baselineUndone).slice(0, MAX_UNDONE);
+  const undone = (named.length < wrong.length ? observation.undone() : baselineUndone).slice(0, MAX_LOST_JOBS);
   recorder.mark("copies-ended", { undone });
   observation.recordJobs([...named.slice(0, MAX_DIAGNOSED_JOBS), ...undone.slice(0, MAX_DIAGNOSED_JOBS)]);
 }
 
-/** Sentinels also promote a replica when a busy machine lets the primary wait. Such a failover loses writes, too. */
+/** Records a failover that Sentinel started by itself, for example on a busy machine. It can lose writes, just like an injected one. */
 function recordFailover(journal: Journal, former: string): void {
   const effects = { server: "gone", takesKeys: "failover" } as const;
   const named = { id: `failover-${journal.now()}`, name: "sentinel-failover", target: former, params: {} };
@@ -344,8 +338,8 @@ function recordFailover(journal: Journal, former: string): void {
   journal.record({ op: "fault", phase: "info", outcome: "observed", detail: { ...detail } });
 }
 
-/** Runs the user's check. The workers still run, so that it can ask them. */
-async function check(
+/** Runs the user's `--check` command while the workers are still running, so that it can query them. */
+async function runUserCheck(
   command: string,
   testbed: RealTestbed,
   at: { shell: Shell; folder: string; temporaryFolder: string; log: string },
@@ -356,7 +350,7 @@ async function check(
   writeFileSync(file, testbed.recorder.formatEffects());
   const output = outputFile(join(at.folder, at.log));
   const shell = { ...at.shell, env: { ...at.shell.env, EFFECTS_FILE: file } };
-  const signal = AbortSignal.any([testbed.signal, AbortSignal.timeout(CHECK_LIMIT_MS)]);
+  const signal = AbortSignal.any([testbed.signal, AbortSignal.timeout(CHECK_TIMEOUT_MS)]);
   const { failure, wasEnded, lastLines } = await runCommand(command, shell, { signal, onLine: output.write });
   await output.close();
   if (!testbed.profile && /code 12[67]$/.test(failure ?? ""))

@@ -19,24 +19,24 @@ import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
-import { type BaselineKeys, type StoredWork, storedWork } from "../infer/stored-work.ts";
+import { type BaselineKeys, inspectQueues, type QueueInspector } from "../infer/stored-work.ts";
 import { type ProxiedPostgres, proxyPostgres } from "./postgres.ts";
-import { makeRedisFollow } from "./ticks.ts";
+import { makeRedisClockEnv } from "./ticks.ts";
 
 export interface AppServerOptions {
-  /** Undefined if the run uses the server of `externalServer`. */
+  /** The Redis installation to start. Undefined if the run uses `externalServer`. */
   redis: RedisInstallation | undefined;
   externalServer: NodeAddress | undefined;
   topology: TopologyName;
-  /** The faults that the user named, and their total duration in ms. Undefined if the default faults. */
+  /** The faults from `--faults`, and their total duration. Undefined if the default faults are used. */
   given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
   /** The name by which sentinels know the primary. */
   primaryName: string;
   gateway: Gateway | undefined;
-  /** The wall clock of these servers and their workers. Undefined: the true one. */
+  /** The fake wall clock for these servers and their workers. If undefined, they use the system clock. */
   clock: MovedClock | undefined;
   baselineKeys: BaselineKeys;
-  /** Is told of each address at which the programs may reach Redis. */
+  /** Called with each address at which the program can reach Redis. */
   onListen(address: { host: string; port: number }): void;
   /** Reserves a port, so that nobody else takes it while a fault has closed its listener. */
   takePort(): Promise<number>;
@@ -50,17 +50,17 @@ export interface AppServerOptions {
 /** The servers of a run, and a fault proxy that knows which worker each connection belongs to. */
 export interface AppServers {
   topology: RunningTopology;
-  /** The server that clients are given first. */
+  /** The Redis node to which clients connect first. */
   node: RedisNodeHandle;
   monitoredNodes: readonly RedisNodeHandle[];
   proxy: FaultProxy;
   postgres: ProxiedPostgres | undefined;
-  /** The wall clock of these servers and their workers. Undefined: the true one. */
+  /** The fake wall clock for these servers and their workers. If undefined, they use the system clock. */
   clock: MovedClock | undefined;
-  /** Whether Redis follows that clock. */
+  /** Whether Redis uses the fake wall clock too. */
   followsClock: boolean;
-  stored: StoredWork;
-  /** The variables that lead a worker to the servers. Worker 0, the producer and the check, goes around the proxy if the topology allows it. */
+  stored: QueueInspector;
+  /** The environment variables with a worker's server addresses. Worker 0 means the producer and `--check`, which bypass the proxy if the topology allows. */
   variablesOf(worker: number): Record<string, string>;
   /** Also serves Redis at this port, for programs with a hard-coded port. */
   serveAt(port: number): Promise<void>;
@@ -69,25 +69,24 @@ export interface AppServers {
    * @throws UsageError if another Redis with data listens there, because the program might do the jobs in it
    */
   serveUsualPort(): Promise<void>;
-  /** True if another program listens at port 6379. */
   readonly isUsualPortTaken: boolean;
   /** The worker whose connection has this client address at the server. 0: not known. */
   workerAt(address: string): number;
-  /** The workers that have connected to Redis since the last `empty`. 0: the producer, or a worker that this system cannot tell from it. */
+  /** The workers that have connected to Redis in this round. 0 means the producer, or a client that could not be identified. */
   connected: ReadonlySet<number>;
-  /** Whether a worker has connected to the private PostgreSQL since the last `empty`. */
+  /** Whether a worker has connected to PostgreSQL in this round. */
   readonly isPostgresUsed: boolean;
   /** Calls back for each command of a worker, when the server has replied. Returns a function that stops this. */
   onReply(onExchange: (worker: number, exchange: Exchange) => void): () => void;
   /** Removes all keys from the servers, but only if the run started them. */
   empty(): Promise<void>;
-  /** Rejects if a server or the proxy ends, and the run did not end it. */
+  /** Rejects if a server or the proxy exits unexpectedly. */
   broken: Promise<never>;
   close(): Promise<void>;
 }
 
-/** In these topologies, the servers tell clients where to connect. So all workers share the addresses of the proxy. */
-export const announcesAddresses = (topology: string): boolean => topology === "sentinel" || topology === "cluster";
+/** Whether the servers tell clients where to connect, as Sentinel and Cluster do. All workers then share the same proxy addresses. */
+export const isSentinelOrCluster = (topology: string): boolean => topology === "sentinel" || topology === "cluster";
 
 export async function openAppServers(options: AppServerOptions): Promise<AppServers> {
   const { supervisor, runId, workers, seed } = options;
@@ -99,7 +98,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   });
   const { nodes, clientNodes, sentinelGroup } = topology;
   const [node] = clientNodes as [RedisNodeHandle];
-  const isShared = announcesAddresses(options.topology);
+  const isShared = isSentinelOrCluster(options.topology);
   const sources = Array.from({ length: workers + 1 }, (_, worker) => `client:${worker}`);
   const addressesOf = await Promise.all(
     sources.map((source, worker) =>
@@ -143,7 +142,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     breakWith(new UnavailableError(message, { code: "PROXY_DIED", cause }));
   });
   let isUsualPortTaken = false;
-  /** Resolves with false if something else listens at the port. */
+  /** Serves Redis at a port. Resolves with false if the port is in use. */
   const listenAt = async (port: number): Promise<boolean> => {
     const shared = { source: "client:0", sharedIn: runId, reportsCommands: true };
     try {
@@ -167,14 +166,14 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     connected,
     clock: options.clock,
     followsClock: env !== undefined,
-    stored: storedWork(() => primariesOf(monitoredNodes), options.baselineKeys),
+    stored: inspectQueues(() => primariesOf(monitoredNodes), options.baselineKeys),
     variablesOf(worker) {
-      // A process that starts after a failover in a cluster gets a node that is left.
+      // In a cluster, hand out a node that is still alive, because the process may start after a failover.
       const left = topology.cluster && nodes.find(({ server }) => server?.alive);
       const addresses = (left ? [left.address] : addressesOf[worker]) as [NodeAddress];
       const { host, port } = sentinelGroup?.sentinels[0] ?? addresses[0];
       const { password } = addresses[0];
-      // A client that knows only one node of a cluster is lost when that one is.
+      // List all cluster nodes, because a client that knows only one cannot reconnect if that node fails.
       const seeds = topology.cluster ? nodes.map(({ address }) => address) : addresses;
       return {
         REDIS_URL: urlOf(addresses[0]),
@@ -200,11 +199,11 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       });
     },
     async serveUsualPort() {
-      if (isAtUsualPort(node) || (await listenAt(USUAL_PORT))) return;
+      if (isAtDefaultPort(node) || (await listenAt(DEFAULT_PORT))) return;
       isUsualPortTaken = true;
-      if (!(await hasKeys(USUAL_PORT))) return;
+      if (!(await hasKeys(DEFAULT_PORT))) return;
       throw new UsageError(
-        `A Redis with data runs at port ${USUAL_PORT}. If your program always uses this port, it would do the jobs there. ` +
+        `A Redis with data runs at port ${DEFAULT_PORT}. If your program always uses this port, it would do the jobs there. ` +
           "End this Redis for the test, or add --network private. Or, if your program takes the address of Redis from REDIS_URL or from --env, add --listen 0.",
         { code: "PORT_IN_USE" },
       );
@@ -236,15 +235,15 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   };
 }
 
-/** Sentinels and cluster nodes treat a clock jump as a failure, so they follow the clock only if `--due` needs that. */
+/** The environment that puts Redis on the fake clock. Sentinel and Cluster get it only if `--due` needs it, because they treat a clock jump as a failure. */
 async function makeClockEnvironment({
   redis,
   clock,
   topology,
 }: AppServerOptions): Promise<Record<string, string> | undefined> {
   if (!redis || !clock) return undefined;
-  if (clock.isMoved) return await makeRedisFollow(clock, redis);
-  return announcesAddresses(topology) ? undefined : await clock.makeRedisEnvironment(redis).catch(() => undefined);
+  if (clock.isMoved) return await makeRedisClockEnv(clock, redis);
+  return isSentinelOrCluster(topology) ? undefined : await clock.makeRedisEnvironment(redis).catch(() => undefined);
 }
 
 async function openTopology(
@@ -253,7 +252,7 @@ async function openTopology(
   env: Record<string, string> = {},
 ): Promise<RunningTopology> {
   const { redis, externalServer, topology, primaryName, supervisor, temporaryFolder, runId } = options;
-  const shared = announcesAddresses(topology) ? { sharedIn: runId, reportsCommands: true } : {};
+  const shared = isSentinelOrCluster(topology) ? { sharedIn: runId, reportsCommands: true } : {};
   const network: NodeNetwork = {
     addNode: (node) => proxy.addNode({ ...node, ...shared }),
     ...(topology !== "single" && (await canComeFrom([sourceAddress("node:1")])) && { sourceAddress }),
@@ -284,11 +283,11 @@ async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> 
   return running.filter((_, index) => roles[index] === "master");
 }
 
-export const USUAL_PORT = 6_379;
+export const DEFAULT_PORT = 6_379;
 
 /** Whether `--redis` names port 6379 of this machine. Then the program is allowed to do the jobs there. */
-function isAtUsualPort({ owned, direct }: RedisNodeHandle): boolean {
-  return !owned && direct.port === USUAL_PORT && /^(localhost|127\..*|::1)$/.test(direct.host);
+function isAtDefaultPort({ owned, direct }: RedisNodeHandle): boolean {
+  return !owned && direct.port === DEFAULT_PORT && /^(localhost|127\..*|::1)$/.test(direct.host);
 }
 
 async function hasKeys(port: number): Promise<boolean> {
@@ -296,7 +295,7 @@ async function hasKeys(port: number): Promise<boolean> {
   try {
     return /^db\d+:keys=/m.test(await client.info("keyspace"));
   } catch (error) {
-    // The server requires a password, which the program may know.
+    // Assume that a password-protected server has data, because the program may know the password.
     return /NOAUTH|NOPERM/.test(messageOf(error));
   } finally {
     client.disconnect();

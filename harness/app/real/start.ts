@@ -17,10 +17,10 @@ const STARTUP_QUIET_MS = 300;
 /** The proxy may report a connection this long after the program has reported its first job, ms. */
 const PROXY_DELAY_MS = 200;
 
-const limitMs = ({ plan }: RealTestbed): number => plan.startWithinMs ?? START_LIMIT_MS * measureSlowdown();
-const nameOf = ({ plan }: RealTestbed): string => (plan.roles ? "The program" : plan.command.join(" "));
+const startTimeoutMs = ({ plan }: RealTestbed): number => plan.startWithinMs ?? START_LIMIT_MS * measureSlowdown();
+const programName = ({ plan }: RealTestbed): string => (plan.roles ? "The program" : plan.command.join(" "));
 
-/** Waits until the workers are ready for jobs. In the baseline, this finds out which of them listen, and which connect unasked. */
+/** Waits until the workers are ready for jobs. In the baseline, this finds out which of them listen on a port, and which connect to Redis before they have a job. */
 export async function untilStarted(
   testbed: RealTestbed,
   ports: readonly number[],
@@ -38,24 +38,24 @@ export async function untilStarted(
     return listeners.length > 0 && roles.every((role) => role.every(listens) || !role.some(listens));
   };
   const soonMs = plan.startWithinMs ?? LAZY_CONNECT_WAIT_MS * measureSlowdown();
-  const waitMs = plan.http || profile ? limitMs(testbed) : soonMs;
+  const waitMs = plan.http || profile ? startTimeoutMs(testbed) : soonMs;
   if (servesHttp(plan) && !(await until(signal, areListening, waitMs)) && plan.http) {
     throw new UsageError(
-      `${plan.roles && listeners.length === 0 ? "No role listened" : `${nameOf(testbed)} did not listen`} at the port in the variable PORT within ${duration(waitMs * 1e6)}. If it needs longer: --start-within. ` +
+      `${plan.roles && listeners.length === 0 ? "No role listened" : `${programName(testbed)} did not listen`} at the port in the variable PORT within ${duration(waitMs * 1e6)}. If it needs longer: --start-within. ` +
         `If it reads another variable: --env 'NAME={http}'.${quotedLines(workers.lastLines())}`,
       { code: "NEVER_CONNECTED" },
     );
   }
-  // Worker 0 means that connections cannot be attributed to workers, so one connection must suffice.
+  // Wait for every worker to connect. If connections cannot be attributed to workers (recorded as worker 0), one is enough.
   const areConnected = () =>
     servers.connected.has(0) || (profile?.eagerWorkers ?? roles.flat()).every((one) => servers.connected.has(one));
   await until(
     signal,
     areConnected,
-    profile ? limitMs(testbed) : plan.http && !plan.roles ? LAZY_CONNECT_WAIT_MS : soonMs,
+    profile ? startTimeoutMs(testbed) : plan.http && !plan.roles ? LAZY_CONNECT_WAIT_MS : soonMs,
   );
-  // Only its first run shows that a scheduler has started. No tick is owed before that.
-  if (findTimetable(plan)) await until(signal, observation.hadEffects, limitMs(testbed));
+  // Wait for a cron job's first effect, which is the only sign that its scheduler has started. Earlier ticks are not checked.
+  if (findTimetable(plan)) await until(signal, observation.hadEffects, startTimeoutMs(testbed));
   for (let kinds = -1, tries = 0; kinds < observation.idleKinds.size && tries < 10; tries++) {
     kinds = observation.idleKinds.size;
     await sleepUnlessAborted(STARTUP_QUIET_MS * measureSlowdown(), signal);
@@ -64,20 +64,20 @@ export async function untilStarted(
   return { listeners, eagerWorkers: [...servers.connected] };
 }
 
-const WHERE_REDIS_IS =
+const REDIS_ADDRESS_HINT =
   "Its address is in REDIS_URL, REDIS_HOST and REDIS_PORT. If the program reads another variable: --env 'NAME={url}'.";
-const ONLY_POSTGRES = "If it uses only PostgreSQL: --postgres.";
+const POSTGRES_ONLY_HINT = "If it uses only PostgreSQL: --postgres.";
 
-/** Whether the program has reached a server of the run. It may do without Redis, unless its jobs are there. */
+/** Whether the program has connected to the run's Redis, or to its PostgreSQL if the jobs are not in BullMQ. */
 export const hasConnected = ({ plan, servers }: Pick<RealTestbed, "plan" | "servers">): boolean =>
   servers.connected.size > 0 || (servers.isPostgresUsed && plan.work.from !== "bullmq");
 
 const adviseOnAddress = ({ servers }: RealTestbed): string =>
-  servers.postgres ? WHERE_REDIS_IS : `${WHERE_REDIS_IS} ${ONLY_POSTGRES}`;
+  servers.postgres ? REDIS_ADDRESS_HINT : `${REDIS_ADDRESS_HINT} ${POSTGRES_ONLY_HINT}`;
 
-export const describeOtherRedis = (testbed: RealTestbed): UsageError =>
+export const wrongRedisError = (testbed: RealTestbed): UsageError =>
   new UsageError(
-    `${nameOf(testbed)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${adviseOnAddress(testbed)}${quotedLines(testbed.workers.lastLines())}`,
+    `${programName(testbed)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${adviseOnAddress(testbed)}${quotedLines(testbed.workers.lastLines())}`,
     { code: "OTHER_REDIS" },
   );
 
@@ -87,16 +87,17 @@ export async function rejectIfNeverConnected(testbed: RealTestbed): Promise<neve
   // A cron job without a lock may use no server at all, and is still worth testing for duplicates.
   if (findTimetable(testbed.plan)) return await new Promise(() => {});
   // A program that serves HTTP may connect only at its first request.
-  const waitMs = limitMs(testbed) + (testbed.plan.http ? LAZY_CONNECT_WAIT_MS * measureSlowdown() + START_LIMIT_MS : 0);
+  const waitMs =
+    startTimeoutMs(testbed) + (testbed.plan.http ? LAZY_CONNECT_WAIT_MS * measureSlowdown() + START_LIMIT_MS : 0);
   const isConnected = () => hasConnected(testbed);
   const isInTime = await until(signal, () => isConnected() || observation.hadEffects(), waitMs);
   if (await until(signal, isConnected, isInTime ? PROXY_DELAY_MS * measureSlowdown() : 0))
     return await new Promise(() => {});
   const lines = quotedLines(workers.lastLines());
   const advice = adviseOnAddress(testbed);
-  if (isInTime) throw describeOtherRedis(testbed);
+  if (isInTime) throw wrongRedisError(testbed);
   throw new UsageError(
-    `${nameOf(testbed)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +
+    `${programName(testbed)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +
       `${servers.isUsualPortTaken ? "Another program listens at port 6379. If yours always uses this port, end the other one. " : ""}` +
       `If it always uses another port: --listen PORT.${lines}`,
     { code: "NEVER_CONNECTED" },

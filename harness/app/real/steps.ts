@@ -1,4 +1,4 @@
-// The steps of a real run that have faults. Each plays the common trial, and injects its faults in its own way.
+// Defines the rounds with faults of a real run. All use the same trial procedure, and differ in how they inject their faults.
 import { setMaxListeners } from "node:events";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -8,47 +8,52 @@ import type { Usage } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { nameWrite } from "../infer/early-writes.ts";
 import type { TrialKind } from "../judge/record.ts";
-import { isQuiet, readOpenWork, UNTRACED_JOB_WAIT_MS } from "../trial/progress.ts";
+import { isQuiet, MISSING_JOB_WAIT_MS, readQueueSizes } from "../trial/progress.ts";
 import { playTrial } from "../trial/trial.ts";
-import { type Aim, aimFaults } from "./aim.ts";
+import { armTargetedFaults, type TargetedFault } from "./aim.ts";
 import { withBacklog } from "./backlog.ts";
 import { measureWorkers } from "./machine.ts";
-import type { MovedTicks } from "./moved-ticks.ts";
-import { driverOf, type InjectedFault, inject, type ProfiledTestbed, parseFault, type Step, until } from "./testbed.ts";
+import type { TickRunner } from "./moved-ticks.ts";
+import {
+  type InjectedFault,
+  inject,
+  makeDriver,
+  type ProfiledTestbed,
+  parseFault,
+  type RoundSpec,
+  until,
+} from "./testbed.ts";
 
-/** A default fault, and how it is brought about. It has either aims, or a text in the fault language. */
-export interface PlannedTrial extends TrialKind {
+/** A trial of one default fault. It either targets points within a job (`aims`), or is given in `--faults` syntax (`text`). */
+export interface PlannedTrial extends TrialKind, Pick<RoundSpec, "clockBehindS" | "environmentOf"> {
   fault: string;
   /** About how long the fault and the wait for its jobs take, in ms. */
   lastsMs: number;
-  aims?: readonly Aim[];
+  aims?: readonly TargetedFault[];
   text?: string;
   /**
-   * `idle`: no work comes while it lasts. `after`: work comes as soon as it has begun. `amid`: it begins while work flows.
-   * `until replaced`: so does a fault of the primary, and it stays. The healing is that the sentinels promote a replica.
+   * When jobs are submitted, relative to the fault. `idle`: not while it lasts. `after`: once it has begun. `amid`: before and during it.
+   * `until replaced`: like `amid`, but the primary stays down, and Sentinel must promote a replica.
    */
   timing?: "idle" | "after" | "amid" | "until replaced";
-  /** The workers run for at least this long after the fault, in ms, so that their timers meet what it has left. */
+  /** How long the workers keep running after the fault, so that their timers can run into any damage that it left. */
   keepRunningMs?: number;
-  /** By how many seconds the moved clock of a worker is behind. */
-  clockBehindS?: ((worker: number) => number) | undefined;
-  environmentOf?(worker: number): Record<string, string>;
 }
 
-/** About how long the other parts of a trial take, in ms. */
+/** The estimated duration of a trial, excluding its fault. */
 const TRIAL_OVERHEAD_MS = 3_000;
-/** After this time in one fault, work comes only twice a second, in ms. */
-const FULL_RATE_MS = 12_000;
+/** Once a fault has lasted this long, jobs are submitted at most twice a second. */
+const THROTTLE_AFTER_MS = 12_000;
 
 /** The reason given for a trial whose warm-up jobs failed. */
-export const FAILED_BEFORE = "was skipped, because jobs failed before it was injected";
+export const WARMUP_FAILED = "was skipped, because jobs failed before it was injected";
 
-const MAX_STOPPED = 20;
+const MAX_STOPPED_COMMANDS = 20;
 
 /**
- * Plays the trials of one round. Resolves with true if the program did well.
+ * Runs one round's trials. Resolves with true if the program recovered.
  * @param injectFaults resolves when the faults have healed
- * @param warms false: no work comes before the faults
+ * @param warms whether warm-up jobs run before the faults
  */
 async function playTrials(
   testbed: ProfiledTestbed,
@@ -57,11 +62,11 @@ async function playTrials(
   warms = true,
 ): Promise<boolean> {
   const { plan, profile, recorder } = testbed;
-  recorder.mark("trials", { trials: trials.map(pickKind) });
+  recorder.mark("trials", { trials: trials.map(pickTrialKind) });
   const isTolerated = trials.some(({ tolerated }) => tolerated);
   let before: Usage[] = [];
   let keepRunningUntilNs = 0;
-  // Skip the warm-up tick, which costs a restart, unless rows from an earlier round could block the job.
+  // Skip a cron job's warm-up run, which costs a worker restart, unless rows from an earlier round could block the job.
   const skipsTick = testbed.movedTicks && !testbed.servers.postgres;
   const outcome = await playTrial(testbed, {
     // If `--start` can run only once, skip the warm-up and save its jobs for the fault.
@@ -78,44 +83,44 @@ async function playTrials(
       keepRunningUntilNs = recorder.now() + Math.max(0, ...trials.map(({ keepRunningMs = 0 }) => keepRunningMs)) * 1e6;
     },
     async afterFirstAttempt(healedNs, isHealthy) {
-      // After a failed probe, stopped timers matter only to show which role is stuck.
+      // Look for periodic commands that have stopped. If recovery already failed, that is useful only to show which role is stuck.
       if (!isTolerated && (isHealthy || plan.roles)) await noteStoppedCommands(testbed, healedNs);
     },
   });
   if (outcome === "failed before") {
-    for (const trial of trials.keys()) recorder.mark("missed", { trial, why: FAILED_BEFORE });
+    for (const trial of trials.keys()) recorder.mark("missed", { trial, why: WARMUP_FAILED });
     return false;
   }
-  await refuseKnownJobs(testbed);
+  await throwIfJobsDeduplicated(testbed);
   if (outcome === "well")
     await until(testbed.signal, () => recorder.now() >= keepRunningUntilNs, Number.POSITIVE_INFINITY);
   recorder.mark("usage", { before, after: await measureWorkers(testbed) });
   return outcome === "well";
 }
 
-/** The faults begin just before a tick, and their planned times count from then. */
+/** Injects the faults just before a tick. Their planned times count from that moment. */
 async function injectAtTick(
   testbed: ProfiledTestbed,
-  ticks: MovedTicks,
+  ticks: TickRunner,
   injectFaults: () => Promise<void>,
 ): Promise<void> {
   const tick = await ticks.approach();
   testbed.loadStartNs = testbed.recorder.now();
   await injectFaults();
-  // Wait for a dead worker's job to be redelivered now, because a duplicate after the next clock move is not counted.
+  // Wait now for a dead worker's job to be redelivered, because duplicates are not counted once the clock has jumped to the next tick.
   const { timeoutsMs, leaseMs } = testbed.profile;
   const isReleased = () => testbed.activity.heldLocks().every((lock) => lock.sinceNs < tick.opensNs);
   await testbed.observation.caughtUp();
   if (timeoutsMs > (leaseMs ?? 0)) await until(testbed.signal, isReleased, timeoutsMs);
-  // If the effect has not come by then, the end of the faults waits for it.
+  // Wait only for the job's usual duration. If the effect comes later, the recovery phase waits for it.
   await ticks.finish(tick, ticks.tickProfile.runMs);
 }
 
-function pickKind({ fault, role, nth, aimed, graceful, tolerated, losesWrites }: TrialKind): TrialKind {
+function pickTrialKind({ fault, role, nth, aimed, graceful, tolerated, losesWrites }: TrialKind): TrialKind {
   return { fault, role, nth, aimed, graceful, tolerated, losesWrites };
 }
 
-/** Gives the timers of the program a few of their periods, and notes those that stay silent. */
+/** Waits for a few periods of the program's timers, and records the periodic commands that have not resumed. */
 async function noteStoppedCommands(testbed: ProfiledTestbed, healedNs: number): Promise<void> {
   const { profile, observation, recorder, clock, signal } = testbed;
   const findStopped = async () => {
@@ -123,18 +128,18 @@ async function noteStoppedCommands(testbed: ProfiledTestbed, healedNs: number): 
     return observation.periodicCommands.findStopped(profile.periodicCommands, healedNs);
   };
   const periodMs = Math.max(0, ...(await findStopped()).map(({ kind }) => profile.periodicCommands.get(kind) ?? 0));
-  const limitMs = (UNTRACED_JOB_WAIT_MS + 2 * periodMs) * clock.slowdown();
+  const limitMs = (MISSING_JOB_WAIT_MS + 2 * periodMs) * clock.slowdown();
   await until(signal, async () => (await findStopped()).length === 0, limitMs, 250);
-  const stopped = (await findStopped()).slice(0, MAX_STOPPED);
+  const stopped = (await findStopped()).slice(0, MAX_STOPPED_COMMANDS);
   if (stopped.length > 0) recorder.mark("stopped", { habits: stopped, silentMs: (recorder.now() - healedNs) / 1e6 });
 }
 
 /** @throws UsageError if the workers take the jobs of a later round, and skip all of them */
-async function refuseKnownJobs(testbed: ProfiledTestbed): Promise<void> {
+async function throwIfJobsDeduplicated(testbed: ProfiledTestbed): Promise<void> {
   const { profile, activity, workers, servers } = testbed;
   if (!profile.skipsKnownJobs || activity.done.size > 0 || !servers.node.owned) return;
   if (!testbed.ledger().some(({ accepted }) => accepted)) return;
-  if ((await readOpenWork(testbed, false)).size > 0 || (await servers.stored.givenUp()).length > 0) return;
+  if ((await readQueueSizes(testbed, false)).size > 0 || (await servers.stored.givenUp()).length > 0) return;
   throw new UsageError(
     "The same jobs were added again for the next round, but none of them had an effect. The program probably remembers them, for example in a database. " +
       "Let the command that adds the jobs empty this database first. Or give each job a new number: --start 'node enqueue.js {id}'." +
@@ -143,8 +148,8 @@ async function refuseKnownJobs(testbed: ProfiledTestbed): Promise<void> {
   );
 }
 
-/** Offers work until `end` resolves, no faster than the workers can do it. A command that adds all jobs runs again if `needsMore`. */
-async function offerUntil(testbed: ProfiledTestbed, end: Promise<unknown>, needsMore = () => false): Promise<void> {
+/** Submits jobs until `end` resolves, no faster than the workers can do them. A batch producer is rerun only if `needsMore` returns true. */
+async function addJobsUntil(testbed: ProfiledTestbed, end: Promise<unknown>, needsMore = () => false): Promise<void> {
   const { plan, profile, activity, load, journal } = testbed;
   const { work, workers } = plan;
   const over = new AbortController();
@@ -160,7 +165,7 @@ async function offerUntil(testbed: ProfiledTestbed, end: Promise<unknown>, needs
       needsMore() &&
       activity.workedNs() > offeredNs &&
       isQuiet(testbed, offeredNs, 0) &&
-      !(profile.reusesNames && (await readOpenWork(testbed, false)).size > 0);
+      !(profile.reusesNames && (await readQueueSizes(testbed, false)).size > 0);
     const isDue =
       work.from === "command"
         ? offeredNs === 0 || testbed.load.isClient() || (await isQueueDrained())
@@ -169,13 +174,16 @@ async function offerUntil(testbed: ProfiledTestbed, end: Promise<unknown>, needs
       offeredNs = journal.now();
       await load.add(1);
     }
-    await sleepUnlessAborted(journal.now() - startedNs > FULL_RATE_MS * 1e6 ? Math.max(everyMs, 500) : everyMs, signal);
+    await sleepUnlessAborted(
+      journal.now() - startedNs > THROTTLE_AFTER_MS * 1e6 ? Math.max(everyMs, 500) : everyMs,
+      signal,
+    );
   }
   await ending;
 }
 
-/** Adds another batch during a shutdown, to test a worker that takes a new job after SIGTERM. */
-async function offerBatchWhile(testbed: ProfiledTestbed, fault: Promise<void>): Promise<void> {
+/** Submits another batch of jobs during a shutdown, to catch a worker that takes a new job after SIGTERM. */
+async function submitBatchDuring(testbed: ProfiledTestbed, fault: Promise<void>): Promise<void> {
   if (testbed.plan.work.from !== "command" || testbed.profile.reusesNames) return;
   let isOver = false;
   const note = () => {
@@ -187,55 +195,49 @@ async function offerBatchWhile(testbed: ProfiledTestbed, fault: Promise<void>): 
 }
 
 /** How long sentinels may take to agree on a new primary, in ms. */
-const FAILOVER_MS = 30_000;
+const FAILOVER_TIMEOUT_MS = 30_000;
 
-/** Resolves when the workers have begun with the work that is offered from now on. */
-function untilWorkFlows({ plan, activity, load, recorder, signal, profile }: ProfiledTestbed): Promise<boolean> {
+/** Resolves once the workers have started on newly submitted jobs. */
+function untilJobsRun({ plan, activity, load, recorder, signal, profile }: ProfiledTestbed): Promise<boolean> {
   const sinceNs = recorder.now();
   // Wait until the whole batch is enqueued, so that the fault hits the workers and not the producer.
   const isAdding = () => plan.work.from === "command" && !load.isClient() && load.pending() > 0;
   return until(signal, () => activity.workedNs() > sinceNs && !isAdding(), 20_000 + profile.paceMs, 10);
 }
 
-/**
- * Lets the primary hang, and resolves when the sentinels have replaced it. A client that never leaves a hung server would go on if that did.
- * So the fault lasts until `release` aborts.
- */
+/** Freezes the Redis primary, and resolves once Sentinel has replaced it. It stays frozen until `release` aborts, to catch clients that never leave a hung server. */
 async function hangPrimary(testbed: ProfiledTestbed, text: string, release: AbortController): Promise<InjectedFault> {
   const { servers, recorder, clock, signal } = testbed;
   const isReplaced = async () => (await servers.topology.sentinelGroup?.primary().catch(() => 0)) !== 0;
-  const hanging = untilWorkFlows(testbed).then(async () => {
+  const hanging = untilJobsRun(testbed).then(async () => {
     const injected = inject(testbed, parseFault(testbed, text), 0, release.signal);
-    if (await until(signal, isReplaced, FAILOVER_MS * clock.slowdown())) return injected;
+    if (await until(signal, isReplaced, FAILOVER_TIMEOUT_MS * clock.slowdown())) return injected;
     recorder.mark("missed", { trial: 0, why: "did not trigger a Sentinel failover. Run it on a quieter machine" });
     release.abort();
     await injected.over;
     return injected;
   });
-  await offerUntil(testbed, hanging);
+  await addJobsUntil(testbed, hanging);
   return await hanging;
 }
 
-/** A fault of Redis or of the connections, or one of a worker that needs no aim. */
-async function injectUnaimed(
+/** Injects a fault that need not hit a particular point in a job, such as a Redis or connection fault. */
+async function injectUntargetedFault(
   testbed: ProfiledTestbed,
   { text = "", timing }: PlannedTrial,
   trial: number,
 ): Promise<void> {
   if (timing === "amid" || (timing === "after" && testbed.load.isClient())) {
-    const over = untilWorkFlows(testbed).then(() => inject(testbed, parseFault(testbed, text), trial).over);
-    return await offerUntil(testbed, over);
+    const over = untilJobsRun(testbed).then(() => inject(testbed, parseFault(testbed, text), trial).over);
+    return await addJobsUntil(testbed, over);
   }
   const { begun, over } = inject(testbed, parseFault(testbed, text), trial);
   await begun;
-  await (timing === "idle" ? over : offerUntil(testbed, over));
+  await (timing === "idle" ? over : addJobsUntil(testbed, over));
 }
 
-/**
- * One round of default trials. Several share a round if each would wait for the same long timeouts. Then the aimed faults come first, and
- * the others begin when these have.
- */
-export function trialStep(trials: readonly PlannedTrial[]): Step {
+/** Builds a round from default trials. Several share a round if they would wait for the same long timeouts; faults that target a job are then injected first. */
+export function makeFaultRound(trials: readonly PlannedTrial[]): RoundSpec {
   const [first] = trials as [PlannedTrial];
   const aims = trials.flatMap(({ aims = [] }, trial) => aims.map((aim) => ({ ...aim, trial })));
   return {
@@ -248,7 +250,7 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
       const again: PlannedTrial[] = [];
       const unaimed = [...trials.entries()].filter(([, { text }]) => text !== undefined);
       async function injectAimed(): Promise<void> {
-        const takeAim = (hasBacklog = false) => aimFaults(testbed, aims, hasBacklog);
+        const takeAim = (hasBacklog = false) => armTargetedFaults(testbed, aims, hasBacklog);
         const { fired, over } = await (first.graceful ? withBacklog(testbed, takeAim) : takeAim());
         let isAiming = true;
         const others = fired.then(async (left) => {
@@ -265,28 +267,28 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
             testbed.recorder.mark("missed", { trial: index, why: `${what}. Give the program more jobs` });
             again.push({ ...trial, aims: isMissed ? own : writes });
           }
-          if (first.graceful && left.length === 0) await offerBatchWhile(testbed, over);
+          if (first.graceful && left.length === 0) await submitBatchDuring(testbed, over);
           await Promise.all(
             unaimed.map(([index, { text = "" }]) => inject(testbed, parseFault(testbed, text), index).over),
           );
         });
-        await offerUntil(testbed, Promise.all([over, others]), () => isAiming);
+        await addJobsUntil(testbed, Promise.all([over, others]), () => isAiming);
       }
       const release = new AbortController();
       let lasting: InjectedFault | undefined;
       const isHealthy = await playTrials(testbed, trials, async () => {
         if (aims.length > 0) await injectAimed();
         else if (first.timing === "until replaced") lasting = await hangPrimary(testbed, first.text!, release);
-        else await injectUnaimed(testbed, first, 0);
+        else await injectUntargetedFault(testbed, first, 0);
       }).finally(() => release.abort());
       await lasting?.over;
-      return { isHealthy, again: again.length > 0 ? trialStep(again) : undefined };
+      return { isHealthy, again: again.length > 0 ? makeFaultRound(again) : undefined };
     },
   };
 }
 
-/** The faults that the user has chosen, with the jobs of `--jobs`. Their times count from the first job, so no work comes before. */
-export function userFaultsStep(faults: readonly PlannedFault[], roundMs: number): Step {
+/** Builds the round for the user's `--faults`. It has no warm-up, because the faults' times count from the first job. */
+export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number): RoundSpec {
   const trials = [...new Set(faults.map(({ name }) => name))].map((fault) => ({
     fault,
     graceful: fault === "worker-terminate",
@@ -296,7 +298,7 @@ export function userFaultsStep(faults: readonly PlannedFault[], roundMs: number)
     const workDone = new AbortController();
     const signal = AbortSignal.any([testbed.signal, workDone.signal]);
     setMaxListeners(0, signal);
-    const driver = driverOf(testbed, { faults, roundMs, signal });
+    const driver = makeDriver(testbed, { faults, roundMs, signal });
     try {
       await driver.injectInitial();
       moments.arm(
@@ -305,7 +307,7 @@ export function userFaultsStep(faults: readonly PlannedFault[], roundMs: number)
       );
       driver.start(loadStartNs);
       await load.add(jobsOf(plan.work));
-      // When all jobs are done, a fault that waits for a job would wait forever.
+      // End the round once all jobs are done and all timed faults are due, because a fault that waits for another job would never fire.
       const timedMs = faults.map(({ trigger }) => (trigger.kind === "at" ? trigger.atMs : 0));
       let busyNs = Math.max(journal.now(), loadStartNs + Math.max(...timedMs) * 1e6);
       let isOver = false;

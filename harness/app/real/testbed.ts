@@ -13,27 +13,27 @@ import type { Profile } from "../infer/profile.ts";
 import type { Testbed } from "../trial/testbed.ts";
 import { expandAppFaults, makeFaultContext } from "./fault-language.ts";
 import type { FaultTriggers } from "./fault-triggers.ts";
-import type { MovedTicks } from "./moved-ticks.ts";
+import type { TickRunner } from "./moved-ticks.ts";
 import type { Observation } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
 
-/** The testbed of a real run, with what the injection of its faults needs beside it. */
+/** The testbed of a real run, extended with the servers and processes that fault injection needs. */
 export interface RealTestbed extends Testbed {
   recorder: Recorder;
   load: Load;
-  /** Undefined if this is the baseline. */
+  /** What the baseline revealed about the program. Undefined during the baseline itself. */
   profile: Profile | undefined;
   topology: TopologyName;
   servers: AppServers;
   workers: Workers;
   observation: Observation;
   moments: FaultTriggers;
-  movedTicks?: MovedTicks | undefined;
+  movedTicks?: TickRunner | undefined;
   journal: Journal;
   startedAtMonotonicNs: string;
   /** When the work of the round began, ns. The planned times of faults count from here. */
   loadStartNs: number;
-  /** For each fault or set of faults that has begun: the names of those that are in force. */
+  /** One function for each injected group of faults, which lists those that are currently active. */
   faults: (() => string[])[];
   /** Is aborted when the run is interrupted, and at the end of the round. */
   signal: AbortSignal;
@@ -42,23 +42,23 @@ export interface RealTestbed extends Testbed {
 export type ProfiledTestbed = RealTestbed & { profile: Profile };
 
 /** What happens in one round, with new workers on an empty Redis. */
-export interface Step {
-  /** For the progress line, and the files with the output. */
+export interface RoundSpec {
+  /** The round's name in the progress line and in log file names. */
   name: string;
   lastsMs: number;
-  /** By how many seconds the moved clock of a worker is behind. */
+  /** How many seconds a worker's clock is set behind. */
   clockBehindS?: ((worker: number) => number) | undefined;
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
-  /** `again`: the faults that missed their jobs, which are worth another round. */
-  play(testbed: RealTestbed): Promise<{ isHealthy: boolean; again?: Step | undefined }>;
+  /** Runs the round. `again` is a follow-up round for the faults that did not hit a running job. */
+  play(testbed: RealTestbed): Promise<{ isHealthy: boolean; again?: RoundSpec | undefined }>;
   /** Runs after the user's check. */
   afterwards?: ((testbed: RealTestbed) => Promise<void>) | undefined;
 }
 
 const POLL_INTERVAL_MS = 100;
 
-/** Real time. Its waits reject when the signal aborts. */
-export const makeRealTime = (signal: AbortSignal, everyMs = POLL_INTERVAL_MS) => ({
+/** Creates a real-time clock whose `sleep` rejects when the signal aborts. */
+export const makeRealClock = (signal: AbortSignal, everyMs = POLL_INTERVAL_MS) => ({
   nowMs: () => performance.now(),
   lookAfterMs: () => everyMs,
   async sleep(ms: number) {
@@ -75,7 +75,7 @@ export async function until(
   everyMs?: number,
 ): Promise<boolean> {
   signal.throwIfAborted();
-  return await waitUntil(makeRealTime(signal, everyMs), holds, limitMs);
+  return await waitUntil(makeRealClock(signal, everyMs), holds, limitMs);
 }
 
 const DAY_MS = 86_400_000;
@@ -108,10 +108,10 @@ export function parseFault({ plan, topology, servers }: RealTestbed, text: strin
 
 type DriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs" | "signal" | "fulfilled">;
 
-export function driverOf(testbed: RealTestbed, options: DriverOptions): ReturnType<typeof driveFaults> {
+export function makeDriver(testbed: RealTestbed, options: DriverOptions): ReturnType<typeof driveFaults> {
   const { servers, workers, journal, observation } = testbed;
   const { topology, proxy, postgres } = servers;
-  const ownFaults = [receiverHang(observation), postgres?.restart];
+  const ownFaults = [effectEndpointHangFault(observation), postgres?.restart];
   const driver = driveFaults({
     ...options,
     journal,
@@ -125,7 +125,7 @@ export function driverOf(testbed: RealTestbed, options: DriverOptions): ReturnTy
 
 export interface InjectedFault {
   id: string;
-  /** Resolves when the fault is in force, or over. */
+  /** Resolves once the fault is active, or has already healed. */
   begun: Promise<unknown>;
   over: Promise<void>;
 }
@@ -136,7 +136,7 @@ export function inject(testbed: RealTestbed, fault: PlannedFault, trial: number,
   const id = `f${testbed.faults.length + 1}`;
   testbed.recorder.mark("strike", { trial, fault: id });
   const trigger = { kind: "at", atMs: Math.floor((journal.now() - loadStartNs) / 1e6) } as const;
-  const driver = driverOf(testbed, {
+  const driver = makeDriver(testbed, {
     faults: [{ ...fault, id, trigger }],
     roundMs: DAY_MS,
     signal,
@@ -152,11 +152,11 @@ export function inject(testbed: RealTestbed, fault: PlannedFault, trial: number,
 }
 
 export const RECEIVER_HANG = "receiver-hang";
-/** Longer than the 10 s after which many clients give up. */
+/** A fault duration that exceeds the 10 s timeout of many clients. */
 export const PAST_CLIENT_TIMEOUT_MS = 11_000;
 
-/** Defined here instead of in the fault registry, because only `--effect-http` has a receiver. */
-const receiverHang = ({ effects }: Observation): FaultDefinition => ({
+/** The fault in which the `--effect-http` endpoint accepts requests but never responds. It is not in the shared registry, because only that option has such an endpoint. */
+const effectEndpointHangFault = ({ effects }: Observation): FaultDefinition => ({
   name: RECEIVER_HANG,
   summary: "The receiver of effects carries requests out, and does not answer",
   group: "worker",

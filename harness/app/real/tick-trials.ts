@@ -1,24 +1,24 @@
-// The default trials of a run that moves its clocks. Each has one tick for its fault, so it begins just before the tick, or at a claim.
+// The default trials for a cron job on a fake clock. Each injects its fault just before one tick, or when a worker claims that tick.
 import { type AppPlan, listRoles, listWorkers, type Role } from "../../program/plan.ts";
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import type { Profile } from "../infer/profile.ts";
 import { isClaim, type TickClaim } from "../infer/tick-profile.ts";
-import type { Aim } from "./aim.ts";
+import type { TargetedFault } from "./aim.ts";
 import type { PlannedTrial } from "./steps.ts";
 
-/** A pause or an outage lasts until the other workers are done with a short job. */
-const ACROSS_TICK_MS = 5_000;
-const SKEW_S = 2;
-/** How many of a role's last claim commands get a kill. */
-const KILLED_CLAIMS = 3;
+/** How long a pause or outage at a tick lasts: long enough for the other workers to finish a short job. */
+const FAULT_DURATION_MS = 5_000;
+const CLOCK_SKEW_S = 2;
+/** A worker is killed after each of the last this many writes with which it claims a tick. */
+const MAX_KILL_POINTS = 3;
 
-const OTHER_FAULTS_LEFT_OUT =
+const SKIPPED_FAULTS_NOTE =
   "failovers, restarts and pauses of Redis, partitions, idle timeouts and long outages (they need ticks at most 10 s apart)";
 
 export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boolean): PlannedTrial[] {
   const { leadMs, runMs, claims } = profile.ticks!;
-  const lastsMs = 2 * (leadMs + runMs) + ACROSS_TICK_MS;
-  const across = `for=${ACROSS_TICK_MS}ms`;
+  const lastsMs = 2 * (leadMs + runMs) + FAULT_DURATION_MS;
+  const across = `for=${FAULT_DURATION_MS}ms`;
   const beforeTick = (fault: string, parameters: string): PlannedTrial => ({
     fault,
     lastsMs,
@@ -31,8 +31,13 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
     const [first] = own;
     const target = `target=worker:${workers[0]}`;
     /** @param parameters end with `target=worker` or `target=client`, to which the worker's number is appended */
-    function atClaim(claim: TickClaim, fault: string, parameters: string, more: Partial<Aim> = {}): PlannedTrial {
-      const aim: Aim = {
+    function atClaim(
+      claim: TickClaim,
+      fault: string,
+      parameters: string,
+      more: Partial<TargetedFault> = {},
+    ): PlannedTrial {
+      const aim: TargetedFault = {
         at: "take",
         workers,
         isMoment: (request) => isClaim(claim, request),
@@ -42,12 +47,12 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
       return { fault, lastsMs, aimed: true, aims: [aim] };
     }
     const hasCompetitor = workers.length > 1;
-    // Without a lock or a queue, nothing is left to do after the effect.
+    // A kill after the effect matters only if the job still has a lock to release or a queue entry to acknowledge.
     const hasCleanupStep = profile.jobLocks.length > 0 || own.length > 1;
     const deploy = first
       ? atClaim(first, "worker-terminate", `grace=${STOP_GRACE_MS}ms, target=worker`)
       : beforeTick("worker-terminate", `grace=${STOP_GRACE_MS}ms, ${target}`);
-    const kills = own.slice(-KILLED_CLAIMS).map((claim) => atClaim(claim, "worker-kill", "target=worker"));
+    const kills = own.slice(-MAX_KILL_POINTS).map((claim) => atClaim(claim, "worker-kill", "target=worker"));
     if (!first) kills.push(beforeTick("worker-kill", target));
     else if (hasCleanupStep) kills.push(atClaim(first, "worker-kill", "target=worker", { at: "effect" }));
     const trials = [
@@ -55,8 +60,8 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
       { ...deploy, graceful: true },
       hasCompetitor && beforeTick("worker-stop", `${across}, ${target}`),
       plan.workers > 1 && {
-        ...beforeTick("worker-clock", `offset=-${SKEW_S}s, for=${SKEW_S + 1}s, ${target}`),
-        clockBehindS: (worker: number) => (worker === workers[0] ? SKEW_S : 0),
+        ...beforeTick("worker-clock", `offset=-${CLOCK_SKEW_S}s, for=${CLOCK_SKEW_S + 1}s, ${target}`),
+        clockBehindS: (worker: number) => (worker === workers[0] ? CLOCK_SKEW_S : 0),
       },
       first && atClaim(first, "reset", "for=1ms, target=client"),
     ];
@@ -71,7 +76,7 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
   ];
 }
 
-export const listLeftOutOfTicks = ({ ticks }: Profile): string[] => [
-  OTHER_FAULTS_LEFT_OUT,
+export const listSkippedCronFaults = ({ ticks }: Profile): string[] => [
+  SKIPPED_FAULTS_NOTE,
   ...(ticks?.claims.length ? [] : ["faults between claim and work (no write was seen between a tick and its effect)"]),
 ];

@@ -2,9 +2,9 @@ import { explainFixedProcesses } from "../../program/fixed-clock.ts";
 import { listWorkers } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
-import { isUndone } from "../judge/guarantee.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
 import type { TimeControl } from "../trial/testbed.ts";
-import { listFamily } from "./machine.ts";
+import { listProcessTree } from "./machine.ts";
 import type { RealTestbed } from "./testbed.ts";
 
 export function makeTimeControl({ plan, servers, workers, ledger }: RealTestbed): TimeControl {
@@ -14,7 +14,7 @@ export function makeTimeControl({ plan, servers, workers, ledger }: RealTestbed)
         ? explainFixedProcesses(
             listWorkers(plan)
               .flatMap((worker) => workers.pidOf(worker) ?? [])
-              .flatMap(listFamily),
+              .flatMap(listProcessTree),
           )
         : "that needs libfaketime, and a Redis of this run without Sentinel or Cluster",
     advance: (ms) => servers.clock?.advance(ms),
@@ -27,7 +27,7 @@ export function makeTimeControl({ plan, servers, workers, ledger }: RealTestbed)
     },
     async listStoredPlaces() {
       const jobs = ledger()
-        .filter(isUndone)
+        .filter(lacksEffect)
         .flatMap(({ name }) => name ?? []);
       const keys = servers.node.owned ? await servers.stored.listTraces(jobs).catch(() => ["Redis"]) : ["Redis"];
       return servers.isPostgresUsed ? [...keys, "PostgreSQL"] : keys;

@@ -7,7 +7,7 @@ import { createLockReader, type SeenCommand } from "../infer/lock-traffic.ts";
 import type { AppServers } from "./servers.ts";
 
 interface TrafficListeners {
-  /** @param atNs when the server executed the command. No two commands have the same time, so that their order is kept. */
+  /** Called for each lock operation. @param atNs when the server executed it; times are unique, which preserves the order */
   onStep(step: LockStep, atNs: number): void;
   /** Every command of the program that a server executed, including those of scripts. */
   onExecuted(command: SeenCommand, atNs: number): void;
@@ -24,8 +24,8 @@ export interface Traffic {
   close(): void;
 }
 
-const ANSWER_LIMIT_MS = 1_000;
-const MAX_LATE_MS = 2_000;
+const REPLY_TIMEOUT_MS = 1_000;
+const MAX_MONITOR_LAG_MS = 2_000;
 
 /**
  * Reads the commands of the servers with MONITOR, which also shows the commands of scripts.
@@ -39,14 +39,14 @@ export async function watchTraffic(
   const readLocks = createLockReader();
   let lastNs = 0;
   const markers = new Map<string, () => void>();
-  // A replica shows the writes of its primary once more.
+  // Ignore commands that come from another Redis node, because a replica's MONITOR repeats its primary's writes.
   const primaries = new Set(
     monitoredNodes.flatMap(({ address, direct }) => [address, direct]).map(({ host, port }) => `${host}:${port}`),
   );
   const monitors = monitoredNodes.map(({ direct, admin }) => {
-    /** The worker that sent the last script. The commands of the script follow. */
+    /** The worker that sent the latest command. Commands inside a Lua script are attributed to it. */
     let worker = 0;
-    /** The smallest difference between the time at which a line is read and the server's time in it, in ms. */
+    /** The estimated offset from the server's clock to ours: the smallest difference seen in any MONITOR line. */
     let leastMs = Number.POSITIVE_INFINITY;
     return watchServer({
       address: direct,
@@ -56,8 +56,8 @@ export async function watchTraffic(
         const { serverMs, db, client, words } = read;
         const nowNs = now();
         const differenceMs = nowNs / 1e6 - serverMs;
-        // A larger delay means that the server's clock has jumped, so recalibrate.
-        if (differenceMs < leastMs || differenceMs > leastMs + MAX_LATE_MS) leastMs = differenceMs;
+        // Update the clock offset on a new minimum, or on a delay so large that the server's clock must have jumped.
+        if (differenceMs < leastMs || differenceMs > leastMs + MAX_MONITOR_LAG_MS) leastMs = differenceMs;
         const atNs = Math.max(lastNs + 1, nowNs - Math.round((differenceMs - leastMs) * 1e6));
         lastNs = atNs;
         const inScript = client === "lua";
@@ -90,7 +90,7 @@ export async function watchTraffic(
         markers.delete(marker);
         resolve();
       };
-      const timer = setTimeout(end, ANSWER_LIMIT_MS);
+      const timer = setTimeout(end, REPLY_TIMEOUT_MS);
       markers.set(marker, end);
       admin.echo(marker).catch(() => {});
     });

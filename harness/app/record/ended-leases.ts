@@ -1,54 +1,51 @@
-// Says of each lease that ended before its holder was done whether the program, a fault or the machine is to blame.
+// Decides whether the program, a fault or machine load caused each lock that expired while its holder was still working.
 import type { Evidence } from "../../contracts/check.ts";
 import { duration } from "../../core/words.ts";
 import { type AppEvent, listEffects, listMarks, listWorkerEvents, processOf } from "../../program/record/events.ts";
 import type { Guess, UserAssumptions } from "../infer/guess.ts";
-import { OUTPUT_SKEW_NS } from "../infer/locks.ts";
-import { findOverruns, type Overrun } from "../infer/overruns.ts";
-import { guessStalledHolder } from "../infer/stalls.ts";
-import { eventsOfHold } from "./evidence.ts";
+import { OUTPUT_DELAY_NS } from "../infer/locks.ts";
+import { findLeaseOverruns, type LeaseOverrun } from "../infer/overruns.ts";
+import { blameExpiryOnCpuLoad } from "../infer/stalls.ts";
+import { listLockEvents } from "./evidence.ts";
 import type { ObservedRound } from "./read-round.ts";
 
-export interface EndedLease {
+export interface ExpiredLease {
   event: AppEvent;
   text: string;
   evidence: Evidence[];
-  /**
-   * `aftermath`: the lock was acquired after the faults had healed, but a client may still have waited to reconnect.
-   * `design`: the key is probably meant to expire.
-   */
+  /** Why the lock expired. `aftermath`: the faults had healed, but a client may still have been reconnecting. `design`: the key is probably meant to expire. */
   cause: "program" | "machine" | "aftermath" | "design";
   guess: Guess;
 }
 
-/** Leaves out the leases that a fault may have ended, and those that a worker gives back as it shuts down. */
-export function readEndedLeases(round: ObservedRound, stated: UserAssumptions): EndedLease[] {
+/** Lists the locks that expired while in use, except those that a fault may explain and those released during shutdown. */
+export function readExpiredLeases(round: ObservedRound, stated: UserAssumptions): ExpiredLease[] {
   const { events } = round;
   const faultFreeUntilNs = findFaultsBeginNs(events);
   const healedNs = listMarks(events, "healing")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   const overNs = (listMarks(events, "attempt")[0] ?? listMarks(events, "healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
   const stops = listWorkerEvents(events, "stopping");
-  return findOverruns(events, stated).flatMap((overrun): EndedLease | [] => {
+  return findLeaseOverruns(events, stated).flatMap((overrun): ExpiredLease | [] => {
     const { hold, sign } = overrun;
     const isFaultFree = sign.atNs < faultFreeUntilNs;
     if (sign.atNs > overNs || !(isFaultFree || hold.grant.atNs > healedNs)) return [];
     if (stops.some((stop) => processOf(stop) === processOf(sign) && stop.atNs < sign.atNs)) return [];
     if (overrun.isInconclusive)
       return { event: sign, ...describeOverrun(overrun, round), cause: "design", guess: overrun.guess };
-    const stall = guessStalledHolder(events, hold, sign, stated);
+    const stall = blameExpiryOnCpuLoad(events, hold, sign, stated);
     if (stall && !isFaultFree) return [];
     const cause = stall ? "machine" : isFaultFree ? "program" : "aftermath";
     return { event: sign, ...describeOverrun(overrun, round), cause, guess: stall ?? overrun.guess };
   });
 }
 
-/** When the run began to hold replies, which precedes the recorded fault. Returns 0 for older histories without that mark. */
+/** When fault injection began to delay replies, which is before the fault itself is recorded. Returns 0 for older histories that lack this event. */
 function findFaultsBeginNs(events: readonly AppEvent[]): number {
   if (events[0]?.round === 1) return Number.POSITIVE_INFINITY;
   return listMarks(events, "faults-begin")[0]?.atNs ?? 0;
 }
 
-function describeOverrun({ hold, sign }: Overrun, round: ObservedRound): Pick<EndedLease, "text" | "evidence"> {
+function describeOverrun({ hold, sign }: LeaseOverrun, round: ObservedRound): Pick<ExpiredLease, "text" | "evidence"> {
   const { key, grant, leaseEndNs, next } = hold;
   const rival = next && next.grant.atNs < sign.atNs ? next.grant : undefined;
   const did = sign.op === "effect" ? `did job ${sign.job}` : "tried to release it";
@@ -58,12 +55,12 @@ function describeOverrun({ hold, sign }: Overrun, round: ObservedRound): Pick<En
     ...(rival ? [`Meanwhile, ${round.nameWorker(rival.worker)} had got the lock`] : []),
   ].join(". ");
   const effects = listEffects(round.events).filter(
-    ({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + OUTPUT_SKEW_NS,
+    ({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + OUTPUT_DELAY_NS,
   );
   const acts = [sign, ...(rival ? [rival] : [])].flatMap(
     (holder) => effects.find((effect) => processOf(effect) === processOf(holder)) ?? [],
   );
-  // Show a token check after the expiry as a failed release.
+  // In the timeline, show a token check after the lock's expiry as a failed release.
   const late: Evidence = { ...sign, phase: sign.op === "release" ? "fail" : sign.phase, note: "its lease has ended" };
-  return { text, evidence: [...eventsOfHold(hold), ...(rival ? [rival] : []), ...acts, late] };
+  return { text, evidence: [...listLockEvents(hold), ...(rival ? [rival] : []), ...acts, late] };
 }

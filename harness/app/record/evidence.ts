@@ -1,4 +1,4 @@
-// Puts the events of a round into words, and picks those that tell the story of one job.
+// Describes a round's events for the report, and selects those that form one job's timeline.
 import type { Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
@@ -11,7 +11,7 @@ import {
   processOf,
   type WorkerEvent,
 } from "../../program/record/events.ts";
-import { OUTPUT_SKEW_NS, partsOf, type SeenHold } from "../infer/locks.ts";
+import { type LockHold, OUTPUT_DELAY_NS, splitKey } from "../infer/locks.ts";
 import type { AppFault, IndexedRound } from "./read-round.ts";
 import { wordsOf } from "./redis-commands.ts";
 
@@ -20,20 +20,21 @@ interface Actor {
   role?: string | undefined;
 }
 
-/** `job 7`, `jobs 7, 8 and 2 more`, or `3 jobs` if the names are not known. */
-export function whichJobs(count: number, names: readonly string[]): string {
+/** Formats a list of jobs: `job 7`, `jobs 7, 8 and 2 more`, or `3 jobs` if the names are not known. */
+export function formatJobList(count: number, names: readonly string[]): string {
   const jobs = count === 1 ? "job" : "jobs";
   const shown = names.slice(0, Math.min(count, 5));
   if (shown.length === 0) return `${count} ${jobs}`;
   return `${jobs} ${shown.join(", ")}${count > shown.length ? ` and ${count - shown.length} more` : ""}`;
 }
 
-/** `worker 2`, or `api 2` if the program has roles. */
-export const who = ({ worker, role = "worker" }: Actor): string => (worker === 0 ? "a worker" : `${role} ${worker}`);
+/** Names a worker: `worker 2`, or `api 2` if the program has roles. */
+export const nameActor = ({ worker, role = "worker" }: Actor): string =>
+  worker === 0 ? "a worker" : `${role} ${worker}`;
 
 /** A fault as part of a sentence: `the test paused worker 1 for 31 s`. */
-export function whatHappened({ name, effects, workers, role, startNs, endNs }: AppFault): string {
-  const worker = who({ worker: workers[0] ?? 0, role });
+export function describeFault({ name, effects, workers, role, startNs, endNs }: AppFault): string {
+  const worker = nameActor({ worker: workers[0] ?? 0, role });
   const lasted = duration(endNs - startNs);
   if (effects.worker === "stopped") return `the test paused ${worker} for ${lasted}`;
   if (effects.worker === "killed") return `the test killed ${worker}`;
@@ -50,9 +51,9 @@ export function whatHappened({ name, effects, workers, role, startNs, endNs }: A
   return `the test injected ${name}${endNs - startNs > 1e8 ? ` for ${lasted}` : ""}`;
 }
 
-export const whatHappenedIn = (faults: readonly AppFault[]): string =>
+export const describeFaults = (faults: readonly AppFault[]): string =>
   faults.length === 1 && faults[0]
-    ? whatHappened(faults[0])
+    ? describeFault(faults[0])
     : `the test injected ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
 
 /** The command after which a process died. Undefined if it sent none, or the history does not have it. */
@@ -60,46 +61,46 @@ export const findLastCommand = (events: readonly AppEvent[], death: AppEvent): s
   listWorkerEvents(events, "last-command").find((event) => processOf(event) === processOf(death))?.detail.command;
 
 /** The end of a process as part of a sentence. */
-export function howEnded(end: WorkerEvent<"killed" | "stopping" | "crashed">, name = who(end)): string {
+export function describeExit(end: WorkerEvent<"killed" | "stopping" | "crashed">, name = nameActor(end)): string {
   if (end.outcome === "killed") return `the test killed ${name}`;
   if (end.outcome === "stopping") return `the test told ${name} to end`;
   return `${name} ended by itself (${end.detail.signal ?? `exit code ${end.detail.code}`})`;
 }
 
 /**
- * The holds of a job's locks, by whichever worker. A lock belongs to the job if its key has the job's name, or an id that came with the job. Any other
- * lock belongs to it only if it is the only one that a worker had during the effect.
+ * Finds the periods in which any worker held a job's locks. A lock belongs to the job if its key contains the job's name or id, or else if it
+ * was the worker's only lock during the effect.
  */
-export function holdsOfJob(
+export function findJobLockHolds(
   { holds, commands }: IndexedRound,
   job: string,
   effects: readonly EffectEvent[],
-): SeenHold[] {
+): LockHold[] {
   const ofJob = commands.get(job) ?? [];
-  const isNear = (hold: SeenHold, event: CommandEvent) =>
-    processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < OUTPUT_SKEW_NS;
+  const isNear = (hold: LockHold, event: CommandEvent) =>
+    processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < OUTPUT_DELAY_NS;
   const byId = ofJob.flatMap((command) => {
     const { ids = [] } = command.detail;
-    const near = holds.filter((hold) => isNear(hold, command) && partsOf(hold.key).some((part) => ids.includes(part)));
-    // The id comes first in a reply. Later numbers are counts and options.
-    const rank = ({ key }: SeenHold) => ids.findLastIndex((id) => partsOf(key).includes(id));
-    const distance = ({ grant }: SeenHold) => Math.abs(grant.atNs - command.atNs);
+    const near = holds.filter((hold) => isNear(hold, command) && splitKey(hold.key).some((part) => ids.includes(part)));
+    // Prefer locks that match an early number in the reply. The job id comes first, and later numbers are counts or options.
+    const rank = ({ key }: LockHold) => ids.findLastIndex((id) => splitKey(key).includes(id));
+    const distance = ({ grant }: LockHold) => Math.abs(grant.atNs - command.atNs);
     return near.toSorted((a, b) => distance(a) - distance(b) || rank(a) - rank(b)).slice(0, 1);
   });
   const words = wordsOf(job).filter((word) => /\d/.test(word));
   const byName = () =>
-    holds.filter(({ key }) => partsOf(key).some((part) => part === job || (words.length === 1 && part === words[0])));
+    holds.filter(({ key }) => splitKey(key).some((part) => part === job || (words.length === 1 && part === words[0])));
   const alone = () =>
     effects.flatMap((effect) => {
       const during = holds.filter(
         ({ grant, release, ...hold }) =>
           processOf(hold) === processOf(effect) &&
           grant.atNs <= effect.atNs &&
-          (release?.atNs ?? effect.atNs) >= effect.atNs - OUTPUT_SKEW_NS / 50,
+          (release?.atNs ?? effect.atNs) >= effect.atNs - OUTPUT_DELAY_NS / 50,
       );
       return during.length === 1 ? during : [];
     });
-  const own = [() => byId, byName, alone].reduce<SeenHold[]>((found, find) => (found.length > 0 ? found : find()), []);
+  const own = [() => byId, byName, alone].reduce<LockHold[]>((found, find) => (found.length > 0 ? found : find()), []);
   // Include the next holder, whose acquire shows when the lock was lost.
   const all = own.flatMap((hold) => (hold.next && hold.release?.worker !== hold.worker ? [hold, hold.next] : [hold]));
   return [...new Set(all)].sort((a, b) => a.grant.atNs - b.grant.atNs);
@@ -107,19 +108,17 @@ export function holdsOfJob(
 
 const MAX_EVENTS = 48;
 
-/**
- * The story of a job in the order of time: its commands, its locks with the ends of their leases, its effects, and the faults and
- * ends of processes in this time.
- */
+/** Builds a job's timeline: its commands, locks, lease expiries and effects, and the faults and crashes in the same period. */
 export function buildJobTimeline(
   round: IndexedRound,
   own: readonly Evidence[],
-  holds: readonly SeenHold[],
+  holds: readonly LockHold[],
 ): Evidence[] {
-  const events = [...own, ...holds.flatMap(eventsOfHold)].sort((a, b) => a.atNs - b.atNs);
+  const events = [...own, ...holds.flatMap(listLockEvents)].sort((a, b) => a.atNs - b.atNs);
   const ofWorkers = events.filter(({ worker, op }) => worker > 0 || op === "effect");
   const firstNs = (ofWorkers[0] ?? events[0])?.atNs ?? 0;
-  // A fault can lose a job before a worker gets it: Redis may answer a command that its sender has given up.
+  // For a job without an effect, include faults from its submission on. It can be lost before any worker gets it, if Redis delivers it to a
+  // client that has timed out.
   const [fromNs, toNs] = ofWorkers.some(({ op }) => op === "effect")
     ? [firstNs, events.at(-1)?.atNs ?? 0]
     : [events[0]?.atNs ?? 0, firstNs + 60e9];
@@ -142,9 +141,9 @@ export function buildJobTimeline(
 export const eventsOfFault = ({ injected, healed }: FaultWindow): HistoryEvent[] =>
   [injected, healed].filter((event) => event !== undefined);
 
-export function eventsOfHold({ key, grant, renewal, release, leaseEndNs, next }: SeenHold): Evidence[] {
+export function listLockEvents({ key, grant, renewal, release, leaseEndNs, next }: LockHold): Evidence[] {
   const hasLease = Number.isFinite(leaseEndNs);
-  const hasExpired = hasLease && !release && (next === undefined || next.grant.atNs >= leaseEndNs - OUTPUT_SKEW_NS);
+  const hasExpired = hasLease && !release && (next === undefined || next.grant.atNs >= leaseEndNs - OUTPUT_DELAY_NS);
   const { round, arm } = grant;
   const expiry = { kind: "expired", node: 1, physicalKey: key };
   const atNs = Math.round(Math.min(leaseEndNs, next?.grant.atNs ?? leaseEndNs)) - 1;
@@ -155,7 +154,7 @@ export function eventsOfHold({ key, grant, renewal, release, leaseEndNs, next }:
       ? [
           {
             ...release,
-            note: release.worker === grant.worker ? undefined : `deletes the lock of ${who(grant)}`,
+            note: release.worker === grant.worker ? undefined : `deletes the lock of ${nameActor(grant)}`,
           },
         ]
       : []),

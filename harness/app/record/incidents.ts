@@ -14,14 +14,14 @@ import {
 import { capital } from "../../results/causes.ts";
 import type { Support } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
-import { describeDelayGuess, guessStarvedCrash, measureDelayByStalls } from "../infer/stalls.ts";
-import type { AppRecord, Incident } from "../judge/record.ts";
-import { readEndedLeases } from "./ended-leases.ts";
-import { eventsOfHold, findLastCommand, howEnded } from "./evidence.ts";
+import { blameCrashOnCpuLoad, blameDelayOnCpuLoad, measureDelayByStalls } from "../infer/stalls.ts";
+import type { AppRecord, ViolationEvent } from "../judge/record.ts";
+import { readExpiredLeases } from "./ended-leases.ts";
+import { describeExit, findLastCommand, listLockEvents } from "./evidence.ts";
 import type { ObservedRound } from "./read-round.ts";
 
-/** An incident with its words and events, which the judge does not read. */
-export interface SeenIncident extends Incident {
+/** An event that violates a property, with the description and evidence that the report shows. */
+export interface ViolationReport extends ViolationEvent {
   check: string;
   class: string;
   /** What happened, as part of a sentence. */
@@ -30,14 +30,14 @@ export interface SeenIncident extends Incident {
   lines: readonly string[];
 }
 
-type FoundIncident = Pick<SeenIncident, "text" | "isUnavoidable"> &
-  Partial<Pick<SeenIncident, "evidence" | "lines" | "class">> & { event: AppEvent };
+type FoundViolation = Pick<ViolationReport, "text" | "isUnavoidable"> &
+  Partial<Pick<ViolationReport, "evidence" | "lines" | "class">> & { event: AppEvent };
 
-interface IncidentCheck {
+interface PropertyCheck {
   name: string;
   check: string;
   class: string;
-  found: FoundIncident[];
+  found: FoundViolation[];
   /** The evidence for a pass. By default, any work by the program is enough. */
   support?: Support;
   inconclusiveReason?: string | undefined;
@@ -46,11 +46,11 @@ interface IncidentCheck {
 
 type Rounds = readonly ObservedRound[];
 
-export function readIncidents(
+export function findViolations(
   plan: AppPlan,
   rounds: Rounds,
   trialAt: (event: AppEvent) => number,
-): Pick<AppRecord<SeenIncident>, "incidentProperties" | "incidents"> & { guesses: Guess[] } {
+): Pick<AppRecord<ViolationReport>, "incidentProperties" | "incidents"> & { guesses: Guess[] } {
   const checks = [
     checkHashSlots(rounds),
     checkUserCommand(plan, rounds),
@@ -71,7 +71,7 @@ export function readIncidents(
       lines,
     })),
   );
-  const anyWork: Support = { claim: "app: no incident", evidence: { "signs of work": rounds.some(showsWork) } };
+  const anyWork: Support = { claim: "app: no incident", evidence: { "signs of work": rounds.some(didAnyWork) } };
   return {
     incidentProperties: checks.map(({ name, support: { claim, evidence } = anyWork, inconclusiveReason }) => ({
       name,
@@ -84,15 +84,15 @@ export function readIncidents(
   };
 }
 
-/** A run that sees neither effects nor answers may still see that the jobs of a probe have left their queue. */
-const showsWork = ({ events }: ObservedRound): boolean =>
+/** Whether the program did any work in a round. Without observable effects or responses, it is enough that a probe's jobs left their queue. */
+const didAnyWork = ({ events }: ObservedRound): boolean =>
   events.some((event) => isWork(event) || isLockEvent(event)) ||
   listMarks(events, "attempt").some(
     ({ detail }) => detail.probe?.resumedNs !== undefined && detail.waiting.length === 0,
   );
 
-/** Only a cluster refuses such commands, so the property is listed only if one did. */
-function checkHashSlots(rounds: Rounds): IncidentCheck | undefined {
+/** Checks for CROSSSLOT errors. Only Redis Cluster returns them, so the property is listed only if one occurred. */
+function checkHashSlots(rounds: Rounds): PropertyCheck | undefined {
   const found = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "cross-slot").map((event) => {
       const { command, text } = event.detail;
@@ -102,7 +102,7 @@ function checkHashSlots(rounds: Rounds): IncidentCheck | undefined {
   return found.length === 0 ? undefined : { name: "same slot", check: "cluster", class: "cross slot", found };
 }
 
-function checkUserCommand({ check }: AppPlan, rounds: Rounds): IncidentCheck | undefined {
+function checkUserCommand({ check }: AppPlan, rounds: Rounds): PropertyCheck | undefined {
   if (check === undefined) return undefined;
   const checks = rounds.flatMap(({ events }) => listMarks(events, "check"));
   const found = checks.flatMap((event) => {
@@ -116,7 +116,7 @@ function checkUserCommand({ check }: AppPlan, rounds: Rounds): IncidentCheck | u
   return { name: "check", check: "check", class: "check failed", found, support, inconclusiveReason };
 }
 
-function checkForbiddenLines({ never = [] }: AppPlan, rounds: Rounds): IncidentCheck | undefined {
+function checkForbiddenLines({ never = [] }: AppPlan, rounds: Rounds): PropertyCheck | undefined {
   if (never.length === 0) return undefined;
   const found = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "never").map((event) => {
@@ -127,7 +127,7 @@ function checkForbiddenLines({ never = [] }: AppPlan, rounds: Rounds): IncidentC
   return { name: "never", check: "never", class: "forbidden line", found };
 }
 
-function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds): IncidentCheck | undefined {
+function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds): PropertyCheck | undefined {
   if (answerWithinMs === undefined) return undefined;
   const requests = rounds.flatMap(({ events }) => listAnswers(events)).length;
   const late = rounds.flatMap(({ events, wasInterrupted }) => {
@@ -143,7 +143,7 @@ function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds)
         return { found: { event, text, isUnavoidable }, delayMs, isInconclusive };
       });
   });
-  const incidentCheck: IncidentCheck = {
+  const incidentCheck: PropertyCheck = {
     name: `answer within ${duration(answerWithinMs * 1e6)}`,
     check: "answers",
     class: "late answer",
@@ -153,12 +153,12 @@ function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds)
   const inconclusive = late.find(({ isInconclusive }) => isInconclusive);
   if (!inconclusive) return incidentCheck;
   const inconclusiveReason = `${inconclusive.found.text}, while this machine was overloaded. Run it on a quieter machine.`;
-  return { ...incidentCheck, inconclusiveReason, guesses: [describeDelayGuess(inconclusive.delayMs)] };
+  return { ...incidentCheck, inconclusiveReason, guesses: [blameDelayOnCpuLoad(inconclusive.delayMs)] };
 }
 
-function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): IncidentCheck | undefined {
+function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): PropertyCheck | undefined {
   const ended = rounds
-    .flatMap((round) => readEndedLeases(round, assume))
+    .flatMap((round) => readExpiredLeases(round, assume))
     .filter(({ cause }) => cause === "program" || cause === "machine");
   const locks = rounds.flatMap(({ holds }) => holds).length || ended.length;
   if (locks === 0) return undefined;
@@ -167,7 +167,7 @@ function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): IncidentCheck 
       const { isStolen, release: event, key, worker } = hold;
       if (!isStolen || !event) return [];
       const text = `${nameWorker(event.worker)} deleted the lock ${key} of ${nameWorker(worker)}`;
-      return { event, text, evidence: eventsOfHold(hold) };
+      return { event, text, evidence: listLockEvents(hold) };
     }),
   );
   const tooShort = ended
@@ -187,21 +187,21 @@ function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): IncidentCheck 
   };
 }
 
-function checkCrashes({ assume }: AppPlan, rounds: Rounds): IncidentCheck {
+function checkCrashes({ assume }: AppPlan, rounds: Rounds): PropertyCheck {
   const crashes = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "crashed")
-      // A worker may end with code 0, for example after a number of jobs.
+      // Exit code 0 is not a crash: a worker may exit on purpose, for example after a number of jobs.
       .filter(({ detail }) => detail.code !== 0)
       .map((event) => {
         const command = findLastCommand(events, event);
         const after = command === undefined ? "" : ` after ${command}`;
         const { lastError, lastLines: lines = [] } = event.detail;
-        const text = `${howEnded(event, nameWorker(event.worker))}${after}${lastError ? `: "${lastError}"` : ""}`;
-        return { found: { event, lines, text }, stall: guessStarvedCrash(events, event, assume) };
+        const text = `${describeExit(event, nameWorker(event.worker))}${after}${lastError ? `: "${lastError}"` : ""}`;
+        return { found: { event, lines, text }, stall: blameCrashOnCpuLoad(events, event, assume) };
       }),
   );
   const found = crashes.filter(({ stall }) => !stall).map((crash) => crash.found);
-  const incidentCheck: IncidentCheck = { name: "no crash", check: "crashes", class: "worker crashed", found };
+  const incidentCheck: PropertyCheck = { name: "no crash", check: "crashes", class: "worker crashed", found };
   const inconclusive = crashes.find(({ stall }) => stall);
   if (!inconclusive?.stall) return incidentCheck;
   const inconclusiveReason = `While this machine was overloaded, ${inconclusive.found.text}. Run it on a quieter machine.`;

@@ -1,4 +1,4 @@
-// The ledger has one unit for each job or request, with the effects that it had.
+// Builds the ledger: the list of all submitted jobs and requests, each with the effects that it had.
 
 import { groupBy } from "../../core/collections.ts";
 import { type AppPlan, findTimetable } from "../../program/plan.ts";
@@ -11,39 +11,39 @@ import {
   sentNs,
 } from "../../program/record/events.ts";
 import type { Guess } from "../infer/guess.ts";
-import { chooseMatching, type JobNames, learnJobNames, type Matching } from "../infer/job-names.ts";
-import { isUndone } from "../judge/guarantee.ts";
-import type { WorkUnit } from "../judge/record.ts";
-import { type Downtime, readTickLedger } from "./tick-ledger.ts";
+import { chooseEffectMatcher, type EffectMatcher, type JobNames, learnJobNames } from "../infer/job-names.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
+import type { JobRecord } from "../judge/record.ts";
+import { type Downtime, matchEffectsToTicks } from "./tick-ledger.ts";
 
-export interface LedgerOptions {
-  /** Absent if the events are those of the baseline. */
+export interface ReadJobsOptions {
+  /** How jobs are named, as learned from the baseline. Absent when the baseline itself is being read. */
   names?: JobNames | undefined;
   trial?: number;
   /** Jobs that these processes did earlier. A further effect of one is recorded here as a duplicate. */
-  earlier?: readonly WorkUnit[];
+  earlier?: readonly JobRecord[];
   /** Periods in which workers were down, and may miss a tick. */
   downtimes?: readonly Downtime[];
 }
 
-type Offer = Pick<WorkUnit, "name" | "offeredNs"> & { accepted: boolean };
+type Submission = Pick<JobRecord, "name" | "offeredNs"> & { accepted: boolean };
 
 /**
- * The ledger of one round. An effect belongs to the unit whose name it has. If the program names its effects in another way, they are
- * counted: each new name fills the latest unit that has none.
+ * Lists one round's jobs with their effects. Effects are matched by job name. If they do not contain it, each distinct effect is assigned to
+ * the latest job that has none.
  */
-export function readLedger(
+export function readJobs(
   plan: AppPlan,
   events: readonly AppEvent[],
-  { names, trial = 0, earlier = [], downtimes = [] }: LedgerOptions = {},
-): { units: WorkUnit[]; guess: Guess | undefined } {
-  if (findTimetable(plan)) return { units: readTickLedger(plan, events, trial, downtimes), guess: undefined };
+  { names, trial = 0, earlier = [], downtimes = [] }: ReadJobsOptions = {},
+): { units: JobRecord[]; guess: Guess | undefined } {
+  if (findTimetable(plan)) return { units: matchEffectsToTicks(plan, events, trial, downtimes), guess: undefined };
   const before = new Map(earlier.filter(({ effects }) => effects.length > 0).map((unit) => [`${unit.name}`, unit]));
-  // The baseline's batch defines which jobs later batches should have, so nothing is expected of it.
+  // When reading the baseline itself, expect no particular jobs: its batch is what defines the expected jobs for later rounds.
   const { batch, ...learned } = names ?? { ...learnJobNames(plan, events), batch: undefined };
-  const matching = chooseMatching(plan, { batch, ...learned }, events, new Set(before.keys()));
-  const offered = readOffers(events, [...(batch ?? [])]).map(
-    ({ name, ...offer }): WorkUnit => ({
+  const matching = chooseEffectMatcher(plan, { batch, ...learned }, events, new Set(before.keys()));
+  const offered = readSubmissions(events, [...(batch ?? [])]).map(
+    ({ name, ...offer }): JobRecord => ({
       ...offer,
       name: matching.isByName ? name : undefined,
       trial,
@@ -53,12 +53,12 @@ export function readLedger(
   );
   const takeOpenUnit = matching.isByName ? matchByName(offered, matching) : matchByCount(offered, matching);
 
-  const unasked: WorkUnit[] = [];
-  const known = new Map<string, WorkUnit>();
-  function addUnasked(name: string, atNs: number): WorkUnit {
+  const unasked: JobRecord[] = [];
+  const known = new Map<string, JobRecord>();
+  function addUnasked(name: string, atNs: number): JobRecord {
     const old = before.get(name);
     const isSurplus = offered.length > 0;
-    const unit: WorkUnit = old
+    const unit: JobRecord = old
       ? { ...old, trial, effects: [...old.effects] }
       : { name, trial, offeredNs: atNs, accepted: undefined, owesEffect: false, isSurplus, effects: [] };
     unasked.push(unit);
@@ -72,22 +72,22 @@ export function readLedger(
     unit.effects.push({ atNs, worker, incarnation, text: detail.text, harmless: outcome === "fenced" });
   }
 
-  // A request that was ignored for a shared idempotency key identifies a lost job.
+  // If the receiver ignored a request because another job had used the same idempotency key, record that request's job as lost.
   for (const { atNs, detail } of listWorkerEvents(events, "shared-key")) {
     if (known.has(detail.job)) continue;
     const [name] = matching.isByName ? matching.findJobs(detail.job) : [];
-    const isMeant = (unit: WorkUnit) => isUndone(unit) && unit.name === name && unit.offeredNs < atNs;
+    const isMeant = (unit: JobRecord) => lacksEffect(unit) && unit.name === name && unit.offeredNs < atNs;
     const unit = offered.length > 0 ? offered.findLast(isMeant) : addUnasked(detail.job, atNs);
     if (unit) known.set(detail.job, Object.assign(unit, { name: detail.job, owesEffect: true }));
   }
-  const ofClient = plan.work.from === "command" && !batch ? readClient(events, trial) : [];
+  const ofClient = plan.work.from === "command" && !batch ? readClientRequests(events, trial) : [];
   return { units: [...offered, ...unasked, ...ofClient], guess: matching.guess };
 }
 
 /** Finds the submitted job that an effect belongs to, among those that have none yet. */
-type TakeOpenUnit = (effect: string, atNs: number) => WorkUnit | undefined;
+type FindJobForEffect = (effect: string, atNs: number) => JobRecord | undefined;
 
-function matchByName(offered: readonly WorkUnit[], { findJobs }: Matching): TakeOpenUnit {
+function matchByName(offered: readonly JobRecord[], { findJobs }: EffectMatcher): FindJobForEffect {
   const byName = groupBy(offered, ({ name = "" }) => name);
   return (effect, atNs) => {
     const [job = ""] = findJobs(effect);
@@ -96,8 +96,8 @@ function matchByName(offered: readonly WorkUnit[], { findJobs }: Matching): Take
 }
 
 /** Matches effects, in time order, to jobs without one. Accepted jobs are preferred. */
-function matchByCount(offered: readonly WorkUnit[], { isStray }: Matching): TakeOpenUnit {
-  const open: WorkUnit[] = [];
+function matchByCount(offered: readonly JobRecord[], { isStray }: EffectMatcher): FindJobForEffect {
+  const open: JobRecord[] = [];
   let next = 0;
   return (effect, atNs) => {
     if (isStray(effect)) return undefined;
@@ -107,10 +107,10 @@ function matchByCount(offered: readonly WorkUnit[], { isStray }: Matching): Take
   };
 }
 
-function readOffers(events: readonly AppEvent[], batch: readonly string[]): Offer[] {
-  const offers: Offer[] = [];
-  const byJob = new Map<string, Offer>();
-  let lastBatch: Offer[] = [];
+function readSubmissions(events: readonly AppEvent[], batch: readonly string[]): Submission[] {
+  const offers: Submission[] = [];
+  const byJob = new Map<string, Submission>();
+  let lastBatch: Submission[] = [];
   for (const event of events) {
     const { job, atNs: offeredNs } = event;
     if (event.op === "round" && event.outcome === "load-end") {
@@ -129,11 +129,11 @@ function readOffers(events: readonly AppEvent[], batch: readonly string[]): Offe
 }
 
 /**
- * The work of the user's own load. It may ask for what is not there, so of its requests only a status of 500 or more is a refusal. If the command
- * ends with an error, that is one more.
+ * Lists the requests of the user's own load generator. They may ask for missing resources, so only a 5xx or no response counts as rejected. If
+ * the generator fails, that counts as one more rejection.
  */
-function readClient(events: readonly AppEvent[], trial: number): WorkUnit[] {
-  const makeUnit = (name: string, offeredNs: number, accepted: boolean): WorkUnit => {
+function readClientRequests(events: readonly AppEvent[], trial: number): JobRecord[] {
+  const makeUnit = (name: string, offeredNs: number, accepted: boolean): JobRecord => {
     return { name, trial, offeredNs, accepted, owesEffect: false, effects: [] };
   };
   const requests = listAnswers(events).map((answer) => {

@@ -1,41 +1,41 @@
-// Histories of versions before 0.3 have no trials and no probes. They are converted here, so that nothing else knows their marks.
+// Converts histories from before version 0.3, which have no trials or probes, so that other modules need only know the current format.
 import { z } from "zod";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
 import { GIVEN_STEP } from "../../program/plan.ts";
 import { type AppEvent, isWork, type MarkDetail, type MarkName, parseEvents } from "../../program/record/events.ts";
-import type { Attempt, TrialKind } from "../judge/record.ts";
+import type { RecoveryCheck, TrialKind } from "../judge/record.ts";
 
-const list = z.array(z.coerce.string()).catch([]);
+const stringListSchema = z.array(z.coerce.string()).catch([]);
 
-const stuckSchema = z.object({
+const stuckEventSchema = z.object({
   boundMs: z.number().optional(),
   longTimeoutMs: z.number().optional().catch(undefined),
   isSilent: z.boolean().catch(false),
-  workers: list,
-  keys: list,
-  left: list,
+  workers: stringListSchema,
+  keys: stringListSchema,
+  left: stringListSchema,
   jobs: z.coerce.boolean(),
 });
 
 /** Reads the events of a stored round, of whichever version. */
 export function readEvents(stored: readonly HistoryEvent[], faults: readonly FaultWindow[]): AppEvent[] {
-  const events = parseEvents(stored.map(rename));
+  const events = parseEvents(stored.map(upgradeLegacyEvent));
   const [first] = events;
   if (!first) return [];
   const hasTrials = first.round === 1 || events.some(({ outcome }) => outcome === "trials");
-  const added = [...addBatchStart(events), ...(hasTrials ? [] : makeTrialMarks(stored, events, faults))];
+  const added = [...addBatchStart(events), ...(hasTrials ? [] : synthesizeTrialEvents(stored, events, faults))];
   return added.length === 0 ? events : [...added, ...events].sort((a, b) => a.atNs - b.atNs);
 }
 
-/** Older histories ended a stuck round with `gave-up`, and stored warnings as round events. */
-function rename(event: HistoryEvent): HistoryEvent {
+/** Converts an event to its current name. Older histories ended a stuck round with `gave-up`, and stored warnings as round events. */
+function upgradeLegacyEvent(event: HistoryEvent): HistoryEvent {
   if (event.op !== "round") return event;
   if (event.outcome === "warning") return { ...event, op: "worker" };
   return event.outcome === "gave-up" ? { ...event, outcome: "drained" } : event;
 }
 
-/** Version 0.1 recorded only the end of a batch. */
+/** Adds the event for the start of a job batch, which version 0.1 did not record. */
 function addBatchStart(events: readonly AppEvent[]): AppEvent[] {
   const hasEnd = events.some(({ outcome }) => outcome === "load-end");
   if (!hasEnd || events.some(({ op, job }) => op === "arrive" && job === undefined)) return [];
@@ -44,7 +44,7 @@ function addBatchStart(events: readonly AppEvent[]): AppEvent[] {
 }
 
 /** Builds trial events for an old history: one trial per fault, and one recovery attempt per `stuck` or `retried` event. */
-function makeTrialMarks(
+function synthesizeTrialEvents(
   stored: readonly HistoryEvent[],
   events: readonly AppEvent[],
   faults: readonly FaultWindow[],
@@ -55,10 +55,10 @@ function makeTrialMarks(
     ({ atNs, round, arm, worker: 0, op: "round", phase: "info", outcome, detail }) as AppEvent;
 
   const [stuckMark] = find("stuck");
-  const stuck = stuckMark && stuckSchema.parse(stuckMark.detail ?? {});
+  const stuck = stuckMark && stuckEventSchema.parse(stuckMark.detail ?? {});
   const healedNs = Math.max(0, ...faults.map(({ endNs }) => endNs));
   const resumedNs = events.find((event) => isWork(event) && event.atNs > healedNs)?.atNs;
-  function makeAttempt(after: Attempt["after"], found: typeof stuck): Attempt {
+  function makeAttempt(after: RecoveryCheck["after"], found: typeof stuck): RecoveryCheck {
     const probe = {
       offeredNs: healedNs,
       endNs: 0,
@@ -76,7 +76,7 @@ function makeTrialMarks(
   const healing = { healedNs, boundMs, longTimeoutMs: stuck?.longTimeoutMs, allowances: [] };
   const firstAttemptNs = stuckMark?.atNs ?? lastNs;
   return [
-    mark(firstNs, "trials", { trials: nameTrials(events, faults) }),
+    mark(firstNs, "trials", { trials: inferTrials(events, faults) }),
     mark(find("healed")[0]?.atNs ?? lastNs, "healing", healing),
     mark(firstAttemptNs, "attempt", makeAttempt("healing", stuck)),
     ...find("retried").map(({ atNs, detail }) => {
@@ -86,7 +86,7 @@ function makeTrialMarks(
   ];
 }
 
-function nameTrials(events: readonly AppEvent[], faults: readonly FaultWindow[]): TrialKind[] {
+function inferTrials(events: readonly AppEvent[], faults: readonly FaultWindow[]): TrialKind[] {
   const isDefault = events.some(
     (one) => one.op === "round" && one.outcome === "step" && one.detail.name !== GIVEN_STEP,
   );

@@ -6,15 +6,15 @@ import { keyPattern } from "../../redis/commands.ts";
 import { capital } from "../../results/causes.ts";
 import type { Guess } from "../infer/guess.ts";
 import { type JobNames, learnJobNames } from "../infer/job-names.ts";
-import { describeLockGuess, seenHolds } from "../infer/locks.ts";
-import { describePeriodicGuess, isDeniedPeriodic } from "../infer/periodic-locks.ts";
-import { findStalls, guessStarvedRecovery } from "../infer/stalls.ts";
-import { isRepeated, isUndone } from "../judge/guarantee.ts";
-import type { AppRecord, Attempt, Healing, Trial, WorkUnit } from "../judge/record.ts";
+import { describeLockGuess, listLockHolds } from "../infer/locks.ts";
+import { describePeriodicGuess, isDeclaredNotPeriodic } from "../infer/periodic-locks.ts";
+import { blameSlowRecoveryOnCpuLoad, findMachineStalls } from "../infer/stalls.ts";
+import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
+import type { AppRecord, JobRecord, Recovery, RecoveryCheck, Trial } from "../judge/record.ts";
 import { diagnose } from "../result/diagnosis.ts";
-import { whichJobs } from "./evidence.ts";
-import { readIncidents, type SeenIncident } from "./incidents.ts";
-import { readLedger } from "./ledger.ts";
+import { formatJobList } from "./evidence.ts";
+import { findViolations, type ViolationReport } from "./incidents.ts";
+import { readJobs } from "./ledger.ts";
 import { type AppFault, type IndexedRound, indexRounds, type ParsedRound, readLocks } from "./read-round.ts";
 import type { Downtime } from "./tick-ledger.ts";
 
@@ -23,23 +23,23 @@ export interface RecordedTrial extends Trial {
   faults: readonly AppFault[];
 }
 
-export interface RunRecord extends AppRecord<SeenIncident> {
+export interface RunRecord extends AppRecord<ViolationReport> {
   trials: readonly RecordedTrial[];
   rounds: readonly IndexedRound[];
-  /** The guesses that went into it, as far as they may matter. */
+  /** The guesses about the program that were made while reading the history, and that may affect the verdict. */
   guesses: readonly Guess[];
 }
 
 interface RoundRecord {
   trials: RecordedTrial[];
-  units: WorkUnit[];
+  units: JobRecord[];
   guesses: (Guess | undefined)[];
 }
 
 /** The maximum number of failed jobs per round whose commands are recorded and diagnosed. */
 export const MAX_DIAGNOSED_JOBS = 50;
 
-/** Reads the ledger, the trials and the incidents from a history. */
+/** Reads the jobs, trials and violating events from a history. */
 export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRecord {
   const rounds = indexRounds(plan, parsed);
   const names = learnJobNames(plan, parsed[0]?.events ?? []);
@@ -49,7 +49,7 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
     trials.push(...part.trials);
     return part;
   });
-  // A round whose faults missed their jobs is played again. Then the last try says whether they struck.
+  // A trial whose fault hit no job is retried, so take its `missed` status from the last attempt.
   for (const trial of trials) {
     const again = trials.findLast(
       (one) => one.aimed && one.fault === trial.fault && one.role === trial.role && one.nth === trial.nth,
@@ -60,9 +60,9 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
     const own = trials.filter((trial) => trial.round === round);
     const isCause = (fault: AppFault) => fault.startNs <= atNs && worker > 0 && reachesWorker(fault, worker);
     const last = own[0]?.events.faults.findLast(isCause);
-    return (own.find(({ faults }) => last && faults.includes(last)) ?? own.find(ownsRecovery)!).id;
+    return (own.find(({ faults }) => last && faults.includes(last)) ?? own.find(hasOwnRecoveryPhase)!).id;
   };
-  const { incidentProperties, incidents, guesses: ofIncidents } = readIncidents(plan, rounds, trialAt);
+  const { incidentProperties, incidents, guesses: ofIncidents } = findViolations(plan, rounds, trialAt);
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
@@ -81,34 +81,34 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
 
 /** The guesses about job locks that can change the verdict: those about locks that another worker deleted. */
 function listLockGuesses(plan: AppPlan, rounds: readonly IndexedRound[]): Guess[] {
-  const stolen = rounds.flatMap(({ events }) => seenHolds(events)).filter(({ isStolen }) => isStolen);
+  const stolen = rounds.flatMap(({ events }) => listLockHolds(events)).filter(({ isStolen }) => isStolen);
   const patterns = new Set(stolen.map(({ key }) => keyPattern(key)));
   const locks = patterns.size === 0 ? [] : [...readLocks(plan, rounds.slice(0, 1)), ...readLocks(plan, rounds)];
   return locks.filter(({ name }) => patterns.has(name)).map(describeLockGuess);
 }
 
-const ownsRecovery = ({ sharesWith }: Trial): boolean => sharesWith === undefined;
+const hasOwnRecoveryPhase = ({ sharesWith }: Trial): boolean => sharesWith === undefined;
 
 const hasUserFaults = ({ marks }: IndexedRound): boolean =>
   marks("step").every(({ detail }) => detail.name === GIVEN_STEP);
 
 function describeRound(plan: AppPlan, round: IndexedRound) {
-  const { stalls, guess } = findStalls(round.events, round.holds, plan.assume);
+  const { stalls, guess } = findMachineStalls(round.events, round.holds, plan.assume);
   const common = { round: round.round, events: round, stalls, isComplete: round.marks("drained").length > 0 };
   return { common, stallGuess: guess };
 }
 
 /** The jobs that were seen in Redis, and had no effect. */
-const undoneIn = (round: IndexedRound): readonly string[] => round.marks("copies-ended")[0]?.detail.undone ?? [];
+const listLostJobs = (round: IndexedRound): readonly string[] => round.marks("copies-ended")[0]?.detail.undone ?? [];
 
 function readBaseline(plan: AppPlan, round: IndexedRound): RoundRecord {
-  const { units, guess } = readLedger(plan, round.events);
+  const { units, guess } = readJobs(plan, round.events);
   const { common, stallGuess } = describeRound(plan, round);
-  // The ledger cannot detect a loss in the baseline's batch, whose size is unknown, so use the jobs seen in Redis.
-  const undone = plan.work.from === "command" && !units.some(isUndone) ? undoneIn(round) : [];
+  // Detect losses in the baseline's batch from the jobs seen in Redis. Effects alone cannot show them, because the batch's size is unknown.
+  const undone = plan.work.from === "command" && !units.some(lacksEffect) ? listLostJobs(round) : [];
   const missed =
     undone.length > 0
-      ? `No effect was seen of ${whichJobs(undone.length, undone)}, even without faults. If each job has an effect, the program loses these: look in its output for errors. If some jobs have none, do not add them in the test.`
+      ? `No effect was seen of ${formatJobList(undone.length, undone)}, even without faults. If each job has an effect, the program loses these: look in its output for errors. If some jobs have none, do not add them in the test.`
       : undefined;
   return { trials: [{ ...common, id: 0, fault: null, faults: [], missed }], units, guesses: [guess, stallGuess] };
 }
@@ -117,17 +117,17 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
   const planned = round.marks("trials")[0]?.detail.trials ?? [];
   const isGiven = hasUserFaults(round);
   const { common, stallGuess } = describeRound(plan, round);
-  const starved = guessStarvedRecovery(round.events, plan.assume);
+  const starved = blameSlowRecoveryOnCpuLoad(round.events, plan.assume);
   const lead = Math.max(
     0,
     planned.findIndex(({ graceful }) => !graceful),
   );
   const downtimes = listDowntimes(round, common.stalls);
-  const { units, guess } = readLedger(plan, round.events, { names, trial: firstId + lead, downtimes });
-  const undone = units.filter((unit) => isUndone(unit) && unit.name === undefined);
-  if (undoneIn(round).length <= undone.length)
-    for (const [index, name] of undoneIn(round).entries()) undone[index]!.name = name;
-  noteRows(round, units);
+  const { units, guess } = readJobs(plan, round.events, { names, trial: firstId + lead, downtimes });
+  const undone = units.filter((unit) => lacksEffect(unit) && unit.name === undefined);
+  if (listLostJobs(round).length <= undone.length)
+    for (const [index, name] of listLostJobs(round).entries()) undone[index]!.name = name;
+  markJobsLeftInTables(round, units);
   const deadlineNs = round.marks("runs-on")[0]?.atNs ?? Infinity;
   const late = units.filter(
     ({ offeredNs, effects: [first] }) => offeredNs < deadlineNs && first && first.atNs > deadlineNs,
@@ -141,12 +141,12 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
       round.marks("missed").find(({ detail }) => detail.trial === index)?.detail.why ??
       (faults.length === 0
         ? "did not happen"
-        : isGiven && !faults.some((fault) => hitsWork(plan, fault, round, units))
+        : isGiven && !faults.some((fault) => faultOverlapsWork(plan, fault, round, units))
           ? "hit no work. Schedule it later or on an event, such as on=effect, or use --only-faults, which injects it into a job"
           : undefined);
     const name = `${kind.fault}${kind.role ? ` of the role ${kind.role}` : ""}`;
     const isOwn = (fault: AppFault) => index === lead || faults.includes(fault);
-    // A stop that ends in SIGKILL is a failure like any other kill.
+    // A shutdown that ends in SIGKILL counts as a kill, and not as graceful.
     const wasKilled = listStops(round.events).some(
       (stop) => stop.wasKilled && faults.some(({ process }) => process === processOf(stop)),
     );
@@ -157,16 +157,16 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
       id: firstId + index,
       wasStarved: starved !== undefined,
       faults,
-      // Sentinels also promote a replica by themselves.
+      // Writes can also be lost in a failover that Sentinel started by itself.
       losesWrites:
         kind.losesWrites ||
         round.faults.some(({ injected }) => injected?.outcome === "observed" && !hasRequestedDataLoss(round)),
       startNs: round.faults.find(isOwn)?.startNs,
       missed: why === undefined ? undefined : capital(`the fault ${name} ${why}.`),
-      ...(index === lead ? { healing: readHealing(plan, round.events), late } : { sharesWith: firstId + lead }),
+      ...(index === lead ? { healing: readRecovery(plan, round.events), late } : { sharesWith: firstId + lead }),
     };
   });
-  const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || isUndone(unit)) : [];
+  const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || lacksEffect(unit)) : [];
   for (const [index, unit] of wrong.entries())
     unit.trial = findTrial(unit, trials, index < MAX_DIAGNOSED_JOBS)?.id ?? unit.trial;
   for (const trial of trials) if (trial.aimed) trial.faultsInJob = countFaultsInJob(trial, units);
@@ -174,9 +174,9 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
   return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(describePeriodicGuess)] };
 }
 
-/** How many faults of this trial came while their worker had a job or a request. Harm to a job shows that one did. */
-function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: readonly WorkUnit[]): number {
-  const hasHarm = units.some((unit) => unit.trial === id && (isRepeated(unit) || isUndone(unit)));
+/** Counts the trial's faults that hit a worker during a job or request. A lost or duplicated job proves that at least one did. */
+function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: readonly JobRecord[]): number {
+  const hasHarm = units.some((unit) => unit.trial === id && (isRepeated(unit) || lacksEffect(unit)));
   const answers = listAnswers(round.events);
   const inJob = faults.filter((fault) => {
     const aimed = round.marks("aimed").find(({ detail }) => detail.fault === fault.id);
@@ -189,12 +189,13 @@ function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: r
 }
 
 /** For histories before 0.6: marks the missing jobs that may still wait in a table. */
-function noteRows(round: IndexedRound, units: readonly WorkUnit[]): void {
+function markJobsLeftInTables(round: IndexedRound, units: readonly JobRecord[]): void {
   const claims = round.marks("claims")[0]?.detail;
   if (!claims) return;
-  const wroteRow = ({ name = "" }: WorkUnit) =>
+  const wroteRow = ({ name = "" }: JobRecord) =>
     round.commands.get(name)?.some(({ detail }) => detail.isStatement && detail.does === "moves");
-  for (const unit of units) if (isUndone(unit) && !unit.tick && (claims.isQueue || wroteRow(unit))) unit.inRow = claims;
+  for (const unit of units)
+    if (lacksEffect(unit) && !unit.tick && (claims.isQueue || wroteRow(unit))) unit.inRow = claims;
 }
 
 /** When workers could not work: during faults other than clock skew, and during machine stalls. */
@@ -208,7 +209,7 @@ const hasRequestedDataLoss = (round: IndexedRound): boolean =>
   round.faults.some(({ effects, injected }) => effects.takesKeys && injected?.outcome !== "observed");
 
 /** Attributes a failed job to one of several overlapping trials. Only an effect during a shutdown attributes it to a graceful one. */
-function findTrial(unit: WorkUnit, trials: readonly RecordedTrial[], mayDiagnose: boolean): RecordedTrial | undefined {
+function findTrial(unit: JobRecord, trials: readonly RecordedTrial[], mayDiagnose: boolean): RecordedTrial | undefined {
   const isEnding = ({ process, startNs }: AppFault) =>
     unit.effects.some((effect) => processOf(effect) === process && effect.atNs > startNs);
   const fault = mayDiagnose ? diagnose(trials[0]!.events, unit).fault : undefined;
@@ -218,23 +219,25 @@ function findTrial(unit: WorkUnit, trials: readonly RecordedTrial[], mayDiagnose
   );
 }
 
-/** A worker that has worked this recently is busy, ns. */
-const BUSY_NS = 1e9;
+/** A worker counts as busy during a fault if it did work within this time of it. */
+const BUSY_MARGIN_NS = 1e9;
 
 /** Whether a fault from `--faults` overlapped any work. An instantaneous server fault counts, since it affects later work. */
-function hitsWork(
+function faultOverlapsWork(
   plan: AppPlan,
   fault: AppFault,
   { events, holds }: IndexedRound,
-  units: readonly WorkUnit[],
+  units: readonly JobRecord[],
 ): boolean {
   const { process, startNs, endNs } = fault;
-  if (units.some((unit) => isRepeated(unit) || isUndone(unit))) return true;
-  const isNear = ({ atNs }: AppEvent) => atNs > startNs - BUSY_NS && atNs < endNs + BUSY_NS;
-  // With moved clocks, work happens only at ticks. A worker that was killed just before a tick is still down at it.
-  const awayNs = process === undefined ? 0 : BUSY_NS;
+  if (units.some((unit) => isRepeated(unit) || lacksEffect(unit))) return true;
+  const isNear = ({ atNs }: AppEvent) => atNs > startNs - BUSY_MARGIN_NS && atNs < endNs + BUSY_MARGIN_NS;
+  // Extend a worker fault by a margin, because a worker that is killed just before a cron job is due is still down when it is due.
+  const awayNs = process === undefined ? 0 : BUSY_MARGIN_NS;
   if (listMarks(events, "tick-over").length > 0)
-    return units.some(({ offeredNs, effects }) => intersects(fault, offeredNs - awayNs, effects[0]!.atNs + BUSY_NS));
+    return units.some(({ offeredNs, effects }) =>
+      intersects(fault, offeredNs - awayNs, effects[0]!.atNs + BUSY_MARGIN_NS),
+    );
   if (process === undefined) {
     if (!fault.healed || plan.work.from === "program") return true;
     return (
@@ -249,11 +252,11 @@ function hitsWork(
   );
 }
 
-/** The healing of a trial. Undefined if it never began. */
-export function readHealing({ assume, recoverWithinMs }: AppPlan, events: readonly AppEvent[]): Healing | undefined {
+/** Reads a trial's recovery phase from its events. Returns undefined if that phase never began. */
+export function readRecovery({ assume, recoverWithinMs }: AppPlan, events: readonly AppEvent[]): Recovery | undefined {
   const [healing] = listMarks(events, "healing");
-  const attempts = listMarks(events, "attempt").map(({ detail: { after, probe, waiting } }): Attempt => {
-    const silentLocks = probe?.silentLocks.filter((key) => !isDeniedPeriodic(key, assume)) ?? [];
+  const attempts = listMarks(events, "attempt").map(({ detail: { after, probe, waiting } }): RecoveryCheck => {
+    const silentLocks = probe?.silentLocks.filter((key) => !isDeclaredNotPeriodic(key, assume)) ?? [];
     return { after, probe: probe && { ...probe, silentLocks }, waiting };
   });
   if (!healing) return undefined;

@@ -14,28 +14,28 @@ import {
   type WorkerEventName,
 } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import { beforeSecondBatch } from "../infer/job-names.ts";
-import { commandsByJob, type SeenHold, type SeenLock, seenHolds, seenLocks } from "../infer/locks.ts";
+import { firstBatchEvents } from "../infer/job-names.ts";
+import { commandsByJob, inferLocks, type LockHold, type LockStats, listLockHolds } from "../infer/locks.ts";
 import { readEvents } from "./older-history.ts";
 
 export interface AppFault extends FaultWindow {
-  /** The process that it hit, such as `2.1`. Undefined if it is no fault of a worker. */
+  /** The process that the fault hit, such as `2.1` for worker 2's first process. Undefined if the fault does not target a worker. */
   process: string | undefined;
   role: string | undefined;
 }
 
-/** The part of a round that incident checks need. Both real and virtual runs provide it. */
+/** The part of a round that is needed to check for crashes, late responses and lock errors. Both real and virtual runs provide it. */
 export interface ObservedRound {
   events: readonly AppEvent[];
-  holds: readonly SeenHold[];
+  holds: readonly LockHold[];
   nameWorker(worker: number): string;
   /** Whether the test paused or killed this worker between two moments. */
   wasInterrupted(worker: number, fromNs: number, toNs: number): boolean;
 }
 
-/** A round of the history, indexed for the record and its explanations. If the program has roles, the events of workers name them. */
+/** One round of the history, with indexes for looking up its events. Worker events include their role, if the program has roles. */
 export interface IndexedRound extends ObservedRound {
-  /** From 1, which is the baseline. */
+  /** The round's number. Round 1 is the baseline. */
   round: number;
   faults: readonly AppFault[];
   commands: ReadonlyMap<string, readonly CommandEvent[]>;
@@ -54,7 +54,7 @@ export interface ParsedRound {
 }
 
 /** A request may fail up to this long before the fault that cut it off is recorded. */
-const RECORDED_LATE_NS = 1e9;
+const FAULT_LOG_LAG_NS = 1e9;
 
 /** Parses a stored history, of whichever version. A round that was interrupted while its workers started is left out. */
 export function parseRounds(plan: AppPlan, armRounds: readonly ArmRound[]): ParsedRound[] {
@@ -69,28 +69,28 @@ export function parseRounds(plan: AppPlan, armRounds: readonly ArmRound[]): Pars
   });
 }
 
-/** The locks of the rounds with faults, or of the baseline if there is no other. The baseline says which belong to jobs. */
+/** Summarises the locks in the rounds with faults, or in the baseline if it is the only round. The baseline decides which are per-job locks. */
 export function readLocks(
   { assume }: AppPlan,
   [baseline, ...later]: readonly Pick<ParsedRound, "events">[],
-): SeenLock[] {
-  const known = seenLocks(baseline?.events ?? [], assume);
+): LockStats[] {
+  const known = inferLocks(baseline?.events ?? [], assume);
   if (later.length === 0) return known;
   const events = later.flatMap((round) => round.events);
-  return seenLocks(events, assume).map((lock) => ({
+  return inferLocks(events, assume).map((lock) => ({
     ...lock,
     ofJobs: known.find(({ name }) => name === lock.name)?.ofJobs ?? lock.ofJobs,
   }));
 }
 
 export function indexRounds(plan: AppPlan, parsed: readonly ParsedRound[]): IndexedRound[] {
-  const rounds = parsed.map((round) => ({ ...round, events: beforeSecondBatch(round.events) }));
+  const rounds = parsed.map((round) => ({ ...round, events: firstBatchEvents(round.events) }));
   const locks = [...readLocks(plan, rounds.slice(0, 1)), ...readLocks(plan, rounds)];
   const jobLocks = new Set(locks.filter(({ ofJobs }) => ofJobs).map(({ name }) => name));
-  return rounds.map((round) => indexOne(plan, round, jobLocks));
+  return rounds.map((round) => indexParsedRound(plan, round, jobLocks));
 }
 
-function indexOne(
+function indexParsedRound(
   plan: AppPlan,
   { round, events, ...parsed }: ParsedRound,
   jobLocks: ReadonlySet<string>,
@@ -112,7 +112,7 @@ function indexOne(
     round,
     events,
     faults,
-    holds: seenHolds(events).filter(({ key }) => jobLocks.has(keyPattern(key))),
+    holds: listLockHolds(events).filter(({ key }) => jobLocks.has(keyPattern(key))),
     commands: commandsByJob(events),
     hasSelfReportedEffects: hasSelfReportedEffects(plan),
     marks: (name) => listMarks(marks, name),
@@ -120,6 +120,6 @@ function indexOne(
     endOf: (process) => ends.find((event) => processOf(event) === process),
     nameWorker: (worker) => (worker === 0 ? "a worker" : `${roleOf(plan, worker).name ?? "worker"} ${worker}`),
     wasInterrupted: (worker, fromNs, toNs) =>
-      interruptions.some((fault) => reachesWorker(fault, worker) && intersects(fault, fromNs, toNs + RECORDED_LATE_NS)),
+      interruptions.some((fault) => reachesWorker(fault, worker) && intersects(fault, fromNs, toNs + FAULT_LOG_LAG_NS)),
   };
 }

@@ -12,48 +12,47 @@ export interface Command {
   kind?: string;
 }
 
-/** What a worker asked Redis, and what it got. */
+/** A command or transaction that a client sent to Redis, with its reply. */
 export interface Request {
   /** When Redis replied, in ns since the start of the run. */
   atNs: number;
-  /** 0: another client, such as the producer. */
+  /** The worker that sent the request, or 0 for another client, such as the producer. */
   worker: number;
   incarnation: number;
-  /** One command, or all commands of a transaction. Only those with keys. */
+  /** The request's command, or all commands of its transaction. Commands without keys are omitted. */
   commands: readonly Command[];
   texts: readonly string[];
   /** The reply, if it is a number, null or an error. */
   value?: number | "null" | "error" | undefined;
 }
 
-const REMOVING = /^(DEL|UNLINK|LREM|ZREM|SREM|HDEL|XACK|XDEL|LTRIM|ZREMRANGEBYSCORE|GETDEL)$/;
+const DELETE_COMMAND = /^(DEL|UNLINK|LREM|ZREM|SREM|HDEL|XACK|XDEL|LTRIM|ZREMRANGEBYSCORE|GETDEL)$/;
 /** Commands that count as reads, although Redis does not list them as such. */
-const NEUTRAL = /^(P?EXPIRE(AT)?|PERSIST|XINFO|WATCH)$/;
-/** The index of the first argument that may be a job. In other commands, any argument but a number may be a job. */
-const FIRST_VALUE: readonly (readonly [RegExp, number])[] = [
+const READ_LIKE_COMMAND = /^(P?EXPIRE(AT)?|PERSIST|XINFO|WATCH)$/;
+/** For each group of commands, the index of the first argument that may contain a job. In other commands, any non-numeric argument may. */
+const FIRST_VALUE_INDEX: readonly (readonly [RegExp, number])[] = [
   [/^([LR]PUSH|SADD|[SZ]REM|HDEL|HM?GET|HSET(NX)?|HINCRBY|SISMEMBER|LPOS)$/, 1],
   [/^(LREM|SMOVE|ZADD|ZINCRBY)$/, 2],
 ];
 
-/** Commands that wait in Redis until there is a job. */
 export const isBlocking = ({ name }: Command): boolean => /^(B[LRZ].*(POP|MOVE)|XREAD)/.test(name);
 
-/** Reads the commands of a request, except those without keys. A script may use keys that it does not declare. */
+/** Parses a request's commands, and drops those without keys. Scripts are kept, because they may use undeclared keys. */
 export const readCommands = (requests: readonly (readonly string[])[], worker: number): Command[] =>
   requests.map((words) => readCommand(words, worker)).filter(({ name, keys }) => keys.length > 0 || isScript(name));
 
 function readCommand([word = "", ...args]: readonly string[], worker: number): Command {
   const name = word.toUpperCase();
-  // A producer may publish jobs to all workers. A worker may publish what it has done, which is ignored.
+  // Treat PUBLISH as enqueuing a job only if the producer sent it. Workers publish status updates, which are ignored.
   if (name === "PUBLISH") {
     const isJob = worker === 0 && args[0] !== "__sentinel__:hello";
     return { name, args, keys: args.slice(0, isJob ? 1 : 0), values: args.slice(1), does: "moves" };
   }
   const keys = findKeys(name, args);
-  const from = isScript(name) ? 2 + keys.length : FIRST_VALUE.find(([names]) => names.test(name))?.[1];
+  const from = isScript(name) ? 2 + keys.length : FIRST_VALUE_INDEX.find(([names]) => names.test(name))?.[1];
   const values = args.filter((arg, index) => (from === undefined ? !/^[\d.]*$/.test(arg) : index >= from));
-  const reads = NEUTRAL.test(name) || (exists(name.toLowerCase()) && hasFlag(name.toLowerCase(), "readonly"));
-  return { name, args, keys, values, does: reads ? "reads" : REMOVING.test(name) ? "removes" : "moves" };
+  const reads = READ_LIKE_COMMAND.test(name) || (exists(name.toLowerCase()) && hasFlag(name.toLowerCase(), "readonly"));
+  return { name, args, keys, values, does: reads ? "reads" : DELETE_COMMAND.test(name) ? "removes" : "moves" };
 }
 
 export const onlyReads = ({ commands }: Pick<Request, "commands">): boolean =>

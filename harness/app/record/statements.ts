@@ -1,4 +1,4 @@
-// Gives the statements of PostgreSQL the form of requests to Redis, so that faults are aimed at both alike.
+// Converts PostgreSQL statements to the same form as Redis requests, so that faults can target both in the same way.
 import { quoteString, STRING, withoutComments } from "../../postgres/sql-text.ts";
 import { classifyStatement, showStatement } from "../../postgres/statement-log.ts";
 import type { AnsweredBatch } from "../../postgres/statement-watch.ts";
@@ -6,10 +6,10 @@ import { type Command, kindOf, onlyReads, type Request } from "./redis-commands.
 
 /** An SQL statement as a request: `keys` are tables, and `value` is the row count, or `null` for no rows. */
 export interface Statement extends Omit<Request, "atNs" | "worker" | "incarnation"> {
-  /** The text, with the values instead of the parameters. */
+  /** The SQL text, with parameter values filled in. */
   sql: string;
   rows: readonly (readonly string[])[];
-  /** False: what it changed is undone if its worker dies now. */
+  /** False if the statement is in an open transaction, and would be rolled back if its worker died now. */
   isCommitted: boolean;
   /** For a COMMIT: the statements of its transaction that matched rows. */
   parts: readonly Statement[];
@@ -23,24 +23,25 @@ export const matchesRows = ({ value }: Statement): boolean => typeof value === "
 
 export const tablesOf = ({ commands }: Statement): string[] => [...new Set(commands.flatMap(({ keys }) => keys))];
 
-const READ_CHARACTERS = 20_000;
-const MAX_PARTS = 100;
+const MAX_SQL_LENGTH = 20_000;
+const MAX_TRANSACTION_STATEMENTS = 100;
 const LITERAL = new RegExp(String.raw`${STRING}|(?<![\w$.])\d+\b`, "g");
-const CONTROL = /^\s*(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET|SHOW|(UN)?LISTEN|DEALLOCATE)\b[^;]*;?\s*$/i;
+const CONTROL_STATEMENT =
+  /^\s*(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET|SHOW|(UN)?LISTEN|DEALLOCATE)\b[^;]*;?\s*$/i;
 const TABLE = /\b(?:from|into|join|(?<!(?:for|key|do) )update) (?:only )?(?:public\.)?([a-z_][\w.]*)/gi;
-/** The name that WITH gives to a query. */
-const QUERY_NAME = /(\w+) as (?:(?:not )?materialized )?\(/gi;
-const OTHER_FROM = /\b(?:extract ?\( ?\S+|distinct) from /gi;
+/** Matches the name of a common table expression (`WITH name AS`). */
+const CTE_NAME = /(\w+) as (?:(?:not )?materialized )?\(/gi;
+const NON_TABLE_FROM = /\b(?:extract ?\( ?\S+|distinct) from /gi;
 const WRITE = /\b(insert into|merge into|(?<!(for|key) )update) /i;
-/** A function of the program may write, although a SELECT calls it. */
-const CALL = /(?:^ ?call|^ ?select(?!.* from )| from) (?!pg_|now\b|unnest\b|set_config\b)([\w.]+)\(/i;
+/** Matches calls of user-defined SQL functions, which may write even when a SELECT calls them. */
+const FUNCTION_CALL = /(?:^ ?call|^ ?select(?!.* from )| from) (?!pg_|now\b|unnest\b|set_config\b)([\w.]+)\(/i;
 
-/** Makes the reader of one connection. It gives nothing for a batch that is about no data, such as BEGIN. */
+/** Returns a function that parses one connection's statements. It returns undefined for those that touch no data, such as BEGIN. */
 export function createStatementReader(): (batch: AnsweredBatch) => Statement | undefined {
   let open: Statement[] = [];
   return (batch) => {
     const statement = readStatement(batch);
-    if (statement && matchesRows(statement) && open.length < MAX_PARTS) open.push(statement);
+    if (statement && matchesRows(statement) && open.length < MAX_TRANSACTION_STATEMENTS) open.push(statement);
     if (batch.isInTransaction) return statement;
     const parts = open;
     open = [];
@@ -57,17 +58,17 @@ function readStatement({
   ...batch
 }: AnsweredBatch): Statement | undefined {
   const read = statements
-    .map(({ sql, values }) => ({ sql: withoutComments(sql.slice(0, READ_CHARACTERS)), values }))
-    .filter(({ sql }) => /\w/.test(sql) && !CONTROL.test(sql));
+    .map(({ sql, values }) => ({ sql: withoutComments(sql.slice(0, MAX_SQL_LENGTH)), values }))
+    .filter(({ sql }) => /\w/.test(sql) && !CONTROL_STATEMENT.test(sql));
   if (read.length === 0) return undefined;
-  // A function that finds no job gives one row of nulls.
+  // Drop all-null rows, which an SQL function returns when it finds no job.
   const rows = batch.rows
     .filter((row) => row.some((cell) => cell !== null))
     .map((row) => row.map((cell) => cell ?? ""));
   const changed = tags.map((tag) => Number(/^(?:INSERT 0|UPDATE|DELETE|MERGE) (\d+)/.exec(tag)?.[1] ?? tag === "CALL"));
   return {
     commands: read.map(readCommand),
-    sql: read.map(fillIn).join("; "),
+    sql: read.map(inlineParameters).join("; "),
     rows,
     texts: rows.flat(),
     value: hasFailed ? "error" : Math.max(rows.length, ...changed) || "null",
@@ -76,17 +77,17 @@ function readStatement({
   };
 }
 
-type Executed = AnsweredBatch["statements"][number];
+type ExecutedSql = AnsweredBatch["statements"][number];
 
-const fillIn = ({ sql, values }: Executed): string =>
+const inlineParameters = ({ sql, values }: ExecutedSql): string =>
   sql.replace(/\$(\d+)/g, (_, nth: string) => quoteString(values[Number(nth) - 1]?.slice(0, 100) ?? ""));
 
-function readCommand({ sql, values }: Executed): Command {
-  const code = sql.replace(LITERAL, "?").replaceAll('"', "").replace(/\s+/g, " ").replace(OTHER_FROM, "");
+function readCommand({ sql, values }: ExecutedSql): Command {
+  const code = sql.replace(LITERAL, "?").replaceAll('"', "").replace(/\s+/g, " ").replace(NON_TABLE_FROM, "");
   const literals = (sql.match(LITERAL) ?? []).map((literal) => literal.replace(/^[eE]?'|'$/g, ""));
-  const bound = values.map((value) => value?.slice(0, READ_CHARACTERS) ?? null);
+  const bound = values.map((value) => value?.slice(0, MAX_SQL_LENGTH) ?? null);
   const [name = "", ...args] = showStatement(sql, bound).split(" ");
-  const called = CALL.exec(code)?.slice(1) ?? [];
+  const called = FUNCTION_CALL.exec(code)?.slice(1) ?? [];
   const withoutMove = /\bdelete from /i.test(code) ? "removes" : "reads";
   return {
     name,
@@ -100,7 +101,7 @@ function readCommand({ sql, values }: Executed): Command {
 
 function findTables(code: string): string[] {
   const findNames = (pattern: RegExp) => [...code.matchAll(pattern)].map(([, name = ""]) => name);
-  const queries = findNames(QUERY_NAME);
+  const queries = findNames(CTE_NAME);
   return findNames(TABLE).filter((name) => !queries.includes(name));
 }
 

@@ -1,41 +1,40 @@
-// The ledger of `--due` has one unit for each tick. An effect needs no name, because its time tells its tick.
+// Lists a cron job's ticks with their effects. Effects are matched to ticks by time, so they need no names.
 
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import { type AppEvent, listEffects, listMarks } from "../../program/record/events.ts";
-import type { WorkUnit } from "../judge/record.ts";
+import type { JobRecord } from "../judge/record.ts";
 
 /** A time in which workers could do no work. */
 export interface Downtime {
-  /** Empty: all, as in the outage of a server. */
+  /** The workers that were down. Empty means all, as in a server outage. */
   workers: readonly number[];
   startNs: number;
   endNs: number;
 }
 
 /**
- * An effect belongs to the latest tick. If that has one already, it makes up for the latest tick that has none, and otherwise it is a repeat.
- * Effects before the first tick belong to none: a program may catch up when it starts. For the same reason, an effect between
- * a move of the clock and the next tick is never a repeat.
+ * Assigns each effect to the latest tick that has none; if all have one, it is a duplicate. Programs may catch up at start-up, so effects
+ * before the first tick are ignored, and those right after a clock jump are never duplicates.
  */
-export function readTickLedger(
+export function matchEffectsToTicks(
   plan: AppPlan,
   events: readonly AppEvent[],
   trial: number,
   downtimes: readonly Downtime[],
-): WorkUnit[] {
+): JobRecord[] {
   const endNs = listMarks(events, "drained")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   const ticks = listMarks(events, "tick").filter(({ atNs }) => atNs <= endNs);
   const probedNs = listMarks(events, "attempt")[0]?.detail.probe?.endNs;
   const counts = new Map(listMarks(events, "tick-over").map(({ detail }) => [detail.dueNs, detail.counts]));
-  const isCounted = ({ tick }: WorkUnit) => counts.get(tick!.dueNs) !== false;
+  const isCounted = ({ tick }: JobRecord) => counts.get(tick!.dueNs) !== false;
   const moves = listMarks(events, "clock-moved");
-  const units = ticks.map(({ detail: { name, dueNs, opensNs } }, index): WorkUnit => {
+  const units = ticks.map(({ detail: { name, dueNs, opensNs } }, index): JobRecord => {
     const wasAwaited = probedNs === undefined ? index < ticks.length - 1 || counts.has(dueNs) : opensNs <= probedNs;
     const tick = { dueNs, wasAwaited, couldRun: couldRunAt(plan, dueNs, downtimes) };
     return { name, trial, offeredNs: opensNs, accepted: true, owesEffect: true, effects: [], tick };
   });
   const skippedNs = listMarks(events, "ticks-skipped")[0]?.atNs ?? Number.POSITIVE_INFINITY;
-  const byName = new Map<string, WorkUnit>();
+  const byName = new Map<string, JobRecord>();
   let areNamesOfRuns = true;
   for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
     const latest = units.findLast(({ offeredNs }) => offeredNs <= atNs);
@@ -43,13 +42,13 @@ export function readTickLedger(
     const isAtStart = moves.some((move) => latest.offeredNs < move.atNs && move.atNs < atNs);
     if (!isCounted(latest)) continue;
     const harmless = outcome === "fenced";
-    // If each run has a unique name, a name that was seen before means a duplicate and not a late run.
+    // If each execution of the cron job has a unique name, a repeated name is a duplicate, and not a late execution.
     const named = harmless || (areNamesOfRuns && byName.size > 1) ? byName.get(job) : undefined;
     const open = units.findLast((one) => one.offeredNs <= atNs && one.effects.length === 0 && isCounted(one));
     if (isAtStart && !open) continue;
-    // A program may make up for skipped ticks at any later time, so a further effect is no repeat.
+    // Once Holdfast has skipped ticks, an extra effect is not a duplicate, because the program may be catching up on them.
     if (!open && atNs > skippedNs) continue;
-    const unit: WorkUnit = open === latest && !harmless ? latest : (named ?? open ?? latest);
+    const unit: JobRecord = open === latest && !harmless ? latest : (named ?? open ?? latest);
     if (unit.effects.length === 0) {
       areNamesOfRuns &&= !byName.has(job);
       byName.set(job, unit);

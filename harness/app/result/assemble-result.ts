@@ -10,33 +10,33 @@ import type { AppResult, TrialRow } from "../../results/app-schema.ts";
 import { sentence, tagOf } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties, verdictOf } from "../../verdict/verdict.ts";
-import { isMissing, isRepeated, realEffects } from "../judge/guarantee.ts";
+import { countedEffects, isMissing, isRepeated } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
-import type { Harm } from "../judge/record.ts";
+import type { Failure } from "../judge/record.ts";
 import { type RecordedTrial, type RunRecord, readRecord } from "../record/read-record.ts";
 import { type IndexedRound, parseRounds, readLocks } from "../record/read-round.ts";
 import { findAssumptions } from "./assumptions.ts";
 import { reportCrashSteps } from "./crash-steps.ts";
-import { describeLimit, explain, findFix } from "./explain.ts";
+import { describeTolerated, explain, findFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
-import { findWarnings, warnOfEndedLease, warnOfPossibleLock } from "./warnings.ts";
+import { findWarnings, warnOfExpiredLease, warnOfPossibleLock } from "./warnings.ts";
 
-type Envelope = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
+type MetadataKey = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
 
 interface AppRun {
   plan: AppPlan;
   armRounds: readonly ArmRound[];
-  /** The parts of a result that are neither in the plan nor in the history. `interrupted` says why the run was. */
+  /** The parts of a result that are neither in the plan nor in the history. `interrupted` is the reason why the run was interrupted. */
   meta: Pick<
     AppResult,
-    Envelope | "replayAll" | "faults" | "faultsReason" | "leftOut" | "redelivery" | "crashSteps"
+    MetadataKey | "replayAll" | "faults" | "faultsReason" | "leftOut" | "redelivery" | "crashSteps"
   > & {
     interrupted?: string | undefined;
   };
 }
 
-const BETWEEN_TICKS =
+const SKIPPED_TIME_NOTE =
   "the time between two ticks, and a process that is stuck at its next tick (the run moved the clocks, and started new workers for each tick)";
 
 /** Makes the result of `harness app` from the plan and the history. A pure function. */
@@ -47,8 +47,8 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
   const assumptions = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
   const { harms, refusals, ...judgement } = judgeApp(record);
-  // What the user can fix in their own code comes first.
-  const rank = (harm: Harm) => (findLibraryDefect(harm, record) ? 1 : 0);
+  // List the failures in the user's own code before known defects of the queue library.
+  const rank = (harm: Failure) => (findLibraryDefect(harm, record) ? 1 : 0);
   const violations = harms.filter(({ excuse }) => !excuse).sort((a, b) => rank(a) - rank(b));
   const crashes =
     meta.crashSteps &&
@@ -56,7 +56,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
       plan,
       meta.crashSteps,
       record.trials.length,
-      commandOfTrials([{ fault: "worker-kill" }], record, meta),
+      makeRerunCommand([{ fault: "worker-kill" }], record, meta),
     );
   const timedFindings = violations.map((harm) => {
     const { suspects, evidence, ...explained } = explain(harm, record);
@@ -67,7 +67,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
       trial: harm.trial.id,
       fault: harm.trial.fault,
       ...(suspects.length > 1 && { isOfOverlap: true }),
-      replay: commandOfTrials(suspects, record, meta),
+      replay: makeRerunCommand(suspects, record, meta),
       evidence: evidence.map((event) => ({ ...event })),
     };
   });
@@ -95,7 +95,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
-  const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRefusals(record.rounds[0]!) : [])];
+  const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRejections(record.rounds[0]!) : [])];
   const redeliveryHarm = ofRedelivery.flatMap((one) => (one.state === "violated" ? one.message : [])).join(" ");
   const reason =
     joinFirstMessagePerCheck(findings) ||
@@ -106,7 +106,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     schema: "harness.result/1",
     kind: "app",
     ...envelope,
-    ...(hasMovedClocks && { leftOut: [...(meta.leftOut ?? []), BETWEEN_TICKS] }),
+    ...(hasMovedClocks && { leftOut: [...(meta.leftOut ?? []), SKIPPED_TIME_NOTE] }),
     status: interrupted === undefined ? verdictOf(properties) : "interrupted",
     statusReason: interrupted === undefined ? reason : sentence(interrupted),
     seed: plan.seed,
@@ -120,18 +120,21 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     assumptions: assumptions.length > 0 ? assumptions : undefined,
     limits: [
       ...(crashes?.limits ?? []),
-      ...[...excused.values()].map((same) => ({ property: same[0]!.property, message: describeLimit(same, record) })),
+      ...[...excused.values()].map((same) => ({
+        property: same[0]!.property,
+        message: describeTolerated(same, record),
+      })),
       ...(meta.redelivery?.limits ?? []),
     ],
     outcomes: record.trials.flatMap((trial) => makeOutcomes(trial, trials[trial.id]!)),
     takeOvers: record.rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
     help: findFix(findings[0]?.class ?? "", record.rounds) ?? null,
     locks: locks.map(({ unguarded: _, isLeaderLock: __, ...lock }) => lock),
-    ...makeSeries(record, violations[0]?.trial.round),
+    ...makeTimeSeries(record, violations[0]?.trial.round),
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],
     warnings: [
       ...missed.map(({ name, target, error }) => sentence(`The fault ${name} on ${target} ${error}`)),
-      ...warnOfEndedLease(record.rounds, plan.assume),
+      ...warnOfExpiredLease(record.rounds, plan.assume),
       ...warnOfPossibleLock(record.rounds, plan.assume),
       ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
     ],
@@ -142,7 +145,7 @@ const joinFirstMessagePerCheck = (findings: readonly { check: string; message: s
   [...groupBy(findings, ({ check }) => check).values()].map(([first]) => first!.message).join(" ");
 
 /** Quotes the first two rejected requests with their times, which show whether the service rejected them from the start. */
-function quoteRefusals({ events, nameWorker }: IndexedRound): string[] {
+function quoteRejections({ events, nameWorker }: IndexedRound): string[] {
   const answers = listAnswers(events);
   const refusals = answers.filter(({ phase }) => phase === "fail").slice(0, 2);
   const firstNs = answers.reduce((leastNs, answer) => Math.min(leastNs, sentNs(answer)), Number.POSITIVE_INFINITY);
@@ -153,8 +156,8 @@ function quoteRefusals({ events, nameWorker }: IndexedRound): string[] {
   return quoted.length > 0 ? [`${quoted.join("; ")}.`] : [];
 }
 
-/** The command that runs these trials alone. Faults that the user gave run as they were given. */
-function commandOfTrials(
+/** Builds the command line that reruns only these trials. If the user gave `--faults`, it repeats the original command. */
+function makeRerunCommand(
   trials: readonly Pick<RecordedTrial, "fault">[],
   { rounds }: RunRecord,
   { replay, replayAll }: AppRun["meta"],
@@ -166,7 +169,7 @@ function commandOfTrials(
   return replayAll.replace("harness app", () => `harness app ${flag}`);
 }
 
-/** The jobs of the rounds with faults, or of the baseline if there is no other. Each crash point counts as one job. */
+/** Counts the done, lost and duplicated jobs in the rounds with faults, or in the baseline if it is the only round. Each crash point counts as one job. */
 function countJobs(
   { ledger, trials, guarantee }: RunRecord,
   crashes = { offered: 0, lost: 0, twice: 0 },
@@ -182,8 +185,8 @@ function countJobs(
     expected: done.filter(({ owesEffect }) => owesEffect).length + undone.length + crashes.offered || null,
     done: done.length + crashes.offered - crashes.lost,
     twice: done.filter(isRepeated).length + crashes.twice,
-    most: done.reduce((most, unit) => Math.max(most, realEffects(unit).length), crashes.twice > 0 ? 2 : 0),
-    harmless: done.reduce((sum, unit) => sum + unit.effects.length - realEffects(unit).length, 0),
+    most: done.reduce((most, unit) => Math.max(most, countedEffects(unit).length), crashes.twice > 0 ? 2 : 0),
+    harmless: done.reduce((sum, unit) => sum + unit.effects.length - countedEffects(unit).length, 0),
     lost: undone.length - unfinished + crashes.lost,
     unfinished,
   };
@@ -209,19 +212,19 @@ function describePass(
     .join(" ");
 }
 
-/** The table of trials names every fault, so the verdict names them only if they fit on a line. */
+/** Names the injected faults if they fit on one line. Otherwise it refers to the report's table of trials. */
 const describeFaults = (faults: readonly string[]): string =>
   faults.length <= 3 ? `Injected faults: ${faults.join(", ")}.` : "The table of trials lists the injected faults.";
 
-const STEPS = 60;
+const TIME_SERIES_POINTS = 60;
 const NO_LATENCIES = { acquireP50Ms: null, acquireP90Ms: null, acquireP99Ms: null, acquireMaxMs: null };
 
-/** The effects over time in one round. Default: the last. */
-function makeSeries({ rounds, ledger, trials }: RunRecord, round = rounds.at(-1)?.round ?? 1) {
+/** Builds the time series of effects for one round, by default the last. */
+function makeTimeSeries({ rounds, ledger, trials }: RunRecord, round = rounds.at(-1)?.round ?? 1) {
   const events = rounds.find((one) => one.round === round)?.events ?? [];
   const loadStartNs = events.find(({ op, outcome }) => op === "round" && outcome === "load-start")?.atNs ?? 0;
   const endNs = events.findLast(({ op }) => op === "round")?.atNs ?? loadStartNs;
-  const seriesStepMs = Math.max(100, Math.ceil((endNs - loadStartNs) / 1e6 / STEPS / 100) * 100);
+  const seriesStepMs = Math.max(100, Math.ceil((endNs - loadStartNs) / 1e6 / TIME_SERIES_POINTS / 100) * 100);
   const stepOf = (atNs: number) => Math.max(0, Math.floor((Math.min(atNs, endNs) - loadStartNs) / 1e6 / seriesStepMs));
   const series = Array.from({ length: stepOf(endNs) + 1 }, (_, step) => ({
     atMs: step * seriesStepMs,
@@ -232,7 +235,7 @@ function makeSeries({ rounds, ledger, trials }: RunRecord, round = rounds.at(-1)
     ...NO_LATENCIES,
   }));
   for (const unit of ledger.filter(({ trial }) => trials[trial]!.round === round))
-    for (const [index, { atNs }] of realEffects(unit).entries())
+    for (const [index, { atNs }] of countedEffects(unit).entries())
       series[stepOf(atNs)]![index === 0 ? "achieved" : "duplicates"] += 1;
   return { series, seriesStepMs, loadStartNs };
 }

@@ -7,35 +7,35 @@ import { type AppEvent, listMarks } from "../../program/record/events.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import type { Guess } from "../infer/guess.ts";
 import { judgeApp } from "../judge/judge.ts";
-import type { AppRecord, Incident } from "../judge/record.ts";
-import { ledgerOfRound, measureRecovery } from "../judge/recovery.ts";
+import type { AppRecord, ViolationEvent } from "../judge/record.ts";
+import { listRoundJobs, measureRecovery } from "../judge/recovery.ts";
 
-/** A record with the guesses that went into it, and the events of each trial that has a healing. */
-export interface GuessedRecord<Seen extends Incident = Incident> extends AppRecord<Seen> {
+/** A run's record, with the guesses on which it is based and access to each trial's events. */
+export interface RecordWithGuesses<Seen extends ViolationEvent = ViolationEvent> extends AppRecord<Seen> {
   guesses: readonly Guess[];
   eventsOf(trial: number): readonly AppEvent[];
 }
 
-/** @param readAgain makes the record of the same events for another plan */
+/** @param readAgain rebuilds the record from the same events, under a plan with other assumptions */
 export function findAssumptions(
   plan: AppPlan,
-  record: GuessedRecord,
+  record: RecordWithGuesses,
   readAgain: (plan: AppPlan) => AppRecord,
 ): Assumption[] {
   const guesses = new Map(record.guesses.toReversed().map((guess) => [guess.name, guess]));
   const decisive = [...guesses.values()].flatMap(({ name, isAssumed, evidence }) => {
     if (plan.assume?.[name] !== undefined) return [];
     const opposite = readAgain({ ...plan, assume: { ...plan.assume, [name]: !isAssumed } });
-    const changes = listChanges(record, opposite);
+    const changes = listVerdictChanges(record, opposite);
     if (changes.length === 0) return [];
     const override = `--assume ${shellQuote(`${isAssumed ? "no-" : ""}${name}`)}`;
     return { name, message: `${evidence} Otherwise ${changes.join(", and ")}.`, override };
   });
   const retries = record.trials.some(({ startNs }) => startNs !== undefined) ? describeRetries(plan) : undefined;
-  return [...decisive, ...findUsedAllowances(record), ...findAbandonedRows(record), ...(retries ? [retries] : [])];
+  return [...decisive, ...findUsedExtraTime(record), ...findAbandonedRows(record), ...(retries ? [retries] : [])];
 }
 
-/** For histories before 0.6, which called a job in a table lost without moving the clocks. */
+/** For histories before 0.6 only: reports the assumption that a job still waiting in a table was lost. Those versions could not advance the clocks to check. */
 function findAbandonedRows(record: AppRecord): Assumption[] {
   if (record.hasOwnBound || !record.ledger.some(({ inRow }) => inRow)) return [];
   const losses = judgeApp(record).harms.filter(({ kind, excuse }) => kind === "lost" && !excuse);
@@ -55,7 +55,7 @@ const HYPOTHETICAL_STATE_TEXTS = {
 };
 
 /** How the properties would change under the opposite guess. A passing property that appears or disappears is ignored. */
-function listChanges(record: AppRecord, opposite: AppRecord): string[] {
+function listVerdictChanges(record: AppRecord, opposite: AppRecord): string[] {
   const readStates = (read: AppRecord) => new Map(judgeApp(read).properties.map(({ name, state }) => [name, state]));
   const [now, otherwise] = [readStates(record), readStates(opposite)];
   return [...new Set([...now.keys(), ...otherwise.keys()])].flatMap((name) => {
@@ -66,10 +66,10 @@ function listChanges(record: AppRecord, opposite: AppRecord): string[] {
 }
 
 /** The guessed extensions of the recovery deadline that a trial needed in order to pass. */
-function findUsedAllowances({ trials, ledger, eventsOf }: GuessedRecord): Assumption[] {
+function findUsedExtraTime({ trials, ledger, eventsOf }: RecordWithGuesses): Assumption[] {
   const used = new Map<string, Assumption>();
   for (const { id, round, healing, tolerated } of trials) {
-    const recoveryMs = healing && measureRecovery(healing, ledgerOfRound({ ledger, trials }, { round }));
+    const recoveryMs = healing && measureRecovery(healing, listRoundJobs({ ledger, trials }, { round }));
     if (!healing || tolerated || typeof recoveryMs !== "number" || recoveryMs > healing.boundMs) continue;
     const { knownBoundMs = Infinity, allowances, backlogAllowance } = listMarks(eventsOf(id), "healing")[0]!.detail;
     const neededMs = Math.max(recoveryMs, listMarks(eventsOf(id), "attempt")[0]?.detail.standstillMs ?? 0);

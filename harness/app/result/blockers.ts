@@ -1,15 +1,15 @@
-// Names what a fault has left in the way of the work: the command after which a worker died, and a key without a TTL.
+// Explains stuck or lost jobs by what a fault left behind: a dead worker's last command, and keys without a TTL.
 import { type PersistentKey, processOf } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { capital } from "../../results/causes.ts";
-import { partsOf } from "../infer/locks.ts";
-import type { WorkUnit } from "../judge/record.ts";
+import { splitKey } from "../infer/locks.ts";
+import type { JobRecord } from "../judge/record.ts";
 import { findLastCommand } from "../record/evidence.ts";
 import type { IndexedRound } from "../record/read-round.ts";
 
-/** The default trial of worker-kill has several kills, and any of them may be the cause. */
-const MAX_DEATHS = 6;
-const MAX_FURTHER_KEYS = 3;
+/** How many worker deaths a finding lists. The `worker-kill` trial has several, and any of them may be the cause. */
+const MAX_LISTED_DEATHS = 6;
+const MAX_LISTED_KEYS = 3;
 
 /** The end of the first recovery attempt. Later worker deaths come from our own restarts, and are not causes. */
 const findEndOfTrialNs = ({ marks }: IndexedRound): number =>
@@ -22,8 +22,8 @@ function listDeaths(round: IndexedRound, untilNs = Infinity) {
 }
 
 /**
- * Example: "Worker 2 was killed after SETNX lock:report." Empty: nobody died, or the history lacks the commands.
- * @param process names only this one
+ * Describes worker deaths, as in "Worker 2 was killed after SETNX lock:report." Empty if none is recorded.
+ * @param process limits it to one process
  */
 export function describeDeaths(
   round: IndexedRound,
@@ -35,17 +35,17 @@ export function describeDeaths(
     const died = death.outcome === "killed" ? "was killed" : "crashed";
     return command === undefined ? [] : `${capital(round.nameWorker(death.worker))} ${died} after ${command}.`;
   });
-  return [...new Set(sentences)].slice(0, MAX_DEATHS).join(" ");
+  return [...new Set(sentences)].slice(0, MAX_LISTED_DEATHS).join(" ");
 }
 
 /**
- * The keys without a TTL that the failed work has met, the likeliest cause first. Most keys without a TTL are plain data. So a key must have
- * the name of a failed job, or be of a kind that the program otherwise removes.
+ * Finds keys without a TTL that may be blocking the failed jobs, likeliest first. Most such keys are plain data, so a key must contain a
+ * failed job's name, or be of a kind that the program normally deletes.
  */
 export function findBlockingKeys(
   round: IndexedRound,
   baseline: IndexedRound,
-  failed: readonly WorkUnit[],
+  failed: readonly JobRecord[],
 ): PersistentKey[] {
   const temporary = new Set([baseline, round].flatMap(({ marks }) => marks("lasting-keys")[0]?.detail.temporary ?? []));
   const jobs = new Set(failed.map(({ name }) => name));
@@ -56,7 +56,7 @@ export function findBlockingKeys(
   function blocks(lasting: PersistentKey): boolean {
     const { key, command, writtenNs, askedNs, wasRefused } = lasting;
     const isCounter = /^(INCR|DECR)/.test(command);
-    if (!isCounter && partsOf(key).some((part) => jobs.has(part))) return wasRefused || hasDeadWriter(lasting);
+    if (!isCounter && splitKey(key).some((part) => jobs.has(part))) return wasRefused || hasDeadWriter(lasting);
     if (!temporary.has(keyPattern(key)) || askedNs < healedNs) return false;
     return hasDeadWriter(lasting) || (writtenNs < healedNs && (wasRefused || isCounter));
   }
@@ -64,13 +64,13 @@ export function findBlockingKeys(
   return (round.marks("lasting-keys")[0]?.detail.keys ?? []).filter(blocks).sort((a, b) => rank(b) - rank(a));
 }
 
-/** Names the keys and the death of the first one's writer. Without such a writer, it names the deaths of the round. */
-export function describeBlockers(round: IndexedRound, [first, ...others]: readonly PersistentKey[]): string {
+/** Describes the keys that may be blocking jobs, and how the first key's writer died. If it did not die, describes all deaths in the round. */
+export function describeBlockingKeys(round: IndexedRound, [first, ...others]: readonly PersistentKey[]): string {
   if (!first) return describeDeaths(round);
   const { key, command, worker, wasRefused } = first;
   const writer = worker === 0 ? "the producer" : round.nameWorker(worker);
   const later = wasRefused ? "later tries to set it were refused" : "later commands still found it";
-  const more = others.slice(0, MAX_FURTHER_KEYS).map((other) => other.key);
+  const more = others.slice(0, MAX_LISTED_KEYS).map((other) => other.key);
   return [
     describeDeaths(round, { process: processOf(first) }) || describeDeaths(round),
     `The key ${key} was left without a TTL: ${writer} wrote it with ${command}, and ${later}.`,

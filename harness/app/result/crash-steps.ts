@@ -1,4 +1,4 @@
-// Turns the steps of `worker-kill` into findings, properties and a row of the table of trials.
+// Turns the results of killing a worker at each step of a job into findings, properties and a report row.
 import { groupBy } from "../../core/collections.ts";
 import { duration } from "../../core/words.ts";
 import type { AppPlan } from "../../program/plan.ts";
@@ -7,7 +7,7 @@ import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 
 const FAULT = "worker-kill";
-const FINDINGS = {
+const FINDING_BY_OUTCOME = {
   lost: { check: "lost work", class: "never done", text: "is lost" },
   "half-done": { check: "lost work", class: "half-done", text: "is left half-done" },
   repeated: { check: "duplicates", class: "worker ended", text: "runs twice" },
@@ -22,7 +22,7 @@ export interface CrashReport {
   row: TrialRow;
 }
 
-/** @param trial the id of its row */
+/** @param trial the id for the resulting row in the report's table of trials */
 export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: number, replay: string): CrashReport {
   const { steps, library, fixedClockReason } = crashes;
   const guarantee = (plan.guarantee ?? "exactly-once").replaceAll("-", " ");
@@ -31,9 +31,9 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
   for (const same of groupBy(steps, ({ outcome, excuse }) => `${outcome} ${excuse}`).values()) {
     const first = same[0]!;
     if (first.outcome === "safe" || first.outcome === "unknown") continue;
-    const { text, ...kind } = FINDINGS[first.outcome];
+    const { text, ...kind } = FINDING_BY_OUTCOME[first.outcome];
     const property = kind.check === "recovery" ? "recovery" : guarantee;
-    const what = `A job ${text} if its worker is killed ${describeWindow(steps, same)}.`;
+    const what = `A job ${text} if its worker is killed ${describeCrashWindow(steps, same)}.`;
     if (first.excuse) {
       const why =
         first.excuse === "library"
@@ -64,8 +64,8 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
   return { findings, properties, limits, row };
 }
 
-/** Example: `between BLPOP jobs and ZADD reserved`. */
-function describeWindow(steps: readonly CrashStep[], same: readonly CrashStep[]): string {
+/** Describes when a crash causes the failure, such as `between BLPOP jobs and ZADD reserved`. */
+function describeCrashWindow(steps: readonly CrashStep[], same: readonly CrashStep[]): string {
   const first = same[0]!;
   const end = steps.slice(steps.indexOf(first)).find((step) => !same.includes(step));
   return end ? `between ${first.after} and ${end.after}` : `after ${first.after}`;
@@ -94,7 +94,7 @@ function listDetails(
 
 const SEVERITY = { held: 0, "not tested": 1, violated: 2 };
 
-/** Of two properties with one name, the worse state counts. If both passed, their evidence is combined. */
+/** Merges properties that have the same name, keeping the worst state. If all passed, their evidence is combined. */
 export function mergeProperties(properties: readonly Property[]): Property[] {
   return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
     const worst = same.toSorted((a, b) => SEVERITY[b.state] - SEVERITY[a.state])[0]!;

@@ -1,15 +1,15 @@
-// What a deployment does to the program's jobs, in the words that real and virtual runs share.
+// Describes jobs that a deployment's SIGTERM interrupted, for both real and virtual runs.
 
 import { cut } from "../../core/secrets.ts";
 import { duration } from "../../core/words.ts";
 import { listEffects, processOf } from "../../program/record/events.ts";
 import { listStops, type Stop } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import { type SeenHold, seenLocks } from "../infer/locks.ts";
+import { inferLocks, type LockHold } from "../infer/locks.ts";
 import type { RecordedTrial } from "../record/read-record.ts";
 import type { IndexedRound } from "../record/read-round.ts";
 
-export const OUTLASTS_GRACE =
+export const SLOW_SHUTDOWN_WARNING =
   "The program, or a process that it started, did not exit within the grace period after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.";
 
 /** A process that exits this soon after SIGTERM did not drain its jobs. */
@@ -21,8 +21,8 @@ export function describeStop({ startNs, endNs, wasKilled }: Stop, name: string):
   return `${name} got SIGTERM, and ended ${tookNs < IMMEDIATE_EXIT_NS ? "at once" : `${duration(tookNs)} later`}`;
 }
 
-/** @param key the lock of the job that the process had when it ended. Absent if the job has no lock */
-export function describeCutJob(stop: Stop, name: string, key?: string): string {
+/** @param key the job's lock, if the process still held one when it exited */
+export function describeAbortedJob(stop: Stop, name: string, key?: string): string {
   const when = key === undefined ? "before its job had an effect" : `while it still held ${cut(key, 80)}`;
   const advice = stop.wasKilled
     ? "Make the job shorter, or give your deployment a longer grace period."
@@ -31,21 +31,21 @@ export function describeCutJob(stop: Stop, name: string, key?: string): string {
 }
 
 /** Describes the first job that SIGTERM interrupted. Rounds with other faults are skipped, since those can leave locks behind too. */
-export function findCutJob(trials: readonly RecordedTrial[]): string | undefined {
-  const leaderLocks = seenLocks(trials[0]?.events.events ?? []).filter(({ isLeaderLock }) => isLeaderLock);
-  // Ignore keys that the baseline never releases either, such as tick claims. Use only its first half, since its own shutdown interrupts jobs.
+export function findAbortedJob(trials: readonly RecordedTrial[]): string | undefined {
+  const leaderLocks = inferLocks(trials[0]?.events.events ?? []).filter(({ isLeaderLock }) => isLeaderLock);
+  // Ignore keys that are never released even without faults. Only the baseline's first half is used for that, because its own shutdown interrupts jobs.
   const { holds = [] } = trials[0]?.events ?? {};
   const kept = holds.slice(0, Math.ceil(holds.length / 2)).filter(({ release }) => !release);
   const lasting = [...leaderLocks.map(({ name }) => name), ...kept.map(({ key }) => keyPattern(key))];
-  const belongsToJob = ({ key }: SeenHold) => !lasting.includes(keyPattern(key));
+  const belongsToJob = ({ key }: LockHold) => !lasting.includes(keyPattern(key));
   for (const { events: round, faults } of trials) {
     if (round.faults.some(({ name }) => name !== "worker-terminate")) continue;
     for (const stop of listStops(round.events)) {
       const fault = faults.find(({ process }) => process === processOf(stop));
       if (!fault) continue;
-      const hold = round.holds.find((one) => isLeftBy(stop, one) && belongsToJob(one));
-      if (hold) return describeCutJob(stop, round.nameWorker(stop.worker), hold.key);
-      if (diedBeforeEffect(round, stop, fault.id)) return describeCutJob(stop, round.nameWorker(stop.worker));
+      const hold = round.holds.find((one) => isHeldAtExit(stop, one) && belongsToJob(one));
+      if (hold) return describeAbortedJob(stop, round.nameWorker(stop.worker), hold.key);
+      if (diedBeforeEffect(round, stop, fault.id)) return describeAbortedJob(stop, round.nameWorker(stop.worker));
     }
   }
   return undefined;
@@ -57,9 +57,9 @@ function diedBeforeEffect({ marks, workerEvents, events }: IndexedRound, stop: S
   const exit = workerEvents("exited").find((event) => processOf(event) === processOf(stop));
   if (!inJob || heldSinceNs === undefined || keys?.length || !exit?.detail.signal) return false;
   const later = listEffects(events).filter(({ atNs }) => atNs > heldSinceNs);
-  // An effect from an unknown worker could be this job's, so it rules the warning out.
+  // The job counts as interrupted only if all later effects came from other processes. An effect from an unknown worker could be this job's.
   return later.length > 0 && later.every((effect) => effect.worker > 0 && processOf(effect) !== processOf(stop));
 }
 
-const isLeftBy = (stop: Stop, hold: SeenHold): boolean =>
+const isHeldAtExit = (stop: Stop, hold: LockHold): boolean =>
   processOf(hold) === processOf(stop) && !hold.release && hold.leaseEndNs > stop.endNs;

@@ -11,13 +11,13 @@ import {
   type WorkerEvent,
 } from "../../program/record/events.ts";
 import { capital } from "../../results/causes.ts";
-import type { SeenHold } from "../infer/locks.ts";
-import { realEffects } from "../judge/guarantee.ts";
-import type { WorkUnit } from "../judge/record.ts";
-import { buildJobTimeline, holdsOfJob, howEnded, whatHappened, who } from "../record/evidence.ts";
+import type { LockHold } from "../infer/locks.ts";
+import { countedEffects } from "../judge/guarantee.ts";
+import type { JobRecord } from "../judge/record.ts";
+import { buildJobTimeline, describeExit, describeFault, findJobLockHolds, nameActor } from "../record/evidence.ts";
 import type { AppFault, IndexedRound } from "../record/read-round.ts";
 
-/** What the events prove about one job. The message has only recorded facts, and the class names a cause only if they leave no other. */
+/** Why one job was lost or duplicated. `message` states only recorded facts, and `class` names a cause only if those facts prove it. */
 export interface JobDiagnosis {
   class: string;
   message: string;
@@ -35,13 +35,13 @@ const textOf = (event: CommandEvent): string => {
   return commandText({ command, args, physicalKey: keys[0] ?? "" });
 };
 
-/** Why a unit had no effect, or more than one. */
-export function diagnose(whole: IndexedRound, unit: WorkUnit): JobDiagnosis {
+/** Explains why a job had no effect, or more than one. */
+export function diagnose(whole: IndexedRound, unit: JobRecord): JobDiagnosis {
   const { name, offeredNs, effects: seen } = unit;
   if (name === undefined) return { class: "no effect", message: "", evidence: [] };
   if (unit.tick) return diagnoseTick(whole, unit, name);
   const ignored = whole.workerEvents("shared-key").find(({ detail }) => detail.job === name);
-  if (ignored && seen.length === 0) return diagnoseSharedKey(whole, ignored);
+  if (ignored && seen.length === 0) return diagnoseKeyReuse(whole, ignored);
   // If batches reuse job names, the duplicate may belong to an earlier batch that a fault hit.
   const isReused = whole.events.some(
     ({ op, job, atNs }) => op === "effect" && job === name && !seen.some((one) => one.atNs === atNs),
@@ -57,47 +57,51 @@ export function diagnose(whole: IndexedRound, unit: WorkUnit): JobDiagnosis {
   const commands = new Map([[name, (whole.commands.get(name) ?? []).filter(belongsToUnit)]]);
   const round = { ...whole, commands, holds: whole.holds.filter(({ grant }) => belongsToUnit(grant)) };
   if (seen.length === 0) return diagnoseLoss(round, name);
-  const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
+  const times = new Set(countedEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(whole.events).filter(({ job, atNs }) => job === name && times.has(atNs));
-  return diagnoseRepeat(round, effects);
+  return diagnoseDuplicate(round, effects);
 }
 
-/** Neither effects nor commands have the name of their tick, so only the times tell which belong to it. */
-function diagnoseTick(round: IndexedRound, unit: WorkUnit, name: string): JobDiagnosis {
+/** Diagnoses a missed or duplicated tick. Its effects are selected by time, because they do not contain the tick's name. */
+function diagnoseTick(round: IndexedRound, unit: JobRecord, name: string): JobDiagnosis {
   if (unit.effects.length === 0) return { class: "no effect", message: "", evidence: [] };
-  const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
+  const times = new Set(countedEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(round.events).filter(({ atNs }) => times.has(atNs));
-  return diagnoseRepeat(
+  return diagnoseDuplicate(
     round,
     effects.map((effect) => ({ ...effect, job: name })),
   );
 }
 
-export const describeSharedKey = ({ detail }: WorkerEvent<"shared-key">, name: string): string =>
+export const describeKeyReuse = ({ detail }: WorkerEvent<"shared-key">, name: string): string =>
   `Different jobs share one Idempotency-Key: ${name} sent "${detail.key}" for ${detail.job}, after it had been used for ${detail.firstJob}. A receiver carries out only the first of these requests.`;
 
-function diagnoseSharedKey({ events }: IndexedRound, ignored: WorkerEvent<"shared-key">): JobDiagnosis {
+function diagnoseKeyReuse({ events }: IndexedRound, ignored: WorkerEvent<"shared-key">): JobDiagnosis {
   const first = listEffects(events).filter(({ detail }) => detail.key === ignored.detail.key);
   const evidence = [...first.slice(0, 1), { ...ignored, note: "the same key, so the receiver ignores it" }];
-  return { class: "shared key", message: describeSharedKey(ignored, who(ignored)), evidence };
+  return { class: "shared key", message: describeKeyReuse(ignored, nameActor(ignored)), evidence };
 }
 
-function diagnoseRepeat(round: IndexedRound, effects: readonly EffectEvent[]): JobDiagnosis {
+function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[]): JobDiagnosis {
   const [first, second] = effects as [EffectEvent, EffectEvent];
   const job = first.job;
   const commands = round.commands.get(job) ?? [];
-  const holds = holdsOfJob(round, job, effects);
+  const holds = findJobLockHolds(round, job, effects);
   const lost = holds.find(
     ({ next, release, worker }) => next && next.grant.atNs <= second.atNs && release?.worker !== worker,
   );
-  const taken = lost ? lostLock(round, lost) : takenFrom(round, [first, second], commands);
-  const mistakes = [addedTwice(commands, holds), newKey(first, second), checkedThenActed([first, second], commands)];
+  const taken = lost ? explainLostLock(round, lost) : explainRedelivery(round, [first, second], commands);
+  const mistakes = [
+    findDoubleEnqueue(commands, holds),
+    findChangedIdempotencyKey(first, second),
+    findCheckThenActRace([first, second], commands),
+  ];
   const causes = [...mistakes, taken].filter((cause) => cause !== undefined);
   const again =
     first.worker === second.worker && first.worker > 0
       ? "again"
-      : `${first.worker > 0 ? "and" : "and then"} ${who(second)} did it again`;
-  const twice = `${capital(who(first))} did job ${job}, ${again === "again" ? "and did it again" : again} ${duration(second.atNs - first.atNs)} later.`;
+      : `${first.worker > 0 ? "and" : "and then"} ${nameActor(second)} did it again`;
+  const twice = `${capital(nameActor(first))} did job ${job}, ${again === "again" ? "and did it again" : again} ${duration(second.atNs - first.atNs)} later.`;
   const noted = effects.map((effect, index) => (index === 0 ? effect : { ...effect, note: "the same job again" }));
   const isFaultFree = !round.faults.some(({ startNs }) => startNs < second.atNs);
   return {
@@ -122,17 +126,17 @@ function describeClaims(commands: readonly CommandEvent[]): string | undefined {
   return (
     first &&
     second &&
-    `${capital(who(first))} claimed it with ${textOf(first)}, and ${who(second)} with ${textOf(second)}.`
+    `${capital(nameActor(first))} claimed it with ${textOf(first)}, and ${nameActor(second)} with ${textOf(second)}.`
   );
 }
 
-/** How a lock came to another worker before its holder had released it. */
-function lostLock({ faults, endOf, workerEvents }: IndexedRound, lost: SeenHold): Cause {
+/** Explains how another worker acquired a lock before its holder had released it. */
+function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: LockHold): Cause {
   const { key, grant, renewal = grant, release, leaseEndNs } = lost;
-  const next = (lost.next as SeenHold).grant;
+  const next = (lost.next as LockHold).grant;
   const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${duration(leaseEndNs - renewal.atNs)})` : ""}`;
   if (release) {
-    const message = `${capital(who(release))} deleted the ${lock} of ${who(lost.grant)}, and ${who(next)} got it.`;
+    const message = `${capital(nameActor(release))} deleted the ${lock} of ${nameActor(lost.grant)}, and ${nameActor(next)} got it.`;
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
@@ -147,31 +151,31 @@ function lostLock({ faults, endOf, workerEvents }: IndexedRound, lost: SeenHold)
     ? own.find(({ effects }) => effects.worker !== "stopped")
     : (during.find((one) => own.includes(one)) ??
       during.find((one) => one.process === undefined && reachesWorker(one, lost.worker)));
-  const handOver = `The ${lock} of ${who(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "ran out"}, and ${who(next)} got it.`;
+  const handOver = `The ${lock} of ${nameActor(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "ran out"}, and ${nameActor(next)} got it.`;
   const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
-    const message = `${capital(howEnded(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
+    const message = `${capital(describeExit(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
     return { class: "renewal stopped", message, fault };
   }
   if (ended)
     return {
       class: "worker ended",
-      message: `${capital(howEnded(ended))} while it had the job. ${handOver}`,
+      message: `${capital(describeExit(ended))} while it had the job. ${handOver}`,
       fault,
       process: processOf(lost),
     };
   if (!fault) return { class: "lock too short", message: handOver };
-  return { class: classOf(fault), message: `${capital(whatHappened(fault))}. ${handOver}`, fault };
+  return { class: classifyFault(fault), message: `${capital(describeFault(fault))}. ${handOver}`, fault };
 }
 
-function classOf({ name, effects }: AppFault): string {
+function classifyFault({ name, effects }: AppFault): string {
   if (effects.worker === "stopped") return "worker stood still";
   if (name === "postgres-restart") return "PostgreSQL away";
   return effects.server === undefined ? "connection lost" : "Redis away";
 }
 
 /** For queues without locks: finds a fault that hit a worker between its last command for the job and the redelivery. */
-function takenFrom(
+function explainRedelivery(
   round: IndexedRound,
   effects: readonly [EffectEvent, EffectEvent],
   commands: readonly CommandEvent[],
@@ -191,14 +195,14 @@ function takenFrom(
       (one) => one.process === process && one.endNs >= last.atNs && one.startNs < next.atNs,
     );
     if (!fault || (fault.effects.worker === "stopped" && fault.endNs < next.atNs)) continue;
-    const message = `${capital(whatHappened(fault))} while it had the job, and ${who(next)} got it (${textOf(next)}).`;
+    const message = `${capital(describeFault(fault))} while it had the job, and ${nameActor(next)} got it (${textOf(next)}).`;
     return { class: fault.effects.worker === "stopped" ? "worker stood still" : "worker ended", message, fault };
   }
   return undefined;
 }
 
-/** Two commands of one kind that each add a job to a queue. A worker that has had the job may only be giving it back, so its push does not count. */
-function addedTwice(commands: readonly CommandEvent[], holds: readonly SeenHold[]): Cause | undefined {
+/** Detects a job that was enqueued twice. A push by a worker that had dequeued the job does not count, because it may just be returning it. */
+function findDoubleEnqueue(commands: readonly CommandEvent[], holds: readonly LockHold[]): Cause | undefined {
   const consumers = new Set(commands.flatMap(({ worker, detail }) => (detail.gets && worker) || []));
   const adds = commands.filter((one) => {
     const { command, args, reply } = one.detail;
@@ -215,24 +219,24 @@ function addedTwice(commands: readonly CommandEvent[], holds: readonly SeenHold[
   const isFromJob = [first, second].every((add) =>
     holds.some(({ grant }) => processOf(grant) === processOf(add) && grant.atNs < add.atNs),
   );
-  const adders = first.worker === second.worker ? who(first) : `${who(first)} and ${who(second)}`;
+  const adders = first.worker === second.worker ? nameActor(first) : `${nameActor(first)} and ${nameActor(second)}`;
   const by =
     first.worker === 0
       ? "The producer added the job twice"
       : isFromJob
-        ? `So the job ran again: ${who(first)} and ${who(second)} each added a second job for it`
+        ? `So the job ran again: ${nameActor(first)} and ${nameActor(second)} each added a second job for it`
         : `${capital(adders)} added the job twice`;
   return { class: "added twice", message: `${by} (${textOf(second)}).` };
 }
 
-function newKey(first: EffectEvent, second: EffectEvent): Cause | undefined {
+function findChangedIdempotencyKey(first: EffectEvent, second: EffectEvent): Cause | undefined {
   const [one, other] = [first, second].map(({ detail }) => detail.key);
   if (one === undefined || other === undefined) return undefined;
   return { class: "new key", message: `The two requests had different Idempotency-Keys: ${one} and ${other}.` };
 }
 
-/** Both processes found a key of the job missing, and neither wrote it before its effect. */
-function checkedThenActed(effects: readonly EffectEvent[], commands: readonly CommandEvent[]): Cause | undefined {
+/** Detects a check-then-act race: both processes found the job's key missing, and neither wrote it before its effect. */
+function findCheckThenActRace(effects: readonly EffectEvent[], commands: readonly CommandEvent[]): Cause | undefined {
   const misses = commands.filter((one) => one.detail.does === "reads" && /^(nil|0)$/.test(`${one.detail.reply}`));
   const [one, other] = effects.map((effect) =>
     misses.filter((miss) => processOf(miss) === processOf(effect) && miss.atNs < effect.atNs),
@@ -250,9 +254,9 @@ function checkedThenActed(effects: readonly EffectEvent[], commands: readonly Co
 
 function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
   const commands = round.commands.get(job) ?? [];
-  const evidence = buildJobTimeline(round, commands, holdsOfJob(round, job, []));
+  const evidence = buildJobTimeline(round, commands, findJobLockHolds(round, job, []));
   const ofWorkers = commands.filter(({ worker }) => worker > 0);
-  // Workers that the run ends after the faults, to try new ones, are not the cause.
+  // Ignore workers that exited after the faults had healed. Holdfast restarted those itself, so they did not cause the loss.
   const healedNs = (round.marks("healing")[0] ?? round.marks("healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
   for (const command of ofWorkers.toReversed()) {
     const process = processOf(command);
@@ -262,10 +266,13 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
     const heldSinceNs = round.marks("aimed").find(({ detail }) => detail.fault === fault?.id)?.detail.heldSinceNs;
     const knewOfIt = ofWorkers.some((one) => processOf(one) === process && one.atNs < (heldSinceNs ?? end.atNs));
     const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
-    const then = later ? `Later, ${who(later)} sent ${textOf(later)}, and had no effect.` : "No other worker got it.";
-    const message = `${capital(who(command))} sent ${textOf(command)} for job ${job}. ${capital(howEnded(end))}. ${then}`;
+    const then = later
+      ? `Later, ${nameActor(later)} sent ${textOf(later)}, and had no effect.`
+      : "No other worker got it.";
+    const message = `${capital(nameActor(command))} sent ${textOf(command)} for job ${job}. ${capital(describeExit(end))}. ${then}`;
     const { gets, does } = command.detail;
-    // The worker never got the reply, so it cannot have chosen to skip the job afterwards.
+    // The queue dropped the job if the worker died right after dequeuing it, or before it got the reply to removing it. The worker cannot have
+    // chosen to skip it then.
     const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));
     const unseen =
       round.hasSelfReportedEffects && knewOfIt && (later !== undefined || !gets)
@@ -281,7 +288,7 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
   }
   const last = ofWorkers.at(-1);
   const message = last
-    ? `The last command about job ${job} came from ${who(last)}: ${textOf(last)}.`
+    ? `The last command about job ${job} came from ${nameActor(last)}: ${textOf(last)}.`
     : `No command of a worker names job ${job}.`;
   return { class: "no effect", message, evidence };
 }

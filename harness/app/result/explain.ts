@@ -3,20 +3,20 @@ import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
 import { type AppEvent, isWork, listAnswers, listMarks, processOf } from "../../program/record/events.ts";
 import { capital } from "../../results/causes.ts";
-import { isUndone } from "../judge/guarantee.ts";
-import type { JudgedHarm } from "../judge/judge.ts";
-import type { Healing } from "../judge/record.ts";
-import { ledgerOfRound, measureRecovery, unitsOfProbe } from "../judge/recovery.ts";
-import { eventsOfFault, eventsOfHold, whatHappenedIn, whichJobs, who } from "../record/evidence.ts";
-import type { SeenIncident } from "../record/incidents.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
+import type { JudgedFailure } from "../judge/judge.ts";
+import type { Recovery } from "../judge/record.ts";
+import { listProbeJobs, listRoundJobs, measureRecovery } from "../judge/recovery.ts";
+import { describeFaults, eventsOfFault, formatJobList, listLockEvents, nameActor } from "../record/evidence.ts";
+import type { ViolationReport } from "../record/incidents.ts";
 import { MAX_DIAGNOSED_JOBS, type RecordedTrial, type RunRecord } from "../record/read-record.ts";
 import type { IndexedRound } from "../record/read-round.ts";
-import { describeBlockers, describeDeaths, findBlockingKeys } from "./blockers.ts";
+import { describeBlockingKeys, describeDeaths, findBlockingKeys } from "./blockers.ts";
 import { diagnose, type JobDiagnosis } from "./diagnosis.ts";
 import { appFindingTexts } from "./finding-texts.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 
-type Harm = JudgedHarm<SeenIncident>;
+export type Failure = JudgedFailure<ViolationReport>;
 
 export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "evidence"> {
   check: string;
@@ -25,10 +25,10 @@ export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "e
   suspects: readonly RecordedTrial[];
 }
 
-export function explain(harm: Harm, record: RunRecord): Explanation {
+export function explain(harm: Failure, record: RunRecord): Explanation {
   const trial = record.trials[harm.trial.id]!;
   const together = record.trials.filter(({ id, sharesWith }) => id === trial.id || sharesWith === trial.id);
-  if (harm.incidents) return { ...explainIncidents(harm.incidents, trial), suspects: together };
+  if (harm.incidents) return { ...explainViolations(harm.incidents, trial), suspects: together };
   if (harm.property === "recovery")
     return { check: "recovery", count: 1, ...explainRecovery(harm, trial, record), suspects: together };
 
@@ -48,9 +48,9 @@ export function explain(harm: Harm, record: RunRecord): Explanation {
   const process = best.process ?? best.fault?.process;
   const death = process && describeDeaths(trial.events, { process });
   const loss = [
-    `${capital(whichJobs(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
+    `${capital(formatJobList(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
     best.message,
-    keys.length > 0 ? describeBlockers(trial.events, keys) : (death ?? describeUnknownCause(trial, best)),
+    keys.length > 0 ? describeBlockingKeys(trial.events, keys) : (death ?? describeUnknownCause(trial, best)),
     storedIn.length > 0 && `Job data may still be in ${storedIn.join(", ")}.`,
     givenUp.length > 0 && `The queue's failed jobs are in ${givenUp.join(", ")}.`,
   ];
@@ -64,7 +64,7 @@ export function explain(harm: Harm, record: RunRecord): Explanation {
   };
 }
 
-/** A death is named only if it was the round's only fault, because no command ties the job to one of several. */
+/** Describes a loss without a proven cause. It mentions a worker's death only if that was the round's only fault, because nothing ties the job to one of several. */
 function describeUnknownCause({ events }: RecordedTrial, diagnosis: JobDiagnosis): string {
   if (diagnosis.class !== "no effect" || events.faults.length === 0) return "";
   return events.faults.length === 1
@@ -72,38 +72,38 @@ function describeUnknownCause({ events }: RecordedTrial, diagnosis: JobDiagnosis
     : "The recorded events do not show which fault caused this.";
 }
 
-const inOrder = (events: readonly Evidence[]): Evidence[] =>
+const sortEvents = (events: readonly Evidence[]): Evidence[] =>
   [...new Map(events.map((event) => [`${event.atNs} ${event.op} ${event.worker}`, event])).values()].sort(
     (a, b) => a.atNs - b.atNs,
   );
 
-function explainIncidents(incidents: readonly SeenIncident[], { events }: RecordedTrial) {
-  const [first] = incidents as [SeenIncident];
+function explainViolations(incidents: readonly ViolationReport[], { events }: RecordedTrial) {
+  const [first] = incidents as [ViolationReport];
   const faults = events.faults.filter(({ startNs }) => startNs <= first.atNs).slice(-6);
-  const when = faults.length === 0 ? "There was no fault." : `Before that, ${whatHappenedIn(faults)}.`;
-  // A crash's message already includes the last command.
+  const when = faults.length === 0 ? "There was no fault." : `Before that, ${describeFaults(faults)}.`;
+  // Describe earlier worker deaths, unless this finding is a crash, whose message already includes the last command.
   const deaths = first.check === "crashes" ? "" : describeDeaths(events, { untilNs: first.atNs });
   return {
     check: first.check,
     class: first.class,
     count: incidents.length,
     message: `${capital(first.text)}. ${when}${deaths && ` ${deaths}`}`,
-    evidence: inOrder([...faults.flatMap(eventsOfFault), ...incidents.slice(0, 4).flatMap((one) => one.evidence)]),
+    evidence: sortEvents([...faults.flatMap(eventsOfFault), ...incidents.slice(0, 4).flatMap((one) => one.evidence)]),
   };
 }
 
-export const RESTART_OUTCOME_MESSAGES: Partial<Record<Harm["kind"], string>> = {
+export const RESTART_OUTCOME_MESSAGES: Partial<Record<Failure["kind"], string>> = {
   "stuck process":
     "Restarted workers resumed work, so the old processes were stuck, or slower than --recover-within allows.",
   "stuck data": "Restarting the workers did not help.",
   "keeps losing": "New workers lost jobs too.",
 };
 
-function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
+function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord) {
   const { kind, units } = harm;
-  const ledger = ledgerOfRound(record, trial);
+  const ledger = listRoundJobs(record, trial);
   const { events: round } = trial;
-  const healing = trial.healing as Healing;
+  const healing = trial.healing as Recovery;
   const { probe, waiting } = healing.attempts[0]!;
   const bound = duration(healing.boundMs * 1e6);
   const endNs = round.marks("attempt")[0]?.atNs ?? probe?.endNs ?? 0;
@@ -111,7 +111,7 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
   const stillHangs = round.faults.some(({ name, endNs }) => name === "redis-pause" && endNs > healing.healedNs + 1e9);
   const after = stillHangs
     ? "The test froze the primary permanently, and the sentinels promoted a replica"
-    : capital(whatHappenedIn(round.faults));
+    : capital(describeFaults(round.faults));
   if (units === trial.late) {
     const message = `${after}. ${count(units.length, "job")} came back only after the deadline of ${bound}.`;
     return { class: "slow recovery", message, evidence: faults };
@@ -121,11 +121,11 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
     const resumed = round.events.filter((event) => isWork(event) && event.atNs >= probe!.offeredNs).slice(0, 1);
     return { class: "slow recovery", message, evidence: [...faults, ...resumed] };
   }
-  const stuck = ledger.filter(isUndone);
+  const stuck = ledger.filter(lacksEffect);
   const refused = units.filter(({ accepted }) => accepted === false).length;
   const ofProbe = (wrong: number, what: string) =>
     wrong > 0 &&
-    `${wrong} of ${count(unitsOfProbe(probe!, ledger).length, "new job")} ${wrong === 1 ? "was" : "were"} ${what}`;
+    `${wrong} of ${count(listProbeJobs(probe!, ledger).length, "new job")} ${wrong === 1 ? "was" : "were"} ${what}`;
   const silent = (probe?.silentWorkers ?? []).map(round.nameWorker);
   const facts = [
     probe && probe.resumedNs === undefined
@@ -162,17 +162,18 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
     if (defect) return [defect.class, defect.message];
     if (kind === "stuck process") return [ofProcess, RESTART_OUTCOME_MESSAGES[kind], describeDeaths(round)];
     if (endless) {
-      const lock = `${capital(who(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`;
+      const lock = `${capital(nameActor(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`;
       return ["locked for ever", describeDeaths(round, { process: processOf(endless) }), lock];
     }
     const keys = findBlockingKeys(round, record.rounds[0]!, stuck);
     const [longest] = holds.toSorted((a, b) => b.leaseEndNs - a.leaseEndNs);
     const lease = longest && duration(longest.leaseEndNs - (longest.renewal ?? longest.grant).atNs);
-    const lock = longest && `${capital(who(longest.grant))} ended with the lock ${longest.key}, whose TTL is ${lease}.`;
+    const lock =
+      longest && `${capital(nameActor(longest.grant))} ended with the lock ${longest.key}, whose TTL is ${lease}.`;
     return [
       keys.length > 0 ? "key without a TTL" : kind,
       RESTART_OUTCOME_MESSAGES[kind],
-      describeBlockers(round, keys),
+      describeBlockingKeys(round, keys),
       lock,
     ];
   }
@@ -187,10 +188,10 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
     ]
       .filter(Boolean)
       .join(" "),
-    evidence: inOrder([
+    evidence: sortEvents([
       ...(kind === "stuck process" || !stuck[0] ? [] : diagnose(round, stuck[0]).evidence),
       ...faults,
-      ...holds.slice(0, 3).flatMap((hold) => eventsOfHold(hold).filter(({ op }) => op !== "trace")),
+      ...holds.slice(0, 3).flatMap((hold) => listLockEvents(hold).filter(({ op }) => op !== "trace")),
       ...lastSaid,
       ...(defect?.evidence ?? []),
       ...round.events
@@ -201,23 +202,23 @@ function explainRecovery(harm: Harm, trial: RecordedTrial, record: RunRecord) {
   };
 }
 
-/** The class of stuck processes, by the errors that they went on getting. */
+/** Classifies stuck processes by the Redis errors that they kept getting. */
 function classifyErrors(errors: string): string {
   if (/READONLY|read-only scripts/.test(errors)) return "stays on the replica";
   return /NOSCRIPT/.test(errors) ? "script not loaded again" : "stuck process";
 }
 
-export const NOBODY_COULD_RUN =
+export const MISSED_TICK_MESSAGE =
   "A tick at which no server could run, as in an outage or a deploy of all servers, was not run later.";
 
 /** Describes tolerated failures that have the same reason, in one message. */
-export function describeLimit(harms: readonly Harm[], record: RunRecord): string {
-  const [harm] = harms as [Harm];
+export function describeTolerated(harms: readonly Failure[], record: RunRecord): string {
+  const [harm] = harms as [Failure];
   const { kind, excuse, trial, property } = harm;
   const times = harms.reduce((sum, { units, incidents }) => sum + (incidents ?? units).length, 0);
   const jobs = `${count(times, "job")} ${kind === "twice" ? "ran again" : "had no effect"}`;
   if (excuse === "guarantee") return `${jobs} after a fault, as ${record.guarantee} delivery allows.`;
-  if (excuse === "unavoidable" && kind === "lost") return NOBODY_COULD_RUN;
+  if (excuse === "unavoidable" && kind === "lost") return MISSED_TICK_MESSAGE;
   if (excuse === "unavoidable")
     return `${count(times, "request")} waited for a worker that the test had paused or killed.`;
   if (excuse === "lost writes")
@@ -225,7 +226,7 @@ export function describeLimit(harms: readonly Harm[], record: RunRecord): string
   if (excuse === "long timeout")
     return describeLongWait(trial.healing!.boundMs * 1e6, record.trials[trial.id]!.events.events);
   const explained = explain(harm, record);
-  const wentOn = typeof measureRecovery(trial.healing ?? NO_HEALING, ledgerOfRound(record, trial)) === "number";
+  const wentOn = typeof measureRecovery(trial.healing ?? NO_RECOVERY, listRoundJobs(record, trial)) === "number";
   const what =
     kind === "lost" && wentOn ? `${jobs}: only stored jobs were lost, and the program recovered.` : explained.message;
   const fix = property === "recovery" || kind === "incident" ? findFix(explained.class, record.rounds) : undefined;
@@ -243,7 +244,7 @@ export function describeLongWait(waitedNs: number, events: readonly AppEvent[]):
   return `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was redelivered after Holdfast aged the Redis data by an hour.`;
 }
 
-/** The fix for a class of findings. It names an option only of the client library that the program has told Redis it uses. */
+/** Returns the suggested fix for a class of findings. It mentions an ioredis option only if the program identified its client as ioredis. */
 export function findFix(name: string, [baseline]: readonly IndexedRound[]): string | undefined {
   const fix = appFindingTexts[name]?.fix;
   const usesIoredis = baseline?.workerEvents("library").some(({ detail }) => detail.name?.startsWith("ioredis"));
@@ -252,4 +253,4 @@ export function findFix(name: string, [baseline]: readonly IndexedRound[]): stri
     : fix;
 }
 
-const NO_HEALING: Healing = { healedNs: 0, boundMs: 0, attempts: [] };
+const NO_RECOVERY: Recovery = { healedNs: 0, boundMs: 0, attempts: [] };

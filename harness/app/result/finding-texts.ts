@@ -1,19 +1,19 @@
 import type { FindingText } from "../../contracts/check.ts";
 
-/** A class without a proven cause has no fix. */
+/** The title, explanation and fix for a class of findings. `fix` is absent if the cause is not proven. */
 type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
 
-const idempotent =
+const IDEMPOTENCY_ADVICE =
   "Make the job idempotent: send the same key with every attempt of a job, such as an Idempotency-Key or a unique row, so that the receiver can ignore duplicates. To test this, use --effect-http, --effect-sql or --effect-command. If duplicates are acceptable, use --guarantee at-least-once.";
 
-const foreignLock = {
+const STOLEN_LOCK_TEXTS = {
   why: "The worker no longer held the lock, and deleted the key without an atomic check of its token. Then a third worker can get the lock while the second still works.",
   fix: "Delete a lock only if it still has your token. Compare and delete in one script.",
 };
 
-const SEE_EVENTS = "The timeline shows the job's commands, but they do not prove a single cause.";
+const UNKNOWN_CAUSE_TEXT = "The timeline shows the job's commands, but they do not prove a single cause.";
 
-/** Classes that only stored results of version 0.1 have, with their titles. Their fix is in the result. */
+/** The titles of finding classes that occur only in results from version 0.1. Those results contain their own fix text. */
 const LEGACY_FINDING_TITLES: Readonly<Record<string, string>> = {
   "taken back at a start": "A worker that was started again took back jobs on which others worked",
   "taken back too early": "A job was taken back while a worker still worked on it",
@@ -44,27 +44,27 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "worker stood still": {
     title: "A worker was paused, and another did its job",
     why: "A lock can expire while its holder is paused. When the holder resumes, it does not know that another worker has the job.",
-    fix: `A lock alone cannot prevent this. ${idempotent}`,
+    fix: `A lock alone cannot prevent this. ${IDEMPOTENCY_ADVICE}`,
   },
   "worker ended": {
     title: "A worker died before it acknowledged its job",
     why: "The queue does not know that the job was done, so it redelivers the job to another worker.",
-    fix: idempotent,
+    fix: IDEMPOTENCY_ADVICE,
   },
   "Redis away": {
     title: "Redis did not answer for longer than the lease",
     why: "During the outage, no worker can renew a lock or acknowledge a job, so the leases expire.",
-    fix: `${idempotent} With a longer lease, this happens less often.`,
+    fix: `${IDEMPOTENCY_ADVICE} With a longer lease, this happens less often.`,
   },
   "PostgreSQL away": {
     title: "PostgreSQL restarted, and a job was done again",
     why: "A job whose statement fails is retried from the start. Without the reply to a COMMIT, a worker cannot know whether it took effect.",
-    fix: idempotent,
+    fix: IDEMPOTENCY_ADVICE,
   },
   "connection lost": {
     title: "A server's reply was late or lost, and a job ran twice",
     why: "Without the reply, a worker cannot know whether the server executed the command. A late reply can grant a lock that has already expired.",
-    fix: idempotent,
+    fix: IDEMPOTENCY_ADVICE,
   },
   "lock too short": {
     title: "The lock expired while its holder was working",
@@ -72,10 +72,10 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     fix: "Renew the lock while the job runs, or use a lease that is longer than the longest job.",
   },
   "lock removed by another": {
-    ...foreignLock,
+    ...STOLEN_LOCK_TEXTS,
     title: "A worker deleted another worker's lock, and a job was done twice",
   },
-  "lock deleted": { ...foreignLock, title: "A worker deleted another worker's lock" },
+  "lock deleted": { ...STOLEN_LOCK_TEXTS, title: "A worker deleted another worker's lock" },
   "added twice": {
     title: "A job was added to the queue twice",
     why: "For the queue, these are two jobs, and it gives both to workers.",
@@ -111,8 +111,8 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "The key that says that the job is done is written only after the effect. Until then, every check finds nothing.",
     fix: "Claim the key in one command before the effect (SET key value NX), which gives at-most-once. For exactly-once, the receiver must recognise a repetition.",
   },
-  "without any fault": { title: "Jobs run twice even without faults", why: SEE_EVENTS },
-  unexplained: { title: "Jobs were done twice", why: SEE_EVENTS },
+  "without any fault": { title: "Jobs run twice even without faults", why: UNKNOWN_CAUSE_TEXT },
+  unexplained: { title: "Jobs were done twice", why: UNKNOWN_CAUSE_TEXT },
   "never done": {
     title: "Jobs were lost with their worker",
     why: "The queue forgets a job, or sets it aside, once a worker has taken or acknowledged it.",
@@ -123,7 +123,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "The job made some of its changes before the crash, and no worker made the others afterwards.",
     fix: "Make the changes in one transaction, or mark the job as done only after the last of them.",
   },
-  "no effect": { title: "Jobs had no effect", why: SEE_EVENTS },
+  "no effect": { title: "Jobs had no effect", why: UNKNOWN_CAUSE_TEXT },
   "stuck process": {
     title: "Work did not resume until the workers were restarted",
     why: "New workers succeeded with the same data, so the problem is in the state of the old processes.",
@@ -174,7 +174,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     title: "A worker crashed",
     why: "Its process exited with an error, and Holdfast restarted it.",
   },
-  // Only stored results have this class.
+  // This finding class occurs only in results from earlier versions.
   "producer failed": {
     title: "The producer failed",
     why: "The command of --start ended with an error. Its output says why.",

@@ -1,22 +1,22 @@
 // Tells a known defect of a queue library from a mistake in the user's program. The verdict is the same for both.
 import { QUEUES } from "../../program/queues.ts";
 import { listEffects, processOf, type WorkerEvent } from "../../program/record/events.ts";
-import type { Harm } from "../judge/record.ts";
+import type { Failure } from "../judge/record.ts";
 import type { RunRecord } from "../record/read-record.ts";
 import type { IndexedRound } from "../record/read-round.ts";
 import type { JobDiagnosis } from "./diagnosis.ts";
 
 /** Recognises a known library defect, but only if every stuck worker shows its signs and no request was rejected. */
-export function findLibraryDefect({ kind, trial, units }: Harm, { trials }: RunRecord): JobDiagnosis | undefined {
+export function findLibraryDefect({ kind, trial, units }: Failure, { trials }: RunRecord): JobDiagnosis | undefined {
   if (kind !== "stuck process" || units.some(({ accepted }) => accepted === false)) return undefined;
   const round = trials[trial.id]!.events;
-  const signs = listNotListening(round);
+  const signs = listWorkersNotPolling(round);
   const queue = QUEUES.find(({ name }) => name === signs[0]?.detail.queue);
   if (!queue?.reconnectDefect) return undefined;
 
   const affected = signs.map(({ worker }) => worker).sort((a, b) => a - b);
   const silent = trial.healing?.attempts[0]?.probe?.silentWorkers ?? [];
-  // If the probe names no worker, each one that does jobs may be stuck.
+  // If no particular worker was found to be inactive, treat every worker that has done jobs as stuck.
   const stuck = silent.length > 0 ? silent : listEffects(round.events).flatMap(({ worker }) => worker || []);
   if (!stuck.every((worker) => affected.includes(worker))) return undefined;
 
@@ -29,7 +29,7 @@ export function findLibraryDefect({ kind, trial, units }: Harm, { trials }: RunR
 }
 
 /** The processes that connected after a fault, and had not asked for a job when their time to recover was over. */
-function listNotListening({ faults, marks, workerEvents, endOf }: IndexedRound): WorkerEvent<"not-listening">[] {
+function listWorkersNotPolling({ faults, marks, workerEvents, endOf }: IndexedRound): WorkerEvent<"not-listening">[] {
   const overNs = marks("attempt")[0]?.atNs ?? 0;
   return workerEvents("not-listening").filter((sign) => {
     const process = processOf(sign);

@@ -3,15 +3,15 @@ import { reachesWorker } from "../../history/fault-windows.ts";
 import { isWork, listAnswers, listWorkerEvents, sentNs } from "../../program/record/events.ts";
 import type { FaultOutcome, TrialRow } from "../../results/app-schema.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
-import type { Harm } from "../judge/record.ts";
-import { ledgerOfRound, measureRecovery } from "../judge/recovery.ts";
+import type { Failure } from "../judge/record.ts";
+import { listRoundJobs, measureRecovery } from "../judge/recovery.ts";
 import type { RecordedTrial, RunRecord } from "../record/read-record.ts";
 
-export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord, harms: readonly Harm[]): TrialRow {
+export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord, harms: readonly Failure[]): TrialRow {
   const { id, round, fault, role, missed, sharesWith } = trial;
   const lead = trials[sharesWith ?? id]!;
   const units = ledger.filter((unit) => unit.trial === id);
-  const ofRound = ledgerOfRound({ ledger, trials }, trial);
+  const ofRound = listRoundJobs({ ledger, trials }, trial);
   const own = harms.filter((harm) => harm.trial.id === id);
   const isStuck = harms.some((harm) => harm.trial.id === lead.id && harm.kind === "stuck process");
   return {
@@ -26,13 +26,13 @@ export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord
     refused: ofRound.filter(({ accepted }) => accepted === false).length,
     lost: trial.isComplete ? units.filter(isMissing).length : 0,
     twice: units.filter(isRepeated).length,
-    // The others may serve the probe while one process stays stuck.
+    // A stuck process means no recovery, even if the other workers did the probe's jobs.
     recoveredAfterMs: isStuck ? null : lead.healing && measureRecovery(lead.healing, ofRound),
     harm: own.some(({ excuse }) => !excuse) ? "violation" : own.length > 0 ? "limit" : undefined,
   };
 }
 
-/** What the program did from the start of each fault of a trial until its probe. */
+/** Summarises how the program behaved under each of a trial's faults: it crashed, returned errors, hung or continued. */
 export function makeOutcomes({ faults, events: round }: RecordedTrial, { recoveredAfterMs }: TrialRow): FaultOutcome[] {
   const overNs = round.marks("attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return faults.map((fault) => {
@@ -40,7 +40,7 @@ export function makeOutcomes({ faults, events: round }: RecordedTrial, { recover
     const during = round.events.filter(({ atNs }) => atNs >= startNs && atNs < overNs);
     const own = during.filter(({ worker }) => reachesWorker(fault, worker));
     const answers = listAnswers(own).filter((answer) => sentNs(answer) >= startNs);
-    // A request that fails at once says nothing about how long the service takes.
+    // Measure latency only for successful requests, because immediate failures would understate it.
     const tookMs = answers.flatMap(({ phase, detail }) => (phase === "ok" ? detail.tookMs : [])).sort((a, b) => a - b);
     const quantile = (share: number) => tookMs[Math.ceil(share * tookMs.length) - 1] ?? 0;
     const statuses = [...groupBy(answers, ({ detail }) => String(detail.status))].map(([status, all]) => [

@@ -1,23 +1,23 @@
-// The last two parts of a trial: the program gets its time to finish older work, and then a probe.
+// A trial's recovery phase: the program gets time to finish older jobs, and must then do new ones (a probe).
 
 import { SWEEPER_WAIT_MS } from "../../program/clock-jumps.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import { isUndone } from "../judge/guarantee.ts";
-import type { Attempt, Probe } from "../judge/record.ts";
-import { isServed } from "../judge/recovery.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
+import type { Probe, RecoveryCheck } from "../judge/record.ts";
+import { probePassed } from "../judge/recovery.ts";
 import { waitForLateJobs } from "./late-jobs.ts";
-import { canProbe, probeSilentWorkers, probeUntilServed } from "./probe.ts";
-import { awaitWork, isQuiet, SETTLE_MS, UNTRACED_JOB_WAIT_MS, untracedJobWaitMs, type WaitEnd } from "./progress.ts";
+import { canProbe, probeInactiveWorkers, probeUntilPassed } from "./probe.ts";
+import { awaitWork, isQuiet, MISSING_JOB_WAIT_MS, missingJobWaitMs, SETTLE_MS, type WaitResult } from "./progress.ts";
 import { findRecoveryBound } from "./recovery-bound.ts";
-import { findsOwnWork, msToNs, nsToMs, type Testbed } from "./testbed.ts";
+import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
 /** How long restarted workers may take to look for abandoned jobs. Celery first looks after 10 s. */
 const NEW_WORKER_WAIT_MS = 15_000;
 const HOUR_MS = 3_600_000;
 
-export interface HealingOptions {
-  /** How long the first work took before the fault. */
+export interface RecoveryOptions {
+  /** How long the first job took before the fault. */
   usualMs: number;
   /** True if failures of this trial are tolerated, so it need not wait to tell a lost job from a late one. */
   isTolerated?: boolean | undefined;
@@ -25,94 +25,98 @@ export interface HealingOptions {
   interruptsJob?: boolean | undefined;
   /** Whether a lost job would not fail this trial. */
   allowsLoss?: boolean | undefined;
-  /** Runs when the old processes have served the probe, before any is ended. Only virtual time can afford it. */
+  /** Waits for delayed jobs after a successful probe, before any worker is restarted. Only virtual time can afford that wait. */
   awaitLateWork?: (() => Promise<void>) | undefined;
-  /** Runs after the first attempt, while the old processes are still there. */
+  /** Called after the first recovery check, while the original processes are still running. */
   afterFirstAttempt?: ((healedNs: number, isHealthy: boolean) => Promise<void>) | undefined;
 }
 
 /** Timeouts without progress: until the first job is done, and between later jobs. */
-interface Limits {
+interface Timeouts {
   firstMs: number;
   laterMs: number;
 }
 
-interface Outcome {
-  /** True if the probe was served, or there was none. */
+interface RecoveryStatus {
+  /** True if the probe's jobs were all done, or no probe was possible. */
   works: boolean;
   /** Whether every worker has shown that it takes jobs, by serving a probe or by polling. */
   areWorkersAlive: boolean;
   /** Whether the probe reached every worker, and no job is waiting. */
   isHealthy: boolean;
-  /** The keys that still have entries, also of jobs that are done. */
+  /** The queue keys that still have entries, even if those belong to finished jobs. */
   left: string[];
 }
 
 /**
- * Finds out whether the program recovers. Each step is an attempt in the record. Resolves with true if the old processes did well.
- *
- * 1. The old processes finish older work, and serve a probe.
- * 2. If they do not, new workers try. That tells stuck processes from stuck data.
- * 3. If jobs are still missing, time moves forward. That tells lost jobs and stuck data from a long timeout.
+ * Checks whether the program recovers. Resolves with true if the original processes did.
+ * 1. The original processes must finish older jobs, and then a probe.
+ * 2. If they fail, restarted workers try. That distinguishes stuck processes from stuck data.
+ * 3. If jobs are still missing, time is advanced. That distinguishes lost jobs from a long timeout.
  */
-export async function heal(testbed: Testbed, options: HealingOptions): Promise<boolean> {
+export async function testRecovery(testbed: Testbed, options: RecoveryOptions): Promise<boolean> {
   const { plan, expected, recorder, timeControl } = testbed;
   const { isTolerated = false } = options;
   const healedNs = recorder.now();
-  const mayJobsWait = expected.locks === "none" || listLeftBehind(testbed, healedNs).length > 0;
+  const mayJobsWait = expected.locks === "none" || listStaleLocks(testbed, healedNs).length > 0;
   const bound = findRecoveryBound(testbed, mayJobsWait && !isTolerated);
   const mayHoldRow = options.interruptsJob === true && expected.claimsRows === true;
-  // In an ordered queue, a claimed row blocks later jobs until it times out.
+  // Extend the deadline, because in an ordered queue, a row that a dead worker claimed blocks later jobs until it times out.
   if (mayHoldRow && plan.recoverWithinMs === undefined) bound.boundMs += SWEEPER_WAIT_MS;
   recorder.mark("healing", { healedNs, ...bound });
 
   testbed.show("waiting for recovery");
   const limits = { firstMs: bound.boundMs, laterMs: findRecoveryBound(testbed, !isTolerated).boundMs };
-  const first = await attempt(testbed, "healing", limits, options);
+  const first = await checkRecovery(testbed, "healing", limits, options);
   await options.afterFirstAttempt?.(healedNs, first.isHealthy);
 
   let last = first;
-  // Without a deadline, an older job that still waits does not show that the workers are stuck.
+  // Without `--recover-within`, an older job that is still queued may only be late, so it is no reason to restart the workers.
   const mayOnlyBeLate = timeControl && plan.recoverWithinMs === undefined && first.areWorkersAlive && !isTolerated;
   if (!first.isHealthy && !mayOnlyBeLate) {
     testbed.show("stuck: trying new workers");
     await testbed.restartWorkers();
-    // The stuck processes may have left locks.
-    const hasLeftLocks = !first.works && listLeftBehind(testbed, recorder.now()).length > 0;
-    last = await attempt(testbed, "new workers", limitNewWorkers(testbed, hasLeftLocks && !isTolerated), options);
+    // If the stuck processes left locks behind, the new workers get time for those to expire.
+    const hasLeftLocks = !first.works && listStaleLocks(testbed, recorder.now()).length > 0;
+    last = await checkRecovery(
+      testbed,
+      "new workers",
+      newWorkerTimeouts(testbed, hasLeftLocks && !isTolerated),
+      options,
+    );
   }
   const isDone = last.works && last.left.length === 0;
   if (timeControl && !isTolerated) {
-    const hasHiddenClaim = mayHoldRow || (expected.queue !== "polled" && listLeftBehind(testbed, healedNs).length > 0);
+    const hasHiddenClaim = mayHoldRow || (expected.queue !== "polled" && listStaleLocks(testbed, healedNs).length > 0);
     const mayRepeat = hasHiddenClaim && plan.effects !== undefined && plan.guarantee !== "at-least-once";
-    if (isDone && !mayRepeat && (options.allowsLoss || !testbed.ledger().some(isUndone))) return first.isHealthy;
+    if (isDone && !mayRepeat && (options.allowsLoss || !testbed.ledger().some(lacksEffect))) return first.isHealthy;
     await waitForLateJobs(testbed, timeControl, {
       healedNs,
       mayRepeat,
       isBlocked: !last.works,
       ageRedisData: () => letAnHourPass(testbed, last.left),
     });
-    if (!last.isHealthy) await attempt(testbed, "a longer wait", limitNewWorkers(testbed, false), options);
+    if (!last.isHealthy) await checkRecovery(testbed, "a longer wait", newWorkerTimeouts(testbed, false), options);
     return false;
   }
   if (isDone || isTolerated || !(await letAnHourPass(testbed, last.left))) return first.isHealthy;
-  await attempt(testbed, "an hour", limitNewWorkers(testbed, false), options);
+  await checkRecovery(testbed, "an hour", newWorkerTimeouts(testbed, false), options);
   return false;
 }
 
-/** The job locks that nobody has touched since then. */
-function listLeftBehind(testbed: Testbed, sinceNs: number): HeldLock[] {
+/** Lists the job locks that are still held, but have not been renewed since `sinceNs`. */
+function listStaleLocks(testbed: Testbed, sinceNs: number): HeldLock[] {
   const belongsToLeader = (lock: HeldLock) => testbed.expected.locks === "leader" && testbed.isRunning(lock);
   return testbed.activity.heldLocks().filter((lock) => lock.renewedNs <= sinceNs && !belongsToLeader(lock));
 }
 
-function limitNewWorkers({ expected, clock }: Testbed, waitsForTimeouts: boolean): Limits {
+function newWorkerTimeouts({ expected, clock }: Testbed, waitsForTimeouts: boolean): Timeouts {
   const soonMs = (NEW_WORKER_WAIT_MS + 2 * expected.paceMs) * clock.slowdown() + expected.startupMs;
   const limitMs = soonMs + (waitsForTimeouts ? expected.timeoutsMs : 0);
   return { firstMs: limitMs, laterMs: limitMs };
 }
 
-/** Some queues wait for an hour until they give the job of a dead worker to another. Resolves with false if nothing in Redis waits for a time. */
+/** Ages Redis's data by an hour, because some queues wait that long to redeliver a dead worker's job. Resolves with false if no job is waiting for a timeout. */
 async function letAnHourPass(testbed: Testbed, left: readonly string[]): Promise<boolean> {
   const { expected, recorder, activity, stored } = testbed;
   if (expected.queue === "hidden") return false;
@@ -129,17 +133,17 @@ async function letAnHourPass(testbed: Testbed, left: readonly string[]): Promise
 }
 
 /** One recovery attempt: wait for older jobs, submit a probe, and wait for the remaining jobs. */
-async function attempt(
+async function checkRecovery(
   testbed: Testbed,
-  after: Attempt["after"],
-  limits: Limits,
-  options: HealingOptions,
-): Promise<Outcome> {
+  after: RecoveryCheck["after"],
+  limits: Timeouts,
+  options: RecoveryOptions,
+): Promise<RecoveryStatus> {
   const { expected, recorder, activity } = testbed;
   const sinceNs = recorder.now();
-  // A service can show recovery before the probe only if it has pending requests.
+  // Note whether HTTP requests are still pending. If so, the time until they are answered counts as recovery time.
   const hadRequests = testbed.load.isClient() && testbed.load.pending() > 0;
-  // If time can move forward later, a job that waits for a timeout must neither delay the probe nor count as recovery time.
+  // If the clocks can be advanced later, do not wait now for jobs that await a timeout. They would delay the probe and inflate the recovery time.
   const defersLateJobs =
     testbed.timeControl !== undefined &&
     !options.isTolerated &&
@@ -147,9 +151,9 @@ async function attempt(
     !hadRequests &&
     !expected.reusesNames &&
     canProbe(testbed);
-  const shortMs = untracedJobWaitMs(testbed) + expected.startupMs;
-  // Only the first attempt waits for the jobs that were offered before it.
-  const older = await awaitOlderWork(
+  const shortMs = missingJobWaitMs(testbed) + expected.startupMs;
+  // Wait for older jobs. Only the first recovery attempt includes those that were submitted before it began.
+  const older = await waitForBacklog(
     testbed,
     after === "healing" ? 0 : sinceNs,
     defersLateJobs ? { firstMs: shortMs, laterMs: shortMs } : limits,
@@ -168,19 +172,19 @@ async function attempt(
       probeNs,
       hadWorkWaiting: (hadWorkWaiting && !defersLateJobs) || hadRequests,
     });
-    const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), unseenTimeoutMs(testbed));
+    const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), assumedTimeoutMs(testbed));
     const excusedMs = Math.min(backlogMs + timeoutMs, nsToMs(probeNs - sinceNs)) + options.usualMs;
-    probe = await probeUntilServed(testbed, { sinceNs, boundMs: limits.firstMs, excusedMs });
+    probe = await probeUntilPassed(testbed, { sinceNs, boundMs: limits.firstMs, excusedMs });
   } else if (firstJobNs !== undefined) {
     // If no new jobs can be added, the batch's remaining jobs serve as the probe.
     const silent = { silentWorkers: [], silentLocks: [] };
     probe = { offeredNs: sinceNs, endNs: probeNs, resumedNs: firstJobNs, excusedMs: options.usualMs, ...silent };
   }
-  let works = !probe || isServed(probe, testbed.ledger());
+  let works = !probe || probePassed(probe, testbed.ledger());
 
-  // A jump lets keys expire on which --check may rely, so such a run first waits in real time.
+  // With `--check`, wait the full time before any clock jump, because a jump expires keys on which the check may rely.
   const lastWaitMs = defersLateJobs && testbed.plan.check === undefined ? shortMs : limits.laterMs;
-  const left = await awaitLastWork(
+  const left = await waitForRemainingJobs(
     testbed,
     { sinceNs, probeNs },
     works && (defersLateJobs || !hadWorkWaiting) ? lastWaitMs : 0,
@@ -189,8 +193,8 @@ async function attempt(
   if (after === "healing" && works) await options.awaitLateWork?.();
   const waiting = isAllDone(testbed) ? [] : left;
   if (after === "healing" && works && waiting.length === 0) {
-    const alone = await probeSilentWorkers(testbed, sinceNs, limits.firstMs + 2 * expected.timeoutsMs);
-    works = !alone || isServed(alone, testbed.ledger());
+    const alone = await probeInactiveWorkers(testbed, sinceNs, limits.firstMs + 2 * expected.timeoutsMs);
+    works = !alone || probePassed(alone, testbed.ledger());
     if (!works) probe = alone;
   }
   recorder.mark("attempt", { after, probe, waiting, standstillMs: older.standstillMs });
@@ -207,11 +211,11 @@ async function attempt(
 }
 
 /** Extra waiting time for queue timeouts that the run cannot see. It is 0 with `--recover-within`. */
-const unseenTimeoutMs = ({ plan, expected }: Testbed): number =>
+const assumedTimeoutMs = ({ plan, expected }: Testbed): number =>
   plan.recoverWithinMs === undefined ? (expected.unseen?.timeoutMs ?? 0) : 0;
 
-/** How long a job of which there is no trace may take. If the guarantee allows its loss, no unseen timeout is awaited. */
-function limitGoneMs(testbed: Testbed, knownMs: number): number {
+/** How long to wait for a job that is no longer visible in Redis. If the guarantee allows losing it, the wait does not include possible hidden queue timeouts. */
+function missingJobTimeoutMs(testbed: Testbed, knownMs: number): number {
   const { plan, expected } = testbed;
   if (testbed.timeControl && plan.guarantee !== "at-most-once")
     return Math.max(knownMs, Math.min(plan.recoverWithinMs ?? 0, SWEEPER_WAIT_MS));
@@ -219,27 +223,27 @@ function limitGoneMs(testbed: Testbed, knownMs: number): number {
   return Math.max(knownMs, plan.recoverWithinMs ?? expected.unseen.timeoutMs);
 }
 
-async function awaitOlderWork(
+async function waitForBacklog(
   testbed: Testbed,
   offeredNs: number,
-  limits: Limits,
-  options: HealingOptions,
-): Promise<WaitEnd> {
+  limits: Timeouts,
+  options: RecoveryOptions,
+): Promise<WaitResult> {
   const { expected, clock, recorder, activity } = testbed;
   const sinceNs = recorder.now();
   const timeoutsMs = options.isTolerated ? 0 : expected.timeoutsMs;
   const end = await awaitWork(testbed, {
     offeredNs,
-    stuckMs: () => Math.max(activity.workedNs() > sinceNs ? limits.laterMs : limits.firstMs, unseenTimeoutMs(testbed)),
-    goneMs: limitGoneMs(testbed, untracedJobWaitMs(testbed) + timeoutsMs + expected.startupMs),
+    stuckMs: () => Math.max(activity.workedNs() > sinceNs ? limits.laterMs : limits.firstMs, assumedTimeoutMs(testbed)),
+    goneMs: missingJobTimeoutMs(testbed, missingJobWaitMs(testbed) + timeoutsMs + expected.startupMs),
     isOver: () => true,
   });
   // Let jobs that started before the fault ended finish, since they do not prove recovery.
-  if (findsOwnWork(testbed)) await clock.sleep((2 * expected.paceMs + SETTLE_MS) * clock.slowdown());
+  if (createsOwnJobs(testbed)) await clock.sleep((2 * expected.paceMs + SETTLE_MS) * clock.slowdown());
   return end;
 }
 
-interface Backlog {
+interface BacklogTimes {
   sinceNs: number;
   firstJobNs: number | undefined;
   probeNs: number;
@@ -250,44 +254,44 @@ interface Backlog {
  * Time spent on the backlog does not count as recovery time.
  * Example: Redis is back at 0 s, and old jobs run from 2 s until the probe at 9 s. Returns 7,000.
  */
-function backlogTimeMs({ sinceNs, firstJobNs, probeNs, hadWorkWaiting }: Backlog): number {
+function backlogTimeMs({ sinceNs, firstJobNs, probeNs, hadWorkWaiting }: BacklogTimes): number {
   if (firstJobNs !== undefined) return nsToMs(probeNs - firstJobNs);
   // No job was done. That is the program's fault only if it had work to do.
   return hadWorkWaiting ? 0 : nsToMs(probeNs - sinceNs);
 }
 
 /**
- * Waits for the jobs of the probes, and for repeats. Resolves with the keys that still have entries.
- * @param maxWaitMs 0: work is stuck anyway, so there is only one look
+ * Waits for the probes' jobs and for any duplicates. Resolves with the queue keys that still have entries.
+ * @param maxWaitMs 0 checks only once, for work that is known to be stuck
  */
-async function awaitLastWork(
+async function waitForRemainingJobs(
   testbed: Testbed,
   { sinceNs, probeNs }: { sinceNs: number; probeNs: number },
   maxWaitMs: number,
   works: boolean,
 ): Promise<string[]> {
   const { expected, recorder } = testbed;
-  const seesQueue = expected.queue === "polled" && !findsOwnWork(testbed);
+  const seesQueue = expected.queue === "polled" && !createsOwnJobs(testbed);
   const endNs = probeNs + msToNs(maxWaitMs);
-  /** If the run cannot see the queue, the job of a lock that nobody has released may come again when the lease is over. */
+  /** Whether an unreleased lock expires soon, which may redeliver its job. That matters only if the run cannot see the queue. */
   function mayJobReturn(): boolean {
-    const leaseEndsNs = listLeftBehind(testbed, sinceNs).map(({ untilNs }) => untilNs);
+    const leaseEndsNs = listStaleLocks(testbed, sinceNs).map(({ untilNs }) => untilNs);
     if (expected.unseen?.leaseMs) leaseEndsNs.push(sinceNs + msToNs(expected.unseen.leaseMs));
 
     const isDue = (leaseEndNs: number) =>
-      leaseEndNs + msToNs(UNTRACED_JOB_WAIT_MS) > recorder.now() && leaseEndNs < endNs;
+      leaseEndNs + msToNs(MISSING_JOB_WAIT_MS) > recorder.now() && leaseEndNs < endNs;
     return !seesQueue && leaseEndsNs.some(isDue);
   }
   function isOver(): boolean {
     if (!works || recorder.now() > endNs) return true;
-    return !mayJobReturn() && (findsOwnWork(testbed) || isQuiet(testbed, 0, expected.paceMs));
+    return !mayJobReturn() && (createsOwnJobs(testbed) || isQuiet(testbed, 0, expected.paceMs));
   }
-  const goneMs = limitGoneMs(testbed, untracedJobWaitMs(testbed));
+  const goneMs = missingJobTimeoutMs(testbed, missingJobWaitMs(testbed));
   return (await awaitWork(testbed, { offeredNs: probeNs, stuckMs: () => maxWaitMs, goneMs, isOver })).waiting;
 }
 
-/** Whether every job has had its effect. An unacknowledged entry then does not count as stuck. */
+/** Whether every job has had its effect. If so, unacknowledged entries that remain in the queue are not reported as stuck jobs. */
 function isAllDone({ ledger, load }: Testbed): boolean {
   const units = ledger();
-  return units.some(({ owesEffect }) => owesEffect) && !units.some(isUndone) && load.pending() === 0;
+  return units.some(({ owesEffect }) => owesEffect) && !units.some(lacksEffect) && load.pending() === 0;
 }

@@ -1,9 +1,9 @@
-// A late job is not a lost job. Before a real trial reports a loss, new workers run at later and later times.
+// Distinguishes late jobs from lost ones. Before a real trial reports a loss, it restarts the workers with the clocks further and further ahead.
 
 import { waitUntil } from "../../program/clock.ts";
 import { JUMPS_MS, MAX_REAL_WAIT_MS, planRecovery, RETRY_JUMP_MS, SWEEPER_WAIT_MS } from "../../program/clock-jumps.ts";
-import { isRepeated, isUndone } from "../judge/guarantee.ts";
-import { readOpenWork, untracedJobWaitMs } from "./progress.ts";
+import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
+import { missingJobWaitMs, readQueueSizes } from "./progress.ts";
 import { msToNs, nsToMs, type Testbed, type TimeControl } from "./testbed.ts";
 
 interface LateJobOptions {
@@ -12,22 +12,22 @@ interface LateJobOptions {
   mayRepeat: boolean;
   /** Whether new jobs fail too, as they do behind a dead worker's lock. Time then moves even if no job is missing. */
   isBlocked: boolean;
-  /** The best substitute for a jump if the clocks cannot be moved. */
+  /** Ages the TTLs and delayed jobs in Redis. It is the fallback if the clocks cannot be advanced. */
   ageRedisData(): Promise<unknown>;
 }
 
 export async function waitForLateJobs(testbed: Testbed, time: TimeControl, options: LateJobOptions): Promise<void> {
   const { plan, expected, clock, recorder, activity } = testbed;
   const obstacle = time.findObstacle();
-  const periodMs = expected.startupMs + untracedJobWaitMs(testbed);
+  const periodMs = expected.startupMs + missingJobWaitMs(testbed);
   let skippedMs = 0;
   const elapsedMs = () => nsToMs(recorder.now() - options.healedNs) + skippedMs;
-  const isMissing = () => testbed.ledger().some(isUndone);
-  const isDrained = async () => !isMissing() && (await readOpenWork(testbed, false)).size === 0;
+  const isMissing = () => testbed.ledger().some(lacksEffect);
+  const isDrained = async () => !isMissing() && (await readQueueSizes(testbed, false)).size === 0;
   const isSettled = async () => (!options.mayRepeat || testbed.ledger().some(isRepeated)) && (await isDrained());
   const listStored = async () => [
     ...new Set([
-      ...(await readOpenWork(testbed, isMissing())).keys(),
+      ...(await readQueueSizes(testbed, isMissing())).keys(),
       ...(isMissing() ? await time.listStoredPlaces() : []),
     ]),
   ];
@@ -42,7 +42,7 @@ export async function waitForLateJobs(testbed: Testbed, time: TimeControl, optio
     });
     const startNs = recorder.now();
     const isIdle = () => recorder.now() - Math.max(startNs, activity.workedNs()) > msToNs(periodMs);
-    // A worker that is still starting has no SIGTERM handler yet, and cannot serve a probe.
+    // Let the workers finish starting. Until then, they have no SIGTERM handler and cannot do jobs.
     await clock.sleep(expected.startupMs);
     await waitUntil(clock, async () => isIdle() || (await isSettled()), periodMs + SWEEPER_WAIT_MS);
   }

@@ -1,11 +1,11 @@
-// Tells whether work moves, stands still or is done.
+// Detects whether jobs are progressing, stuck or finished.
 
 import { waitUntil } from "../../program/clock.ts";
-import { isUndone } from "../judge/guarantee.ts";
-import { findsOwnWork, msToNs, nsToMs, type Testbed } from "./testbed.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
+import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
 /** How long a job may take while Redis shows no trace of it, in addition to the program's timeouts. */
-export const UNTRACED_JOB_WAIT_MS = 5_000;
+export const MISSING_JOB_WAIT_MS = 5_000;
 /** How long to wait for the last effects when no work is left. */
 export const SETTLE_MS = 500;
 /** Effects that do not reduce the open work, as from an endlessly retried job, extend a wait by at most this. */
@@ -13,22 +13,22 @@ const MAX_WITHOUT_PROGRESS_MS = 120_000;
 
 export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 
-/** `UNTRACED_JOB_WAIT_MS`, scaled for the job duration and the machine's load. */
-export const untracedJobWaitMs = ({ expected, clock }: Testbed): number =>
-  (UNTRACED_JOB_WAIT_MS + 2 * expected.paceMs) * clock.slowdown();
+/** How long to wait for a job that is not visible in Redis, allowing for the job's duration and the machine's load. */
+export const missingJobWaitMs = ({ expected, clock }: Testbed): number =>
+  (MISSING_JOB_WAIT_MS + 2 * expected.paceMs) * clock.slowdown();
 
-/** The number of jobs that Redis has, by key. If a server does not answer, there is no known work. */
-export const readOpenWork = ({ stored }: Testbed, areJobsMissing: boolean): Promise<ReadonlyMap<string, number>> =>
+/** Counts the waiting and running jobs in each Redis key. Returns none if a server does not respond. */
+export const readQueueSizes = ({ stored }: Testbed, areJobsMissing: boolean): Promise<ReadonlyMap<string, number>> =>
   stored.open({ areJobsMissing }).catch(() => new Map());
 
-/** Whether a running worker has the lock of a job. A leader has its lock all the time, so it shows nothing. */
+/** Whether a running worker holds a per-job lock. A leader-election lock does not count, because it is held even without a job. */
 export function holdsJobLock(testbed: Testbed): boolean {
   if (testbed.expected.locks === "leader") return false;
   const nowNs = testbed.recorder.now();
   return testbed.activity.heldLocks().some((lock) => lock.untilNs > nowNs && testbed.isRunning(lock));
 }
 
-/** Whether nothing has happened for so long that no job can be in progress. Without locks, this takes longer. */
+/** Whether nothing has happened for so long that no job can be in progress. Programs without job locks need a longer wait, because their running jobs are invisible. */
 export function isQuiet(testbed: Testbed, sinceNs: number, paceMs: number): boolean {
   const settleMs = SETTLE_MS + (testbed.expected.locks === "none" ? 2 * paceMs : 0);
   const lastNs = Math.max(sinceNs, testbed.activity.workedNs());
@@ -36,7 +36,7 @@ export function isQuiet(testbed: Testbed, sinceNs: number, paceMs: number): bool
 }
 
 interface WaitOptions {
-  /** Only work that was offered from then on is awaited. */
+  /** Only jobs that were submitted at or after this time are awaited. */
   offeredNs: number;
   /** The timeout without progress while the jobs are still in Redis. */
   stuckMs(): number;
@@ -46,33 +46,33 @@ interface WaitOptions {
   isOver?(): boolean;
 }
 
-export interface WaitEnd {
-  /** Where work still waits. If that is nowhere, all work is done or lost. */
+export interface WaitResult {
+  /** The Redis keys in which jobs were still queued when the wait ended. If empty, every job is either done or lost. */
   waiting: string[];
-  /** The longest time for which work stood still, and then went on. */
+  /** The longest period without progress after which work resumed. */
   standstillMs: number;
 }
 
-export async function awaitWork(testbed: Testbed, wait: WaitOptions): Promise<WaitEnd> {
+export async function awaitWork(testbed: Testbed, wait: WaitOptions): Promise<WaitResult> {
   const { plan, expected, clock, recorder, activity, load } = testbed;
   const stalledBeforeMs = clock.stalledMs();
   const countMissing = () =>
-    testbed.ledger().filter((unit) => unit.offeredNs >= wait.offeredNs && isUndone(unit)).length;
+    testbed.ledger().filter((unit) => unit.offeredNs >= wait.offeredNs && lacksEffect(unit)).length;
   let progressNs = recorder.now();
   let leastOpen = Number.POSITIVE_INFINITY;
   let idleMs = 0;
-  const end: WaitEnd = { waiting: [], standstillMs: 0 };
+  const end: WaitResult = { waiting: [], standstillMs: 0 };
 
   function noteIdle(ms: number): void {
     if (ms < idleMs) end.standstillMs = Math.max(end.standstillMs, idleMs);
     idleMs = ms;
   }
 
-  /** Workers that only put a job back repeatedly make no progress. So the amount of open work must reach a new low. */
+  /** The time since the last progress. The number of unfinished jobs must reach a new low, so that endlessly requeueing a job does not count. */
   function measureIdleMs(open: number): number {
     if (open < leastOpen) progressNs = recorder.now();
     leastOpen = load.pending() > 0 ? open : Math.min(leastOpen, open);
-    // Effects of later ticks are not progress on a missed tick.
+    // Count effects as progress, except for cron jobs, where a later tick's effect does nothing for a missed tick.
     const workedNs = (plan.effects && !testbed.ticker) || load.isClient() ? activity.workedNs() : 0;
     const movedNs = Math.max(progressNs, Math.min(workedNs, progressNs + msToNs(MAX_WITHOUT_PROGRESS_MS)));
     return nsToMs(recorder.now() - movedNs) - (clock.stalledMs() - stalledBeforeMs);
@@ -85,7 +85,7 @@ export async function awaitWork(testbed: Testbed, wait: WaitOptions): Promise<Wa
       noteIdle(0);
       return wait.isOver === undefined;
     }
-    const stored = findsOwnWork(testbed) ? new Map<string, number>() : await readOpenWork(testbed, missing > 0);
+    const stored = createsOwnJobs(testbed) ? new Map<string, number>() : await readQueueSizes(testbed, missing > 0);
     const depth = sum(stored.values());
     if (!isLedgerOpen && depth === 0) {
       noteIdle(0);

@@ -1,15 +1,12 @@
 import type { AppPlan } from "../../program/plan.ts";
 import type { Allowance } from "../../program/record/events.ts";
-import { allowForBusyMachine, allowForUnseenTimeout } from "../infer/timeouts.ts";
+import { extraTimeForCpuLoad, extraTimeForTimeout } from "../infer/timeouts.ts";
 import type { Expectations, Testbed } from "./testbed.ts";
 
-/** Clients wait up to about this long between two tries to connect, and after an error. */
+/** About the longest time that common clients wait before they reconnect or retry. */
 export const RECONNECT_MS = 30_000;
 
-/**
- * How long work may take to resume after a fault has healed.
- * Example: a lease of 30 s and jobs of 0.2 s. With the time to reconnect, in whole seconds, returns 61,000.
- */
+/** How long work may take to resume after a fault heals: `--recover-within`, or else the reconnect time plus the program's timeouts and two jobs. */
 export const recoveryBoundMs = (
   { recoverWithinMs }: Pick<AppPlan, "recoverWithinMs">,
   { timeoutsMs, paceMs }: Pick<Expectations, "timeoutsMs" | "paceMs">,
@@ -17,29 +14,29 @@ export const recoveryBoundMs = (
 
 export interface RecoveryBound {
   boundMs: number;
-  /** The bound without guesses. */
+  /** The recovery deadline without any guessed extensions. */
   knownBoundMs: number;
   /** The guessed extensions that `boundMs` adds to `knownBoundMs`. */
   allowances: Allowance[];
-  /** Lets older work wait for longer than the bound. */
+  /** Extra time beyond the recovery deadline for jobs that were submitted before the faults healed. */
   backlogAllowance?: Allowance | undefined;
 }
 
 /**
- * The bound of one trial. The user's bound is a promise. The default one allows for workers that start again, and for a busy machine.
- * @param waitsForTimeouts false: no job can be waiting for a timeout of the program
+ * Computes a trial's recovery deadline. `--recover-within` is used exactly; the default adds time for worker start-up and machine load.
+ * @param waitsForTimeouts whether a job may be waiting for one of the program's timeouts
  */
 export function findRecoveryBound({ plan, expected, clock }: Testbed, waitsForTimeouts: boolean): RecoveryBound {
   const { recoverWithinMs } = plan;
   if (recoverWithinMs !== undefined) return { boundMs: recoverWithinMs, knownBoundMs: recoverWithinMs, allowances: [] };
   const timeoutsMs = waitsForTimeouts ? expected.timeoutsMs : 0;
   const guessed = waitsForTimeouts ? expected.guessedTimeout : undefined;
-  const busy = allowForBusyMachine(clock.slowdown());
+  const busy = extraTimeForCpuLoad(clock.slowdown());
   const idleBoundMs = recoveryBoundMs(plan, { timeoutsMs, paceMs: expected.paceMs }) + expected.startupMs;
   return {
     boundMs: idleBoundMs + (busy?.ms ?? 0),
     knownBoundMs: idleBoundMs - (guessed?.ms ?? 0),
     allowances: [guessed, busy].filter((allowance) => allowance !== undefined),
-    backlogAllowance: allowForUnseenTimeout(expected.unseen?.timeoutMs),
+    backlogAllowance: extraTimeForTimeout(expected.unseen?.timeoutMs),
   };
 }

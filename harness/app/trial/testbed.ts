@@ -1,4 +1,4 @@
-// All that a trial needs of a run. A real run and a run in virtual time each implement it, and so does the fake of the tests.
+// The interface through which a trial controls the program. Real runs, virtual-time runs and a test fake implement it.
 
 import type { Clock } from "../../program/clock.ts";
 import type { Load } from "../../program/load.ts";
@@ -7,10 +7,10 @@ import type { Activity } from "../../program/record/activity.ts";
 import type { Allowance } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 import type { Tick, Ticker } from "../../program/ticker.ts";
-import type { StoredWork } from "../infer/stored-work.ts";
-import type { WorkUnit } from "../judge/record.ts";
+import type { QueueInspector } from "../infer/stored-work.ts";
+import type { JobRecord } from "../judge/record.ts";
 
-/** What the baseline has shown of the program, as far as it decides how long a trial waits, and for what. */
+/** The facts from the baseline that decide what a trial waits for, and for how long. */
 export interface Expectations {
   /** The longest job, or the longest time between two effects. */
   paceMs: number;
@@ -24,21 +24,21 @@ export interface Expectations {
   unseen?: { leaseMs: number; timeoutMs: number } | undefined;
   /** Whether workers claim rows in PostgreSQL, where the run cannot see waiting jobs. */
   claimsRows?: boolean;
-  /** The sizes of the first probe and of the confirming one. 0 skips the confirmation. */
+  /** The number of jobs in the first probe, and in the second that confirms recovery. 0 skips the second. */
   probeJobs: { first: number; confirming: number };
-  /** `leader`: one worker keeps a lock, and does all jobs. */
+  /** The locks that the program uses: one per job, one that a leader keeps while it does all jobs, or none. */
   locks: "of jobs" | "leader" | "none";
-  /** `stored`: the run sees the jobs that wait in Redis. `polled`: it also knows that workers take them from there. */
+  /** How much of the queue Holdfast can see. `stored`: the jobs that wait in Redis. `polled`: also the workers' dequeue commands. */
   queue: "polled" | "stored" | "hidden";
-  /** The workers that must each show that they are back. */
+  /** The workers that must each be active again after a fault. */
   regularWorkers: readonly number[];
-  /** The locks of periodic work, which must each be acquired again. */
+  /** The locks of periodic tasks, each of which must be acquired again after a fault. */
   periodicLocks: readonly string[];
-  /** True if a batch has the same names each time, so the queue might take a new job for one that still waits. */
+  /** True if every batch uses the same job names, so the queue might drop a new job as a duplicate of a waiting one. */
   reusesNames: boolean;
 }
 
-/** How a real run finds out whether a missing job is only late. */
+/** Advances a real run's clocks, to find out whether a missing job is only late. */
 export interface TimeControl {
   /** Why the clocks cannot be moved, as part of a sentence. Undefined if they can. */
   findObstacle(): string | undefined;
@@ -50,7 +50,7 @@ export interface TimeControl {
 }
 
 export interface Testbed {
-  /** Absent in virtual time, and for programs that find their own work. */
+  /** Advances the clocks. Absent in virtual time, and for programs that find their own work. */
   timeControl?: TimeControl | undefined;
   readonly plan: AppPlan;
   readonly expected: Expectations;
@@ -58,20 +58,20 @@ export interface Testbed {
   readonly recorder: Pick<Recorder, "now" | "mark">;
   readonly activity: Activity;
   readonly load: Pick<Load, "add" | "pending" | "canAdd" | "isClient">;
-  readonly stored: Pick<StoredWork, "open" | "keptUntilLater" | "letAnHourPass">;
-  /** Only a run with `--due` has it, once its workers have started. */
+  readonly stored: Pick<QueueInspector, "open" | "keptUntilLater" | "letAnHourPass">;
+  /** Tracks the cron job's ticks. Set only with `--due`, once the workers have started. */
   ticker?: Ticker | undefined;
-  /** Only a real run that moves its clocks has it. `play` resolves when the next tick is over. */
+  /** Skips ahead to the cron job's next tick; `play` resolves when that tick is over. Set only in real runs with a fake clock. */
   movedTicks?: { play(): Promise<{ tick: Tick }> } | undefined;
-  /** Waits until a moment that may be days away, or until `isOver`. Absent if the clock does that well enough. */
+  /** Waits efficiently until a time that may be days away, or until `isOver`. If absent, an ordinary sleep is used. */
   readonly passUntil?: ((endNs: number, isOver?: () => boolean) => Promise<void>) | undefined;
-  ledger(): WorkUnit[];
+  ledger(): JobRecord[];
   /** Resolves when the effects and commands that have happened until now are known. */
   catchUp(): Promise<void>;
   isRunning(process: { worker: number; incarnation: number }): boolean;
   /** Stops all workers as a deployment does, and starts new ones. `meanwhile` runs in between. */
   restartWorkers(meanwhile?: () => Promise<void>): Promise<void>;
-  /** Ends these workers for good. Only a run that cannot see whether a worker asks for work needs it. */
+  /** Stops these workers permanently, so that the inactive ones must do the work. Needed only if the run cannot see whether a worker polls for jobs. */
   readonly retireWorkers?: ((workers: readonly number[], silent: readonly number[]) => Promise<void>) | undefined;
   show(activity: string): void;
 }
@@ -79,5 +79,5 @@ export interface Testbed {
 export const nsToMs = (ns: number): number => ns / 1e6;
 export const msToNs = (ms: number): number => ms * 1e6;
 
-/** Whether the program finds new work by itself, and so never runs out of it. */
-export const findsOwnWork = ({ plan }: Pick<Testbed, "plan">): boolean => plan.work.from === "program";
+/** Whether the program generates its own jobs, as a scheduler does, and so never runs out of work. */
+export const createsOwnJobs = ({ plan }: Pick<Testbed, "plan">): boolean => plan.work.from === "program";

@@ -5,18 +5,18 @@ import { processOf } from "../../program/record/events.ts";
 import { listStops, type Stop } from "../../program/stops.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { createLockReader } from "../infer/lock-traffic.ts";
-import { realEffects } from "../judge/guarantee.ts";
-import type { WorkUnit } from "../judge/record.ts";
-import { describeCutJob, OUTLASTS_GRACE } from "../result/deploys.ts";
+import { countedEffects } from "../judge/guarantee.ts";
+import type { JobRecord } from "../judge/record.ts";
+import { describeAbortedJob, SLOW_SHUTDOWN_WARNING } from "../result/deploys.ts";
 
 /**
- * Follows the job locks, and returns the function that warns of the stops so far. Only schedules without other faults are watched,
- * because those may leave a lock behind, too.
+ * Tracks job locks, and returns a function that warns of jobs interrupted by SIGTERM. Schedules with other faults are skipped, because those
+ * can leave locks behind too.
  */
-export function watchDeploys({ recorder, nameWorker, workers, place }: Service): () => void {
+export function watchShutdowns({ recorder, nameWorker, workers, place }: Service): () => void {
   const { traffic, order, remarks } = place.scene;
   if (order.schedule.faults.some(({ name }) => name !== "worker-terminate")) return () => {};
-  // Track locks separately from the trial's `Activity`, whose waits must be the same in all schedules.
+  // Use a separate lock tracker. The trial's own would change how long the trial waits, which must be the same in all schedules.
   const locks = new Activity(recorder.now);
   const takenOver: HeldLock[] = [];
   const readLocks = createLockReader();
@@ -32,16 +32,16 @@ export function watchDeploys({ recorder, nameWorker, workers, place }: Service):
   return () => {
     const unreleased = [...takenOver.filter(({ key }) => locks.isJobLock(key)), ...locks.heldLocks()];
     for (const stop of listStops(recorder.events)) {
-      if (stop.wasKilled) remarks.warnings.grace = OUTLASTS_GRACE;
+      if (stop.wasKilled) remarks.warnings.grace = SLOW_SHUTDOWN_WARNING;
       const left = unreleased.find((lock) => processOf(lock) === processOf(stop) && lock.untilNs >= stop.endNs);
-      if (left) remarks.warnings.deploy ??= describeCutJob(stop, nameWorker(stop.worker), left.key);
+      if (left) remarks.warnings.deploy ??= describeAbortedJob(stop, nameWorker(stop.worker), left.key);
     }
   };
 }
 
 /** Finds a shutdown of the worker that did a job first, before the job was repeated. */
-export function findStopBeforeRepeat({ recorder }: Service, unit: WorkUnit): Stop | undefined {
-  const [first, second] = realEffects(unit);
+export function findShutdownBeforeDuplicate({ recorder }: Service, unit: JobRecord): Stop | undefined {
+  const [first, second] = countedEffects(unit);
   if (!first || !second) return undefined;
   // An effect in a table does not identify its worker, so any later shutdown may be the cause.
   const belongsToJob = (stop: Stop) =>

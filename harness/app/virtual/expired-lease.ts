@@ -9,7 +9,7 @@ import type { Effect } from "../judge/record.ts";
 
 const MAX_COMMANDS = 10_000;
 
-/** Only stores the commands. Finding the locks in them would slow down every schedule. */
+/** Stores the executed Redis commands for later diagnosis. Searching them for locks right away would slow down every schedule. */
 export function keepExecutedCommands({ place, workers, recorder, executed }: Service): void {
   const { traffic } = place.scene;
   const { onExecuted } = traffic;
@@ -20,7 +20,7 @@ export function keepExecutedCommands({ place, workers, recorder, executed }: Ser
   };
 }
 
-/** Undefined unless the worker of one effect got a lock that had expired while the worker of the other was still working. */
+/** Explains a duplicate by a lock that expired while one worker was still working, and that another then acquired. Returns undefined if there is no such lock. */
 export function describeExpiredLease(
   { executed, recorder, nameWorker }: Service,
   effects: readonly Effect[],
@@ -35,7 +35,7 @@ export function describeExpiredLease(
       if (step === "released") leases.delete(key);
       if (step === "granted" || step === "extended") leases.set(key, { worker, leaseMs, atNs });
       if (step !== "granted" || !old || old.worker === worker || atNs < old.atNs + old.leaseMs * 1e6) continue;
-      // A key that is meant to expire, such as the claim of an earlier tick, was followed by another effect of its holder.
+      // Skip a key whose holder had already produced an effect. It was meant to expire, like the marker for an earlier cron run.
       const hasFinished = listEffects(recorder.events).some(
         (one) => one.worker === old.worker && one.atNs > old.atNs && one.atNs < atNs,
       );

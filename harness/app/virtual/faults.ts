@@ -1,20 +1,20 @@
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
-import { DEFAULT_FAULTS, type DefaultFaultName, lookUpFault } from "../default-faults.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getFaultTraits } from "../default-faults.ts";
 
-export const ONLY_REAL = [
+export const REAL_RUN_ONLY_FAULTS = [
   "failovers that lose writes or leave connections open, idle timeouts, a Redis that hangs or loses its data, and the ownership of locks (a run without --virtual has them)",
 ];
 
-/** The faults of the search that stand for the wanted default faults. */
+/** Maps the selected default faults to their virtual-time equivalents. */
 export function chooseFaults(
   only: readonly DefaultFaultName[],
   skipped: readonly DefaultFaultName[],
   isScenario = false,
 ): CommandFaultName[] {
-  // A scenario gets a failover only if the user names it.
+  // Scenario searches skip the Redis failover fault unless the user selects it.
   const hasFailover = !isScenario && !skipped.includes("managed-failover");
   const unwanted = [...skipped, ...(hasFailover ? [] : ["managed-failover(old=closed)"])];
   const wanted =
-    only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !unwanted.includes(name) && !lookUpFault(name).isRare);
-  return [...new Set(wanted.flatMap((name) => lookUpFault(name).inSearch ?? []))];
+    only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !unwanted.includes(name) && !getFaultTraits(name).isRare);
+  return [...new Set(wanted.flatMap((name) => getFaultTraits(name).inSearch ?? []))];
 }

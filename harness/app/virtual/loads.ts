@@ -1,59 +1,59 @@
-// The work during which the search injects its faults. A schedule names its load, unless it is the usual one.
+// The workloads during which the search injects faults. A schedule stores its workload's name, unless it uses the default.
 
 import { waitUntil } from "../../program/clock.ts";
 import { jobsOf } from "../../program/plan.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import type { LoadOffer } from "../../search/observed.ts";
-import type { StoredWork } from "../infer/stored-work.ts";
-import { isUndone } from "../judge/guarantee.ts";
-import { findsOwnWork, type Testbed } from "../trial/testbed.ts";
+import type { QueueInspector } from "../infer/stored-work.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
+import { createsOwnJobs, type Testbed } from "../trial/testbed.ts";
 
-/** Faults may last for this long, and be injected for at least as long. */
-export const WINDOW_MS = 60_000;
-/** Work comes this often while a fault lasts. */
-const OFFER_EVERY_MS = 10_000;
-/** The default pools of pg, postgres.js, Knex and TypeORM have 10 connections. */
-const BURST_FOR_EACH_WORKER = 12;
+/** The minimum length of the period in which faults are injected and may stay active. */
+export const FAULT_WINDOW_MS = 60_000;
+/** The interval between job submissions while a fault is active. */
+const SUBMIT_INTERVAL_MS = 10_000;
+/** A burst has this many jobs per worker, to exceed the default pool size of 10 in pg, postgres.js, Knex and TypeORM. */
+const BURST_JOBS_PER_WORKER = 12;
 /** A repeating fault stops after this many job submissions in which its command was not sent. */
-const MAX_IDLE_OFFERS = 4;
+const MAX_BATCHES_WITHOUT_FAULT = 4;
 
-const QUIET_HOUR = "quiet hour";
-/** Stored counterexamples use this older load. Its grace period must stay, because they identify commands by count. */
-export const OLDER_QUIET_HOUR = { name: "cold", graceMs: 2_000 };
+const COLD_START_WORKLOAD = "quiet hour";
+/** The cold-start workload of earlier releases. Its grace period must not change, because stored counterexamples identify commands by their position. */
+export const LEGACY_COLD_START = { name: "cold", graceMs: 2_000 };
 
-export const hasQuietHour = ({ loadName }: Service): boolean =>
-  loadName === QUIET_HOUR || loadName === OLDER_QUIET_HOUR.name;
+export const isColdStart = ({ loadName }: Service): boolean =>
+  loadName === COLD_START_WORKLOAD || loadName === LEGACY_COLD_START.name;
 
-/** The other loads that suit this program. */
-export function listLoads(service: Service): LoadOffer[] {
+/** Lists the additional workloads that apply to this program: a cold start after an idle hour, and a burst. */
+export function listWorkloads(service: Service): LoadOffer[] {
   const { plan, place } = service;
   const loads: LoadOffer[] = [];
-  // The quiet hour restarts the workers, which would interrupt a program that is never idle.
-  if (!findsOwnWork(service)) loads.push({ name: QUIET_HOUR, aimsAt: "new kinds" });
+  // Skip the cold-start workload for a program that is never idle, because restarting its workers would interrupt a job.
+  if (!createsOwnJobs(service)) loads.push({ name: COLD_START_WORKLOAD, aimsAt: "new kinds" });
   const canBurst = plan.work.from === "requests" || plan.work.from === "bullmq";
   if (canBurst && place.scene.stage.postgres) loads.push({ name: "burst", aimsAt: "statements" });
   return loads;
 }
 
-export async function offerLoad(service: Service, testbed: Testbed, stored: StoredWork): Promise<void> {
+export async function runWorkload(service: Service, testbed: Testbed, stored: QueueInspector): Promise<void> {
   const { plan, clock, load, loadName } = service;
   const { traffic } = service.place.scene;
-  if (hasQuietHour(service)) await startCold(service, testbed, stored);
+  if (isColdStart(service)) await startCold(service, testbed, stored);
   const startMs = clock.nowMs();
-  // Faults must also meet the last commands of a slow job.
-  const windowMs = Math.max(WINDOW_MS, 2 * service.paceMs);
+  // Extend the fault period for slow jobs, so that faults can also hit their last commands.
+  const windowMs = Math.max(FAULT_WINDOW_MS, 2 * service.paceMs);
   const leftMs = () => startMs + windowMs - clock.nowMs();
-  if (loadName === "burst") await load.add(BURST_FOR_EACH_WORKER * plan.workers, { isBurst: true });
+  if (loadName === "burst") await load.add(BURST_JOBS_PER_WORKER * plan.workers, { isBurst: true });
   else await load.add(jobsOf(plan.work));
-  await clock.sleep(findsOwnWork(service) ? 2 * service.paceMs + 1_000 : 100);
-  await feedRepeats(service, leftMs);
+  await clock.sleep(createsOwnJobs(service) ? 2 * service.paceMs + 1_000 : 100);
+  await driveRepeatingFault(service, leftMs);
   await workWhileFaultsLast(service, testbed, leftMs());
   // Keep waiting, in case the fault targets a command that only a timer sends.
-  if (hasQuietHour(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
+  if (isColdStart(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
 }
 
-/** New processes after a quiet hour: some commands are sent only at a start, at the first request, or when a key has expired. */
-async function startCold(service: Service, testbed: Testbed, stored: StoredWork): Promise<void> {
+/** Restarts the workers after a simulated idle hour. Some commands are sent only at start-up, at the first request, or after a key has expired. */
+async function startCold(service: Service, testbed: Testbed, stored: QueueInspector): Promise<void> {
   const { workers, place } = service;
   await testbed.restartWorkers(async () => {
     await stored.letAnHourPass([]);
@@ -66,9 +66,9 @@ async function startCold(service: Service, testbed: Testbed, stored: StoredWork)
 }
 
 /** Submits jobs while a repeating fault has repetitions left, and its command is still being sent. */
-async function feedRepeats({ plan, clock, load, paceMs, place }: Service, leftMs: () => number): Promise<void> {
+async function driveRepeatingFault({ plan, clock, load, paceMs, place }: Service, leftMs: () => number): Promise<void> {
   const { traffic } = place.scene;
-  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_IDLE_OFFERS && leftMs() > 0; ) {
+  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_BATCHES_WITHOUT_FAULT && leftMs() > 0; ) {
     const before = traffic.repeatsLeft;
     if (load.canAdd()) await load.add(2 * plan.workers);
     await clock.sleep(Math.min(leftMs(), 1_000 + 2 * paceMs));
@@ -76,7 +76,7 @@ async function feedRepeats({ plan, clock, load, paceMs, place }: Service, leftMs
   }
 }
 
-export function isFaultOn({ place, clock }: Service): boolean {
+export function isFaultActive({ place, clock }: Service): boolean {
   const { struck, struckAtMs } = place.scene.traffic;
   return struck.some(({ name, ms = 0 }, index) => name !== "worker-clock" && struckAtMs[index]! + ms > clock.nowMs());
 }
@@ -85,8 +85,8 @@ async function workWhileFaultsLast(service: Service, { ledger }: Testbed, limitM
   const { plan, clock, load } = service;
   let offeredMs = clock.nowMs();
   async function isOver(): Promise<boolean> {
-    if (!isFaultOn(service)) return load.pending() === 0 && !ledger().some(isUndone);
-    if (clock.nowMs() - offeredMs < OFFER_EVERY_MS || plan.work.from === "command") return false;
+    if (!isFaultActive(service)) return load.pending() === 0 && !ledger().some(lacksEffect);
+    if (clock.nowMs() - offeredMs < SUBMIT_INTERVAL_MS || plan.work.from === "command") return false;
     offeredMs = clock.nowMs();
     await load.add(plan.workers);
     return false;

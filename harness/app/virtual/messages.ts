@@ -13,21 +13,18 @@ import {
 import type { Service } from "../../program/virtual/service.ts";
 import type { Violation } from "../../search/properties.ts";
 import type { Crash } from "../../simulation/scene/scene.ts";
-import { isMissing, realEffects } from "../judge/guarantee.ts";
-import type { JudgedHarm } from "../judge/judge.ts";
+import { countedEffects, isMissing } from "../judge/guarantee.ts";
 import type { AppRecord } from "../judge/record.ts";
-import { unitsOfProbe } from "../judge/recovery.ts";
-import type { SeenIncident } from "../record/incidents.ts";
+import { listProbeJobs } from "../judge/recovery.ts";
 import { describeStop } from "../result/deploys.ts";
-import { describeSharedKey } from "../result/diagnosis.ts";
-import { describeLongWait, NOBODY_COULD_RUN, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
-import { listStruckServers } from "./causes.ts";
-import { findStopBeforeRepeat } from "./deploys.ts";
+import { describeKeyReuse } from "../result/diagnosis.ts";
+import type { Failure } from "../result/explain.ts";
+import { describeLongWait, MISSED_TICK_MESSAGE, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
+import { listFaultedServers } from "./causes.ts";
+import { findShutdownBeforeDuplicate } from "./deploys.ts";
 import { describeExpiredLease } from "./expired-lease.ts";
-import { hasQuietHour } from "./loads.ts";
-import { describeSilences } from "./residue.ts";
-
-type Harm = JudgedHarm<SeenIncident>;
+import { isColdStart } from "./loads.ts";
+import { describeInactivity } from "./residue.ts";
 
 const LOST_OUTPUT_HINT =
   "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http observe the real effect instead of the log.";
@@ -35,65 +32,65 @@ const UNNAMED_JOB_HINT =
   "The effects were only counted, so the job has no name. It gets one if each effect has the {id} or {uuid} of its job.";
 const POOL_EXHAUSTED_HINT =
   "The failure needed several repetitions of the fault, which suggests a leak. A connection is probably not returned to its pool when this command fails.";
-const MAY_BE_REPEAT =
+const POSSIBLE_DUPLICATE_HINT =
   "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
 const LATE_TIMER_HINT =
   "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
-const AFTER_QUIET_HOUR = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
-const AFTER_SKIP = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
+const COLD_START_NOTE = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
+const SKIPPED_TICKS_NOTE = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
 const PARTIAL_TIMESTAMP_HINT =
   "Earlier ticks had run. If a key or a row claims each tick, include the whole date and time: a minute, an hour, a day or a 12-hour time repeats.";
 const MAX_SHOWN_ITEMS = 4;
 
-const LOADS: Record<string, string> = {
+const WORKLOAD_NOTES: Record<string, string> = {
   "clocks forward": "The clocks had gone forward, for summer time.",
   "clocks back": "The clocks had gone back, at the end of summer time.",
   burst: "There were more concurrent jobs than a default pool has connections.",
 };
 
-export function describeHarm(service: Service, record: AppRecord, harm: Harm): string {
+export function describeFailure(service: Service, record: AppRecord, harm: Failure): string {
   const load = describeLoad(service, harm);
   const residue = Object.values(service.place.scene.residue ?? {}).map((text) => `Left behind: ${text}`);
-  const [what = "", ...evidence] = describeKind(service, record, harm);
+  const [what = "", ...evidence] = describeByFailureKind(service, record, harm);
   return [what, residue, load, evidence].flat().join("\n");
 }
 
-function describeLoad(service: Service, { kind }: Harm): string[] {
+function describeLoad(service: Service, { kind }: Failure): string[] {
   const { loadName = "", recorder } = service;
   return [
-    LOADS[loadName] ?? [],
-    hasQuietHour(service) ? AFTER_QUIET_HOUR : [],
-    listMarks(recorder.events, "ticks-skipped").length > 0 ? AFTER_SKIP : [],
+    WORKLOAD_NOTES[loadName] ?? [],
+    isColdStart(service) ? COLD_START_NOTE : [],
+    listMarks(recorder.events, "ticks-skipped").length > 0 ? SKIPPED_TICKS_NOTE : [],
     loadName === "calendar" && kind === "lost" ? PARTIAL_TIMESTAMP_HINT : [],
   ].flat();
 }
 
-function describeKind(service: Service, record: AppRecord, harm: Harm): string[] {
+function describeByFailureKind(service: Service, record: AppRecord, harm: Failure): string[] {
   const [incident] = harm.incidents ?? [];
-  const origin = harm.property === "no crash" ? describeOrigin(service.place.scene.firstCrash) : [];
+  const origin = harm.property === "no crash" ? describeCrashOrigin(service.place.scene.firstCrash) : [];
   if (incident) return [`${incident.text.replace(/^the /, "The ")}.`, ...origin, ...incident.lines];
   if (harm.kind === "lost") return describeLoss(service, record, harm);
-  if (harm.kind === "twice") return describeRepeat(service, record, harm);
+  if (harm.kind === "twice") return describeDuplicate(service, record, harm);
   if (isLate(harm)) return [`${describeLateness(harm)} The bound is ${duration(harm.trial.healing!.boundMs * 1e6)}.`];
   return describeRecovery(service, record, harm);
 }
 
-const isLate = ({ units, trial }: Harm): boolean => units === trial.late;
+const isLate = ({ units, trial }: Failure): boolean => units === trial.late;
 
-function describeLateness({ units }: Harm): string {
+function describeLateness({ units }: Failure): string {
   const lateNs = Math.max(
     ...units.map(({ effects, tick, offeredNs }) => effects[0]!.atNs - (tick?.dueNs ?? offeredNs)),
   );
   return units[0]!.tick
-    ? `A run counts as late, because an effect came ${duration(lateNs)} after it was due. ${MAY_BE_REPEAT}`
+    ? `A run counts as late, because an effect came ${duration(lateNs)} after it was due. ${POSSIBLE_DUPLICATE_HINT}`
     : `A job was late, but not lost: it had its effect ${duration(lateNs)} after it was accepted.`;
 }
 
-/** The sentence of a failure that is tolerated. Undefined if the report has none. */
-export function describeLimit(
+/** Describes a failure that is reported as not guaranteed. Returns undefined if the report does not mention it. */
+export function describeTolerated(
   { recorder, ticker, place }: Service,
   { guarantee }: AppRecord,
-  harm: Harm,
+  harm: Failure,
 ): string | undefined {
   const { excuse, kind, trial } = harm;
   if (excuse === "long timeout") {
@@ -101,7 +98,7 @@ export function describeLimit(
     return describeLongWait(listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs, recorder.events);
   }
   if (excuse === "unavoidable")
-    return kind === "lost" ? NOBODY_COULD_RUN : "A request waited for a worker that the test had paused or killed.";
+    return kind === "lost" ? MISSED_TICK_MESSAGE : "A request waited for a worker that the test had paused or killed.";
   if (excuse !== "guarantee") return undefined;
   const what = kind === "twice" ? "ran twice" : ticker ? "was missed" : "was lost";
   const hasCrashed =
@@ -115,19 +112,19 @@ export function describeLimit(
   return `A ${ticker ? "tick" : "job"} ${what} ${cause}. --guarantee ${guarantee} allows that.`;
 }
 
-function describeOrigin(crash: Crash | undefined): string[] {
-  // Node marks an error that it throws for want of a listener, so that it can print where the error was emitted.
+function describeCrashOrigin(crash: Crash | undefined): string[] {
+  // Detect an unhandled "error" event by the private symbol that Node attaches to such errors.
   const marks = Object.getOwnPropertySymbols(Object(crash?.error)).map(({ description }) => description);
   if (marks.includes("kEnhanceStackBeforeInspector"))
     return ['A client or a pool emitted this as an "error" event, and nobody listens to that. Add .on("error", …).'];
   return crash?.isRejection ? ["A promise was rejected with this, and nothing awaits or catches it."] : [];
 }
 
-/** The words by which commands may name the job of a failure, and those of the other jobs. */
-export function listJobWords(service: Service, { ledger }: AppRecord, harm: Harm): Violation["jobs"] {
+/** Lists the names and ids that identify the failed job in commands, and those that identify other jobs. */
+export function listJobIdentifiers(service: Service, { ledger }: AppRecord, harm: Failure): Violation["jobs"] {
   const name = harm.kind === "lost" || harm.kind === "twice" ? findJobName(service, harm) : undefined;
   if (name === undefined || service.ticker) return undefined;
-  // A timeline shows only the start of a UUID.
+  // Use only the first six characters of each job's UUID, because timelines truncate UUIDs.
   const offers = service.recorder.events.flatMap((event) =>
     event.op === "arrive" && event.phase === "invoke" && event.job
       ? [[event.job, event.detail.uuid?.slice(0, 6) ?? event.job]]
@@ -139,14 +136,14 @@ export function listJobWords(service: Service, { ledger }: AppRecord, harm: Harm
   return { own, others: [...all].filter((word) => !own.includes(word)) };
 }
 
-const quoteRefusals = ({ nameWorker }: Service, refusals: readonly AnswerEvent[]): string[] =>
+const quoteRejections = ({ nameWorker }: Service, refusals: readonly AnswerEvent[]): string[] =>
   refusals.slice(0, MAX_SHOWN_ITEMS).map(({ worker, detail }) => `${nameWorker(worker)}: ${describeAnswer(detail)}`);
 
-export const describeBaselineRefusals = (service: Service, refusals: readonly AnswerEvent[], cause: string): string =>
+export const describeBaselineErrors = (service: Service, refusals: readonly AnswerEvent[], cause: string): string =>
   [
     `Without any fault, ${count(refusals.length, "request")} got an error or no answer.`,
     cause,
-    ...quoteRefusals(service, refusals),
+    ...quoteRejections(service, refusals),
   ].join("\n");
 
 export function describeInconclusiveBaseline(
@@ -154,16 +151,16 @@ export function describeInconclusiveBaseline(
   inconclusiveReason: string,
   refusals: readonly AnswerEvent[],
 ): string {
-  const quoted = quoteRefusals(service, refusals).slice(0, 2);
+  const quoted = quoteRejections(service, refusals).slice(0, 2);
   const facts = quoted.length > 0 ? `${inconclusiveReason} ${quoted.join("; ")}.` : inconclusiveReason;
   return `${facts} timeline.txt in the run's folder shows what the program did.`;
 }
 
 /**
- * The name of the first job of a failure. Where effects are only counted, a lost job has none. But if each effect has the number of a job, as
- * `mail-4` does, the missing number tells. Unless it is the last one: a program that numbers its effects itself always lacks that.
+ * Finds the name of the first failed job. If effects are only counted, a gap in their numbers (`mail-3`, `mail-5`) identifies it. A missing
+ * last number does not, because the program may number its effects itself.
  */
-function findJobName({ recorder }: Service, { units: [unit] }: Harm): string | undefined {
+function findJobName({ recorder }: Service, { units: [unit] }: Failure): string | undefined {
   if (unit?.name !== undefined) return unit.name;
   const offers = recorder.events.filter(({ op, job }) => op === "arrive" && job !== undefined);
   const done = listEffects(recorder.events).map(({ job }) => job.match(/\d+/g)?.join());
@@ -172,14 +169,14 @@ function findJobName({ recorder }: Service, { units: [unit] }: Harm): string | u
   return offers.find(({ phase, job }) => phase === "ok" && !done.includes(job) && Number(job) < lastDone)?.job;
 }
 
-function nameJob(service: Service, harm: Harm): string {
+function nameJob(service: Service, harm: Failure): string {
   const name = findJobName(service, harm);
   if (service.ticker) return `The run of ${name}`;
   return name === undefined ? "A job" : `Job ${name}`;
 }
 
-/** The other jobs with the same harm, and why the guarantee does not excuse it. */
-function describeOtherJobsAndGuarantee({ guarantee }: AppRecord, { kind, units, trial }: Harm): string {
+/** Says how many other jobs failed in the same way, and why `--guarantee` does not allow the failure. */
+function describeOtherJobsAndGuarantee({ guarantee }: AppRecord, { kind, units, trial }: Failure): string {
   const others =
     units.length > 1
       ? ` The same goes for ${count(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
@@ -191,7 +188,7 @@ function describeOtherJobsAndGuarantee({ guarantee }: AppRecord, { kind, units, 
     : `${others} Nothing had failed before, and ${allowed}.`;
 }
 
-function describeLoss(service: Service, record: AppRecord, harm: Harm): string[] {
+function describeLoss(service: Service, record: AppRecord, harm: Failure): string[] {
   const { plan, recorder, nameWorker } = service;
   const hasRunOn = listMarks(recorder.events, "runs-on").length > 0;
   const waited = hasRunOn
@@ -201,7 +198,7 @@ function describeLoss(service: Service, record: AppRecord, harm: Harm): string[]
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(
     ({ detail }) => detail.job === harm.units[0]!.name,
   );
-  if (ignored) return [lost, describeSharedKey(ignored, nameWorker(ignored.worker))];
+  if (ignored) return [lost, describeKeyReuse(ignored, nameWorker(ignored.worker))];
   const keys = harm.trial.healing?.attempts[0]?.waiting ?? [];
   if (keys.length > 0) return [`${lost} Work still waits in ${keys.join(", ")}.`];
   return [
@@ -217,10 +214,10 @@ const wasPausedAtTick = ({ place }: Service): boolean =>
     ({ name, at }) => name === "worker-stop" && ["(tick)", "(between ticks)"].includes(at.command),
   );
 
-function describeRepeat(service: Service, record: AppRecord, harm: Harm): string[] {
+function describeDuplicate(service: Service, record: AppRecord, harm: Failure): string[] {
   const { nameWorker } = service;
-  const effects = realEffects(harm.units[0]!);
-  const stop = findStopBeforeRepeat(service, harm.units[0]!);
+  const effects = countedEffects(harm.units[0]!);
+  const stop = findShutdownBeforeDuplicate(service, harm.units[0]!);
   const cause = describeExpiredLease(service, effects) ?? (wasPausedAtTick(service) && LATE_TIMER_HINT);
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
@@ -236,7 +233,7 @@ function describeRepeat(service: Service, record: AppRecord, harm: Harm): string
   ];
 }
 
-function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): string[] {
+function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure): string[] {
   const { recorder, nameWorker } = service;
   const { kind, units, trial } = harm;
   const { healedNs, boundMs, attempts } = trial.healing!;
@@ -254,13 +251,13 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
     const resumed = duration(probe!.resumedNs! - healedNs);
     return [
       `Work resumed only ${resumed} after the faults were healed. The bound is ${duration(boundMs * 1e6)}.`,
-      ...quoteRefusals(service, listRefusals(healedNs, probe!.offeredNs).slice(-2)),
+      ...quoteRejections(service, listRefusals(healedNs, probe!.offeredNs).slice(-2)),
     ];
   }
   function sayWhatFailed(): string {
     if (units[0]?.tick) return `the run of ${units[0].name} had not happened`;
     if (probe && units.length > 0)
-      return `${units.length} of ${count(unitsOfProbe(probe, ledger).length, "fresh job")} were refused or not done`;
+      return `${units.length} of ${count(listProbeJobs(probe, ledger).length, "fresh job")} were refused or not done`;
     if (probe?.resumedNs === undefined) return "no new work was done";
     if (waiting.length > 0) return `work still waited in ${waiting.join(", ")}`;
     return `${probe.silentWorkers.map(nameWorker).join(" and ")} did not work again`;
@@ -269,8 +266,8 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
   const refusals = probe ? listRefusals(probe.offeredNs, endNs) : [];
   return [
     `${duration(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}, ${sayWhatFailed()}.`,
-    ...quoteRefusals(service, refusals),
-    kind === "stuck process" && probe ? listSilences(service, probe.offeredNs, refusals) : [],
+    ...quoteRejections(service, refusals),
+    kind === "stuck process" && probe ? listInactiveWorkers(service, probe.offeredNs, refusals) : [],
     RESTART_OUTCOME_MESSAGES[kind] ?? [],
     kind === "stuck process" && service.place.scene.traffic.struck.some(({ times }) => times)
       ? POOL_EXHAUSTED_HINT
@@ -279,13 +276,13 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Harm): 
 }
 
 /** Describes the workers that failed the probe without contacting the server that the fault hit. */
-function listSilences(service: Service, probeNs: number, refusals: readonly AnswerEvent[]): string[] {
+function listInactiveWorkers(service: Service, probeNs: number, refusals: readonly AnswerEvent[]): string[] {
   const { recorder, workers, nameWorker, afterProbe } = service;
   const retired = listMarks(recorder.events, "retired")[0]?.detail.workers ?? [];
   const remaining = workers.map((_, index) => index + 1).filter((worker) => !retired.includes(worker));
   const names = (refusals.length > 0 ? refusals.map(({ worker }) => worker) : remaining).map(nameWorker);
-  const servers = listStruckServers(service);
+  const servers = listFaultedServers(service);
   const isMeant = (process: string, server: string) =>
     names.includes(process) && (servers.length === 0 || servers.includes(server));
-  return afterProbe ? describeSilences(afterProbe, probeNs / 1e6, isMeant).slice(0, MAX_SHOWN_ITEMS) : [];
+  return afterProbe ? describeInactivity(afterProbe, probeNs / 1e6, isMeant).slice(0, MAX_SHOWN_ITEMS) : [];
 }

@@ -1,13 +1,13 @@
 // Finds leaks that a probe would miss, by comparing the servers' state after a trial with that after the baseline.
 
-import { groupBy } from "../../core/collections.ts";
+import { greatest, groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
 import { count, duration, withoutIds } from "../../core/words.ts";
 import { showStatement } from "../../postgres/statement-log.ts";
 import type { Connection, Inventory } from "../../program/virtual/inventory.ts";
 import { withTitles } from "../../traffic/timeline.ts";
 
-export interface Leftover {
+export interface Leak {
   /** Identifies the kind of leak across schedules and processes. */
   subject: string;
   /** Identifies one leaked resource. It changes whenever the resource is used. */
@@ -15,14 +15,14 @@ export interface Leftover {
   text: string;
 }
 
-export const findResidue = (baseline: Inventory, now: Inventory): Leftover[] => [
+export const findLeaks = (baseline: Inventory, now: Inventory): Leak[] => [
   ...findKeysWithoutTtl(baseline, now),
   ...findAbandonedConnections(now),
   ...findOpenTransactions(baseline, now),
   ...findAdvisoryLocks(baseline, now),
 ];
 
-function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leftover[] {
+function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leak[] {
   const lasting = new Set(baseline.keys.filter(({ expires }) => !expires).map(({ key }) => withoutIds(key)));
   const alwaysExpired = (pattern: string) => baseline.expiring.has(pattern) && !lasting.has(pattern);
   return now.keys
@@ -34,8 +34,8 @@ function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leftover[] {
     }));
 }
 
-/** A pool reuses idle connections, so an idle connection next to a newer one has leaked. */
-function findAbandonedConnections({ connections, opened }: Inventory): Leftover[] {
+/** Finds leaked connections. A pool reuses idle connections, so one that stays idle after a fault while a newer one is opened has leaked. */
+function findAbandonedConnections({ connections, opened }: Inventory): Leak[] {
   const replaces = (next: Connection, old: Connection) =>
     next.process === old.process &&
     next.server === old.server &&
@@ -48,14 +48,14 @@ function findAbandonedConnections({ connections, opened }: Inventory): Leftover[
     return {
       subject: `connection ${server} ${last!.kind}`,
       identity: `connection ${process} ${openedMs} ${activeMs}`,
-      text: `${process} keeps ${which} to ${server} open and unused since its ${nameKind(last!.kind)}, and opens new ones. Give a client back to its pool, or close it, also after an error.`,
+      text: `${process} keeps ${which} to ${server} open and unused since its ${stripHashSuffix(last!.kind)}, and opens new ones. Give a client back to its pool, or close it, also after an error.`,
     };
   });
 }
 
-const nameKind = (kind: string): string => kind.replace(/ #\w+$/, "");
+const stripHashSuffix = (kind: string): string => kind.replace(/ #\w+$/, "");
 
-function findOpenTransactions(baseline: Inventory, now: Inventory): Leftover[] {
+function findOpenTransactions(baseline: Inventory, now: Inventory): Leak[] {
   const listOpen = ({ sessions }: Inventory) => sessions.filter(({ isInTransaction }) => isInTransaction);
   if (listOpen(now).length <= listOpen(baseline).length) return [];
   return listOpen(now).map(({ process, pid, step, sql }) => ({
@@ -65,7 +65,7 @@ function findOpenTransactions(baseline: Inventory, now: Inventory): Leftover[] {
   }));
 }
 
-function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leftover[] {
+function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leak[] {
   const listHolders = ({ sessions }: Inventory) => sessions.filter(({ advisoryLockSql }) => advisoryLockSql);
   if (listHolders(now).length <= listHolders(baseline).length) return [];
   return listHolders(now).map(({ process, pid, advisoryLockSql }) => ({
@@ -75,23 +75,21 @@ function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leftover[] {
   }));
 }
 
-export const describeResidue = (leftovers: readonly Leftover[]): Record<string, string> =>
+export const describeLeaks = (leftovers: readonly Leak[]): Record<string, string> =>
   Object.fromEntries(leftovers.toReversed().map(({ subject, text }) => [subject, text]));
 
-/** A process that fails without sending anything has given up on its server, or waits for something that never comes. */
-export function describeSilences(
+/** Describes processes that have sent a server nothing since `sinceMs`. They have either given up on it, or are waiting forever. */
+export function describeInactivity(
   { opened, connections }: Inventory,
   sinceMs: number,
   isMeant: (process: string, server: string) => boolean,
 ): string[] {
   const used = opened.filter(({ process, server, last }) => last && isMeant(process, server));
   return [...groupBy(used, ({ process, server }) => `${process} ${server}`).values()].flatMap((same) => {
-    const { process, server, last, activeMs } = same.reduce((one, other) =>
-      other.activeMs > one.activeMs ? other : one,
-    );
+    const { process, server, last, activeMs } = greatest(same, (one) => one.activeMs);
     if (activeMs >= sinceMs) return [];
     const isOpen = connections.some((one) => one.process === process && one.server === server);
     const connection = isOpen ? ", though it has an open connection" : "";
-    return `${process} has asked ${server} for nothing since ${duration(activeMs * 1e6)}${connection}. Its last command was ${withTitles(nameKind(last!.kind))}.`;
+    return `${process} has asked ${server} for nothing since ${duration(activeMs * 1e6)}${connection}. Its last command was ${withTitles(stripHashSuffix(last!.kind))}.`;
   });
 }

@@ -5,31 +5,31 @@ import type { Inventory } from "../../program/virtual/inventory.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
 import type { JobNames } from "../infer/job-names.ts";
-import { type StoredWork, storedWork } from "../infer/stored-work.ts";
-import { guessLease } from "../infer/timeouts.ts";
-import type { WorkUnit } from "../judge/record.ts";
-import { readLedger } from "../record/ledger.ts";
+import { inspectQueues, type QueueInspector } from "../infer/stored-work.ts";
+import { extraTimeForLease } from "../infer/timeouts.ts";
+import type { JobRecord } from "../judge/record.ts";
+import { readJobs } from "../record/ledger.ts";
 import type { Expectations, Testbed } from "../trial/testbed.ts";
-import { OLDER_QUIET_HOUR } from "./loads.ts";
+import { LEGACY_COLD_START } from "./loads.ts";
 
 /** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
 export const NO_PROGRESS_TIMEOUT_MS = 300_000;
-/** The run looks into Redis by this name, so that its commands stay out of the timeline. */
+/** The host name for Holdfast's own Redis commands, which keeps them out of the timeline. */
 const ADMIN_HOST = "holdfast-admin";
 
 export interface Baseline {
-  /** The number of its events. */
+  /** The number of events recorded during the baseline. */
   events: number;
-  units: readonly WorkUnit[];
+  units: readonly JobRecord[];
   names: JobNames;
   inventory: Inventory;
 }
 
-export function openStoredWork({ place }: Service): StoredWork {
+export function openQueueInspector({ place }: Service): QueueInspector {
   const { switchboard, stage } = place.scene;
   switchboard.services.set(ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
   let admin: Redis | undefined;
-  return storedWork(async () => {
+  return inspectQueues(async () => {
     admin ??= new Redis({ host: ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true }).on("error", () => {});
     return [admin];
   });
@@ -44,7 +44,7 @@ export async function stopWorkers(service: Service, numbers: readonly number[], 
     actor.restarts = false;
     if (!actor.isExpected) continue;
     place.scene.note(actor.name, "life", `gets SIGTERM, ${why}`);
-    actor.terminate(loadName === OLDER_QUIET_HOUR.name ? OLDER_QUIET_HOUR.graceMs : actor.graceMs);
+    actor.terminate(loadName === LEGACY_COLD_START.name ? LEGACY_COLD_START.graceMs : actor.graceMs);
   }
   await waitUntil(clock, () => !ending.some(({ isExpected }) => isExpected));
 }
@@ -58,7 +58,7 @@ export function startWorkers({ workers }: Service): void {
 
 export function makeTestbed(
   service: Service,
-  stored: StoredWork,
+  stored: QueueInspector,
   baseline: Baseline,
   passUntil?: Testbed["passUntil"],
 ): Testbed {
@@ -73,10 +73,10 @@ export function makeTestbed(
 
   return {
     plan,
-    // A getter, because more of the program's TTLs become known as the schedule runs.
+    // This is a getter because the timeouts depend on the program's TTLs, more of which become known as the schedule runs.
     get expected(): Expectations {
       // A dead holder's lease blocks ticks, so cron jobs may wait for longer leases than other programs.
-      const lease = guessLease(scene.traffic.ttlsMs, service.ticker && NO_PROGRESS_TIMEOUT_MS);
+      const lease = extraTimeForLease(scene.traffic.ttlsMs, service.ticker && NO_PROGRESS_TIMEOUT_MS);
       const leaseMs = lease?.ms ?? 0;
       return {
         paceMs: service.paceMs,
@@ -101,8 +101,7 @@ export function makeTestbed(
     passUntil,
     stored,
     ledger: () =>
-      readLedger(plan, recorder.events.slice(baseline.events), { names: baseline.names, earlier: baseline.units })
-        .units,
+      readJobs(plan, recorder.events.slice(baseline.events), { names: baseline.names, earlier: baseline.units }).units,
     catchUp: () => service.effects.caughtUp(),
     isRunning: ({ worker, incarnation }) => incarnation === recorder.incarnationOf(worker),
     async restartWorkers(meanwhile) {

@@ -1,4 +1,4 @@
-// What a search tries at a tick, in addition to the faults at its commands.
+// The time-triggered faults that a search injects around a cron job's tick, in addition to the faults at its commands.
 import {
   type CommandFault,
   DOWN_MS,
@@ -16,31 +16,31 @@ import { EPOCH_MS } from "../../simulation/time/virtual-time.ts";
 import type { Downtime } from "../record/tick-ledger.ts";
 import { msToNs } from "../trial/testbed.ts";
 
-type Offered = Omit<FaultSchedule, "seed">;
+type UnseededSchedule = Omit<FaultSchedule, "seed">;
 
 const HOUR_MS = 3_600_000;
 /** A process that is killed this long before a tick restarts just after it. */
-export const JUST_BEFORE_MS = 200;
-/** A fault across a tick outlasts a lease of a minute, and a client's retries. */
+export const JUST_BEFORE_TICK_MS = 200;
+/** The duration of a fault that spans a tick. It outlasts a one-minute lease and a client's retries. */
 const LONG_FAULT_MS = 75_000;
 /** The time from start-up to the first tick. It is not round, so that polls do not coincide with ticks. */
-const LEAD_MS = 17_300;
-/** A change of the clocks is played with at most this many ticks on each side. */
-const MAX_TICKS_AT_CHANGE = 61;
-/** The first commands of a run come within this time after its tick. */
-const AT_TICK_MS = 100;
-/** The claim of a tick is assumed to be among this many commands before its effect. */
-const LAST_COMMANDS = 4;
+const FIRST_TICK_DELAY_MS = 17_300;
+/** The maximum number of ticks simulated on each side of a daylight saving change. */
+const MAX_DST_TICKS = 61;
+/** A cron job is assumed to send its first commands within this time after a tick. */
+const TICK_SLACK_MS = 100;
+/** The command that claims a tick is assumed to be among the last this many before the job's effect. */
+const MAX_KILL_POINTS = 4;
 
 export const chooseLongFaultMs = (gapMs: number): number => Math.round(Math.min(LONG_FAULT_MS, 0.7 * gapMs));
 
 /** The wall clock at a schedule's start. Periodic jobs start on a boundary, so that `setInterval` and cron line up. */
 export function chooseStartMs(plan: AppPlan, timetable: Timetable, tickMs = findNextTick(timetable, EPOCH_MS)): number {
-  return "periodMs" in timetable ? tickMs + 1 : tickMs - (plan.startWithinMs ?? START_WITHIN_MS) - LEAD_MS;
+  return "periodMs" in timetable ? tickMs + 1 : tickMs - (plan.startWithinMs ?? START_WITHIN_MS) - FIRST_TICK_DELAY_MS;
 }
 
-/** Any worker may be the leader, so each gets each fault. */
-export function listTickFaults({ workers }: Service, gapMs: number): Offered[] {
+/** Lists the fault schedules around a tick. Every worker gets every fault, because any of them may be the leader. */
+export function listTickFaults({ workers }: Service, gapMs: number): UnseededSchedule[] {
   const [longMs, skewMs] = [chooseLongFaultMs(gapMs), chooseSkewMs(gapMs)];
   const atEach = (command: Moment, variant: FaultVariant): CommandFault[] =>
     workers.map(({ name }) => ({ at: { process: name, command, nth: 1 }, ...variant }));
@@ -52,7 +52,7 @@ export function listTickFaults({ workers }: Service, gapMs: number): Offered[] {
     ...atEach("(tick)", { name: "worker-kill" }),
     ...atEach("(tick)", { name: "worker-stop", ms: longMs }),
     ...atEach("(between ticks)", { name: "worker-kill" }),
-    ...atEach("(between ticks)", { name: "worker-stop", ms: longMs + JUST_BEFORE_MS }),
+    ...atEach("(between ticks)", { name: "worker-stop", ms: longMs + JUST_BEFORE_TICK_MS }),
     ...atEach("(between ticks)", { name: "partition", ms: longMs + skewMs }),
     atEach("(tick)", { name: "redis-kill", ms: longMs })[0]!,
     atEach("(tick)", { name: "postgres-restart", ms: longMs })[0]!,
@@ -60,8 +60,8 @@ export function listTickFaults({ workers }: Service, gapMs: number): Offered[] {
   return [...singles.map((fault) => ({ faults: [fault] })), { faults: deploy }];
 }
 
-/** Kills between a tick's claim and its work. They are listed explicitly, because a claim looks like any idle poll to the search. */
-export function listKillsAtClaim({ recorder, nameWorker, place }: Service, opensNs: number): Offered[] {
+/** Lists schedules that kill a worker between claiming a tick and doing its work. The search would miss these points, because a claim looks like an idle poll. */
+export function listKillsAtClaim({ recorder, nameWorker, place }: Service, opensNs: number): UnseededSchedule[] {
   const effect = listEffects(recorder.events).find(({ atNs }) => atNs >= opensNs);
   if (!effect) return [];
   return place.scene.traffic
@@ -70,26 +70,26 @@ export function listKillsAtClaim({ recorder, nameWorker, place }: Service, opens
       ({ at, atMs = 0 }) =>
         msToNs(atMs) < effect.atNs && (effect.worker === 0 || at.process === nameWorker(effect.worker)),
     )
-    .slice(-LAST_COMMANDS)
+    .slice(-MAX_KILL_POINTS)
     .map(({ at }) => ({ faults: [{ at, name: "worker-kill" }] }));
 }
 
-const clockChanges = new Map<string, Offered[]>();
+const dstScheduleCache = new Map<string, UnseededSchedule[]>();
 
-/** A schedule for each change of the zone's clocks. Its `trial` has the name of the load, and the number of ticks to play. */
-export function listClockChangeLoads(plan: AppPlan, timetable: Timetable): Offered[] {
-  function offer({ atMs, isForward }: { atMs: number; isForward: boolean }): Offered {
-    // The hour that is delivered twice is played both times, because a key with the local time may still be there.
+/** Lists one schedule for each daylight saving change in the job's time zone. Its `trial` holds the workload's name and the number of ticks. */
+export function listDstSchedules(plan: AppPlan, timetable: Timetable): UnseededSchedule[] {
+  function offer({ atMs, isForward }: { atMs: number; isForward: boolean }): UnseededSchedule {
+    // Cover an hour on each side of the change. When local time repeats, a key named after it may still exist from the first pass.
     const ticks = [findPreviousTick(timetable, atMs)];
-    while (ticks[0]! >= atMs - HOUR_MS && ticks.length < MAX_TICKS_AT_CHANGE)
+    while (ticks[0]! >= atMs - HOUR_MS && ticks.length < MAX_DST_TICKS)
       ticks.unshift(findPreviousTick(timetable, ticks[0]!));
-    const most = ticks.length + MAX_TICKS_AT_CHANGE;
+    const most = ticks.length + MAX_DST_TICKS;
     while (ticks.at(-1)! < atMs + HOUR_MS && ticks.length < most) ticks.push(findNextTick(timetable, ticks.at(-1)!));
     const trial = [isForward ? "clocks forward" : "clocks back", String(ticks.length - 1)];
     return { trial, faults: [], startMs: chooseStartMs(plan, timetable, ticks[0]) };
   }
   const list = () => listClockChanges(timetable.timeZone, EPOCH_MS).map(offer);
-  return remembered(clockChanges, JSON.stringify([timetable, plan.startWithinMs]), list);
+  return remembered(dstScheduleCache, JSON.stringify([timetable, plan.startWithinMs]), list);
 }
 
 /** When the faults of a schedule kept workers from working. */
@@ -98,7 +98,7 @@ export function listDowntimes({ workers, recorder, place }: Service): Downtime[]
   return struck.flatMap(({ name, at, ms = DOWN_MS }, index): Downtime | [] => {
     const startNs = msToNs(struckAtMs[index]!);
     const endNs = startNs + msToNs(ms);
-    if (SEARCH_FAULTS[name].refusesConnections) return { workers: [], startNs: startNs - msToNs(AT_TICK_MS), endNs };
+    if (SEARCH_FAULTS[name].refusesConnections) return { workers: [], startNs: startNs - msToNs(TICK_SLACK_MS), endNs };
     const worker = workers.findIndex((actor) => actor.name === at.process) + 1;
     if (name === "worker-stop" || name === "partition") return { workers: [worker], startNs, endNs };
     if (name !== "worker-kill" && name !== "worker-terminate") return [];

@@ -1,34 +1,34 @@
-// The load of `--due` in virtual time: one tick without faults, and one with them. The trial's probe is a third.
+// The workload for a cron job in virtual time: one tick without faults, one with faults, and a third that checks recovery.
 
 import { waitUntil } from "../../program/clock.ts";
 import { listWorkers } from "../../program/plan.ts";
 import { listEffects } from "../../program/record/events.ts";
 import type { Ticker } from "../../program/ticker.ts";
 import { type Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
-import { isUndone } from "../judge/guarantee.ts";
-import { readLedger } from "../record/ledger.ts";
-import { limitRunMs, refuseOtherTimetable } from "../trial/other-timetable.ts";
+import { lacksEffect } from "../judge/guarantee.ts";
+import { readJobs } from "../record/ledger.ts";
+import { maxJobDurationMs, verifyCronSchedule } from "../trial/other-timetable.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
-import { countConsecutiveTicks, listRecurrences, listWarmUpTicks } from "./calendar.ts";
-import { isFaultOn, WINDOW_MS } from "./loads.ts";
-import { passUntil } from "./pass-time.ts";
+import { countConsecutiveTicks, listSameTimeTicks, listWarmUpTicks } from "./calendar.ts";
+import { FAULT_WINDOW_MS, isFaultActive } from "./loads.ts";
+import { fastForwardUntil } from "./pass-time.ts";
 import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./testbed.ts";
 import {
   chooseLongFaultMs,
-  JUST_BEFORE_MS,
-  listClockChangeLoads,
+  JUST_BEFORE_TICK_MS,
+  listDstSchedules,
   listKillsAtClaim,
   listTickFaults,
 } from "./tick-faults.ts";
 
 /** A scheduler that wakes at a tick sends its first command within this time. */
-const WAKES_WITHIN_MS = 200;
-/** The commands after an effect, such as the release of a lock, get faults for this long. */
-const AFTER_EFFECT_MS = 500;
-/** The calendar test has fewer than 500 ticks. Far more effects mean that the program catches up on skipped ticks. */
+const WAKE_UP_WINDOW_MS = 200;
+/** How long after an effect faults are still injected, so that they can hit commands such as a lock release. */
+const WAIT_AFTER_EFFECT_MS = 500;
+/** The month-long test stops at this many effects. It has fewer than 500 ticks, so the program must be catching up on all skipped ones. */
 const MAX_EFFECTS = 2_000;
 
-export class TickLoad {
+export class CronWorkload {
   private readonly service: Service;
   private readonly ticker: Ticker;
   /** The ticks at which the program sent a command, after it had been silent. */
@@ -54,36 +54,36 @@ export class TickLoad {
     const { opensNs, dueNs } = ticker.next;
     await this.passUntil(dueNs);
     const hasRun = () => activity.workedNs() >= opensNs;
-    await waitUntil(clock, hasRun, limitRunMs(plan));
+    await waitUntil(clock, hasRun, maxJobDurationMs(plan));
     // Keep waiting, so that the error can say when the program does run.
     if (!hasRun()) await this.passUntil(Math.max(ticker.next.dueNs, recorder.now()), hasRun);
     service.paceMs = Math.max(0, nsToMs((activity.firstWorkNs(opensNs) ?? 0) - dueNs));
     await service.effects.caughtUp();
     if (this.isFirst)
       service.place.scene.schedules = [
-        ...listClockChangeLoads(plan, ticker.timetable),
+        ...listDstSchedules(plan, ticker.timetable),
         ...(this.isCalendarLonger() ? [{ trial: ["calendar"], faults: [] }] : []),
         ...listTickFaults(service, ticker.next.gapMs),
       ];
   }
 
-  /** Plays the ticks between the first one and the probe. */
+  /** Runs the ticks between the baseline tick and the recovery check. */
   play(): Promise<void> {
     return this.service.loadName === "calendar" ? this.playCalendar() : this.playFaults();
   }
 
-  /** Whether the calendar test reaches further than a normal schedule. For a monthly job it does not. */
+  /** Whether the month-long test covers more ticks than a normal schedule. For a monthly job it does not. */
   private isCalendarLonger(): boolean {
-    return listRecurrences(this.ticker.timetable, this.firstMs).at(-1)! > this.ticker.next.wallMs;
+    return listSameTimeTicks(this.ticker.timetable, this.firstMs).at(-1)! > this.ticker.next.wallMs;
   }
 
   private async playCalendar(): Promise<void> {
     const { ticker, firstMs } = this;
     for (let left = countConsecutiveTicks(ticker.timetable, firstMs); left > 0; left--)
       await this.passUntil(ticker.next.dueNs);
-    for (const tickMs of listRecurrences(ticker.timetable, firstMs)) {
+    for (const tickMs of listSameTimeTicks(ticker.timetable, firstMs)) {
       if (tickMs < ticker.next.wallMs) continue;
-      // The workers are most likely idle just before a tick.
+      // Wait until just before the next tick, when the workers are most likely to be idle.
       await this.passUntil(ticker.next.opensNs - msToNs(1));
       await this.service.effects.caughtUp();
       // Stop after a missed tick, because catching up on skipped ticks would hide it.
@@ -97,7 +97,7 @@ export class TickLoad {
     }
   }
 
-  /** A month has up to millions of ticks. Paused workers might run them all when they wake, so the time passes without workers. */
+  /** Skips ahead to a tick, since a month can have millions. The workers are stopped meanwhile, because paused ones might run every missed tick when they resume. */
   private async skipTo(tickMs: number): Promise<void> {
     const { service, ticker } = this;
     const { plan, recorder } = service;
@@ -116,7 +116,7 @@ export class TickLoad {
     for (const wallMs of warmUp) await passUntilWall(wallMs);
   }
 
-  /** Plays the tick at which faults strike, or the ticks around a change of the clocks. */
+  /** Runs the tick at which faults are injected, or the ticks around a daylight saving change. */
   private async playFaults(): Promise<void> {
     const { service, ticker } = this;
     const { sim, clock, activity, paceMs, workers } = service;
@@ -126,35 +126,35 @@ export class TickLoad {
     const { opensNs, dueNs, gapMs } = ticker.next;
     await this.passUntil(dueNs - msToNs(chooseLongFaultMs(gapMs)));
     scene.reachMoment("(between ticks)", workers);
-    await this.passUntil(dueNs - msToNs(JUST_BEFORE_MS));
+    await this.passUntil(dueNs - msToNs(JUST_BEFORE_TICK_MS));
     await sim.run(async () => {
       scene.reachMoment("(tick)", workers);
-      await waitUntil(clock, () => activity.workedNs() >= opensNs, WINDOW_MS + 2 * paceMs);
-      await clock.sleep(AFTER_EFFECT_MS);
-      await waitUntil(clock, () => !isFaultOn(service), 2 * WINDOW_MS);
+      await waitUntil(clock, () => activity.workedNs() >= opensNs, FAULT_WINDOW_MS + 2 * paceMs);
+      await clock.sleep(WAIT_AFTER_EFFECT_MS);
+      await waitUntil(clock, () => !isFaultActive(service), 2 * FAULT_WINDOW_MS);
     });
     scene.schedules?.push(...listKillsAtClaim(service, opensNs));
   }
 
-  /** @throws UsageError if the program has another timetable */
+  /** @throws UsageError if the program's cron schedule differs from `--due` */
   checkTimetable(): void {
     const { plan, recorder } = this.service;
-    if (this.isFirst) refuseOtherTimetable(plan, this.ticker, recorder.events, (dueNs) => this.triedNs.has(dueNs));
+    if (this.isFirst) verifyCronSchedule(plan, this.ticker, recorder.events, (dueNs) => this.triedNs.has(dueNs));
   }
 
   readonly passUntil = (endNs: number, isOver?: () => boolean): Promise<void> =>
-    passUntil(this.service, endNs, this.isIdle, isOver);
+    fastForwardUntil(this.service, endNs, this.isIdle, isOver);
 
   private readonly isIdle = (): boolean => {
     const { plan, recorder } = this.service;
-    return !readLedger(plan, recorder.events).units.some(isUndone);
+    return !readJobs(plan, recorder.events).units.some(lacksEffect);
   };
 
   private watchTick(dueNs: number): void {
     const { stage, traffic } = this.service.place.scene;
-    // `traffic.shape` changes with each command, so three samples show whether the program woke at the tick.
+    // Sample a hash of the traffic twice before the tick and once after it. If only the last sample differs, the program woke at the tick.
     const shapes: number[] = [];
-    for (const offsetMs of [-WAKES_WITHIN_MS, -1, WAKES_WITHIN_MS])
+    for (const offsetMs of [-WAKE_UP_WINDOW_MS, -1, WAKE_UP_WINDOW_MS])
       stage.after(nsToMs(dueNs) + offsetMs - stage.nowMs(), () => {
         shapes.push(traffic.shape);
         if (shapes.length === 3 && shapes[0] === shapes[1] && shapes[1] !== shapes[2]) this.triedNs.add(dueNs);

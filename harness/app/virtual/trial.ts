@@ -1,4 +1,4 @@
-// One schedule of `harness app --virtual`: the baseline, and then the common trial with the faults of the search.
+// Runs one schedule of `harness app --virtual`: the baseline, and then a trial with the schedule's faults.
 
 import type { Sim } from "../../contracts/simulation.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -13,54 +13,57 @@ import { takeInventory } from "../../program/virtual/inventory.ts";
 import { Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { learnJobNames } from "../infer/job-names.ts";
-import type { StoredWork } from "../infer/stored-work.ts";
-import { isMissing, isUndone } from "../judge/guarantee.ts";
-import { readLedger } from "../record/ledger.ts";
+import type { QueueInspector } from "../infer/stored-work.ts";
+import { isMissing, lacksEffect } from "../judge/guarantee.ts";
+import { readJobs } from "../record/ledger.ts";
 import { RECONNECT_MS } from "../trial/recovery-bound.ts";
-import { findsOwnWork, msToNs, nsToMs } from "../trial/testbed.ts";
+import { createsOwnJobs, msToNs, nsToMs } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
-import { watchDeploys } from "./deploys.ts";
+import { watchShutdowns } from "./deploys.ts";
 import { keepExecutedCommands } from "./expired-lease.ts";
 import { waitForLateJobs } from "./late-work.ts";
-import { listLoads, offerLoad } from "./loads.ts";
-import { describeResidue, findResidue, type Leftover } from "./residue.ts";
-import { type Baseline, makeTestbed, NO_PROGRESS_TIMEOUT_MS, openStoredWork } from "./testbed.ts";
-import { TickLoad } from "./tick-load.ts";
+import { listWorkloads, runWorkload } from "./loads.ts";
+import { describeLeaks, findLeaks, type Leak } from "./residue.ts";
+import { type Baseline, makeTestbed, NO_PROGRESS_TIMEOUT_MS, openQueueInspector } from "./testbed.ts";
+import { CronWorkload } from "./tick-load.ts";
 import { watchUntakenJobs } from "./untaken-jobs.ts";
-import { concludeBaseline, concludeTrial, hasNewLoss, narrowPlan } from "./verdict.ts";
+import { dropInvalidChecks, hasNewLoss, judgeBaseline, judgeTrial } from "./verdict.ts";
 
 /** A resource counts as leaked after this time. It exceeds the 10 s after which pg's pool closes an idle connection. */
-const RESIDUE_STAYS_MS = 15_000;
+const LEAK_CONFIRMATION_MS = 15_000;
 
-/** A counterexample names its commands by their count. So a change of the work or the times before the end of the faults can invalidate stored ones. */
+/** Runs one schedule. Counterexamples identify commands by position, so changing the workload or timing before the faults heal can invalidate stored ones. */
 export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const service = new Service(sim, plan, place);
-  const stored = openStoredWork(service);
+  const stored = openQueueInspector(service);
   const findUntaken = watchUntakenJobs(service, stored);
-  const warnOfDeploys = watchDeploys(service);
+  const warnOfDeploys = watchShutdowns(service);
   keepExecutedCommands(service);
   await service.start();
   place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {
     if (!service.workers.some(({ isExpected }) => isExpected))
-      throw refuse(service, "The program ended before it listened at PORT. Give the command that starts its server.");
+      throw usageError(
+        service,
+        "The program ended before it listened at PORT. Give the command that starts its server.",
+      );
     const limit = duration(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
-    throw refuse(service, `No process listened within ${limit}. Try --start-within.`);
+    throw usageError(service, `No process listened within ${limit}. Try --start-within.`);
   }
-  place.scene.loads = listLoads(service);
+  place.scene.loads = listWorkloads(service);
   const timetable = findTimetable(plan);
   service.ticker = timetable && new Ticker(timetable, service.recorder);
-  const ticks = service.ticker && new TickLoad(service, service.ticker);
+  const ticks = service.ticker && new CronWorkload(service, service.ticker);
   const baseline = await (ticks ? playFirstTick(service, ticks) : playBaseline(service, stored, findUntaken));
-  // Clock skew applies from start-up, so with it the first tick is not a fault-free baseline.
-  if (!(ticks && service.hasHadFaults) && concludeBaseline(service, baseline) === "over") return;
+  // Judge the baseline, unless a cron job already had a fault during its first tick, as with clock skew from start-up.
+  if (!(ticks && service.hasHadFaults) && judgeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
   const testbed = makeTestbed(service, stored, baseline, ticks?.passUntil);
-  let left: Leftover[] = [];
+  let left: Leak[] = [];
   const outcome = await playTrial(testbed, {
     usualMs: 2 * service.paceMs,
     async inject() {
-      await (ticks ? ticks.play() : sim.run(() => offerLoad(service, testbed, stored)));
+      await (ticks ? ticks.play() : sim.run(() => runWorkload(service, testbed, stored)));
       await sim.settle();
     },
     async awaitLateWork() {
@@ -73,38 +76,34 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
       ticks?.checkTimetable();
       warnOfDeploys();
       service.afterProbe = takeInventory(place.scene);
-      left = findResidue(baseline.inventory, service.afterProbe);
+      left = findLeaks(baseline.inventory, service.afterProbe);
     },
   });
-  const { check: command } = narrowPlan(service, plan);
-  if (command !== undefined) await check(service, command);
+  const { check: command } = dropInvalidChecks(service, plan);
+  if (command !== undefined) await runUserCheck(service, command);
   // Record the leaks before judging, so that a violation can name them as its cause.
-  if (left.length > 0) place.scene.residue = describeResidue(left);
-  concludeTrial(service, baseline);
+  if (left.length > 0) place.scene.residue = describeLeaks(left);
+  judgeTrial(service, baseline);
   if (place.scene.isOver || outcome !== "well") return;
-  const lasting = await filterPersistentLeftovers(service, baseline, left);
-  place.scene.residue = lasting.length > 0 ? describeResidue(lasting) : undefined;
+  const lasting = await confirmLeaks(service, baseline, left);
+  place.scene.residue = lasting.length > 0 ? describeLeaks(lasting) : undefined;
 }
 
-/** Keeps the leftovers that remain untouched for `RESIDUE_STAYS_MS`. */
-async function filterPersistentLeftovers(
-  service: Service,
-  baseline: Baseline,
-  left: readonly Leftover[],
-): Promise<Leftover[]> {
+/** Keeps only the suspected leaks that are still present and unused after a further wait. */
+async function confirmLeaks(service: Service, baseline: Baseline, left: readonly Leak[]): Promise<Leak[]> {
   if (left.length === 0) return [];
-  await service.clock.sleep(RESIDUE_STAYS_MS);
-  const later = findResidue(baseline.inventory, takeInventory(service.place.scene));
+  await service.clock.sleep(LEAK_CONFIRMATION_MS);
+  const later = findLeaks(baseline.inventory, takeInventory(service.place.scene));
   return later.filter(({ identity }) => left.some((one) => one.identity === identity));
 }
 
-/** The baseline of a cron job. It reports no events of its own, because one ledger covers all ticks. */
-async function playFirstTick(service: Service, ticks: TickLoad): Promise<Baseline> {
+/** Runs a cron job's first tick as its baseline. The result lists no events or jobs, because all ticks are judged together later. */
+async function playFirstTick(service: Service, ticks: CronWorkload): Promise<Baseline> {
   await ticks.playBaseline();
   if (service.activity.workedNs() === 0 && !service.hasHadFaults) {
     const [first] = listMarks(service.recorder.events, "tick");
     const now = service.ticker!.formatTime(service.recorder.now());
-    throw refuse(
+    throw usageError(
       service,
       `Work was due at ${first!.detail.name}, and no effect came until ${now}. Check --due and the effect.`,
       "BAD_VALUE",
@@ -119,16 +118,16 @@ async function playFirstTick(service: Service, ticks: TickLoad): Promise<Baselin
   };
 }
 
-/** Work without faults. It shows how fast the program works, and what its producer adds. */
+/** Runs jobs without faults, to measure the program's speed and learn which jobs its producer adds. */
 async function playBaseline(
   service: Service,
-  stored: StoredWork,
+  stored: QueueInspector,
   findUntaken: () => Promise<string | undefined>,
 ): Promise<Baseline> {
   const { plan, clock, recorder, load } = service;
   const startNs = recorder.now();
-  const readUnits = () => readLedger(plan, recorder.events).units;
-  /** When work was done: its effects, or without them its acceptance. */
+  const readUnits = () => readJobs(plan, recorder.events).units;
+  /** The times at which jobs had their effects, or were accepted if the run observes no effects. */
   function listWorkTimes(): number[] {
     const acceptance = plan.work.from === "command" ? "deliver" : "arrive";
     const op = plan.effects ? "effect" : acceptance;
@@ -142,8 +141,8 @@ async function playBaseline(
   }
   function isDone(): boolean {
     const times = listWorkTimes();
-    if (findsOwnWork(service)) return times.length > plan.workers;
-    if (load.pending() > 0 || readUnits().some(isUndone)) return false;
+    if (createsOwnJobs(service)) return times.length > plan.workers;
+    if (load.pending() > 0 || readUnits().some(lacksEffect)) return false;
     if (plan.work.from !== "command") return true;
     // A batch's size is unknown, so it counts as done when its effects stop.
     return times.length > 0 && recorder.now() - times.at(-1)! > msToNs(1_000 + 2 * measurePaceMs());
@@ -152,25 +151,25 @@ async function playBaseline(
   await load.add(plan.workers);
   await waitUntil(clock, isDone, NO_PROGRESS_TIMEOUT_MS);
   await service.effects.caughtUp();
-  const advice = findsOwnWork(service) ? " If it is a scheduled job, say when it runs with --due." : "";
+  const advice = createsOwnJobs(service) ? " If it is a scheduled job, say when it runs with --due." : "";
   if (listWorkTimes().length === 0)
-    throw refuse(
+    throw usageError(
       service,
       `Without any fault, ${plan.effects ? "no job had an effect" : "no work was accepted"}.${advice}`,
     );
   const acceptedMs = clock.nowMs();
   const untaken = await findUntaken();
-  if (untaken) throw refuse(service, untaken);
+  if (untaken) throw usageError(service, untaken);
   service.paceMs = Math.max(measurePaceMs(), clock.nowMs() - acceptedMs);
   const names = learnJobNames(plan, recorder.events);
-  const [later] = findsOwnWork(service) ? [] : await stored.noteAllDone();
+  const [later] = createsOwnJobs(service) ? [] : await stored.noteAllDone();
   if (later !== undefined)
     service.place.scene.remarks.warnings.later = `Without any fault, jobs stayed in ${later}, and the run does not wait for them. If they are retries, they may repeat an effect: shorten their delay for the test.`;
   return { events: recorder.events.length, units: readUnits(), names, inventory: takeInventory(service.place.scene) };
 }
 
-/** A client may hold back its writes until it has connected again, so the check waits for that. */
-async function check(service: Service, command: string): Promise<void> {
+/** Runs the user's `--check` after clients have had time to reconnect, because they may buffer writes until then. */
+async function runUserCheck(service: Service, command: string): Promise<void> {
   const { plan, clock, recorder } = service;
   const { healedNs } = listMarks(recorder.events, "healing")[0]!.detail;
   const waitMs = service.hasHadFaults ? (plan.recoverWithinMs ?? RECONNECT_MS) : 0;
@@ -178,7 +177,7 @@ async function check(service: Service, command: string): Promise<void> {
   await service.check(command);
 }
 
-function refuse({ sim, recorder }: Service, why: string, code = "NO_EFFECT"): UsageError {
+function usageError({ sim, recorder }: Service, why: string, code = "NO_EFFECT"): UsageError {
   const lines = sim.output.slice(-12).map(({ process, text }) => `${process} | ${text}`);
   const answers = listAnswers(recorder.events).map(({ detail }) => detail);
   const output = lines.length === 0 && answers.length > 0 ? "" : quotedLines(lines);

@@ -1,4 +1,4 @@
-// Gives a schedule to the judge of `harness app`, and the judge's properties to the search.
+// Judges a virtual-time schedule with the same rules as a real run, and reports the result to the search.
 
 import { remembered } from "../../core/remembered.ts";
 import type { AppPlan } from "../../program/plan.ts";
@@ -8,34 +8,34 @@ import type { Service } from "../../program/virtual/service.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import type { Violation } from "../../search/properties.ts";
 import { covers } from "../../verdict/finding-key.ts";
-import { realEffects } from "../judge/guarantee.ts";
+import { countedEffects } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
-import type { Harm, Trial, WorkUnit } from "../judge/record.ts";
-import { readIncidents, type SeenIncident } from "../record/incidents.ts";
-import { readLedger } from "../record/ledger.ts";
-import { readHealing } from "../record/read-record.ts";
+import type { Failure, JobRecord, Trial } from "../judge/record.ts";
+import { findViolations, type ViolationReport } from "../record/incidents.ts";
+import { readJobs } from "../record/ledger.ts";
+import { readRecovery } from "../record/read-record.ts";
 import type { ObservedRound } from "../record/read-round.ts";
-import { findAssumptions, type GuessedRecord } from "../result/assumptions.ts";
-import { findCauses, findSpan } from "./causes.ts";
-import { findStopBeforeRepeat } from "./deploys.ts";
-import { listLateUnits } from "./late-work.ts";
-import { hasQuietHour } from "./loads.ts";
+import { findAssumptions, type RecordWithGuesses } from "../result/assumptions.ts";
+import { findCauses, findFailureTimeRange } from "./causes.ts";
+import { findShutdownBeforeDuplicate } from "./deploys.ts";
+import { listLateJobs } from "./late-work.ts";
+import { isColdStart } from "./loads.ts";
 import {
-  describeBaselineRefusals,
-  describeHarm,
+  describeBaselineErrors,
+  describeFailure,
   describeInconclusiveBaseline,
-  describeLimit,
-  listJobWords,
+  describeTolerated,
+  listJobIdentifiers,
 } from "./messages.ts";
 import type { Baseline } from "./testbed.ts";
 import { listDowntimes } from "./tick-faults.ts";
 
-type VirtualRecord = GuessedRecord<SeenIncident>;
+type VirtualRecord = RecordWithGuesses<ViolationReport>;
 
 const BASELINE: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
 
-/** A search lists its findings in this order. A crash or a failed check is graver than a repeat. */
-const RANKS: Record<Harm["kind"], number> = {
+/** The order in which findings are listed, most severe first. A crash or failed check (`incident`) ranks above a duplicate. */
+const SEVERITY_RANK: Record<Failure["kind"], number> = {
   "stuck process": 0,
   "stuck data": 0,
   stuck: 0,
@@ -47,19 +47,19 @@ const RANKS: Record<Harm["kind"], number> = {
 };
 
 /** Judges the work before the first fault. */
-export function concludeBaseline(service: Service, baseline: Baseline): "over" | "goes on" {
-  // The check runs only at the end of the trial.
+export function judgeBaseline(service: Service, baseline: Baseline): "over" | "goes on" {
+  // Judge the baseline without `--check`, which runs only at the end of the trial.
   const readRecord = (plan: AppPlan) => makeRecord(service, { ...plan, check: undefined }, baseline, undefined);
   const { hasBaselineFailed, harms } = judgeApp(readRecord(service.plan));
   if (!hasBaselineFailed) return "goes on";
-  report(service, readRecord);
+  reportVerdict(service, readRecord);
   // A baseline that has only known findings does not end the schedule.
   return service.place.scene.isOver || harms.every(({ excuse }) => excuse) ? "over" : "goes on";
 }
 
-export function concludeTrial(service: Service, baseline: Baseline): void {
+export function judgeTrial(service: Service, baseline: Baseline): void {
   const trial = readTrial(service);
-  report(service, (plan) => makeRecord(service, narrowPlan(service, plan), baseline, trial));
+  reportVerdict(service, (plan) => makeRecord(service, dropInvalidChecks(service, plan), baseline, trial));
 }
 
 /** Whether the schedule would report a lost job now. A loss that the search has reported already is not worth hours of waiting. */
@@ -67,7 +67,7 @@ export function hasNewLoss(service: Service, baseline: Baseline): boolean {
   const { passesOver = [] } = service.place.scene.order.schedule;
   const { harms } = judgeApp(makeRecord(service, { ...service.plan, check: undefined }, baseline, readTrial(service)));
   return harms.some((harm) => {
-    if (harm.kind !== "lost" || harm.excuse || !isJudged(service, harm)) return false;
+    if (harm.kind !== "lost" || harm.excuse || !shouldReport(service, harm)) return false;
     const found = { property: harm.property, kind: nameHarmKind(harm.kind), causes: findCauses(service, harm) };
     return !passesOver.some((known) => covers(known, found));
   });
@@ -77,13 +77,13 @@ function readTrial(service: Service): Trial {
   const { exits, traffic } = service.place.scene;
   const { struck, struckAtMs } = traffic;
   const { events } = service.recorder;
-  // A shutdown that ends in SIGKILL is not graceful. Our own restarts after the first attempt do not count.
+  // A shutdown that ends in SIGKILL is not graceful. Holdfast's own restarts after the first recovery check do not count.
   const endMs = (listMarks(events, "attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY) / 1e6;
   const wasKilled = exits.some(({ signal, atMs }) => signal === "SIGKILL" && atMs <= endMs);
   return {
     ...BASELINE,
     id: 1,
-    healing: readHealing(service.plan, events),
+    healing: readRecovery(service.plan, events),
     ...(struck.length > 0 && {
       fault: struck.map(({ name }) => name).join(", "),
       startNs: struckAtMs[0]! * 1e6,
@@ -92,20 +92,20 @@ function readTrial(service: Service): Trial {
   };
 }
 
-/** Disables checks that a special load would break: `--check` after skipped time, and `--answer-within` in a burst. */
-export function narrowPlan(service: Service, plan: AppPlan): AppPlan {
+/** Disables checks that a special workload would break: `--check` after skipped time, and `--answer-within` in a burst. */
+export function dropInvalidChecks(service: Service, plan: AppPlan): AppPlan {
   const { loadName, recorder } = service;
-  if (hasQuietHour(service) || listMarks(recorder.events, "ticks-skipped").length > 0)
+  if (isColdStart(service) || listMarks(recorder.events, "ticks-skipped").length > 0)
     return { ...plan, check: undefined };
   return loadName === "burst" ? { ...plan, answerWithinMs: undefined } : plan;
 }
 
-function isJudged(service: Service, { kind, property }: Harm): boolean {
+function shouldReport(service: Service, { kind, property }: Failure): boolean {
   // A crash is acceptable if a fault hit the process during start-up.
   if (service.wasStartStruck && property === "no crash") return false;
   // Under a repeated fault, only stuck work counts: jobs may run out of attempts, and circuit breakers may stay open.
   const isRepeated = service.place.scene.traffic.struck.some(({ times }) => times);
-  return !isRepeated || RANKS[kind] === 0;
+  return !isRepeated || SEVERITY_RANK[kind] === 0;
 }
 
 function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: Trial | undefined): VirtualRecord {
@@ -113,35 +113,35 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   // Ignore events after we stopped the active workers to probe the inactive ones, unless that probe failed.
   const retired = trial?.healing?.attempts.length === 1 ? listMarks(events, "retired")[0] : undefined;
   const ofTrial = events.slice(baseline.events, retired && events.indexOf(retired));
-  const before = readLedger(plan, events.slice(0, baseline.events));
+  const before = readJobs(plan, events.slice(0, baseline.events));
   const id = trial?.fault ? trial.id : BASELINE.id;
   const downtimes = service.ticker ? listDowntimes(service) : [];
-  const during = readLedger(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id, downtimes });
+  const during = readJobs(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id, downtimes });
   const { units } = during;
-  const restarts = trial ? splitOffRestarts(service, trial, units) : [];
+  const restarts = trial ? blameDuplicatesOnRestarts(service, trial, units) : [];
   // A service may shed load during a burst, so those rejections are not failures.
-  const isShed = ({ accepted, effects }: WorkUnit) => !accepted && effects.length === 0;
+  const isShed = ({ accepted, effects }: JobRecord) => !accepted && effects.length === 0;
   const isFaultFreeBurst = service.loadName === "burst" && !trial?.fault;
   const probe = trial?.healing?.attempts[0]?.probe;
-  const isJudgedUnit = (unit: WorkUnit) =>
+  const isJudgedUnit = (unit: JobRecord) =>
     !isFaultFreeBurst || !isShed(unit) || unit.offeredNs >= (probe?.offeredNs ?? Infinity);
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
     ledger: [...before.units, ...units.filter(isJudgedUnit)],
-    trials: trial ? [BASELINE, { ...trial, late: listLateUnits(service, units, trial) }, ...restarts] : [BASELINE],
-    ...readIncidents(plan, [toObservedRound(service)], () => (trial ?? BASELINE).id),
+    trials: trial ? [BASELINE, { ...trial, late: listLateJobs(service, units, trial) }, ...restarts] : [BASELINE],
+    ...findViolations(plan, [toObservedRound(service)], () => (trial ?? BASELINE).id),
     guesses: [before.guess, during.guess].filter((guess) => guess !== undefined),
     eventsOf: () => events,
   };
 }
 
 /** If our own restart caused a duplicate, report it under `worker-terminate`. */
-function splitOffRestarts(service: Service, trial: Trial, units: readonly WorkUnit[]): Trial[] {
+function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readonly JobRecord[]): Trial[] {
   const restarts = new Map<string, Trial>();
   for (const unit of units) {
-    const stop = findStopBeforeRepeat(service, unit);
-    if (!stop || (trial.startNs !== undefined && trial.startNs < realEffects(unit)[1]!.atNs)) continue;
+    const stop = findShutdownBeforeDuplicate(service, unit);
+    if (!stop || (trial.startNs !== undefined && trial.startNs < countedEffects(unit)[1]!.atNs)) continue;
     const { startNs, wasKilled } = stop;
     const id = trial.id + 1 + restarts.size;
     const makeTrial = (): Trial => ({ ...BASELINE, id, fault: "worker-terminate", startNs, graceful: !wasKilled });
@@ -165,29 +165,29 @@ function toObservedRound({ recorder, nameWorker, place }: Service): ObservedRoun
   };
 }
 
-function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord): void {
+function reportVerdict(service: Service, readRecord: (plan: AppPlan) => VirtualRecord): void {
   const { plan, recorder, place } = service;
   const { scene } = place;
   const record = readRecord(plan);
   const { properties, harms } = judgeApp(record);
   const wasStruck = scene.traffic.struck.length > 0;
   const inconclusiveReason = properties.find((one) => one.state === "not tested")?.message;
-  const violations = harms.filter((harm) => !harm.excuse && isJudged(service, harm));
+  const violations = harms.filter((harm) => !harm.excuse && shouldReport(service, harm));
   scene.remarks.assumptions.push(...findAssumptions(plan, record, readRecord));
   for (const harm of harms) {
-    const message = describeLimit(service, record, harm);
+    const message = describeTolerated(service, record, harm);
     if (message)
       scene.remarks.limits.push({ property: harm.property, message, needsExample: harm.excuse === "guarantee" });
   }
   if (service.wasStartStruck && harms.some(({ property }) => property === "no crash"))
     scene.remarks.warnings.start =
       "A process crashed when a fault hit it during start-up, and was restarted. This does not fail the run.";
-  const violate = (property: string, kind: Harm["kind"], message: string, more: Partial<Violation>) => {
+  const violate = (property: string, kind: Failure["kind"], message: string, more: Partial<Violation>) => {
     const { nowMs: atMs } = service.sim;
-    scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs, rank: RANKS[kind], ...more });
+    scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs, rank: SEVERITY_RANK[kind], ...more });
   };
   const refusals = listAnswers(recorder.events).filter(({ phase }) => phase === "fail");
-  // A status below 500 may be a rate limit or a missing header, and so no fault of the service.
+  // Count only 5xx and missing responses as errors. A 4xx may be due to a rate limit or a missing header.
   const hasErrors = refusals.some(({ detail }) => detail.status === 0 || detail.status >= 500);
   const strays = describeStrays(scene);
   for (const [name, text] of Object.entries(strays)) scene.remarks.warnings[`stray ${name}`] = text;
@@ -195,21 +195,21 @@ function report(service: Service, readRecord: (plan: AppPlan) => VirtualRecord):
   const isLockedOut = stray !== undefined && hasErrors && !wasStruck && !service.loadName;
   if (isLockedOut) {
     const span = { fromMs: 0, untilMs: refusals[0]!.atNs / 1e6 };
-    violate("recovery", "stuck", describeBaselineRefusals(service, refusals, stray), { span });
+    violate("recovery", "stuck", describeBaselineErrors(service, refusals, stray), { span });
   }
   let reason = isLockedOut ? undefined : inconclusiveReason;
   for (const harm of violations) {
     if (scene.isOver) break;
     const { property, kind } = harm;
-    if (property !== "recovery" || wasStruck || (hasErrors && RANKS[kind] === 0))
-      violate(property, kind, describeHarm(service, record, harm), {
-        jobs: listJobWords(service, record, harm),
-        span: findSpan(service, harm),
+    if (property !== "recovery" || wasStruck || (hasErrors && SEVERITY_RANK[kind] === 0))
+      violate(property, kind, describeFailure(service, record, harm), {
+        jobs: listJobIdentifiers(service, record, harm),
+        span: findFailureTimeRange(service, harm),
         causes: findCauses(service, harm),
       });
     else reason ??= "Even without a fault, new jobs were rejected or not done.";
   }
-  // A schedule with a known failure or a special load may be inconclusive, because other schedules test the same properties.
+  // Do not report an inconclusive result for a schedule with a known failure or a special workload, because other schedules test the same properties.
   const isTestedElsewhere = (wasStruck && harms.some(({ excuse }) => !excuse)) || service.loadName !== undefined;
   if (reason && !isTestedElsewhere)
     scene.giveUp(wasStruck ? reason : describeInconclusiveBaseline(service, reason, refusals));

@@ -23,20 +23,20 @@ export interface Application {
   definition: ReplicasDefinition;
   actions: readonly string[];
   transfer: StateTransfer | undefined;
-  /** Whether a message of `send` may be lost. */
+  /** Whether the network may drop messages that the application sends with `send`. */
   losesMessages: boolean;
   /** What the profiling run learned about the application. Undefined while that run is in progress. */
   profile?: AppProfile;
 }
 
-const SYNC_MEMBERS = ["merge", "receive", "sync", "yjs", "automerge", "loro"] as const;
+const SYNC_OPTIONS = ["merge", "receive", "sync", "yjs", "automerge", "loro"] as const;
 
 /** The `defineReplicas` options through which this application's replicas receive each other's changes. */
-export const listSyncMembers = ({ definition }: Application): string[] =>
-  SYNC_MEMBERS.filter((member) => definition[member] !== undefined);
+export const listSyncOptions = ({ definition }: Application): string[] =>
+  SYNC_OPTIONS.filter((member) => definition[member] !== undefined);
 
 export interface AppProfile {
-  /** A call has returned a promise or started a timer, so calls can overlap. */
+  /** True if an application call has returned a promise or started a timer, so that calls can overlap. */
   isAsync: boolean;
   hasTimers: boolean;
   /** Set if a new replica receives data before any action has run, such as a server's seed rows. Holds the resulting view. */

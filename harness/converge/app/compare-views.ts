@@ -1,7 +1,7 @@
 // Compares a view with the views of several baseline runs, ignoring parts that vary between those runs, such as timestamps and random ids.
 import { same, show } from "../values.ts";
 
-/** Whether the view differs in a part on which all samples agree. */
+/** Whether a view differs from the baseline views (`samples`) in a part on which all of those agree. */
 export function differs(view: unknown, samples: readonly unknown[]): boolean {
   const [first] = samples;
   if (samples.some((sample) => same(view, sample))) return false;
@@ -12,7 +12,7 @@ export function differs(view: unknown, samples: readonly unknown[]): boolean {
   return !isList(view) || itemsDiffer([...view], lists);
 }
 
-function recordDiffers(record: Fields, samples: readonly Fields[]): boolean {
+function recordDiffers(record: FieldMap, samples: readonly FieldMap[]): boolean {
   const common = new Set([...samples[0]!.keys()].filter((key) => samples.every((sample) => sample.has(key))));
   const fieldDiffers = (key: string) =>
     !record.has(key) ||
@@ -20,8 +20,8 @@ function recordDiffers(record: Fields, samples: readonly Fields[]): boolean {
       record.get(key),
       samples.map((sample) => sample.get(key)),
     );
-  // Keys that are not in every sample may be random ids, so only their values are compared.
-  const listOthers = (fields: Fields) => [...fields].flatMap(([key, value]) => (common.has(key) ? [] : [value]));
+  // Compare only the values of object keys that some baseline runs lack, because those keys may be random ids.
+  const listOthers = (fields: FieldMap) => [...fields].flatMap(([key, value]) => (common.has(key) ? [] : [value]));
   return [...common].some(fieldDiffers) || itemsDiffer(listOthers(record), samples.map(listOthers));
 }
 
@@ -30,16 +30,16 @@ function itemsDiffer(items: readonly unknown[], samples: readonly (readonly unkn
   const { length } = samples[0]!;
   if (samples.some((sample) => sample.length !== length)) return false;
   if (items.length !== length) return true;
-  const [counts, first, ...others] = [items, ...samples].map((list) => countValues(list, "", new Map()));
+  const [counts, first, ...others] = [items, ...samples].map((list) => countLeafValues(list, "", new Map()));
   return [...first!].some(
     ([value, count]) => counts!.get(value) !== count && others.every((other) => other.get(value) === count),
   );
 }
 
 /** Counts the occurrences of each pair of property name and primitive value. */
-function countValues(value: unknown, key: string, counts: Map<string, number>): Map<string, number> {
-  if (isList(value)) for (const item of value) countValues(item, key, counts);
-  else if (isRecord(value)) for (const [name, item] of toMap(value)) countValues(item, name, counts);
+function countLeafValues(value: unknown, key: string, counts: Map<string, number>): Map<string, number> {
+  if (isList(value)) for (const item of value) countLeafValues(item, key, counts);
+  else if (isRecord(value)) for (const [name, item] of toMap(value)) countLeafValues(item, name, counts);
   else {
     const text = `${key}: ${show(value)}`;
     counts.set(text, (counts.get(text) ?? 0) + 1);
@@ -47,7 +47,7 @@ function countValues(value: unknown, key: string, counts: Map<string, number>): 
   return counts;
 }
 
-type Fields = ReadonlyMap<string, unknown>;
+type FieldMap = ReadonlyMap<string, unknown>;
 
 const isList = (value: unknown): value is Iterable<unknown> => Array.isArray(value) || value instanceof Set;
 
@@ -58,11 +58,11 @@ const isRecord = (value: unknown): value is object =>
   !(value instanceof Date) &&
   !ArrayBuffer.isView(value);
 
-const toMap = (record: object): Fields =>
+const toMap = (record: object): FieldMap =>
   new Map(record instanceof Map ? Array.from(record, ([key, value]) => [show(key), value]) : Object.entries(record));
 
 /** Splits an object by key, or a list of rows by index. A list of primitives is not split, because an index does not identify its items. */
-export function splitParts(value: unknown): Fields {
+export function splitByKeyOrIndex(value: unknown): FieldMap {
   if (isRecord(value)) return toMap(value);
   if (!Array.isArray(value) || !value.every((item) => isRecord(item) || isList(item))) return new Map();
   return new Map(value.map((item, at) => [`${at} of ${value.length}`, item]));

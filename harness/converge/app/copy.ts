@@ -1,15 +1,15 @@
 // Deep copies of views and messages. `structuredClone` is unsuitable: it drops class methods, rejects proxies, and is slow.
 
-/** Cycle detection starts at this nesting depth, because tracking every object would double the time of a copy. */
+/** Deep copies check for circular references only from this nesting depth on, because tracking every object would double their time. */
 const CYCLE_CHECK_DEPTH = 32;
 
 /** A deep copy in which class instances keep their methods. */
-export const copyMessage = (value: unknown): unknown => copy(value, false, 0, undefined);
+export const copyMessage = (value: unknown): unknown => deepCopy(value, false, 0, undefined);
 
 /** A deep copy in which class instances, such as a library's rows and maps, are replaced by their `toJSON()`. */
-export const copyView = (value: unknown): unknown => copy(value, true, 0, undefined);
+export const copyView = (value: unknown): unknown => deepCopy(value, true, 0, undefined);
 
-function copy(value: unknown, usesJson: boolean, depth: number, ancestors: Set<unknown> | undefined): unknown {
+function deepCopy(value: unknown, usesJson: boolean, depth: number, ancestors: Set<unknown> | undefined): unknown {
   if (typeof value !== "object" || value === null) return usesJson && typeof value === "function" ? undefined : value;
   if (depth < CYCLE_CHECK_DEPTH) return copyObject(value, usesJson, depth + 1, undefined);
   const path = ancestors ?? new Set();
@@ -21,14 +21,15 @@ function copy(value: unknown, usesJson: boolean, depth: number, ancestors: Set<u
 }
 
 function copyObject(value: object, usesJson: boolean, depth: number, ancestors: Set<unknown> | undefined): unknown {
-  const inner = (item: unknown) => copy(item, usesJson, depth, ancestors);
+  const inner = (item: unknown) => deepCopy(item, usesJson, depth, ancestors);
   if (Array.isArray(value)) return value.map(inner);
   const prototype = Object.getPrototypeOf(value);
   if (prototype !== Object.prototype) {
     if (value instanceof Map) return new Map(Array.from(value, ([key, item]) => [inner(key), inner(item)]));
     if (value instanceof Set) return new Set(Array.from(value, inner));
     if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value);
-    if (ArrayBuffer.isView(value) || BUILT_IN.some((type) => value instanceof type)) return structuredClone(value);
+    if (ArrayBuffer.isView(value) || CLONEABLE_CLASSES.some((type) => value instanceof type))
+      return structuredClone(value);
     if (usesJson && "toJSON" in value && typeof value.toJSON === "function") return inner(value.toJSON());
     // Iterables without own properties become arrays. Otherwise any two of them would compare as equal.
     if (usesJson && Symbol.iterator in value && Object.keys(value).length === 0)
@@ -41,7 +42,7 @@ function copyObject(value: object, usesJson: boolean, depth: number, ancestors: 
   return prototype === Object.prototype ? copied : Object.setPrototypeOf(copied, prototype);
 }
 
-const BUILT_IN = [Date, RegExp, Error, ArrayBuffer, Blob];
+const CLONEABLE_CLASSES = [Date, RegExp, Error, ArrayBuffer, Blob];
 
 /** Lists all keys and primitive values in a view. */
 export function listLeaves(value: unknown, leaves: unknown[] = []): unknown[] {
@@ -53,12 +54,12 @@ export function listLeaves(value: unknown, leaves: unknown[] = []): unknown[] {
 }
 
 /** Finds the unique values from `pick.fresh()` in a view, even inside longer strings or in upper case. */
-export const listFresh = (view: unknown): string[] =>
+export const listUniqueValues = (view: unknown): string[] =>
   listLeaves(view).flatMap((leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || []);
 
 /** The length of the largest list, map or object within a view. */
-export function countRows(value: unknown): number {
+export function maxCollectionSize(value: unknown): number {
   if (typeof value !== "object" || value === null) return 0;
   const items = value instanceof Map || value instanceof Set ? [...value.values()] : Object.values(value);
-  return items.reduce<number>((most, item) => Math.max(most, countRows(item)), items.length);
+  return items.reduce<number>((most, item) => Math.max(most, maxCollectionSize(item)), items.length);
 }

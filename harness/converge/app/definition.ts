@@ -18,30 +18,30 @@ export const networkSchema = z.strictObject({
   survivesLoss: z.boolean().optional(),
 });
 
-const optional = functionSchema.optional();
+const optionalFunction = functionSchema.optional();
 const definitionSchema = z.object({
   create: functionSchema,
   actions: z
     .record(z.string(), functionSchema, "must be an object of functions")
     .refine((actions) => Object.keys(actions).length > 0, "needs at least one action"),
   view: functionSchema,
-  check: optional,
-  checkAtRest: optional,
+  check: optionalFunction,
+  checkAtRest: optionalFunction,
   losesNoUpdate: z.union([z.boolean(), z.array(z.string())], "must be true, or a list of names of actions").optional(),
-  yjs: optional,
-  automerge: optional,
-  loro: optional,
-  state: optional,
-  merge: optional,
-  receive: optional,
-  server: optional,
-  sync: optional,
-  save: optional,
-  load: optional,
-  saveServer: optional,
-  loadServer: optional,
-  restoreServer: optional,
-  close: optional,
+  yjs: optionalFunction,
+  automerge: optionalFunction,
+  loro: optionalFunction,
+  state: optionalFunction,
+  merge: optionalFunction,
+  receive: optionalFunction,
+  server: optionalFunction,
+  sync: optionalFunction,
+  save: optionalFunction,
+  load: optionalFunction,
+  saveServer: optionalFunction,
+  loadServer: optionalFunction,
+  restoreServer: optionalFunction,
+  close: optionalFunction,
   network: networkSchema.extend({ repeatsRequests: z.boolean().optional() }).optional(),
   maxClockSkewMs: z.number().nonnegative().optional(),
   syncChangesView: z.boolean().optional(),
@@ -52,12 +52,12 @@ export function definitionError(
   path: string,
   member: string,
   problem: string,
-  place = locateMember(path, member),
+  place = findOptionLine(path, member),
 ): UsageError {
   return new UsageError(`${place}: ${problem}`, { code: "BAD_ADAPTER" });
 }
 
-function locateMember(path: string, member: string): string {
+function findOptionLine(path: string, member: string): string {
   const lines = readFileSync(path, "utf8").split("\n");
   const start = Math.max(
     0,
@@ -68,9 +68,9 @@ function locateMember(path: string, member: string): string {
   return `${relative(process.cwd(), path)}:${Math.max(start, found) + 1}`;
 }
 
-type Problem = [member: string, problem: string];
+type OptionProblem = [member: string, problem: string];
 
-function findShapeProblem(given: unknown): Problem | undefined {
+function findSchemaProblem(given: unknown): OptionProblem | undefined {
   if (typeof given !== "object" || given === null)
     return ["defineReplicas", `defineReplicas needs an object with create, actions and view, but got ${show(given)}.`];
   const known = Object.keys(definitionSchema.shape);
@@ -92,7 +92,7 @@ function findShapeProblem(given: unknown): Problem | undefined {
   ];
 }
 
-const REQUIRED_TOGETHER = [
+const OPTION_DEPENDENCIES = [
   ["state", "merge"],
   ["merge", "state"],
   ["save", "load"],
@@ -103,8 +103,8 @@ const REQUIRED_TOGETHER = [
   ["restoreServer", "saveServer"],
 ] as const;
 
-function findSyncProblem(definition: ReplicasDefinition): Problem | undefined {
-  for (const [member, partner] of REQUIRED_TOGETHER) {
+function findSyncProblem(definition: ReplicasDefinition): OptionProblem | undefined {
+  for (const [member, partner] of OPTION_DEPENDENCIES) {
     if (definition[member] && !definition[partner]) return [member, `\`${member}\` needs \`${partner}\` beside it.`];
   }
   if (definition.network?.repeatsRequests && !definition.server)
@@ -112,7 +112,7 @@ function findSyncProblem(definition: ReplicasDefinition): Problem | undefined {
       "repeatsRequests",
       "`repeatsRequests` needs a `server`. Messages from `send` are duplicated even without this option.",
     ];
-  // `server` and `receive` can be combined, because a server may push messages to its clients.
+  // Treat the `server` and `receive` options as one way to sync, because a server may push messages to its clients.
   const own = definition.server ? "server" : "receive";
   const [way, other] = (["yjs", "automerge", "loro", "state", own] as const).filter((member) => definition[member]);
   if (way === undefined)
@@ -126,7 +126,7 @@ function findSyncProblem(definition: ReplicasDefinition): Problem | undefined {
     : undefined;
 }
 
-function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): Problem | undefined {
+function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): OptionProblem | undefined {
   const names = Object.keys(actions);
   const unknown = typeof losesNoUpdate === "object" ? losesNoUpdate.find((name) => !names.includes(name)) : undefined;
   if (unknown === undefined) return undefined;
@@ -134,7 +134,7 @@ function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): Prob
 }
 
 /**
- * Wraps a `defineReplicas` definition as an adapter, which only describes the network and the server. `Devices` creates the replicas.
+ * Validates a `defineReplicas` definition, and wraps it in the adapter interface that the search uses for all CRDTs.
  * @throws UsageError if the definition is invalid
  */
 export async function adaptApplication(
@@ -142,7 +142,7 @@ export async function adaptApplication(
   { name, path }: { name: string; path: string },
 ): Promise<LoadedAdapter> {
   const definition = given as ReplicasDefinition;
-  const problem = findShapeProblem(given) ?? findSyncProblem(definition) ?? findUnknownAction(definition);
+  const problem = findSchemaProblem(given) ?? findSyncProblem(definition) ?? findUnknownAction(definition);
   if (problem) throw definitionError(path, ...problem);
   const { network = {}, sync, server } = definition;
   const refuse = (): never => {

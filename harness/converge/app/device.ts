@@ -10,7 +10,7 @@ import type { ReplicaProcess } from "./time.ts";
 export interface Call {
   /** The name of the called function: a `defineReplicas` option, an action, or a server method. */
   name: string;
-  /** The role `member` covers calls such as `view` and `save`, whose result Holdfast awaits before it continues. */
+  /** The kind of call. `member` covers calls such as `view` and `save`, whose result Holdfast awaits before it continues. */
   role: "action" | "receive" | "sync" | "member";
   run(): unknown;
   onResult?(value: unknown): void;
@@ -33,9 +33,9 @@ export class Device {
   /** Starts at 1, and increases with each restart of the replica. */
   readonly incarnation: number;
   app: unknown;
-  /** False until `create` has ended, and from `close` on. */
+  /** Whether the replica is running: its `create` has finished, and its `close` has not been called. */
   isUp = false;
-  /** A copy of the replica's most recently read view. */
+  /** A copy of the latest result of the replica's `view()`. */
   view: unknown;
   hasView = false;
   readonly calls: Call[] = [];
@@ -63,7 +63,7 @@ export class Device {
     return this.calls.length > 0 && (this.hasPendingCall("action") || this.hasPendingCall("receive"));
   }
 
-  /** Schedules a call to run when virtual time next advances. An optional second call starts `turns` later (see MICROTASK_TURNS). */
+  /** Schedules a call to run when virtual time next advances. An optional second call starts after a delay of `turns` (microtasks at first; see MICROTASK_TURNS). */
   start(call: Call, second?: Call, turns = 0): void {
     const { process } = this;
     this.calls.push(call);
@@ -81,7 +81,7 @@ export class Device {
     return own.sort((one, other) => one.atNs - other.atNs)[0];
   }
 
-  /** Starts a call `turns` after the given timer fires. The call is prepared lazily, because the application may clear the timer. */
+  /** Starts a call shortly after the given timer fires. The call is prepared lazily, because the application may clear the timer. */
   startAfter(timer: VirtualEvent, prepare: () => Call | undefined, turns: number): void {
     const { run } = timer;
     timer.run = () => {

@@ -22,20 +22,20 @@ export const SCHEDULE_FAILED = new Error("The schedule has failed");
 /** Timers that are due within this time, such as simulated storage delays, fire in the step that started them. Longer timers fire in later steps. */
 export const SHORT_TIMER_NS = 20e6;
 /** A call counts as hung if it is still pending after this many timers and message deliveries. */
-const MAX_WAITS = 10_000;
+const MAX_EVENTS_PER_CALL = 10_000;
 /** During profiling, a pending call also gets this much real time, for example to load a module on first use. */
-const REAL_WAIT_MS = 3_000;
-const REAL_SLICE_MS = 10;
+const REAL_IO_TIMEOUT_MS = 3_000;
+const REAL_IO_POLL_MS = 10;
 
-const CHECK_ORACLES: ReadonlyMap<string, string> = new Map([
+const FAILURE_CODE_BY_CHECK: ReadonlyMap<string, string> = new Map([
   ["check", "VIEW-CHECK"],
   ["checkAtRest", "REST-CHECK"],
 ]);
 
 const THREAD_NAME = randomBytes(4).toString("hex");
-let schedules = 0;
+let scheduleCount = 0;
 
-/** Returns the id of the replica at an index. The index after the last region belongs to the replica that joins at the end. */
+/** Returns the id of the replica at an index. The index after the last initial replica belongs to the replica that joins at the end. */
 export const nameReplica = (index: number, { adapter, hasServer }: Pick<World, "adapter" | "hasServer">): string =>
   hasServer && index === 0 ? "server" : (listRegionIds(adapter)[index] ?? "new");
 
@@ -44,7 +44,7 @@ export const isProgrammingError = (error: unknown): boolean =>
   /^(Type|Reference|Syntax|Assertion)Error$/.test(Object(error).name);
 
 /** The `defineReplicas` options that start a replica or server from saved state. */
-export type Loader = "load" | "loadServer" | "restoreServer";
+export type LoadOption = "load" | "loadServer" | "restoreServer";
 
 export class Devices implements DeviceHost {
   readonly world: World;
@@ -64,7 +64,7 @@ export class Devices implements DeviceHost {
   /** The name of a call that needed real time to finish, which means that it depends on real I/O. */
   waitedInRealTime: string | undefined;
   private readonly incarnations: number[] = [];
-  private readonly number = ++schedules;
+  private readonly number = ++scheduleCount;
   private isClosing = false;
 
   constructor(world: World, stepLog: StepLog | undefined) {
@@ -74,13 +74,12 @@ export class Devices implements DeviceHost {
     this.network = new Network(world);
   }
 
-  /** All devices except the server. */
   get replicas(): readonly Device[] {
     return this.world.hasServer ? this.all.slice(1) : this.all;
   }
 
   /** Starts a replica or the server, either empty or from saved state. */
-  async boot(index: number, from?: { saved: unknown; member: Loader }): Promise<Device> {
+  async boot(index: number, from?: { saved: unknown; member: LoadOption }): Promise<Device> {
     const { world, incarnations } = this;
     const { definition, transfer, path } = this.application;
     incarnations[index] = (incarnations[index] ?? 0) + 1;
@@ -118,7 +117,7 @@ export class Devices implements DeviceHost {
       device.start(call);
       await this.complete(device, call);
     }
-    // Fire the remaining short timers first. A library's module-level queue could otherwise wait forever for a timer of the stopped replica.
+    // Fire the replica's remaining short timers before it stops. A queue that a library shares between replicas could otherwise wait for them forever.
     if (this.time.hadTimers) await this.settle();
     for (const request of device.requests) request.settle = undefined;
     process.end();
@@ -145,7 +144,7 @@ export class Devices implements DeviceHost {
     const isOpen = () => device.calls.includes(call);
     const isOwn = (message: number) => device.requests.includes(network.open(message).request!);
     await time.advanceTo(time.nowNs);
-    for (let waits = 0; waits < MAX_WAITS && isOpen(); waits++) {
+    for (let waits = 0; waits < MAX_EVENTS_PER_CALL && isOpen(); waits++) {
       world.heartbeat[HEARTBEAT.progress]!++;
       const message = network.listInFlight().find(isOwn);
       if (call.name === "close" && device.requests.length > 0) this.failRequest(device, device.requests[0]!);
@@ -154,8 +153,8 @@ export class Devices implements DeviceHost {
       else break;
       await time.advanceTo(time.nowNs);
     }
-    for (let ms = 0; ms < REAL_WAIT_MS && isOpen() && !this.application.profile; ms += REAL_SLICE_MS) {
-      await device.waitInRealTime(REAL_SLICE_MS);
+    for (let ms = 0; ms < REAL_IO_TIMEOUT_MS && isOpen() && !this.application.profile; ms += REAL_IO_POLL_MS) {
+      await device.waitInRealTime(REAL_IO_POLL_MS);
       await this.settle();
       if (!isOpen()) this.waitedInRealTime = call.name;
     }
@@ -177,7 +176,7 @@ export class Devices implements DeviceHost {
 
   noteError(device: Device, error: unknown, call: Call | undefined, hasLostRequest: boolean): void {
     if (this.isClosing && !device.isUp && call?.name !== "close") return;
-    // A call may propagate a NetworkError to its caller. Outside a call, it would be an unhandled rejection that crashes Node.
+    // Tolerate an injected NetworkError that a call passes on to its caller. Outside a call, it is an unhandled rejection that would crash Node.
     if (call && error instanceof NetworkError) return;
     // After a lost request, the application may throw its own error type instead of the NetworkError.
     if (call && hasLostRequest && call.role !== "member" && !isProgrammingError(error)) return;
@@ -188,7 +187,7 @@ export class Devices implements DeviceHost {
       device.index,
       error,
       call ? `${call.name}() ` : "a timer, a listener or a call that nobody awaits ",
-      call?.role === "member" ? CHECK_ORACLES.get(call.name) : undefined,
+      call?.role === "member" ? FAILURE_CODE_BY_CHECK.get(call.name) : undefined,
     );
   }
 
@@ -277,7 +276,7 @@ export class Devices implements DeviceHost {
         "server",
         `A client gives api.${name}() a function, which cannot be sent over a network. Let the server call \`send\`, and add \`receive\`.`,
       );
-    // If the network duplicates a request, the client receives only the response to the first copy.
+    // Respond only to the first copy of a duplicated request.
     const isCopy = request.hasArrived === true;
     request.hasArrived = true;
     const answer = (kind: "answer" | "error", body: unknown) => {
@@ -289,7 +288,7 @@ export class Devices implements DeviceHost {
       run: () => method.apply(owner, copyMessage(args)),
       onResult: (result) => answer("answer", copyMessage(result)),
       isExpectedError(error) {
-        // A server refuses a request by throwing.
+        // Send the exception to the client as an error response, because throwing is how a server rejects a request.
         answer("error", error);
         return !isProgrammingError(error);
       },

@@ -11,7 +11,7 @@ import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { copyMessage, copyView } from "./copy.ts";
 import type { Call, Device } from "./device.ts";
-import { Devices, type Loader, SCHEDULE_FAILED, SHORT_TIMER_NS } from "./devices.ts";
+import { Devices, type LoadOption, SCHEDULE_FAILED, SHORT_TIMER_NS } from "./devices.ts";
 import { History } from "./history.ts";
 import { Choices, NOTHING_TO_PICK } from "./pick.ts";
 import { SingleWriterCheck } from "./single-writer.ts";
@@ -20,8 +20,8 @@ import type { ActionStep, MessageOverlap, Overlap } from "./steps.ts";
 import { andThen } from "./transfers.ts";
 
 /** A wait step ends after this many timers, so that a short `setInterval` cannot use up the search's time. */
-const MAX_TIMERS = 100;
-/** How long a racing message waits for the timers of the first message's handler. */
+const MAX_TIMERS_PER_WAIT = 100;
+/** When two messages race, the longest time for which the second is delayed while the first one's handler waits for timers. */
 const MAX_HANDLER_WAIT_NS = 1e9;
 
 export class Execution {
@@ -29,7 +29,7 @@ export class Execution {
   readonly devices: Devices;
   readonly singleWriter: SingleWriterCheck;
   readonly history = new History();
-  /** False when replaying seeds or counterexamples from before generator 5, which had no sequential baseline. */
+  /** False when replaying seeds or counterexamples from before version 5 of the schedule generator, which had no sequential baseline. */
   readonly hasSequentialBaseline: boolean;
   /** The actions and faults that the schedule has had so far. */
   readonly used = new Set<string>();
@@ -38,9 +38,9 @@ export class Execution {
   actions = 0;
   /** How often a view has changed. */
   changes = 0;
-  /** The wall clock of the first region when a view last changed. */
+  /** The wall clock of the first replica when a view last changed. */
   changedAtMs = 0;
-  /** True during the final checks, whose failures are not attributed to a single step. */
+  /** True during the checks after the final sync, whose failures are not attributed to a single step. */
   isIdle = false;
   /** True if the time limit expired before the schedule finished. Such a schedule is not checked. */
   wasCutShort = false;
@@ -174,7 +174,7 @@ export class Execution {
     return true;
   }
 
-  /** Sends the state of a replica, or calls its `sync`. */
+  /** Starts a sync from `device` to `peer`: sends the replica's state, or calls the application's own `sync`. */
   async sync(device: Device, peer: Device): Promise<boolean> {
     const { devices } = this;
     const { transfer } = devices.application;
@@ -209,7 +209,7 @@ export class Execution {
     this.changes++;
     this.changedAtMs = this.devices.all[0]!.process.wallMs();
     if (this.actions === 0 || this.world.hasChanged) return;
-    // Receiving the server's initial data does not count as a tested change.
+    // Record that the schedule changed data, unless the replica only received the server's initial data.
     this.world.hasChanged =
       this.devices.application.profile?.initialData === undefined || this.step?.event === "action";
   }
@@ -244,7 +244,7 @@ export class Execution {
       act.outcome = outcome;
       act.result = result;
       act.isAnswered = device.answeredRequests > answeredRequests;
-      // An action's outcome is known again once it has a server response, provided that none of its requests was lost.
+      // Whether the action took effect is unknown if one of its requests was lost, or if a fault hit it and the server never responded.
       act.isIndeterminate = device.lostRequests > lostRequests || (act.isIndeterminate && !act.isAnswered);
     };
     if (devices.stepLog) this.step = { ...step, picks: choices.made };
@@ -281,7 +281,7 @@ export class Execution {
     this.startWithOverlap(device, prepare, step.beside);
     await this.settle();
 
-    // An action that has returned can still change the view through a timer that it started.
+    // Detect an action that may still change the view through a timer that it started. The expected view is then unknown.
     const mayBeIncomplete = this.changes === changesBefore || this.timersLeft !== undefined;
     if (mayBeIncomplete && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
       singleWriter.disable();
@@ -299,7 +299,7 @@ export class Execution {
   }
 
   private noteOpenCall(device: Device): void {
-    // Delivering a response to the action that awaits it does not count as an overlap.
+    // Record that two calls overlap on this replica, unless the running one is merely waiting for a server response.
     if (device.isBusy && device.requests.length === 0) this.used.add("overlap");
   }
 
@@ -441,7 +441,7 @@ export class Execution {
     const endNs = startNs + ms * 1e6;
     let passedMs = 0;
     stepLog?.addStep("wait", replicas[0]!.index, () => `${formatDurationMs(passedMs)} pass`);
-    for (let timers = 0; timers < MAX_TIMERS && time.nowNs < endNs; timers++) {
+    for (let timers = 0; timers < MAX_TIMERS_PER_WAIT && time.nowNs < endNs; timers++) {
       await time.advanceTo(Math.min(endNs, time.nextTimerNs()));
       passedMs = Math.round((time.nowNs - startNs) / 1e6);
     }
@@ -481,7 +481,7 @@ export class Execution {
     return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
   }
 
-  /** A restart is a clean shutdown, so short timers that earlier steps left pending fire before the state is saved. */
+  /** Fires pending short timers before a replica's state is saved, because a restart models a clean shutdown. */
   private async finishPendingWrites(): Promise<void> {
     if (this.hasLimitedTimers) await this.settle();
   }
@@ -515,7 +515,7 @@ export class Execution {
     return this.devices.callAndWait(device, member, () => andThen(definition[member]!(device.app), copyMessage));
   }
 
-  private async reboot(device: Device, saved: unknown, member: Loader): Promise<true> {
+  private async reboot(device: Device, saved: unknown, member: LoadOption): Promise<true> {
     this.history.noteLoss();
     await this.devices.shutDown(device);
     this.singleWriter.noteRestart(await this.devices.boot(device.index, { saved, member }));

@@ -35,7 +35,7 @@ export function describeApplication({ adapter, hasServer, fifo, causal, survives
 const FAULTS = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
 
 /** Lists the actions and faults that did not occur in a schedule, and so cannot have caused its failure. */
-export function listUnused({ used, devices }: Execution): string[] {
+export function listUnusedActionsAndFaults({ used, devices }: Execution): string[] {
   const { actions, definition } = devices.application;
   const declared = [
     definition.saveServer && "server restart",

@@ -2,37 +2,37 @@
 
 import { fingerprint, same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
-import { copyView, countRows, listLeaves } from "./copy.ts";
+import { copyView, listLeaves, maxCollectionSize } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { nameReplica, SCHEDULE_FAILED } from "./devices.ts";
 import type { Execution } from "./execution.ts";
 
 /** The step id that seeds the replicas' random numbers during the final sync. */
-const FINAL_STEP = 2 ** 20;
+const FINAL_SYNC_STEP_ID = 2 ** 20;
 /** Diverged replicas get this many more sync rounds without new messages. The pause between rounds quadruples, to outlast a retry backoff. */
 const BACKOFF_ROUNDS = 6;
-const FIRST_PAUSE_MS = 60_000;
+const FIRST_BACKOFF_MS = 60_000;
 /** Limits on the pending timers that one sync round fires. Diverged replicas get more time, because a late timer may still repair them. */
 const TIMER_LIMITS_WHEN_AGREED = { withinNs: 60e9, timers: 1_000 };
 const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
 /** A timer that sends a message is slower to simulate, so it counts as this many timers towards the limit. */
 const SENDING_TIMER_COST = 16;
 /** A sync round also fires up to this many newly started timers, because one timer may only schedule the next, as in a retry. */
-const CHAINED_TIMERS = 8;
+const MAX_CHAINED_TIMERS = 8;
 /** The minimum limit on sync rounds. The limit grows with the number of actions and the size of the data. */
-const BASE_ROUNDS = 40;
+const MIN_SYNC_ROUND_LIMIT = 40;
 /** The messages allowed per link and per permitted round, before the replicas are reported as never becoming idle. */
 const MESSAGES_PER_ROUND = 8;
 /** A continuously polling client counts as idle after this many consecutive requests and responses with no new content. */
-const IDLE_POLLS = 8;
+const POLLS_UNTIL_IDLE = 8;
 /** Wall clocks advance by this much after a full sync, so that the next action gets a later timestamp than the actions before it. */
-const FULL_SYNC_MS = 10;
+const CLOCK_STEP_AFTER_SYNC_MS = 10;
 
 export async function checkFinalState(execution: Execution): Promise<void> {
   const { world, devices } = execution;
   const { stepLog, application } = devices;
   execution.step = undefined;
-  devices.time.stepId = FINAL_STEP;
+  devices.time.stepId = FINAL_SYNC_STEP_ID;
   world.cut.fill(0);
   world.cuts = 0;
   for (const { clock } of world.regions) clock.ms = world.latestMs;
@@ -40,7 +40,7 @@ export async function checkFinalState(execution: Execution): Promise<void> {
   stepLog?.beginExchange("the final exchange begins: all replicas sync without faults, until nothing changes");
   const exchange = new FullSync(execution);
   const healedAtMs = devices.all[0]!.process.wallMs();
-  const hadDiffered = !agree(devices.replicas);
+  const hadDiffered = !viewsAgree(devices.replicas);
   await exchange.runUntilIdle();
   for (const device of devices.replicas)
     for (const open of device.calls.filter(({ role }) => role !== "sync")) {
@@ -61,12 +61,12 @@ export async function checkFinalState(execution: Execution): Promise<void> {
   execution.singleWriter.checkFinalState(devices.all);
   execution.history.recordFullSync(devices.replicas[0]!.view, devices.time.listTimers().length > 0);
   if (world.hasChanged) world.coverage.count("synced changes");
-  world.coverage.reach("rows", countRows(devices.replicas[0]!.view));
+  world.coverage.reach("rows", maxCollectionSize(devices.replicas[0]!.view));
   // Restoring a backup can legitimately lose acknowledged actions, so the user's final check is skipped after a restore.
-  if (application.definition.checkAtRest && !execution.used.has("restore")) await checkAtRest(execution);
+  if (application.definition.checkAtRest && !execution.used.has("restore")) await runUserFinalCheck(execution);
 }
 
-async function checkAtRest({ devices, world, history }: Execution): Promise<void> {
+async function runUserFinalCheck({ devices, world, history }: Execution): Promise<void> {
   const device = devices.replicas[0]!;
   const { view, index } = device;
   const result = await devices.callAndWait(device, "checkAtRest", () =>
@@ -85,7 +85,7 @@ export async function performFullSync(execution: Execution, step: RecordedStep):
   const hasAgreed = await syncUntilIdle(execution);
   if (stepLog) stepLog.isExchanging = false;
   if (hasAgreed) execution.history.recordFullSync(replicas[0]!.view, time.listTimers().length > 0);
-  execution.moveClocks(FULL_SYNC_MS);
+  execution.moveClocks(CLOCK_STEP_AFTER_SYNC_MS);
   return true;
 }
 
@@ -106,7 +106,7 @@ export async function syncUntilViewsAgree(
   viewBefore?: unknown,
 ): Promise<boolean> {
   const { replicas, application } = execution.devices;
-  const isDone = () => agree(replicas) && (writer === undefined || !same(writer.view, viewBefore));
+  const isDone = () => viewsAgree(replicas) && (writer === undefined || !same(writer.view, viewBefore));
   if (writer && application.transfer) {
     for (const peer of replicas) {
       if (peer === writer) continue;
@@ -119,14 +119,14 @@ export async function syncUntilViewsAgree(
 }
 
 /** Thrown to abandon a mid-schedule sync that never becomes idle. Only the final sync reports that as a failure. */
-const NEVER_IDLE = new Error("The replicas never become idle");
+const NEVER_IDLE_ERROR = new Error("The replicas never become idle");
 /** A mid-schedule sync gives up on diverged views after this many rounds without a change. */
-const MIDWAY_ROUNDS = 3;
+const MAX_UNCHANGED_ROUNDS = 3;
 
 function compareViews(execution: Execution, oracle: string): void {
   const { world, devices } = execution;
   const { replicas } = devices;
-  if (agree(replicas)) return;
+  if (viewsAgree(replicas)) return;
   const votes = replicas.map(({ view }) => replicas.filter((other) => same(view, other.view)).length);
   const usual = replicas[votes.indexOf(Math.max(...votes))]!;
   const outlier = replicas.find(({ view }) => !same(view, usual.view))!;
@@ -143,7 +143,7 @@ function compareViews(execution: Execution, oracle: string): void {
   throw SCHEDULE_FAILED;
 }
 
-const agree = (replicas: readonly Device[]): boolean =>
+const viewsAgree = (replicas: readonly Device[]): boolean =>
   replicas.every(({ view, isBusy }) => !isBusy && same(view, replicas[0]!.view));
 
 class FullSync {
@@ -154,7 +154,7 @@ class FullSync {
   private readonly when: "midway" | "at the end";
   /** Returns true when the sync may stop early. */
   private isDone = (): boolean => false;
-  /** The fingerprints of the messages so far. */
+  /** Hashes of the messages delivered so far, to detect when the replicas only repeat themselves. */
   private readonly seen = new Set<number>();
   /** The views before the sync. Their size determines the limit on rounds. */
   private readonly views: unknown[];
@@ -178,7 +178,7 @@ class FullSync {
     const quietRounds = application.transfer ? 1 : 2;
     try {
       await this.deliverAll();
-      for (let unchanged = 0; unchanged < (agree(replicas) ? quietRounds : MIDWAY_ROUNDS); ) {
+      for (let unchanged = 0; unchanged < (viewsAgree(replicas) ? quietRounds : MAX_UNCHANGED_ROUNDS); ) {
         const changesBefore = execution.changes;
         await this.runRound();
         if (isDone()) return true;
@@ -186,10 +186,10 @@ class FullSync {
         if (this.exceedsRoundLimit(this.rounds)) return false;
       }
     } catch (error) {
-      if (error !== NEVER_IDLE) throw error;
+      if (error !== NEVER_IDLE_ERROR) throw error;
       return false;
     }
-    return agree(replicas);
+    return viewsAgree(replicas);
   }
 
   async runUntilIdle(): Promise<void> {
@@ -210,11 +210,11 @@ class FullSync {
         silent = 0;
         continue;
       }
-      if (agree(replicas)) return;
+      if (viewsAgree(replicas)) return;
       // New message content counts as progress, as in a paginated sync. The round limit still applies, because ids or timestamps make every message new.
       if (seen.size === seenBefore) silent++;
       if (silent > BACKOFF_ROUNDS || this.exceedsRoundLimit(++unchanged)) return;
-      if (unchanged <= BACKOFF_ROUNDS) await this.pause(FIRST_PAUSE_MS * 4 ** (unchanged - 1));
+      if (unchanged <= BACKOFF_ROUNDS) await this.pause(FIRST_BACKOFF_MS * 4 ** (unchanged - 1));
     }
   }
 
@@ -230,12 +230,12 @@ class FullSync {
     if (devices.application.transfer) await execution.sync(devices.all[world.finishBits % index]!, joiner);
     else await execution.sync(joiner, devices.all[0]!);
     await this.deliverAll();
-    if (!agree(devices.replicas)) await this.runUntilIdle();
+    if (!viewsAgree(devices.replicas)) await this.runUntilIdle();
   }
 
   private noteAgreement(): void {
     const { execution, rounds } = this;
-    if (this.agreedAt === undefined && agree(execution.devices.replicas))
+    if (this.agreedAt === undefined && viewsAgree(execution.devices.replicas))
       this.agreedAt = { rounds, wallMs: execution.changedAtMs };
   }
 
@@ -251,7 +251,7 @@ class FullSync {
         if (!application.transfer) await this.deliverAll();
       }
     }
-    // States are delivered only after all were sent. Sequential exchanges would hide a merge that always prefers the incoming state.
+    // Deliver the replicas' states only after all have been sent. Exchanging them one by one would hide a merge that always prefers the incoming state.
     await this.deliverAll();
     if (time.hadTimers) await this.firePendingTimers();
   }
@@ -261,18 +261,18 @@ class FullSync {
     const { time, replicas } = this.execution.devices;
     const startNs = time.nowNs;
     const pending = [...time.listTimers()];
-    let isAgreed = agree(replicas);
+    let isAgreed = viewsAgree(replicas);
     for (let fired = 0; ; fired++) {
       const { withinNs, timers } = isAgreed ? TIMER_LIMITS_WHEN_AGREED : TIMER_LIMITS_WHEN_DIVERGED;
-      const awaited = fired < CHAINED_TIMERS ? time.listTimers() : pending;
+      const awaited = fired < MAX_CHAINED_TIMERS ? time.listTimers() : pending;
       if (this.isDone() || fired >= timers || !awaited.some(({ run, atNs }) => run && atNs <= startNs + withinNs))
         break;
-      // No view is read here, because reading may start a timer again.
+      // Fire the next timer without reading any view, because calling `view()` may start another timer.
       await time.advanceTo(time.nextTimerNs());
       if (this.execution.world.mail.inFlightCount === 0) continue;
       await this.deliverAll();
       fired += SENDING_TIMER_COST;
-      isAgreed = agree(replicas);
+      isAgreed = viewsAgree(replicas);
     }
     await this.execution.settle();
     await this.deliverAll();
@@ -291,7 +291,7 @@ class FullSync {
     const { network, all, application } = execution.devices;
     const waiting = mail.inFlightCount;
     const perRound = MESSAGES_PER_ROUND * all.length ** 2;
-    for (let count = 0, idle = 0; mail.inFlightCount > 0 && idle < waiting + IDLE_POLLS * all.length; count++) {
+    for (let count = 0, idle = 0; mail.inFlightCount > 0 && idle < waiting + POLLS_UNTIL_IDLE * all.length; count++) {
       if (this.exceedsRoundLimit(Math.max(count / perRound, mail.inFlightCount / all.length ** 2) - waiting))
         this.failAsNeverIdle(`${count} messages have arrived, and each triggers another`);
       const message = mail.inFlight[0]!;
@@ -301,22 +301,22 @@ class FullSync {
         seen.add(fingerprint([mail.from[message], mail.to[message], request?.path, body]));
       const { driftRefusals } = execution.devices;
       await execution.deliver(message);
-      if (this.when === "midway" && execution.devices.driftRefusals > driftRefusals) throw NEVER_IDLE;
+      if (this.when === "midway" && execution.devices.driftRefusals > driftRefusals) throw NEVER_IDLE_ERROR;
       idle = request && seen.size + execution.changes === before ? idle + 1 : 0;
     }
   }
 
-  /** The round limit allows two rounds for each action and each value: one to reach the server, and one to come back. */
+  /** Whether the sync has taken too many rounds. Each action and each value is allowed two: one to reach the server, and one to come back. */
   private exceedsRoundLimit(rounds: number): boolean {
-    if (rounds <= BASE_ROUNDS) return false;
+    if (rounds <= MIN_SYNC_ROUND_LIMIT) return false;
     // During profiling, the size of the server's initial data is still unknown, so allow for 500 values.
     this.size ??= listLeaves(this.views).length + (this.execution.devices.application.profile ? 0 : 500);
-    return rounds > BASE_ROUNDS + 2 * (this.execution.actions + this.size);
+    return rounds > MIN_SYNC_ROUND_LIMIT + 2 * (this.execution.actions + this.size);
   }
 
   private failAsNeverIdle(actual: string): never {
     const { execution } = this;
-    if (this.when === "midway") throw NEVER_IDLE;
+    if (this.when === "midway") throw NEVER_IDLE_ERROR;
     execution.isIdle = true;
     execution.world.fail("NO-QUIESCENCE", execution.devices.replicas[0]!.index, "the replicas become idle", actual);
     throw SCHEDULE_FAILED;

@@ -10,7 +10,7 @@ import { runningReplica } from "./time.ts";
 
 let isInstalled = false;
 
-/** Must run before the application is loaded, because libraries capture globals such as `setTimeout` at import time. */
+/** Replaces the global clocks, timers and random numbers. Call it before loading the application, because libraries capture globals at import time. */
 export function installVirtualGlobals(): void {
   if (isInstalled) return;
   isInstalled = true;
@@ -38,11 +38,11 @@ export function installVirtualGlobals(): void {
   replaceWebCrypto();
   Object.defineProperty(performance, "now", { configurable: true, value: () => runningReplica()!.time.nowMs });
   process.hrtime = makeHrtime(() => runningReplica()!.time.nowNs);
-  for (const [at, owner] of owners.entries()) installDispatchers(owner, originals[at]);
+  for (const [at, owner] of owners.entries()) virtualizeForReplicasOnly(owner, originals[at]);
   syncBuiltinESMExports();
 }
 
-/** Web Crypto works on other threads, for which virtual time must wait. */
+/** Makes virtual time wait for Web Crypto calls, which run on other threads. */
 function replaceWebCrypto(): void {
   const { subtle } = crypto.webcrypto;
   for (const [name, real] of Object.entries<() => Promise<unknown>>(Object.getPrototypeOf(subtle))) {
@@ -52,22 +52,22 @@ function replaceWebCrypto(): void {
 }
 
 /** Wraps each replaced property of `owner`, so that replica code gets the virtual version and all other code gets the original. */
-function installDispatchers(owner: object, original: Record<string, unknown>): void {
+function virtualizeForReplicasOnly(owner: object, original: Record<string, unknown>): void {
   for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(owner))) {
     if (Object(value) !== value || value === original[name]) continue;
     Object.defineProperty(owner, name, {
       configurable: true,
       writable: true,
-      value: makeDispatcher(original[name], value, owner),
+      value: makeRealOrVirtual(original[name], value, owner),
     });
   }
 }
 
-function makeDispatcher(real: unknown, virtual: object, owner: unknown): object {
+function makeRealOrVirtual(real: unknown, virtual: object, owner: unknown): object {
   const call = (...args: unknown[]) => Reflect.apply((runningReplica() ? virtual : real) as () => unknown, owner, args);
   const both = typeof virtual === "function" ? call : {};
   // Also wrap nested functions, such as `hrtime.bigint` and `scheduler.wait`.
   for (const key of [...Object.keys(virtual), ...Object.getOwnPropertySymbols(virtual)])
-    Reflect.set(both, key, makeDispatcher(Object(real)[key], Reflect.get(virtual, key), real));
+    Reflect.set(both, key, makeRealOrVirtual(Object(real)[key], Reflect.get(virtual, key), real));
   return both;
 }

@@ -30,7 +30,7 @@ export interface ActionRecord {
   isIndeterminate: boolean;
 }
 
-/** Whether the writer saw the effect of its action as soon as the call had ended. */
+/** Whether an action had changed its own replica's view by the time it returned. */
 export const isVisibleToWriter = ({ after, viewBefore }: ActionRecord): boolean =>
   after !== undefined && !same(after.view, viewBefore);
 
@@ -56,7 +56,8 @@ export class History {
 
   /** Lists the actions that a replica may not have seen. Between full syncs, it is only known to have seen its own visible actions. */
   listUnseenActions(index: number): ActionRecord[] {
-    const isSeen = (act: ActionRecord) => act.device.index === index && isVisibleToWriter(act) && !isUncertain(act);
+    const isSeen = (act: ActionRecord) =>
+      act.device.index === index && isVisibleToWriter(act) && !hasUnknownOutcome(act);
     return this.unsynced.filter((act) => !isSeen(act));
   }
 
@@ -105,7 +106,7 @@ export class History {
     const [first, last] = [this.unsynced[0], this.unsynced.at(-1)];
     if (last && hasTimers && same(view, this.lastFullSync ? this.lastFullSync.view : first!.viewBefore))
       last.isIndeterminate = true;
-    this.unsynced = this.unsynced.filter(isUncertain);
+    this.unsynced = this.unsynced.filter(hasUnknownOutcome);
     this.lastFullSync = { view };
   }
 
@@ -121,5 +122,5 @@ export class History {
   }
 }
 
-export const isUncertain = ({ outcome, isIndeterminate }: ActionRecord): boolean =>
+export const hasUnknownOutcome = ({ outcome, isIndeterminate }: ActionRecord): boolean =>
   isIndeterminate || outcome !== "returned";

@@ -2,19 +2,19 @@
 import { show, showBeside } from "../values.ts";
 import { differs } from "./compare-views.ts";
 import type { Execution } from "./execution.ts";
-import { type ActionRecord, isUncertain } from "./history.ts";
+import { type ActionRecord, hasUnknownOutcome } from "./history.ts";
 import { describeActions, judgeConcurrentPair } from "./lost-update.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 
 /** The lost-update check skips schedules with any of these faults, so that only concurrency can explain a loss. */
-const FAULTS = ["clock", "loss", "duplicate", "repeated request", "restart", "server restart", "restore"];
+const DISQUALIFYING_FAULTS = ["clock", "loss", "duplicate", "repeated request", "restart", "server restart", "restore"];
 
 export async function judgeHistory(execution: Execution): Promise<void> {
   const { history, used, world } = execution;
   const { records } = history;
   if (!history.fitsBaseline || !world.hasChanged) return;
   const [previous, last] = [records.at(-2), records.at(-1)!];
-  // A rejected action may have been partly applied, which a baseline cannot reproduce.
+  // Skip the check if the last action failed or earlier ones were concurrent. A failed action may be partly applied, which a baseline cannot reproduce.
   if (last.outcome !== "returned" || records.slice(0, -1).some(({ concurrentActions }) => concurrentActions.length > 0))
     return;
   if (last.concurrentActions.length === 0) return await checkSequentialHistory(execution);
@@ -22,11 +22,11 @@ export async function judgeHistory(execution: Execution): Promise<void> {
     last.concurrentActions.length === 1 &&
     last.concurrentActions[0] === previous &&
     previous!.device.index !== last.device.index;
-  if (isPair && !records.some(isUncertain) && !FAULTS.some((fault) => used.has(fault)))
+  if (isPair && !records.some(hasUnknownOutcome) && !DISQUALIFYING_FAULTS.some((fault) => used.has(fault)))
     await judgeConcurrentPair(execution);
 }
 
-/** If every replica had seen all earlier actions when it acted, faults must not change the final view. Violations are reported as CALM-RUN. */
+/** If every replica had seen all earlier actions when it acted, faults must not change the final view. This checks that against the sequential baseline. */
 async function checkSequentialHistory(execution: Execution): Promise<void> {
   const { world, devices, history, used } = execution;
   const { records } = history;

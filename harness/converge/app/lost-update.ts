@@ -1,17 +1,17 @@
-// A lost update: of two concurrent actions, one leaves no trace, although it matters in both serial orders.
+// Detects lost updates: one of two concurrent actions leaves no trace, although it affects the result in both sequential orders.
 import { same, show, showBeside } from "../values.ts";
-import { differs, splitParts } from "./compare-views.ts";
+import { differs, splitByKeyOrIndex } from "./compare-views.ts";
 import { listLeaves } from "./copy.ts";
 import type { Execution } from "./execution.ts";
 import type { ActionRecord } from "./history.ts";
 import { nameItem } from "./pick.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 
-/** Baselines with only one of the two actions need few runs, because they only identify timestamps and random ids. */
+/** The number of baseline runs with just one of two concurrent actions. Few are needed, because they only identify timestamps and random ids. */
 const MAX_SINGLE_ACTION_RUNS = 4;
 
 /** One part of the view, as it appears in each kind of run. Each entry of `serial` and `alone` holds samples from several baseline runs. */
-interface Outcomes {
+interface ComparedViews {
   concurrent: unknown;
   before: unknown;
   serial: readonly (readonly unknown[])[];
@@ -37,48 +37,48 @@ export async function judgeConcurrentPair(execution: Execution): Promise<void> {
       if (baseline.runs.length < MAX_SINGLE_ACTION_RUNS && !(await baseline.addRun())) return;
     // At least two baseline runs are needed to tell which parts of the view vary.
     if (serial[0]!.runs.length === 1) continue;
-    const outcomes: Outcomes = {
+    const outcomes: ComparedViews = {
       concurrent: view,
       before: pair[0]!.viewBefore,
       serial: serial.map(({ views }) => views),
       alone: alone.map(({ views }) => views),
     };
-    lost = pair.filter((act, side) => isLost(outcomes, pair, side) && !wasRefused(act, alone[side]!));
+    lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejected(act, alone[side]!));
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));
   world.coverage.count("concurrent pairs");
   // If the server rejected either action, nothing is reported: when both have the same effect, we cannot tell which one is missing.
-  if (!pair.some((act, side) => wasRefused(act, alone[side]!))) report(execution, lost, serial);
+  if (!pair.some((act, side) => wasRejected(act, alone[side]!))) reportLostUpdate(execution, lost, serial);
 }
 
-function isLost(outcomes: Outcomes, pair: readonly ActionRecord[], side: number): boolean {
+function isUpdateLost(outcomes: ComparedViews, pair: readonly ActionRecord[], side: number): boolean {
   const fresh = pair.flatMap(({ choices }) => choices.fresh);
-  const showsAny = (view: unknown) => fresh.some((value) => showsText(view, value));
+  const showsAny = (view: unknown) => fresh.some((value) => hasText(view, value));
   const keepsNeither = !showsAny(outcomes.concurrent) && outcomes.serial.every(([view]) => showsAny(view));
   if (keepsNeither || !differs(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;
-  // A written value that survives elsewhere in the view, such as in a conflict copy, is not lost. Numbers such as counters are still checked.
+  // An update does not count as lost if its unique values appear anywhere in the final view, such as in a conflict copy. Numeric fields are checked regardless.
   const own = pair[side]!.choices.fresh;
-  return isLostInPart(outcomes, side, own.length === 0 || own.some((value) => !showsText(outcomes.concurrent, value)));
+  return isLostInField(outcomes, side, own.length === 0 || own.some((value) => !hasText(outcomes.concurrent, value)));
 }
 
 /** Whether any string in the view contains `text`. Substrings count, because an editor can insert a value next to other characters. */
-const showsText = (view: unknown, text: string): boolean =>
+const hasText = (view: unknown, text: string): boolean =>
   listLeaves(view).some((leaf) => typeof leaf === "string" && leaf.toLowerCase().includes(text));
 
-function isLostInPart(outcomes: Outcomes, side: number, judgesAnyPart: boolean): boolean {
+function isLostInField(outcomes: ComparedViews, side: number, judgesAnyPart: boolean): boolean {
   const { concurrent, before, serial, alone } = outcomes;
   if (!serial.every((samples) => differs(concurrent, samples))) return false;
   const matchesOtherActionAlone = !differs(concurrent, alone[1 - side]!) && differs(before, alone[side]!);
   const isErased = (concurrent == null || same(concurrent, before)) && alone.every((each) => differs(concurrent, each));
   if ((matchesOtherActionAlone || isErased) && (judgesAnyPart || typeof concurrent === "number")) return true;
-  const keys = [...splitParts(serial[0]![0]).keys()];
+  const keys = [...splitByKeyOrIndex(serial[0]![0]).keys()];
   // Rows are matched by index, which works only for lists of equal length.
-  const isMatched = (key: string) => !Array.isArray(concurrent) || splitParts(concurrent).has(key);
-  return keys.filter(isMatched).some((key) => isLostInPart(selectPart(outcomes, key), side, judgesAnyPart));
+  const isMatched = (key: string) => !Array.isArray(concurrent) || splitByKeyOrIndex(concurrent).has(key);
+  return keys.filter(isMatched).some((key) => isLostInField(selectField(outcomes, key), side, judgesAnyPart));
 }
 
-function selectPart({ concurrent, before, serial, alone }: Outcomes, key: string): Outcomes {
-  const select = (value: unknown) => splitParts(value).get(key);
+function selectField({ concurrent, before, serial, alone }: ComparedViews, key: string): ComparedViews {
+  const select = (value: unknown) => splitByKeyOrIndex(value).get(key);
   return {
     concurrent: select(concurrent),
     before: select(before),
@@ -91,13 +91,13 @@ function selectPart({ concurrent, before, serial, alone }: Outcomes, key: string
  * Guesses whether the server reported a conflict: the action returned a different result than it does when it runs alone. Numbers other than HTTP 4xx codes
  * are ignored, because they are usually versions. A wrong guess hides a lost update.
  */
-function wasRefused({ isAnswered, result }: ActionRecord, alone: SequentialBaseline): boolean {
+function wasRejected({ isAnswered, result }: ActionRecord, alone: SequentialBaseline): boolean {
   const describe = (value: unknown) => nameItem(value)?.replaceAll(/\b(?!4\d\d\b)\d+/g, "#");
   const usual = alone.runs.map(({ turns }) => describe(turns.at(-1)!.act?.result));
   return isAnswered && differs(describe(result), usual);
 }
 
-function report(
+function reportLostUpdate(
   { world, devices, history }: Execution,
   lost: readonly ActionRecord[],
   serial: readonly SequentialBaseline[],

@@ -28,14 +28,14 @@ interface Envelope extends Payload {
   causes: readonly number[];
 }
 
-/** The caller of `api` gets this if its request or the answer is lost. */
+/** The error that a client's `api` call throws if its request or response is lost. */
 export class NetworkError extends Error {
   override readonly name = "NetworkError";
   readonly code = "ECONNRESET";
 }
 
-/** Many transports carry JSON text. It is shown as the data that it holds, since its escaped quotes are hard to read. */
-function showData(body: unknown): string {
+/** Formats a message body for display. JSON text is parsed first, because its escaped quotes are hard to read. */
+function showBody(body: unknown): string {
   if (typeof body !== "string" || !/^\s*[[{]/.test(body)) return show(body);
   try {
     return `JSON ${show(JSON.parse(body))}`;
@@ -44,7 +44,7 @@ function showData(body: unknown): string {
   }
 }
 
-const NO_CAUSES: readonly number[] = [];
+const EMPTY_VECTOR_CLOCK: readonly number[] = [];
 
 export class Network {
   private readonly world: World;
@@ -61,7 +61,7 @@ export class Network {
     // All copies of a broadcast share one vector clock entry.
     if (causal && payload !== this.lastPayload) this.causesAt(from)[from] = mail.count;
     this.lastPayload = payload;
-    const causes = causal ? this.causesAt(from).slice() : NO_CAUSES;
+    const causes = causal ? this.causesAt(from).slice() : EMPTY_VECTOR_CLOCK;
     return mail.post(from, 0, to, 0, 0, { kind, body, request, shown, sentIn, causes } satisfies Envelope);
   }
 
@@ -130,10 +130,10 @@ export class Network {
     const method = request?.path.join(".");
     const { transfer } = this.world.adapter.application!;
     if (kind === "state")
-      return transfer!.isOpaque ? `the ${transfer!.displayName} for ${show(shown)}` : `the state ${showData(body)}`;
-    if (kind === "request") return `${method}(${(body as unknown[]).map(showData).join(", ")})`;
+      return transfer!.isOpaque ? `the ${transfer!.displayName} for ${show(shown)}` : `the state ${showBody(body)}`;
+    if (kind === "request") return `${method}(${(body as unknown[]).map(showBody).join(", ")})`;
     if (kind === "error") return `${method}() threw ${body instanceof Error ? body : show(body)}`;
-    return kind === "answer" ? `${method}() returned${body === undefined ? "" : ` ${showData(body)}`}` : showData(body);
+    return kind === "answer" ? `${method}() returned${body === undefined ? "" : ` ${showBody(body)}`}` : showBody(body);
   }
 
   private causesAt(region: number): number[] {

@@ -58,7 +58,7 @@ export class Choices {
     return value;
   }
 
-  /** Whether an item that a baseline run cannot find was deleted. If none of the original items is found, their random ids differ instead. */
+  /** Whether a picked item that is missing in a baseline run was deleted. If all items seem to be missing, they merely have other random ids. */
   private isGone(names: readonly (string | undefined)[]): boolean {
     const before = this.original?.lists[this.made.length];
     return before !== undefined && (names.length < before.length || before.some((name) => names.includes(name)));
@@ -96,7 +96,7 @@ export class Choices {
   }
 
   private pickFresh(): string {
-    // Replayed schedules have renumbered values, so a new value gets a suffix to stay unique.
+    // Generate a unique value from the step id. It gets a suffix in replays, whose recorded values were renumbered and could collide with it.
     const isFirst = this.made.every((choice) => choice.fresh === undefined);
     const fresh =
       this.recorded?.fresh ??
@@ -129,11 +129,11 @@ export function nameItem(item: unknown): string | undefined {
   if (typeof item === "function") return item.name || undefined;
   if (typeof item === "object" && item !== null && "id" in item && Object(item.id) !== item.id)
     return `{id: ${show(item.id)}}`;
-  return isSmall(item, 3) ? show(item).slice(0, MAX_NAME_LENGTH) : undefined;
+  return isShallowData(item, 3) ? show(item).slice(0, MAX_NAME_LENGTH) : undefined;
 }
 
-const isSmall = (value: unknown, depth: number): boolean =>
+const isShallowData = (value: unknown, depth: number): boolean =>
   Object(value) !== value ||
   (depth > 0 &&
     (Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype) &&
-    Object.values(value as object).every((item) => isSmall(item, depth - 1)));
+    Object.values(value as object).every((item) => isShallowData(item, depth - 1)));

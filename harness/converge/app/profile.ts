@@ -48,7 +48,7 @@ export async function profileApplication(
   };
   const idle = await play(checkFinalState);
   // The first run may load modules from disk, so only the second run is checked for real I/O.
-  await play(exerciseDefinition);
+  await play(runEveryAction);
   let real: { what: string; place: string | undefined } | undefined;
   const hook = createHook({
     init(_, type) {
@@ -56,17 +56,17 @@ export async function profileApplication(
       if (what && runningReplica()) real ??= { what, place: locateError(new Error()) };
     },
   }).enable();
-  const { devices } = await play(exerciseDefinition).finally(() => hook.disable());
+  const { devices } = await play(runEveryAction).finally(() => hook.disable());
   if (real || devices.waitedInRealTime) {
     const problem = `The application waits for ${real?.what ?? "work outside its thread"}, whose timing Holdfast cannot control. Use in-memory storage, and communicate through \`send\` or \`api\`.`;
     throw definitionError(devices.application.path, devices.waitedInRealTime ?? "create", problem, real?.place);
   }
   let hasExpiringData = false;
   // Failures in the expiry runs are ignored: the search will find them again, and report them with their steps.
-  for (let run = 0; run < EXPIRY_RUNS && !hasExpiringData; run++) {
+  for (let run = 0; run < DATA_EXPIRY_CHECK_RUNS && !hasExpiringData; run++) {
     begin();
     await runWithReplicas(new Execution(world, undefined, "baseline"), async (execution) => {
-      hasExpiringData = await changesWithTime(execution, run);
+      hasExpiringData = await viewChangesWithTime(execution, run);
     });
   }
   return {
@@ -77,7 +77,7 @@ export async function profileApplication(
   };
 }
 
-async function exerciseDefinition(execution: Execution): Promise<void> {
+async function runEveryAction(execution: Execution): Promise<void> {
   const { devices } = execution;
   const { actions, definition, path } = devices.application;
   const [writer, other] = [devices.all[1]!, devices.all[2]!];
@@ -101,11 +101,11 @@ async function exerciseDefinition(execution: Execution): Promise<void> {
 
 const YEAR_MS = 366 * 86_400_000;
 const HOUR_MS = 3_600_000;
-/** Expiry is probed in several short runs. A longer run could hit an infinite loop in the application, which only the search can report. */
-const EXPIRY_RUNS = 2;
+/** The number of short runs that check whether data expires. A longer run could hit an infinite loop in the application, which only the search can report. */
+const DATA_EXPIRY_CHECK_RUNS = 2;
 
 /** Detects expiring data: after each action, advances clocks and timers, and checks whether the view changes. */
-async function changesWithTime(execution: Execution, run: number): Promise<boolean> {
+async function viewChangesWithTime(execution: Execution, run: number): Promise<boolean> {
   const { devices } = execution;
   const { time, application } = devices;
   const writer = devices.all[1]!;

@@ -9,11 +9,11 @@ import { type AppStep, type MessageOverlap, MICROTASK_TURNS } from "./steps.ts";
 type RacingCall = Exclude<MessageOverlap["call"], "sync">;
 
 /** A race is limited to this many messages, because a client may poll continuously. */
-const MAX_MESSAGES = 12;
+const MAX_RACE_MESSAGES = 12;
 /** The racing message arrives after at most this many timers of the first message's handler have fired. */
-const MAX_TIMERS = 8;
+const MAX_TIMER_DELAY = 8;
 
-export class Race {
+export class MessageRace {
   private readonly devices: Devices;
   private readonly random: Random;
   /** The writers that have not begun their sync yet. */
@@ -37,7 +37,7 @@ export class Race {
     if (possible.length === 0) return;
     this.racingCall = this.draw(possible);
     this.writers = transfer || definition.sync ? [...new Set(writers)] : [];
-    this.messagesLeft = MAX_MESSAGES;
+    this.messagesLeft = MAX_RACE_MESSAGES;
   }
 
   beginSometimes(writers: readonly string[], racingCalls: readonly RacingCall[]): void {
@@ -68,7 +68,7 @@ export class Race {
     const { random } = this;
     const { application, time } = this.devices;
     const hasTimers = application.profile?.hasTimers || time.hadTimers;
-    const timers = hasTimers ? this.draw([0, 0, 0, 1, 1 + random.below(2), 1 + random.below(MAX_TIMERS)]) : 0;
+    const timers = hasTimers ? this.draw([0, 0, 0, 1, 1 + random.below(2), 1 + random.below(MAX_TIMER_DELAY)]) : 0;
     const turns = this.draw([0, 0, random.below(4), random.below(MICROTASK_TURNS), MICROTASK_TURNS + 1]);
     return { call: this.racingCall, isFirst: false, turns, timers };
   }

@@ -50,7 +50,7 @@ export function runAppSchedule(
         if (step) hooks.recorded?.push(step);
         return;
       }
-      // A step that fails is recorded too.
+      // Start with true, so that a step that throws is recorded for replay too.
       let did = true;
       try {
         did =
@@ -60,7 +60,7 @@ export function runAppSchedule(
         if (did) hooks.recorded?.push(execution.step!);
       }
       if (!did) world.coverage.skipped++;
-      else if (stepGenerator) world.coverage.events[findKind(step!, source[HEADER + event * STRIDE] as number)]!++;
+      else if (stepGenerator) world.coverage.events[toEventKind(step!, source[HEADER + event * STRIDE] as number)]!++;
       if (world.failure) return;
     }
     if (hooks.skipsFinish) return;
@@ -70,7 +70,7 @@ export function runAppSchedule(
 }
 
 /** The event kind under which each step counts for coverage. The step generator may substitute these steps for the event that was drawn. */
-const STEP_KINDS: Readonly<Record<string, number>> = {
+const EVENT_KIND_BY_STEP: Readonly<Record<string, number>> = {
   rest: KIND.send,
   sync: KIND.send,
   arrive: KIND.deliver,
@@ -78,7 +78,7 @@ const STEP_KINDS: Readonly<Record<string, number>> = {
   drop: KIND.lose,
 };
 
-const findKind = ({ event }: RecordedStep, drawn: number): number => STEP_KINDS[event] ?? drawn;
+const toEventKind = ({ event }: RecordedStep, drawn: number): number => EVENT_KIND_BY_STEP[event] ?? drawn;
 
 /** Starts the replicas, runs `play` in their virtual time until the first failure, and closes them. */
 export function runWithReplicas(

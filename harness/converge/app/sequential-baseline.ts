@@ -15,24 +15,24 @@ export interface BaselineRun {
 }
 
 /** Baseline runs vary their seed and timing, to reveal which parts of a view are random ids or timestamps. */
-interface Variation {
+interface SeedAndTiming {
   seedOffset: number;
   startOffsetMs: number;
   /** If true, timers fire only until the replicas agree, and wall clocks advance only between actions, so that as little data as possible expires. */
   minimisesElapsedTime: boolean;
-  /** How far the wall clocks move after the action with this index. */
+  /** How far the wall clocks advance after the action with this index. */
   gapMs(turn: number): number;
 }
 
 /** Shifting the start time by this offset changes every date field, from the year to the millisecond. */
 const START_OFFSET_MS = ((400 * 24 + 13) * 3_600 + 17 * 60 + 23) * 1_000 + 457;
-const SHORT_GAP_MS = 10;
+const SHORT_ACTION_GAP_MS = 10;
 /** The minimum time between actions in a slow baseline run: long enough to change a view that shows ages in seconds. */
-const LONG_GAP_MS = 1_000;
+const LONG_ACTION_GAP_MS = 1_000;
 /** How many baseline runs reveal all varying parts of a view. The chance that two random ids sort the same way in 24 runs is 1 in 8 million. */
 const RUNS_NEEDED = { plain: 2, withTime: 6, withRandom: 24 };
 
-/** Baseline runs use a separate World, so that they do not add to the search's coverage counts. */
+/** Baseline runs use a separate simulation state (`World`), so that they do not add to the search's coverage counts. */
 const baselineWorlds = new WeakMap<World, World>();
 
 /** The baseline runs for one list of actions. Callers add runs lazily, while a difference from the tested schedule remains unexplained. */
@@ -82,22 +82,22 @@ export class SequentialBaseline {
     return true;
   }
 
-  /** Run 0 reuses the schedule's random seed. Run 1 waits longer than the schedule's clock skew. Run 2 reuses the schedule's gaps between actions. */
-  private vary(number: number): Variation {
+  /** Varies the baseline runs: run 0 reuses the schedule's seed, run 1 waits longer than its clock skew, and run 2 reuses its gaps between actions. */
+  private vary(number: number): SeedAndTiming {
     const { records, execution } = this;
-    const longMs = LONG_GAP_MS + 2 * execution.clockSpanMs;
+    const longMs = LONG_ACTION_GAP_MS + 2 * execution.clockSpanMs;
     const random = new Random().seed(number, 0);
-    const gaps: Variation["gapMs"][] = [
-      () => SHORT_GAP_MS,
+    const gaps: SeedAndTiming["gapMs"][] = [
+      () => SHORT_ACTION_GAP_MS,
       () => longMs,
-      (turn) => Math.max(SHORT_GAP_MS, (records[turn + 1]?.wallMs ?? 0) - records[turn]!.wallMs),
+      (turn) => Math.max(SHORT_ACTION_GAP_MS, (records[turn + 1]?.wallMs ?? 0) - records[turn]!.wallMs),
     ];
     return {
-      // Replica seeds already use the lower bits for their region and restart count, so the offset stays above those.
+      // Replica seeds already use the lower bits for the replica's index and restart count, so the offset stays above those.
       seedOffset: 2 ** 26 * number,
       startOffsetMs: number === 2 ? 0 : START_OFFSET_MS * (number % 7),
       minimisesElapsedTime: number !== 1,
-      gapMs: gaps[number] ?? (() => (random.below(2) === 0 ? SHORT_GAP_MS : longMs)),
+      gapMs: gaps[number] ?? (() => (random.below(2) === 0 ? SHORT_ACTION_GAP_MS : longMs)),
     };
   }
 }
@@ -113,7 +113,7 @@ function getBaselineWorld(world: World): World {
 async function runSequentially(
   execution: Execution,
   records: readonly ActionRecord[],
-  { minimisesElapsedTime, gapMs }: Variation,
+  { minimisesElapsedTime, gapMs }: SeedAndTiming,
 ): Promise<BaselineRun> {
   const { devices, history } = execution;
   const turns: BaselineRun["turns"] = [];
@@ -122,7 +122,7 @@ async function runSequentially(
     if (!isIdle) throw SCHEDULE_FAILED;
   };
   if (devices.application.profile?.initialData) assertIdle(await syncUntilIdle(execution));
-  execution.moveClocks(SHORT_GAP_MS);
+  execution.moveClocks(SHORT_ACTION_GAP_MS);
   for (const [turn, { step, choices, device }] of records.entries()) {
     const viewBefore = readView();
     await execution.act({ ...step, picks: choices.made, beside: undefined }, choices);
@@ -134,7 +134,7 @@ async function runSequentially(
     const gap = gapMs(turn);
     execution.moveClocks(gap);
     // Expired data disappears only when the views are read again, or after a sync.
-    if (gap > SHORT_GAP_MS && devices.time.hadClockReads) {
+    if (gap > SHORT_ACTION_GAP_MS && devices.time.hadClockReads) {
       await execution.readViews();
       assertIdle(await syncUntilViewsAgree(execution));
     }

@@ -2,20 +2,20 @@
 // misses such a bug if it needs no fault, or is visible only between two syncs.
 import { same, show, showBeside } from "../values.ts";
 import type { World } from "../world/world.ts";
-import { listFresh, listLeaves } from "./copy.ts";
+import { listLeaves, listUniqueValues } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { type ActionRecord, isVisibleToWriter } from "./history.ts";
 
-/** We assume that no data expires faster than this, so that short storage delays do not disable the check. */
+/** The shortest TTL that application data is assumed to have. A view that changes sooner than this is not excused as expired data. */
 const MIN_TTL_MS = 100;
 
 export class SingleWriterCheck {
   private readonly world: World;
-  /** Up to generator 4, every change by a sync is a failure. Stored seeds and counterexamples rely on that. */
+  /** Whether any change that a sync makes to the writer's view fails. Seeds and counterexamples of generator versions up to 4 rely on that. */
   private readonly forbidsAnyChange: boolean;
   private writer: Device | undefined;
   private expected: unknown;
-  /** The views that the writer had before `expected`. */
+  /** The only writer's earlier views, to detect a sync that reverts to one of them. */
   private readonly earlier: unknown[] = [];
   /** The writer's view after its last action. Set only after a sync has changed that view. */
   private replaced: { view: unknown } | undefined;
@@ -26,6 +26,7 @@ export class SingleWriterCheck {
   /** The writer's view right after an action that overlapped another call, and the unique values that the action wrote. */
   private intermediate: { view: unknown; fresh: readonly string[] } | undefined;
   /**
+   * Whether the writer's view can be checked now.
    * - `acting`: the writer is running an action, so its view may change.
    * - `restarted`: the writer may be missing data until it has synced.
    * - `off`: the correct view is unknown for the remainder of this schedule.
@@ -66,7 +67,7 @@ export class SingleWriterCheck {
     if (this.isEnabled && index === this.writer?.index) this.state = "restarted";
   }
 
-  /** After a clock jump, any data with a TTL may have expired. */
+  /** Records a clock jump, after which any data with a TTL may have expired. */
   noteClockStep(): void {
     this.firstWallMs = Number.NEGATIVE_INFINITY;
   }
@@ -118,7 +119,7 @@ export class SingleWriterCheck {
     if (this.intermediate === undefined) return;
     const { view: intermediate, fresh } = this.intermediate;
     this.intermediate = undefined;
-    const read = this.forbidsAnyChange ? listLeaves : listFresh;
+    const read = this.forbidsAnyChange ? listLeaves : listUniqueValues;
     const [before, after] = [read(intermediate), read(device.view)];
     if (fresh.some((value) => before.includes(value) && !after.includes(value))) this.fail(device, intermediate);
   }
@@ -147,7 +148,7 @@ export class SingleWriterCheck {
     const haveSame = (list: (value: unknown) => unknown[]) =>
       same(list(view).map(show).sort(), list(expected).map(show).sort());
     // The sync is wrong if it removed, restored or duplicated a written value, or if it only reordered the values.
-    return !haveSame(listFresh) || haveSame(listLeaves);
+    return !haveSame(listUniqueValues) || haveSame(listLeaves);
   }
 
   private fail({ index, id, view }: Device, expected: unknown, actual = view, when = ""): void {

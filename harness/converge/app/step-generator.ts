@@ -18,18 +18,18 @@ import type { Application } from "./application.ts";
 import type { Devices } from "./devices.ts";
 import type { Execution } from "./execution.ts";
 import type { History } from "./history.ts";
-import { Race } from "./race.ts";
+import { MessageRace } from "./race.ts";
 import {
   type ActionStep,
+  ALL_DELIVERIES,
   MICROTASK_TURNS,
   makeFullSyncStep,
   makeWaitStep,
   type Overlap,
-  WAITS_MS,
-  WHOLE_SYNC,
+  WAIT_DURATIONS_MS,
 } from "./steps.ts";
 
-export const listAppKinds = ({ definition }: Application): ReadonlySet<EventKind> =>
+export const listEventKinds = ({ definition }: Application): ReadonlySet<EventKind> =>
   new Set<EventKind>([
     "operation",
     "clock",
@@ -45,21 +45,21 @@ export const listAppKinds = ({ definition }: Application): ReadonlySet<EventKind
 
 /** Schedules with more events than this mostly repeat one action, so that the data grows to hundreds of rows. */
 const LONG_SCHEDULE_EVENTS = 200;
-const DELIVERIES = [0, 0, 0, 1, 2, 3, WHOLE_SYNC, WHOLE_SYNC];
+const DELIVERY_COUNTS = [0, 0, 0, 1, 2, 3, ALL_DELIVERIES, ALL_DELIVERIES];
 
 /**
  * Fully random (`free`) schedules have too many concurrent actions to compare with a sequential baseline, so some schedules are constrained:
  * - `sequential`: a replica acts only after it has seen all earlier actions. Faults happen between the actions.
  * - `pair`: a few sequential actions, followed by two concurrent ones, without faults.
  */
-type Shape = "free" | "sequential" | "pair";
-const SHAPES: readonly Shape[] = ["free", "free", "sequential", "pair"];
-/** Overlapping calls may have to hit a window of one microtask. Free schedules have the most actions, and so the best chance. */
-const SHAPES_WITH_OVERLAPS: readonly Shape[] = ["free", "free", "free", "pair"];
-/** How many actions a schedule of each shape has. */
+type ScheduleShape = "free" | "sequential" | "pair";
+const SCHEDULE_SHAPES: readonly ScheduleShape[] = ["free", "free", "sequential", "pair"];
+/** The schedule shapes to draw from when calls overlap. Fully random schedules are favoured: their many actions best hit a one-microtask window. */
+const SHAPES_WITH_OVERLAPS: readonly ScheduleShape[] = ["free", "free", "free", "pair"];
+/** The numbers of actions to draw from, for sequential schedules and for those that end in a concurrent pair. */
 const ACTION_COUNTS = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
-/** For each shape, one schedule in N includes targeted message races (see race.ts). */
-const RACES_ONE_IN = { free: 6, sequential: 3, pair: 2 };
+/** For each kind of schedule, one schedule in N includes targeted message races (see race.ts). */
+const SCHEDULES_PER_RACE = { free: 6, sequential: 3, pair: 2 };
 const CLOCK_LAGS_MS = [50, 1_000, 30_000, 3_600_000];
 /** The maximum number of events that follow the last action of a sequential schedule. */
 const MAX_TRAILING_EVENTS = 24;
@@ -68,7 +68,7 @@ const MAX_TRAILING_EVENTS = 24;
 const PENDING_TIMERS_ONE_IN = 3;
 /** How many short timers a step fires when timers are left pending. Timers mostly fire during syncs, so that one sync can overtake another. */
 const TIMERS_PER_STEP = { sync: [0, 0, 0, 1, 1, 1, 2, 4], other: [0, 0, 0, 0, 0, 0, 0, 1] };
-/** Waits that end within a short write, so that overlapping calls start at different times. */
+/** Wait durations that are shorter than a typical storage write, so that overlapping calls start at different times. */
 const SHORT_WAITS_MS = [1, 1, 2, 5];
 
 /** Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent failure cannot mask the others. */
@@ -86,7 +86,7 @@ export class StepGenerator {
   /** The number of events to run. A third of the schedules stop early, because later actions often overwrite a wrong value. */
   private events: number;
   private readonly history: History;
-  private readonly shape: Shape = "free";
+  private readonly shape: ScheduleShape = "free";
   private readonly maxActions: number = Number.POSITIVE_INFINITY;
   /** The replica that will act next, once the full sync that was inserted for it has run. */
   private nextWriter: number | undefined;
@@ -94,7 +94,7 @@ export class StepGenerator {
   private stepsClockBack = false;
   private isEnding = false;
   private last: ActionStep | undefined;
-  private readonly race: Race | undefined;
+  private readonly race: MessageRace | undefined;
 
   constructor({ devices, history, hasSequentialBaseline }: Execution, schedule: Int32Array) {
     const events = eventCount(schedule);
@@ -117,13 +117,13 @@ export class StepGenerator {
       hasPendingTimers(devices.world.options.generator) &&
       !isLong &&
       schedule[HEAD.random]! % PENDING_TIMERS_ONE_IN === 0;
-    // The shape is drawn from a separate random stream, so that free schedules stay the same as in generator 4.
-    const shapes = this.hasOverlaps ? SHAPES_WITH_OVERLAPS : SHAPES;
+    // Draw the kind of schedule from a separate random stream, so that seeds of generator version 4 still produce the same random schedules.
+    const shapes = this.hasOverlaps ? SHAPES_WITH_OVERLAPS : SCHEDULE_SHAPES;
     const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
     if (hasSequentialBaseline && !isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
     if (this.shape === "pair" && devices.replicas.length < 2) this.shape = "sequential";
-    if (hasSequentialBaseline && !isLong && profile?.isAsync && ofShape.below(RACES_ONE_IN[this.shape]) === 0)
-      this.race = new Race(devices, ofShape);
+    if (hasSequentialBaseline && !isLong && profile?.isAsync && ofShape.below(SCHEDULES_PER_RACE[this.shape]) === 0)
+      this.race = new MessageRace(devices, ofShape);
     if (this.shape === "free") return;
     this.maxActions = this.draw(ACTION_COUNTS[this.shape]);
     this.events = events;
@@ -136,7 +136,7 @@ export class StepGenerator {
     if (!this.leavesTimersPending || !(application.profile?.hasTimers || time.hadTimers)) return step;
     if (step === undefined || !("id" in step) || step.event === "rest") return step;
     const maxTimers = this.draw(TIMERS_PER_STEP[step.event === "sync" ? "sync" : "other"]);
-    if (step.event === "sync") return { ...step, maxTimers, deliveries: this.draw([step.deliveries, WHOLE_SYNC]) };
+    if (step.event === "sync") return { ...step, maxTimers, deliveries: this.draw([step.deliveries, ALL_DELIVERIES]) };
     if (step.event === "wait") return { ...step, maxTimers, ms: this.draw([step.ms, ...SHORT_WAITS_MS]) };
     return { ...step, maxTimers };
   }
@@ -148,7 +148,7 @@ export class StepGenerator {
     const { world, network, replicas } = this.devices;
     const at = HEADER + event * STRIDE;
     const [drawn, a, b] = [EVENT_KINDS[schedule[at]!]!, schedule[at + 1]!, schedule[at + 2]!];
-    // Every full sync heals partitions, so sequential schedules use message loss instead of partitions.
+    // In schedules whose actions are sequential, replace partitions with message loss, because the full sync between actions would heal them.
     const kind = this.shape === "sequential" && (drawn === "cut" || drawn === "heal") ? "lose" : drawn;
     const id = event + 1;
     const { index } = replicas[a % replicas.length]!;
@@ -164,10 +164,10 @@ export class StepGenerator {
     }
     if (kind === "send") {
       const peer = world.hasServer ? 0 : (index + 1 + (b % (replicas.length - 1))) % replicas.length;
-      return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(DELIVERIES) };
+      return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(DELIVERY_COUNTS) };
     }
     if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0))
-      return makeWaitStep(id, this.draw(WAITS_MS));
+      return makeWaitStep(id, this.draw(WAIT_DURATIONS_MS));
     const isMessage = kind === "deliver" || kind === "again" || kind === "lose";
     if (!EVENTS[KIND[kind]]!.choose(world, isMessage ? random.below(2 ** 20) : a, b, 0)) return undefined;
     if (!isMessage) return recordStep(world, kind);
@@ -176,7 +176,7 @@ export class StepGenerator {
     return { event: kind === "again" ? "repeat" : "drop", id, ...name };
   }
 
-  /** Whether a `sequential` or `pair` schedule may include this event. */
+  /** Whether a schedule that is compared with a sequential baseline may include this event. */
   private allows(kind: EventKind, event: number): boolean {
     const { records, isSequential } = this.history;
     if (!this.isEnding && (records.length >= this.maxActions || !isSequential)) {
@@ -184,7 +184,7 @@ export class StepGenerator {
       this.events = Math.min(this.events, event + this.random.below(MAX_TRAILING_EVENTS));
     }
     if (kind === "operation") return !this.isEnding;
-    // Pair schedules allow single deliveries at the end, because the arrival order of the two requests can decide whether an update is lost.
+    // After two concurrent actions, allow single message deliveries, because their order can decide whether an update is lost.
     return this.shape === "sequential" || (this.isEnding && this.hasOverlaps && kind === "deliver");
   }
 
@@ -198,7 +198,7 @@ export class StepGenerator {
       const rival = this.draw(devices.replicas.filter(({ index }) => index !== previous));
       return this.chooseAction(id, REGION_IDS[rival.index]!, random.below(4) === 0);
     }
-    // Pair schedules run their setup actions on one replica, which saves syncs.
+    // Choose whether the previous replica acts again. The actions that precede a concurrent pair all run on one replica, which saves syncs.
     const staysWithWriter = this.shape === "pair" ? left > 2 : random.below(4) === 0;
     const writer = nextWriter ?? (staysWithWriter ? previous : drawn);
     const hasUnseenActions = history.listUnseenActions(writer).length > 0;
@@ -237,12 +237,12 @@ export class StepGenerator {
   }
 
   /** Decides whether a targeted message race follows the action that was just chosen. */
-  private planRace(race: Race, writer: string): void {
+  private planRace(race: MessageRace, writer: string): void {
     const { records } = this.history;
     const both = [records.at(-1)?.step.region ?? writer, writer];
     if (this.shape === "free") race.beginSometimes(both, ["repeat", "receive"]);
     else if (this.shape === "sequential") race.beginSometimes([writer], ["repeat"]);
-    // The lost-update check requires a schedule without faults, so a pair's race uses no duplicate messages.
+    // After two concurrent actions, race their messages without duplicating any, because the lost-update check requires a schedule without faults.
     else if (records.length + 1 === this.maxActions) race.begin(both, ["receive"]);
   }
 

@@ -3,7 +3,7 @@ import type { ConvergeStep } from "../../results/converge-schema.ts";
 import { show } from "../values.ts";
 import type { Failure } from "../world/world.ts";
 
-interface Line {
+interface StepLogLine {
   step: ConvergeStep;
   /** Produces the text lazily, because an action's arguments are known only after it has run. */
   write(): string;
@@ -16,13 +16,13 @@ interface Line {
 const MAX_STEPS_WITHOUT_EFFECT = 12;
 const MAX_STEPS_WITH_EFFECT = 20;
 
-const ORACLES_OF_AGREED_VIEWS: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
+const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
 
 export class StepLog {
   isFinal = false;
   isExchanging = false;
   valueAtStart: string | undefined;
-  private readonly lines: Line[] = [];
+  private readonly lines: StepLogLine[] = [];
   private readonly shown: string[] = [];
 
   addStep(kind: string, region: number, text: string | (() => string), more: Partial<ConvergeStep> = {}): ConvergeStep {
@@ -67,7 +67,7 @@ export class StepLog {
     line.hadEffect ||= hasChanged;
   }
 
-  /** Returns the steps to display. `isIdle` means that the final checks failed, and not a particular step. */
+  /** Returns the counterexample's steps and the index of the failing one. `isIdle` is true if the failure came after the last step, in the final checks. */
   conclude(failure: Failure | undefined, isIdle: boolean): { steps: ConvergeStep[]; failedAt: number } {
     const logged = new Set<string>();
     let effective = 0;
@@ -83,8 +83,8 @@ export class StepLog {
       if (at < failingFrom) return hadEffect;
       if (hadEffect) return effective++ < MAX_STEPS_WITH_EFFECT;
       // If the replicas agree on a wrong view, messages that changed nothing do not help to explain it.
-      if (ORACLES_OF_AGREED_VIEWS.has(failure?.oracle)) return false;
-      // A message without an effect matters if one of the compared replicas sends it or gets it.
+      if (FAILURES_WITHOUT_DIVERGENCE.has(failure?.oracle)) return false;
+      // Show a message that changed no view only if one of the two disagreeing replicas sent or received it.
       const { from, to } = step.received ?? {};
       const content = `${from} ${to} ${step.content}`;
       const isInvolved =

@@ -3,14 +3,14 @@ import { z } from "zod";
 import { REGION_IDS } from "../world/region.ts";
 
 const region = z.enum(REGION_IDS as [string, ...string[]]);
-const whole = z.int().nonnegative();
+const wholeNumber = z.int().nonnegative();
 
 /** A step's id stays the same when shrinking removes other steps. */
 const id = z.int().positive();
 
 /** One recorded result of `pick`. A replay looks the item up by `name`, and falls back to `index`. */
 const choiceSchema = z.strictObject({
-  index: whole.optional(),
+  index: wholeNumber.optional(),
   name: z.string().optional(),
   fresh: z.string().optional(),
 });
@@ -19,21 +19,21 @@ const choiceSchema = z.strictObject({
 const overlapSchema = z.strictObject({
   call: z.enum(["receive", "sync"]),
   isFirst: z.boolean(),
-  turns: whole.max(100),
+  turns: wholeNumber.max(100),
 });
 const beside = overlapSchema.optional();
 
-/** A delivery can also overlap with its own duplicate. With `timers`, the delay starts after that many of the receiver's timers have fired. */
+/** Describes a call that overlaps a message delivery, which may be the message's own duplicate. It starts after `timers` of the receiver's timers have fired. */
 const messageOverlapSchema = overlapSchema.extend({
   call: z.enum(["receive", "sync", "repeat"]),
-  timers: whole.max(100).optional(),
+  timers: wholeNumber.max(100).optional(),
 });
 
 /** Identifies a message for replay: by sender, receiver, the step that sent it, and its position among that step's messages on the link. */
-const message = { region, to: region, sentIn: whole, nth: whole };
+const message = { region, to: region, sentIn: wholeNumber, nth: wholeNumber };
 
 /** How many short timers fire in a step. The others stay pending, so their calls overlap with later steps. By default, all of them fire. */
-const maxTimers = whole.max(100).optional();
+const maxTimers = wholeNumber.max(100).optional();
 
 export const appStepSchemas = [
   // `seed` determines any random choices that are not recorded in `picks`.
@@ -42,20 +42,20 @@ export const appStepSchemas = [
     id,
     region,
     name: z.string(),
-    seed: whole,
+    seed: wholeNumber,
     picks: z.array(choiceSchema),
     beside,
     maxTimers,
   }),
   // `deliveries` is the maximum number of the sync's messages that are delivered within this step.
-  z.strictObject({ event: z.literal("sync"), id, region, to: region, deliveries: whole, maxTimers }),
+  z.strictObject({ event: z.literal("sync"), id, region, to: region, deliveries: wholeNumber, maxTimers }),
   z.strictObject({ event: z.literal("arrive"), id, ...message, beside: messageOverlapSchema.optional(), maxTimers }),
   z.strictObject({ event: z.literal("repeat"), id, ...message, maxTimers }),
   z.strictObject({ event: z.literal("drop"), id, ...message, maxTimers }),
   // A full sync: partitions heal, and all replicas sync until nothing changes. Clock skew remains.
   z.strictObject({ event: z.literal("rest"), id, region }),
   // Time passes for all replicas. `region` is unused, but readers of stored steps expect every step to have a region or a message.
-  z.strictObject({ event: z.literal("wait"), id, region, ms: whole, maxTimers }),
+  z.strictObject({ event: z.literal("wait"), id, region, ms: wholeNumber, maxTimers }),
 ] as const;
 
 export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
@@ -66,10 +66,10 @@ export type Overlap = z.infer<typeof overlapSchema>;
 export type MessageOverlap = z.infer<typeof messageOverlapSchema>;
 
 /** A number of deliveries that is large enough to complete a sync. */
-export const WHOLE_SYNC = 64;
-/** Delays between overlapping calls are counted in turns: this many microtasks, then one immediate, then one millisecond for each further turn. */
+export const ALL_DELIVERIES = 64;
+/** An overlapping call is delayed by a number of turns. The first this many are microtasks, the next is a `setImmediate`, and each further one is 1 ms. */
 export const MICROTASK_TURNS = 32;
-export const WAITS_MS: readonly number[] = [1, 10, 50, 100, 300, 1_000, 3_000, 10_000, 60_000];
+export const WAIT_DURATIONS_MS: readonly number[] = [1, 10, 50, 100, 300, 1_000, 3_000, 10_000, 60_000];
 
 export const makeWaitStep = (stepId: number, ms: number): AppStep => ({
   event: "wait",
@@ -88,8 +88,8 @@ export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppS
 }
 
 function simplifyArguments(step: Exclude<AppStep, { event: "rest" }>, actions: readonly string[]): AppStep[] {
-  if (step.event === "wait") return WAITS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
-  if (step.event === "sync") return step.deliveries < WHOLE_SYNC ? [{ ...step, deliveries: WHOLE_SYNC }] : [];
+  if (step.event === "wait") return WAIT_DURATIONS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
+  if (step.event === "sync") return step.deliveries < ALL_DELIVERIES ? [{ ...step, deliveries: ALL_DELIVERIES }] : [];
   if (step.event === "repeat" || step.event === "drop") return [{ ...step, event: "arrive" }];
   const { beside: second, ...alone } = step;
   const forms: AppStep[] = second ? [alone] : [];
@@ -105,9 +105,9 @@ function simplifyArguments(step: Exclude<AppStep, { event: "rest" }>, actions: r
 
 /**
  * Lists ways to run a step's two overlapping calls sequentially. The new steps keep the id, which preserves random numbers and message names.
- * @param regions the ids of all regions in the schedule
+ * @param regions the ids of all replicas in the schedule
  */
-export function separateCalls(step: AppStep, regions: readonly string[]): AppStep[][] {
+export function listSequentialVariants(step: AppStep, regions: readonly string[]): AppStep[][] {
   if (!("beside" in step) || step.beside === undefined) return [];
   const { beside: second, ...alone } = step;
   const { id } = step;

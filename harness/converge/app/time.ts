@@ -4,14 +4,14 @@ import { type Simulation, setSimulation } from "../../simulation/time/current-si
 import { timersById } from "../../simulation/time/timers.ts";
 import { ORCHESTRATOR, type VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 
-let running: ReplicaProcess | undefined;
+let currentReplica: ReplicaProcess | undefined;
 
 /** Returns the replica whose code is running, or undefined while Holdfast's own code runs. */
-export const runningReplica = (): ReplicaProcess | undefined => running;
+export const runningReplica = (): ReplicaProcess | undefined => currentReplica;
 
 class Orchestrator extends VirtualProcess {
   override enter(): void {
-    running = undefined;
+    currentReplica = undefined;
   }
 }
 
@@ -23,14 +23,14 @@ export class ScheduleTime extends VirtualTime {
   /** Whether any replica has read its wall clock, and whether any has drawn a random number. */
   hadClockReads = false;
   hadRandom = false;
-  /** True: the wall clocks stand still while timers fire. */
+  /** If true, the replicas' wall clocks do not advance with virtual time. */
   stopsWallClocks = false;
   private readonly orchestrator = new Orchestrator(ORCHESTRATOR, this);
   private timers: VirtualEvent[] = [];
 
   override at(atNs: number, run: () => void, process?: VirtualProcess): VirtualEvent {
     const event = super.at(atNs, run, process);
-    if (running !== undefined) {
+    if (currentReplica !== undefined) {
       this.timers.push(event);
       this.hadTimers = true;
     }
@@ -90,14 +90,14 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   }
 
   override enter(): void {
-    running = this;
+    currentReplica = this;
     this.hasRun = true;
     setSimulation(this);
   }
 
   override wallMs(): number {
     const { time } = this;
-    if (running === this) time.hadClockReads = true;
+    if (currentReplica === this) time.hadClockReads = true;
     return Math.floor(this.clock.ms + (time.stopsWallClocks ? 0 : time.nowMs));
   }
 

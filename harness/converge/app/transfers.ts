@@ -13,8 +13,8 @@ export const andThen = <Value>(value: unknown, next: (value: Value) => unknown):
 
 export async function loadTransfer(definition: ReplicasDefinition, path: string): Promise<StateTransfer | undefined> {
   const { yjs, automerge, loro, state } = definition;
-  if (yjs) return transferYjs(yjs, await importAsUser("yjs", path));
-  if (automerge) return transferAutomerge(automerge, await importAsUser("@automerge/automerge", path));
+  if (yjs) return transferYjs(yjs, await importFromUserProject("yjs", path));
+  if (automerge) return transferAutomerge(automerge, await importFromUserProject("@automerge/automerge", path));
   if (loro) return transferLoro(loro);
   return (
     state && {
@@ -28,7 +28,7 @@ export async function loadTransfer(definition: ReplicasDefinition, path: string)
 }
 
 /** Loads the build of a package that the application has loaded. Another build would not know the classes of its documents. */
-async function importAsUser<Library>(name: string, path: string): Promise<Library> {
+async function importFromUserProject<Library>(name: string, path: string): Promise<Library> {
   const load = createRequire(path);
   if (load.resolve(name) in load.cache) return load(name);
   return await import((await typeScriptLoader()).esmResolve(name, { parentURL: pathToFileURL(path) }));
@@ -73,15 +73,15 @@ function transferLoro(find: FindDocument): StateTransfer {
   };
 }
 
-/** What Holdfast uses of a `DocHandle` of automerge-repo. */
-interface Handle {
+/** The methods of automerge-repo's `DocHandle` that Holdfast calls. */
+interface AutomergeHandle {
   doc(): unknown;
   update(change: (doc: object) => object): void;
 }
 
 /** Automerge documents are immutable, so a merge needs a handle through which it can replace the application's document. */
-function findHandle(app: unknown, found: unknown): Handle {
-  if (typeof (found as Handle | undefined)?.update === "function") return found as Handle;
+function findAutomergeHandle(app: unknown, found: unknown): AutomergeHandle {
+  if (typeof (found as AutomergeHandle | undefined)?.update === "function") return found as AutomergeHandle;
   const owner = app as Record<string, object>;
   const key = Object.keys(owner).find((name) => owner[name] === found);
   if (key === undefined)
@@ -92,8 +92,8 @@ function findHandle(app: unknown, found: unknown): Handle {
 }
 
 function transferAutomerge(find: FindDocument, automerge: typeof import("@automerge/automerge")): StateTransfer {
-  const use = (app: unknown, work: (handle: Handle) => unknown) =>
-    andThen(find(app), (found) => work(findHandle(app, found)));
+  const use = (app: unknown, work: (handle: AutomergeHandle) => unknown) =>
+    andThen(find(app), (found) => work(findAutomergeHandle(app, found)));
   return {
     member: "automerge",
     displayName: "Automerge document",

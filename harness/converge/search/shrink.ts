@@ -1,6 +1,6 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
-import { separateCalls, simplifyAppStep } from "../app/steps.ts";
+import { listSequentialVariants, simplifyAppStep } from "../app/steps.ts";
 import { CLOCK_STEPS_MS, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
 import { runTask, type Task, wait } from "../task.ts";
 import { storeValue, valueNumber } from "../values.ts";
@@ -150,7 +150,8 @@ function* removeOverlaps(recording: Recording, attempts: Attempts): Task<Recordi
   function* candidates() {
     for (const [at, step] of steps.entries()) {
       if (!("id" in step)) continue;
-      for (const calls of separateCalls(step, regions)) yield { ...recording, steps: steps.toSpliced(at, 1, ...calls) };
+      for (const calls of listSequentialVariants(step, regions))
+        yield { ...recording, steps: steps.toSpliced(at, 1, ...calls) };
     }
   }
   return yield* attempts.first(recording, candidates());

@@ -8,7 +8,7 @@ import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
 import { describeApplication } from "../app/facts.ts";
 import { profileApplication } from "../app/profile.ts";
-import { listAppKinds } from "../app/step-generator.ts";
+import { listEventKinds } from "../app/step-generator.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
@@ -316,7 +316,7 @@ export class ChunkRunner {
       coverage: new Coverage(),
       generator,
     });
-    const kinds = adapter.application ? listAppKinds(adapter.application) : possibleKinds(this.runner.world, copies);
+    const kinds = adapter.application ? listEventKinds(adapter.application) : possibleKinds(this.runner.world, copies);
     const { times, ...often } = LONG[adapter.style];
     const events = Math.min(LONGEST, maxEvents * times);
     const long = { ...often, events, lateDuplicateEvents: Math.min(LONGEST, maxEvents * LATE_DUPLICATE_LENGTH_FACTOR) };

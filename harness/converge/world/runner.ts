@@ -3,7 +3,7 @@ import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import type { Execution } from "../app/execution.ts";
-import { listUnused } from "../app/facts.ts";
+import { listUnusedActionsAndFaults } from "../app/facts.ts";
 import { judgeHistory } from "../app/judge-history.ts";
 import { type AppRunHooks, runAppSchedule } from "../app/run-schedule.ts";
 import { reloadRegion } from "../oracles/end-oracles.ts";
@@ -121,7 +121,7 @@ export class Runner {
     const scene = await runAppSchedule(world, source, hooks, endMs);
     this.scene = scene;
     if (scene.hasSequentialBaseline && scene.isIdle && !world.failure) await judgeHistory(scene);
-    if (world.failure) world.failure.lacks = listUnused(scene);
+    if (world.failure) world.failure.lacks = listUnusedActionsAndFaults(scene);
     else if (scene.wasCutShort) return undefined;
     coverage.schedules++;
     coverage.count("operations", scene.actions);

@@ -1,4 +1,4 @@
-// Makes an action of the job that `--start` or `--bullmq` adds. The producer runs once, and each schedule puts what it has stored into the queue.
+// Turns the job that `--start` or `--bullmq` adds into an action. The producer runs once, and each schedule re-enqueues the data that it stored.
 
 import type { Redis } from "ioredis";
 import { UsageError } from "../../core/errors.ts";
@@ -8,9 +8,9 @@ import type { AppPlan } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
 import { loadStubsAndIgnores, type Scenario, type StubsAndIgnores } from "../load.ts";
-import type { TakenJob } from "../outcome.ts";
-import { toKeyResource } from "../search/access.ts";
-import { isQueueCommand, listOwnKeys, listQueueTables } from "../search/job.ts";
+import type { DequeuedJob } from "../outcome.ts";
+import { toKeyId } from "../search/access.ts";
+import { isQueueCommand, listNonQueueKeys, listQueueTables } from "../search/job.ts";
 import type { ScenarioOutline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { RecordedJob } from "../warm/deliveries.ts";
@@ -18,22 +18,22 @@ import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
 import { addJob } from "./producer.ts";
 
-const SCENARIO = "default";
-const ACTION = "job";
-/** A worker may be slow to start, and may poll seldom. */
-const FIRST_TAKE_WITHIN_MS = 30_000;
-const LONG_IDLE_MS = 500;
+const SCENARIO_NAME = "default";
+const ACTION_NAME = "job";
+/** How long to wait for a worker to take the first job. Workers may start slowly, and poll rarely. */
+const FIRST_DEQUEUE_TIMEOUT_MS = 30_000;
+const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
 /** The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow external servers. */
-const addMargin = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
+const toIdleTimeoutMs = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
 
-/** The job cannot be tested. The message is ready to show to the user. */
+/** Thrown if the job cannot be tested. The message is ready to show to the user. */
 export class UntestableJob extends UsageError {}
 
 export class JobSource implements ActionSource {
   readonly backgroundWindowMs = 3_000;
   outlines: ScenarioOutline[] = [];
   private readonly additions: StubsAndIgnores;
-  private facts: TakenJob | undefined;
+  private facts: DequeuedJob | undefined;
   /** The longest idle gap between two steps of the job, measured on its first run. */
   private longestIdleMs: number | undefined;
 
@@ -60,7 +60,7 @@ export class JobSource implements ActionSource {
 
   async load(): Promise<Scenario> {
     // The testbed puts the job into its queue, so the action has nothing left to do.
-    return { ...this.additions, actions: { [ACTION]: async () => new Response() } };
+    return { ...this.additions, actions: { [ACTION_NAME]: async () => new Response() } };
   }
 
   /** Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored except the job itself. @throws UsageError */
@@ -88,7 +88,7 @@ export class JobSource implements ActionSource {
     const sources = await deliveries.offer(
       added,
       "first",
-      options.plan.startWithinMs ?? FIRST_TAKE_WITHIN_MS * measureSlowdown(),
+      options.plan.startWithinMs ?? FIRST_DEQUEUE_TIMEOUT_MS * measureSlowdown(),
     );
     const waitedMs = performance.now() - offeredMs;
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
@@ -103,11 +103,11 @@ export class JobSource implements ActionSource {
     const knownMs = this.longestIdleMs;
     const idleMs = await deliveries.completion.wait(
       facts,
-      knownMs === undefined ? options.backgroundWindowMs : addMargin(knownMs),
+      knownMs === undefined ? options.backgroundWindowMs : toIdleTimeoutMs(knownMs),
       seemsBusy,
     );
     this.longestIdleMs ??= idleMs;
-    facts.idleMs = addMargin(this.longestIdleMs);
+    facts.idleMs = toIdleTimeoutMs(this.longestIdleMs);
     if (!this.facts) this.outlines = [await this.describeOutline(deployment, facts, queued)];
     this.facts = facts;
     deliveries.recordedJob = { job, facts, ...this.findLastCommands(deployment, facts) };
@@ -118,35 +118,35 @@ export class JobSource implements ActionSource {
     await job.remove();
     const checkpoint = await data.makeCheckpoint();
     traffic.gate.open();
-    // A key with a TTL that the workers made before any job is a heartbeat.
+    // Exclude the workers' heartbeats from resets. They are recognised as keys with a TTL that existed before any job.
     const spared = [...started.keys].flatMap(([id, { ttlMs }]) => (ttlMs > 0 && checkpoint.keys.has(id) ? id : []));
-    return new Map([[SCENARIO, { ...checkpoint, spared }]]);
+    return new Map([[SCENARIO_NAME, { ...checkpoint, spared }]]);
   }
 
   /** Finds the commands that mark the end of the job, from the traffic of its first run. */
   private findLastCommands(
     { traffic, effects }: Deployment,
-    facts: TakenJob,
+    facts: DequeuedJob,
   ): Pick<RecordedJob, "lastStep" | "ending"> {
     const sent = traffic.log.commands.filter(({ kind }) => !traffic.isBackgroundKind(kind));
     const { kind, atMs = 0 } = sent.at(-1) ?? {};
     const isEnding = atMs > effects.lastMs && sent.filter((other) => other.kind === kind).length === 1;
     return {
       lastStep: sent.findLast((command) => !isQueueCommand(command, facts))?.kind,
-      ending: isEnding && facts.idleMs! > LONG_IDLE_MS ? kind : undefined,
+      ending: isEnding && facts.idleMs! > SLOW_JOB_IDLE_THRESHOLD_MS ? kind : undefined,
     };
   }
 
   /** Decides which tables and keys to compare, from the effects of the job's first run. @throws UntestableJob */
   private async describeOutline(
     { data, traffic, player, processes }: Deployment,
-    facts: TakenJob,
+    facts: DequeuedJob,
     before: Checkpoint,
   ): Promise<ScenarioOutline> {
     const keys = traffic.log.commands
       .filter(({ kind }) => !traffic.isBackgroundKind(kind))
-      .flatMap((command) => listOwnKeys(command, facts));
-    keys.push(...(await listOtherQueues(data.redis, before, facts)));
+      .flatMap((command) => listNonQueueKeys(command, facts));
+    keys.push(...(await listFollowUpQueues(data.redis, before, facts)));
     const queueTables = listQueueTables(facts, await data.readCatalog());
     const changed = Object.keys(await player.readEffects()).filter((name) => !queueTables.includes(name));
     if (changed.length + keys.length === 0)
@@ -155,19 +155,19 @@ export class JobSource implements ActionSource {
           `Name its effect with --effect, or add --postgres, or stub its external calls with --scenario. If it sleeps before its work, add --background-within.${processes.quoteOutput()}`,
       );
     return {
-      name: SCENARIO,
-      actions: [ACTION],
+      name: SCENARIO_NAME,
+      actions: [ACTION_NAME],
       idempotent: [],
       ignore: [...(this.additions.ignore ?? []), ...queueTables],
       hosts: this.hosts,
-      comparedKeys: [...new Set(keys.map(toKeyResource))],
+      comparedKeys: [...new Set(keys.map(toKeyId))],
       isJob: true,
     };
   }
 }
 
 /** Redis lists that the job created. They are assumed to be queues of follow-up jobs for workers outside this run. */
-async function listOtherQueues(redis: Redis, before: Checkpoint, { keys }: TakenJob): Promise<string[]> {
+async function listFollowUpQueues(redis: Redis, before: Checkpoint, { keys }: DequeuedJob): Promise<string[]> {
   const lists: string[] = [];
   for (const [id, { db, key }] of await listKeyCopies(redis)) {
     const name = key.toString("latin1");

@@ -1,15 +1,15 @@
 // Compares the tables of two runs, ignoring noise (ids, timestamps and tokens that differ in every run).
 import { isLongNumber } from "../exact-json.ts";
 import type { Outcome, Row, Table, Tables } from "../outcome.ts";
-import { isObject, listRows, type Noise } from "./noise.ts";
+import { isObject, listComparedRows, type VolatileFields } from "./noise.ts";
 
-export interface Masks {
-  noise: Noise;
-  /** Tables, fields and hosts that are left out altogether. */
+export interface FieldMasks {
+  noise: VolatileFields;
+  /** The tables, fields and hosts that are not compared. */
   ignored: readonly string[];
 }
 
-/** A row with its noisy values replaced by `*`. */
+/** A row in which values that differ in every run, such as ids and timestamps, are replaced by `*`. */
 export interface MaskedRow {
   text: string;
   cells: Readonly<Record<string, string>>;
@@ -27,18 +27,18 @@ export interface Difference extends MaskedRow {
 }
 
 /** How many levels of foreign keys to follow. The limit also stops cycles. */
-const LINK_DEPTH = 2;
+const MAX_FOREIGN_KEY_DEPTH = 2;
 /** Shorter strings are not treated as references to a primary key, because they could match by chance. */
 const MIN_ID_LENGTH = 12;
 
-export const isIgnored = (name: string, { host }: Table, { ignored }: Masks): boolean =>
+export const isIgnored = (name: string, { host }: Table, { ignored }: FieldMasks): boolean =>
   ignored.some((entry) => entry === name || entry.replace(/:\d+$/, "") === host);
 
-/** A value as text, with `*` for noise. @param resolve gives the row for which a noisy value stands */
+/** Formats a value, with `*` for fields that differ in every run. @param resolve describes the row that a generated id refers to */
 export function describeValue(
   value: unknown,
   field: string,
-  masks: Masks,
+  masks: FieldMasks,
   resolve?: (id: unknown) => string | undefined,
 ): string {
   if (value === null || value === undefined) return "null";
@@ -58,8 +58,8 @@ export const joinCells = (cells: MaskedRow["cells"]): string =>
     .map(([column, text]) => `${column}=${text}`)
     .join(" ");
 
-/** Masks the noise in one outcome's rows. A foreign key is replaced by the content of the row that it references. */
-function makeMasker(tables: Tables, schema: Tables, masks: Masks, maxDepth: number) {
+/** Returns a function that masks ids and timestamps in a run's rows. A foreign key is replaced by the content of the row that it references. */
+function makeMasker(tables: Tables, schema: Tables, masks: FieldMasks, maxDepth: number) {
   const indexes = new Map<string, Map<unknown, Row>>();
   const findRow = (name: string, column: string, value: unknown) => {
     if (!indexes.has(`${name}.${column}`)) {
@@ -93,20 +93,20 @@ function makeMasker(tables: Tables, schema: Tables, masks: Masks, maxDepth: numb
   return mask;
 }
 
-/** The rows, calls and reads in which two outcomes differ, as multisets. */
+/** The rows, external calls and `observe` results in which two runs differ. Order is ignored, but duplicates count. */
 export function findDifferences(
   { tables: seen }: Pick<Outcome, "tables">,
   { tables: baseline }: Pick<Outcome, "tables">,
-  masks: Masks,
+  masks: FieldMasks,
 ): Difference[] {
   const schema = { ...seen, ...baseline };
   const compared = Object.entries(schema).filter(([name, table]) => !isIgnored(name, table, masks));
   // Compare without following foreign keys first. Otherwise one changed row would also be reported for every row that references it.
-  for (const depth of [0, LINK_DEPTH]) {
+  for (const depth of [0, MAX_FOREIGN_KEY_DEPTH]) {
     const [maskOwn, maskOther] = [makeMasker(seen, schema, masks, depth), makeMasker(baseline, schema, masks, depth)];
     const differences = compared.flatMap(([table, { source, host }]): Difference[] => {
-      const rows = listRows(table, seen, baseline).map((row) => maskOwn(table, row));
-      const expected = listRows(table, baseline, seen).map((row) => maskOther(table, row));
+      const rows = listComparedRows(table, seen, baseline).map((row) => maskOwn(table, row));
+      const expected = listComparedRows(table, baseline, seen).map((row) => maskOther(table, row));
       const written = new Set(expected.slice(0, baseline[table]?.rows.length ?? 0).map(({ text }) => text));
       const about = { table, source, host };
       return [

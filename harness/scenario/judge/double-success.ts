@@ -4,13 +4,13 @@ import type { Answer } from "../outcome.ts";
 import { readTimeMs } from "./noise.ts";
 
 /** Operations that set a state and give the caller nothing. Any other operation is assumed to be meant to succeed only once. */
-const SETS_A_STATE =
+const IDEMPOTENT_OPERATION =
   /^(un)?(like|favou?rite|star|bookmark|follow|mute|archive|publish|hide|enable|disable|delete|remove|logout)s?$/i;
 
 /** Whether two successes came from the same state-setting request, and told both callers the same thing. */
 export function isHarmlessDoubleSuccess([first, second]: readonly Answer[]): boolean {
   if (!first || first.action !== second?.action) return false;
-  return SETS_A_STATE.test(readOperation(first.action)) && describeResponse(first) === describeResponse(second);
+  return IDEMPOTENT_OPERATION.test(readOperation(first.action)) && describeResponse(first) === describeResponse(second);
 }
 
 /** The last fixed path segment, or the verb of a name in camel case: `like` for `POST /posts/{}/like (2)` and for `POST /graphql likePost`. */
@@ -22,6 +22,6 @@ function readOperation(action: string): string {
   return last?.replace(/(?<=[a-z])[A-Z].*/, "") ?? "";
 }
 
-/** Ids and tokens count, because two different ones mean that something was issued twice. Timestamps do not. */
+/** Serializes a response without its timestamps. Ids and tokens are kept, because two different ones mean that something was issued twice. */
 const describeResponse = ({ status, body }: Answer): string =>
   JSON.stringify([status, body], (_, value) => (readTimeMs(value) === undefined ? value : "time"));

@@ -2,15 +2,15 @@
 // clear.
 import { isLongNumber } from "../exact-json.ts";
 import { type Outcome, showStatus } from "../outcome.ts";
-import { findDifferences, type Masks } from "./compare.ts";
+import { type FieldMasks, findDifferences } from "./compare.ts";
 import { listChangedFields } from "./harm.ts";
-import { compareAnswers, describeStatus, type Rules } from "./judge.ts";
-import { findClockFields, learnNoise, readTimeMs } from "./noise.ts";
+import { compareAnswers, describeStatus, type JudgeRules } from "./judge.ts";
+import { findTimeFields, findVolatileFields, readTimeMs } from "./noise.ts";
 
-type DriftRules = Pick<Rules, "ignored" | "noise">;
+type IgnoreRules = Pick<JudgeRules, "ignored" | "noise">;
 
 /** Says how runs of the same requests differ beyond their ids, times and tokens. Undefined if they do not. */
-export function findDrift(runs: readonly Outcome[], rules: DriftRules): string | undefined {
+export function findNondeterminism(runs: readonly Outcome[], rules: IgnoreRules): string | undefined {
   const masks = makeMasks(runs, rules);
   const [first, ...others] = runs as [Outcome, ...Outcome[]];
   for (const other of others) {
@@ -24,26 +24,26 @@ export function findDrift(runs: readonly Outcome[], rules: DriftRules): string |
 }
 
 /** The tables whose rows differ between runs of the same requests. */
-export function findDriftingTables(runs: readonly Outcome[], rules: DriftRules): string[] {
+export function findUnstableTables(runs: readonly Outcome[], rules: IgnoreRules): string[] {
   const masks = makeMasks(runs, rules);
   const differences = runs.slice(1).flatMap((other) => findDifferences(other, runs[0]!, masks));
   return [...new Set(differences.filter(({ source }) => source === "rows").map(({ table }) => table))];
 }
 
-function makeMasks(runs: readonly Outcome[], rules: DriftRules): Masks {
-  // Learn noise from new rows only. Otherwise a row that only some runs update would be mistaken for noise.
-  const noise = new Set([...learnNoise([runs.map(dropOldRows)]), ...runs.flatMap(findClockFields)]);
-  for (const field of runs.flatMap(listChangedAmounts)) noise.delete(field);
+function makeMasks(runs: readonly Outcome[], rules: IgnoreRules): FieldMasks {
+  // Learn which fields to mask from inserted rows only. Otherwise an update that only some runs make would be masked too.
+  const noise = new Set([...findVolatileFields([runs.map(dropPreviousRowVersions)]), ...runs.flatMap(findTimeFields)]);
+  for (const field of runs.flatMap(listUpdatedNumericColumns)) noise.delete(field);
   return { noise: new Set([...noise, ...rules.noise]), ignored: rules.ignored };
 }
 
-const dropOldRows = (outcome: Outcome): Outcome => ({
+const dropPreviousRowVersions = (outcome: Outcome): Outcome => ({
   ...outcome,
   tables: Object.fromEntries(Object.entries(outcome.tables).map(([name, table]) => [name, { ...table, before: [] }])),
 });
 
-/** Numeric columns of updated rows, except timestamps and ids. If one varies between identical runs, that is drift (such as a cached balance), not noise. */
-function listChangedAmounts({ tables }: Outcome): string[] {
+/** Numeric columns of updated rows, except timestamps and ids. If one varies between identical runs, the service has hidden state, such as a cached balance. */
+function listUpdatedNumericColumns({ tables }: Outcome): string[] {
   const ids = new Set(
     Object.values(tables).flatMap(({ rows, generated = [] }) =>
       rows.flatMap((row) => generated.map((name) => row[name])),

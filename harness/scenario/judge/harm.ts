@@ -5,13 +5,13 @@ import { count } from "../../core/words.ts";
 import { type Answer, isAccepted, type Outcome, showStatus } from "../outcome.ts";
 import { isRedelivered, isRetried, type Trial } from "../trial.ts";
 import { type Difference, joinCells } from "./compare.ts";
-import { isRepeatedCall, type Ruling } from "./judge.ts";
-import type { Order } from "./orders.ts";
+import { isRepeatedCall, type RunVerdict } from "./judge.ts";
+import type { ActionOrder } from "./orders.ts";
 import { formatDuration } from "./times.ts";
 
 const MAX_LINES = 8;
 const MAX_COLUMNS = 5;
-const LABEL_COLUMNS = 2;
+const MAX_CONTEXT_COLUMNS = 2;
 /** Pairing missing rows with extra rows is quadratic, so only this many candidates per table are considered. */
 const MAX_PAIRED_ROWS = 50;
 const COUNT_WORDS = ["not at all", "once", "twice", "three times"];
@@ -21,13 +21,13 @@ const IDEMPOTENCY_KEY_ADVICE =
 /** For each action, one table name per row that the action inserts. */
 export type InsertedTablesByAction = Readonly<Record<string, readonly string[]>>;
 
-/** A row that has other values than in the baseline, or that only one side has. */
-interface Change {
-  /** The row of this run, or else the missing one. */
+/** A row whose values differ from the baseline, or that exists in only one of the two runs. */
+interface RowChange {
+  /** The row in the tested run, or the baseline's row if the tested run lacks it. */
   row: Difference;
   /** The same row in the baseline. */
   expected?: Difference;
-  /** The columns in which the two differ. */
+  /** The columns in which `row` and `expected` differ. */
   columns: string[];
 }
 
@@ -38,14 +38,14 @@ interface ExplanationContext {
   job?: string;
 }
 
-export function explainRuling(
+export function explainViolation(
   trial: Trial,
   seen: Outcome,
-  ruling: Ruling,
+  ruling: RunVerdict,
   { additions = {}, job = "the job" }: ExplanationContext = {},
 ): string[] {
   const { grade, nearest } = ruling;
-  const subject = describeSubject(trial, job);
+  const subject = describeTrial(trial, job);
   if (grade === "blocked") {
     const { answer, waitedMs } = seen.probe!;
     return [
@@ -53,29 +53,29 @@ export function explainRuling(
       "Without the fault, the same call succeeds. Look for a lock without a TTL, or a connection that is never returned to its pool.",
     ];
   }
-  const changes = pairRows(nearest.data);
+  const changes = matchRows(nearest.data);
   const harm =
     changes.length > 0
       ? (describeSuccessWithoutRows(isRedelivered(trial) ? [] : seen.answers, changes, additions) ??
-        describeHarm(changes))
+        summariseChanges(changes))
       : `got ${listStatuses(seen.answers)}. Sequentially, they get ${listStatuses(nearest.baseline.answers)}`;
   return [
     `${subject} ${harm}.`,
-    ...(isRetried(trial) ? [describeTries(seen.answers, ruling)] : []),
+    ...(isRetried(trial) ? [describeRetries(seen.answers, ruling)] : []),
     `+ marks this run, and - marks ${isRedelivered(trial) ? "one delivery" : `the closest sequential run (${describeOrder(nearest.order)})`}:`,
     ...describeDifferences([...nearest.data, ...nearest.statuses]),
     ...(changes.some(({ row }) => isRepeatedCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
       ? [IDEMPOTENCY_KEY_ADVICE]
       : []),
     ...(isRetried(trial) ? describeMissingEffects(ruling) : []),
-    ...advise(trial, changes, ruling),
+    ...suggestNextSteps(trial, changes, ruling),
   ];
 }
 
 /** Describes a request that reported success but inserted none of its rows. Returns undefined for any other difference. */
 function describeSuccessWithoutRows(
   answers: readonly Answer[],
-  changes: readonly Change[],
+  changes: readonly RowChange[],
   additions: InsertedTablesByAction,
 ): string | undefined {
   if (!changes.every(({ row, expected }) => row.source === "rows" && !row.isExtra && !expected)) return undefined;
@@ -88,7 +88,7 @@ function describeSuccessWithoutRows(
   return `got ${listStatuses(answers)}, but ${successes.length > 1 ? "one" : "the"} success stored nothing in ${tables}`;
 }
 
-function describeSubject({ mode, actions: [first, second], failingHost }: Trial, job: string): string {
+function describeTrial({ mode, actions: [first, second], failingHost }: Trial, job: string): string {
   if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
   if (mode === "redelivered-and-killed")
     return `One worker skipped ${job}, and the worker that was running it died. That`;
@@ -105,30 +105,30 @@ function describeSubject({ mode, actions: [first, second], failingHost }: Trial,
 const listStatuses = (answers: readonly Answer[], between = " and "): string => answers.map(showStatus).join(between);
 
 /** Describes the responses to a retried request, and how many fault-free calls they could correspond to. */
-function describeTries(tries: readonly Answer[], { comparisons }: Ruling): string {
+function describeRetries(tries: readonly Answer[], { comparisons }: RunVerdict): string {
   const counts = COUNT_WORDS.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
   return `It got ${listStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
 }
 
 /** If the closest baseline sent no request, the diff shows only what a half-finished request did. This adds what it failed to do. */
-function describeMissingEffects({ nearest, comparisons }: Ruling): string[] {
+function describeMissingEffects({ nearest, comparisons }: RunVerdict): string[] {
   const whole = comparisons.find(({ order }) => order.actions.length === 1);
   if (nearest.order.actions.length > 0 || !whole) return [];
-  return [`Compared with a complete call, it ${describeHarm(pairRows(whole.data))}.`];
+  return [`Compared with a complete call, it ${summariseChanges(matchRows(whole.data))}.`];
 }
 
-export function describeOrder({ actions }: Order): string {
+export function describeOrder({ actions }: ActionOrder): string {
   return actions.length === 0 ? "no request at all" : actions.join(", then ") + (actions.length === 1 ? " alone" : "");
 }
 
 /** Joins each missing row with the extra row of its table that is most like it. */
-function pairRows(differences: readonly Difference[]): Change[] {
+function matchRows(differences: readonly Difference[]): RowChange[] {
   return [...groupBy(differences, ({ table }) => table).values()].flatMap((rows) => {
     const extras = rows.filter(({ isExtra }) => isExtra);
     const changes = rows
       .filter(({ isExtra }) => !isExtra)
-      .map((expected): Change => {
+      .map((expected): RowChange => {
         const [best] = extras
           .slice(0, MAX_PAIRED_ROWS)
           .map((row) => ({ row, expected, columns: findUnequalColumns(row, expected) }))
@@ -140,9 +140,9 @@ function pairRows(differences: readonly Difference[]): Change[] {
   });
 }
 
-/** Where rows differ, as `ignore` would name it: a table, or one of its columns. */
+/** Names the differing tables and columns, in the syntax of the scenario's `ignore` option. */
 export function listChangedFields(differences: readonly Difference[]): string[] {
-  const names = pairRows(differences).flatMap(({ row: { table, source }, columns }) =>
+  const names = matchRows(differences).flatMap(({ row: { table, source }, columns }) =>
     source === "rows" && columns.length > 0 ? columns.map((column) => `${table}.${column}`) : table,
   );
   return [...new Set(names)].slice(0, MAX_COLUMNS);
@@ -152,8 +152,8 @@ const findUnequalColumns = (row: Difference, other: Difference): string[] =>
   Object.keys(row.cells).filter((column) => row.cells[column] !== other.cells[column]);
 
 /** Summarises the changes. External calls come first, because they cannot be undone. */
-function describeHarm(changes: readonly Change[]): string {
-  const rank = ({ row, expected }: Change) => (row.source === "calls" ? 0 : expected ? 2 : row.isRepeat ? 1 : 3);
+function summariseChanges(changes: readonly RowChange[]): string {
+  const rank = ({ row, expected }: RowChange) => (row.source === "calls" ? 0 : expected ? 2 : row.isRepeat ? 1 : 3);
   const sorted = changes.toSorted((a, b) => rank(a) - rank(b));
   const tables = [...groupBy(sorted, ({ row }) => row.table).values()];
   // Name all tables with duplicates: the first two alphabetically might be mere audit logs.
@@ -163,8 +163,8 @@ function describeHarm(changes: readonly Change[]): string {
   return tables.slice(0, 2).map(describeChanges).join(", and ");
 }
 
-function describeChanges(changes: readonly Change[]): string {
-  const [{ row, expected, columns }] = changes as [Change];
+function describeChanges(changes: readonly RowChange[]): string {
+  const [{ row, expected, columns }] = changes as [RowChange];
   const { table, source, isExtra, isRepeat } = row;
   if (expected) {
     const [is, should] = [row, expected].map(({ cells }) => cut(cells[columns[0]!] ?? "nothing", 60));
@@ -181,12 +181,12 @@ function describeChanges(changes: readonly Change[]): string {
 }
 
 export function describeDifferences(differences: readonly Difference[]): string[] {
-  const lines = pairRows(differences).flatMap(({ row, expected, columns }) => {
+  const lines = matchRows(differences).flatMap(({ row, expected, columns }) => {
     const telling = Object.keys(row.cells).filter(
       (column) => !/^(\*|null|""|0|false)$|\(…\)$/.test(row.cells[column]!),
     );
     // Show a few unchanged columns too, so that the reader can identify the row.
-    const labels = telling.filter((column) => !columns.includes(column)).slice(0, LABEL_COLUMNS);
+    const labels = telling.filter((column) => !columns.includes(column)).slice(0, MAX_CONTEXT_COLUMNS);
     const all = Object.keys(row.cells);
     const shown = expected ? [...labels, ...columns] : all.length <= MAX_COLUMNS ? all : telling.slice(0, MAX_COLUMNS);
     return [...(expected ? [expected] : []), row].map(({ table, cells, text, isExtra }) => {
@@ -198,7 +198,7 @@ export function describeDifferences(differences: readonly Difference[]): string[
 }
 
 /** Suggests `ignore` entries where a difference may be harmless (a log table, an attempt counter). Only the user can decide that. */
-function advise(trial: Trial, changes: readonly Change[], { comparisons, nearest }: Ruling): string[] {
+function suggestNextSteps(trial: Trial, changes: readonly RowChange[], { comparisons, nearest }: RunVerdict): string[] {
   const [first] = changes;
   if (!first) return [];
   const { table, host } = first.row;
@@ -216,7 +216,7 @@ function advise(trial: Trial, changes: readonly Change[], { comparisons, nearest
   if (isOnlyAddedTo && changes.every(({ row, expected }) => row.isExtra && !expected))
     advice.push(`That is a bug, unless ${table} is only a log. For a log, add: ignore: ["${table}"]`);
   const [column] = first.columns;
-  const countsTries = ({ row, expected, columns }: Change) =>
+  const countsTries = ({ row, expected, columns }: RowChange) =>
     columns.join() === column && [1, 2].includes(Number(row.cells[column!]) - Number(expected?.cells[column!]));
   if (changes.every(countsTries))
     advice.push(`That is a bug, unless the column counts attempts. In that case, add: ignore: ["${table}.${column}"]`);

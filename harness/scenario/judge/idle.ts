@@ -5,9 +5,9 @@ import { isObject, listValues } from "./noise.ts";
 export interface IdleActivity {
   /** External calls, identified by URL and body field names, because a poll and a real write may share a URL. */
   calls: string[];
-  /** The tables that grow by themselves. */
+  /** The tables that gain rows while the service is idle. */
   tables: string[];
-  /** The fields that change by themselves. */
+  /** The fields that change while the service is idle. */
   fields: string[];
 }
 

@@ -1,61 +1,62 @@
 // Compares the outcome of one run with its sequential baselines. This module does no I/O.
 
 import { type Answer, isAccepted, isServerError, type Outcome, showStatus } from "../outcome.ts";
-import { type Difference, describeValue, findDifferences, type Masks, subtract } from "./compare.ts";
+import { type Difference, describeValue, type FieldMasks, findDifferences, subtract } from "./compare.ts";
 import { isHarmlessDoubleSuccess } from "./double-success.ts";
-import { findClockFields, learnNoise, toResponseField } from "./noise.ts";
-import type { Order } from "./orders.ts";
+import { findTimeFields, findVolatileFields, toResponseField } from "./noise.ts";
+import type { ActionOrder } from "./orders.ts";
 import { findDuplicatedUniqueValues } from "./repeats.ts";
 import { findTimeDifferences } from "./times.ts";
 
 /** One acceptable sequential order of the actions, and the outcomes of running it. */
 export interface Baselines {
-  order: Order;
+  order: ActionOrder;
   outcomes: readonly Outcome[];
 }
 
-export interface Rules {
+export interface JudgeRules {
   ignored: readonly string[];
-  /** Fields to treat as noise even if they are equal in all baselines. */
+  /** Fields whose values are masked even if they are equal in all baselines. */
   noise: readonly string[];
   /** True if an external service may get the same call again. */
   allowsRepeats: boolean;
   /** Whether the requests were recorded from the user's tests. If so, most differences in status codes alone are tolerated. */
   isRecordedRequest: boolean;
-  /** True if two requests have overlapped. */
+  /** True if the run had two concurrent requests. */
   isRace: boolean;
 }
 
 export interface Comparison {
-  order: Order;
+  order: ActionOrder;
   baseline: Outcome;
-  /** Differences in rows, external calls and `observe` results. */
+  /** Differences in rows, external calls and the results of the scenario's `observe` function. */
   data: Difference[];
   statuses: Difference[];
 }
 
 /**
- * - `repeated call`: only as the rules allow.
- * - `only an error`: the data is right, and a graded request got 5xx.
- * - `wrong answers`: the data is right, but no sequential run has these statuses.
- * - `blocked`: the data is right, but the action no longer works.
+ * How a run compares with its baselines. `held` means passed. In the following cases the stored data is correct:
+ * - `repeated call`: an external call was duplicated, which the user's guarantee allows.
+ * - `only an error`: a request got a 5xx response.
+ * - `wrong answers`: no sequential run has these statuses.
+ * - `blocked`: the action no longer works.
  */
 export type Grade = "held" | "repeated call" | "only an error" | "wrong data" | "wrong answers" | "blocked";
 
-export interface Ruling {
+export interface RunVerdict {
   grade: Grade;
   nearest: Comparison;
   /** One comparison per baseline, the most similar first. */
   comparisons: Comparison[];
-  masks: Masks;
+  masks: FieldMasks;
 }
 
-export const isViolation = ({ grade }: Ruling): boolean =>
+export const isViolation = ({ grade }: RunVerdict): boolean =>
   grade === "wrong data" || grade === "wrong answers" || grade === "blocked";
 
-export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Rules): Ruling {
-  const learned = learnNoise(baselines.map(({ outcomes }) => outcomes));
-  const masks = { noise: new Set([...learned, ...findClockFields(seen), ...rules.noise]), ignored: rules.ignored };
+export function judge(seen: Outcome, baselines: readonly Baselines[], rules: JudgeRules): RunVerdict {
+  const learned = findVolatileFields(baselines.map(({ outcomes }) => outcomes));
+  const masks = { noise: new Set([...learned, ...findTimeFields(seen), ...rules.noise]), ignored: rules.ignored };
   const comparisons = baselines
     .flatMap(({ order, outcomes }) =>
       outcomes.map((baseline): Comparison => {
@@ -67,15 +68,15 @@ export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Rul
       }),
     )
     .sort((a, b) => a.data.length - b.data.length || a.statuses.length - b.statuses.length);
-  const rule = (grade: Grade, nearest = comparisons[0]!): Ruling => ({ grade, nearest, comparisons, masks });
+  const rule = (grade: Grade, nearest = comparisons[0]!): RunVerdict => ({ grade, nearest, comparisons, masks });
   const excusable = (data: readonly Difference[]) =>
     rules.allowsRepeats ? data.every(isRepeatedCall) : data.length === 0;
   const right = comparisons.filter(({ data }) => excusable(data));
   const [nearest] = right;
   if (!nearest) return rule("wrong data");
-  if (isBlocked(seen, right)) return rule("blocked", nearest);
+  if (isProbeRejected(seen, right)) return rule("blocked", nearest);
   if (nearest.data.length > 0) return rule("repeated call", nearest);
-  if (rules.isRecordedRequest && nearest.order.answers) return rule(gradeAnswers(seen.answers, right));
+  if (rules.isRecordedRequest && nearest.order.answers) return rule(gradeResponses(seen.answers, right));
   return rule(nearest.statuses.length === 0 ? "held" : "wrong answers");
 }
 
@@ -83,13 +84,13 @@ export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Rul
 export const isRepeatedCall = ({ source, isRepeat }: Difference): boolean => source === "calls" && isRepeat === true;
 
 /** Whether a follow-up request was rejected although it succeeds after every matching baseline, as happens when a lock has leaked. */
-const isBlocked = ({ probe }: Outcome, right: readonly Comparison[]): boolean =>
+const isProbeRejected = ({ probe }: Outcome, right: readonly Comparison[]): boolean =>
   probe !== undefined &&
   !isAccepted(probe.answer) &&
   right.every(({ baseline }) => baseline.probe !== undefined && isAccepted(baseline.probe.answer));
 
 /** Grades the responses of a run whose data is correct. Two successes where the baseline rejects one suggest a reused token, except for DELETE. */
-function gradeAnswers(answers: readonly Answer[], right: readonly Comparison[]): Grade {
+function gradeResponses(answers: readonly Answer[], right: readonly Comparison[]): Grade {
   if (right.some(({ order, statuses }) => order.actions.length === answers.length && statuses.length === 0))
     return "held";
   if (answers.some((answer) => isServerError(answer) && !answer.isBusy)) return "only an error";
@@ -100,8 +101,8 @@ function gradeAnswers(answers: readonly Answer[], right: readonly Comparison[]):
 
 export const describeStatus = (answer: Answer): string => `${answer.action} → ${showStatus(answer)}`;
 
-/** How the bodies of the answers differ from those of the equal sequential runs. Empty if one of them has the same. */
-export function compareBodies({ comparisons, masks }: Ruling): Difference[] {
+/** Compares response bodies with those of the baselines whose data and statuses match. Returns no differences if any baseline has the same bodies. */
+export function compareBodies({ comparisons, masks }: RunVerdict): Difference[] {
   const describe = ({ action, body }: Answer) =>
     `${action} → ${describeValue(body, `${toResponseField(action)}.body`, masks)}`;
   const bodies = comparisons
@@ -111,7 +112,7 @@ export function compareBodies({ comparisons, masks }: Ruling): Difference[] {
 }
 
 export function compareAnswers(
-  { answers }: Pick<Order, "answers">,
+  { answers }: Pick<ActionOrder, "answers">,
   baseline: Outcome,
   describe: (answer: Answer) => string,
 ): Difference[] {

@@ -1,22 +1,22 @@
 // Learns which fields are ids, times and tokens, from baselines that should be equal.
 import type { Outcome, Row, Tables } from "../outcome.ts";
 
-/** The fields whose values are not compared as they are, as `table.column` or `table.column.field`. Whether they are null still counts. */
-export type Noise = ReadonlySet<string>;
+/** The fields that differ in every run, as `table.column` or `table.column.field`. Only whether they are null is compared. */
+export type VolatileFields = ReadonlySet<string>;
 
 /** Tolerance for timestamps that were rounded to whole seconds, and may thus fall just outside the run. */
-export const ROUNDING_MS = 2_000;
+export const TIME_TOLERANCE_MS = 2_000;
 
 export const toResponseField = (action: string): string => `answer of ${action}`;
 export const isObject = (value: unknown): value is Row => typeof value === "object" && value !== null;
 
 /** @param groups sets of runs that sent the same requests, but with different random numbers and clocks */
-export function learnNoise(groups: readonly (readonly Outcome[])[]): Noise {
+export function findVolatileFields(groups: readonly (readonly Outcome[])[]): VolatileFields {
   const noise = new Set<string>();
   for (const [first, ...others] of groups) {
     if (!first) continue;
     for (const other of others) for (const field of findUnequalFields(first, other)) noise.add(field);
-    for (const field of findClockFields(first)) noise.add(field);
+    for (const field of findTimeFields(first)) noise.add(field);
     for (const [name, { generated = [], rows }] of Object.entries(first.tables))
       if (rows.length > 0) for (const column of generated) noise.add(`${name}.${column}`);
   }
@@ -28,29 +28,29 @@ function findUnequalFields(first: Outcome, second: Outcome): string[] {
   const join = (values: unknown[]) => String(values.map((value) => JSON.stringify(value)).sort());
   return [...new Set([...own.keys(), ...other.keys()])].flatMap((field) => {
     if (own.has(field) && other.has(field)) return join(own.get(field)!) === join(other.get(field)!) ? [] : [field];
-    // A field that only one run has means that its parent object is keyed by generated ids, so the whole parent is noise.
+    // A field that only one run has means that its parent object is keyed by generated ids, so the whole parent is masked.
     const parent = field.slice(0, field.lastIndexOf("."));
     return parent in first.tables || parent in second.tables ? [] : [parent];
   });
 }
 
 /** Fields that hold a timestamp from during the run. Comparing baselines would miss these if both ran within the same second. */
-export function findClockFields(outcome: Outcome): string[] {
+export function findTimeFields(outcome: Outcome): string[] {
   const { fromMs, untilMs } = outcome.clock;
   const isReading = (value: unknown) => {
     const ms = readTimeMs(value);
-    return ms !== undefined && ms >= fromMs - ROUNDING_MS && ms <= untilMs + ROUNDING_MS;
+    return ms !== undefined && ms >= fromMs - TIME_TOLERANCE_MS && ms <= untilMs + TIME_TOLERANCE_MS;
   };
   return [...listValues(outcome)].filter(([, values]) => values.some(isReading)).map(([field]) => field);
 }
 
 /** The rows of `own` to compare with `other`. Outcomes list only changed rows, so the original version of each row that `other` changed is added. */
-export const listRows = (name: string, own: Tables, other: Tables): Row[] => [
+export const listComparedRows = (name: string, own: Tables, other: Tables): Row[] => [
   ...(own[name]?.rows ?? []),
   ...(other[name]?.before ?? []),
 ];
 
-/** The values of each field. The items of a list share one field. */
+/** Collects all values of each field in a run's rows and responses. The items of an array count as values of one field. */
 export function listValues({ tables, answers }: Outcome, other?: Outcome): Map<string, unknown[]> {
   const values = new Map<string, unknown[]>();
   const visit = (value: unknown, field: string): void => {
@@ -60,19 +60,19 @@ export function listValues({ tables, answers }: Outcome, other?: Outcome): Map<s
     else values.set(field, [value]);
   };
   for (const name of Object.keys({ ...tables, ...other?.tables }))
-    visit(listRows(name, tables, other?.tables ?? {}), name);
+    visit(listComparedRows(name, tables, other?.tables ?? {}), name);
   for (const { action, body, location } of answers) visit({ body, location }, toResponseField(action));
   return values;
 }
 
 const ISO_TIME = /^\d{4}-\d\d-\d\d(?<time>[T ]\d\d:\d\d[\d:.]*(?<zone>Z|[+-]\d\d:\d\d)?)?$/;
 /** Numbers from September 2001 to the year 2096 may be Unix times. */
-const UNIX_SECONDS = { least: 1e9, most: 4e9 };
+const UNIX_TIME_RANGE = { least: 1e9, most: 4e9 };
 
 /** Reads a date, a time, or a Unix time in s or ms. A time without a zone is taken as UTC. */
 export function readTimeMs(value: unknown): number | undefined {
   if (typeof value === "number") {
-    const seconds = [value, value / 1_000].find((one) => one >= UNIX_SECONDS.least && one <= UNIX_SECONDS.most);
+    const seconds = [value, value / 1_000].find((one) => one >= UNIX_TIME_RANGE.least && one <= UNIX_TIME_RANGE.most);
     return seconds && seconds * 1_000;
   }
   const parts = typeof value === "string" ? ISO_TIME.exec(value)?.groups : undefined;
@@ -82,8 +82,8 @@ export function readTimeMs(value: unknown): number | undefined {
 /** Shorter strings are not expected to be unique, because they could repeat by chance. */
 const MIN_UNIQUE_TEXT_LENGTH = 8;
 
-/** Noisy string fields (except timestamps) that contain a duplicate value in this run but in no baseline. */
-export function findRepeatedNoise(seen: Outcome, baselines: readonly Outcome[], noise: Noise): string[] {
+/** The fields with generated strings, such as tokens, that contain a duplicate value in this run but in no baseline. */
+export function findDuplicateTokens(seen: Outcome, baselines: readonly Outcome[], noise: VolatileFields): string[] {
   const listRepeated = (outcome: Outcome) =>
     [...listValues({ ...outcome, answers: [] })].flatMap(([field, values]) => {
       const texts = values.filter(

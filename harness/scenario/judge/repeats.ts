@@ -1,15 +1,15 @@
 // Finds duplicates among generated values such as invoice numbers. Their values vary between runs, but their uniqueness can still be checked.
 import type { Outcome } from "../outcome.ts";
-import { type Difference, isIgnored, joinCells, type Masks } from "./compare.ts";
-import { findRepeatedNoise, listValues, readTimeMs } from "./noise.ts";
+import { type Difference, type FieldMasks, isIgnored, joinCells } from "./compare.ts";
+import { findDuplicateTokens, listValues, readTimeMs } from "./noise.ts";
 
 /**
- * The fields in which two overlapping requests have stored one value twice, although it is new each time in a sequential run.
- * @param peers the baselines of one order, the oldest first
+ * Finds fields in which two concurrent requests stored the same value, although sequential requests always store different ones.
+ * @param peers the baselines of one order, oldest first
  */
-export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcome[], masks: Masks): Difference[] {
+export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcome[], masks: FieldMasks): Difference[] {
   // Values derived from the current second (such as JWTs) repeat legitimately. Only a baseline that ran within one second can rule that out.
-  const texts = peers.some(isWithinOneSecond) ? findRepeatedNoise(seen, peers, masks.noise) : [];
+  const texts = peers.some(isWithinOneSecond) ? findDuplicateTokens(seen, peers, masks.noise) : [];
   return [...texts, ...findRepeatedCounters(seen, peers, masks)].flatMap((field) => {
     const [table, rows] = Object.entries(seen.tables).find(([name]) => field.startsWith(`${name}.`)) ?? [];
     if (!table || rows?.source !== "rows" || isIgnored(table, rows, masks)) return [];
@@ -24,19 +24,21 @@ export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcom
 const isWithinOneSecond = ({ clock, tookMs }: Outcome): boolean => tookMs <= clock.untilMs % 1_000;
 
 /** Finds duplicated counter values. A field counts as a counter if it strictly increases across all baselines; random numbers may collide by chance. */
-function findRepeatedCounters(seen: Outcome, peers: readonly Outcome[], { noise }: Masks): string[] {
-  const repeated = [...listValues(seen)].filter(([field, values]) => noise.has(field) && hasRepeat(readCounts(values)));
+function findRepeatedCounters(seen: Outcome, peers: readonly Outcome[], { noise }: FieldMasks): string[] {
+  const repeated = [...listValues(seen)].filter(
+    ([field, values]) => noise.has(field) && hasDuplicate(listSortedIntegers(values)),
+  );
   const ofPeers = repeated.length > 0 && peers.length > 1 ? peers.map((peer) => listValues(peer)) : [];
   return repeated.flatMap(([field]) => {
-    const runs = ofPeers.map((values) => readCounts(values.get(field)));
+    const runs = ofPeers.map((values) => listSortedIntegers(values.get(field)));
     const rises = runs.flat().every((count, index, all) => index === 0 || count > all[index - 1]!);
     return runs.length > 0 && runs.every((counts) => counts.length > 1) && rises ? field : [];
   });
 }
 
-const readCounts = (values: readonly unknown[] = []): number[] =>
+const listSortedIntegers = (values: readonly unknown[] = []): number[] =>
   values
     .filter((value): value is number => Number.isInteger(value) && readTimeMs(value) === undefined)
     .sort((a, b) => a - b);
 
-const hasRepeat = (values: readonly unknown[]): boolean => new Set(values).size < values.length;
+const hasDuplicate = (values: readonly unknown[]): boolean => new Set(values).size < values.length;

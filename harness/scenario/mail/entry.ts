@@ -25,7 +25,7 @@ class NoDelayConnection extends SMTPConnection {
     this._setListeners(() => this.connectionReady());
   }
 
-  /** The library refuses an address without a domain, even if it is told to be lenient. Test data often has such addresses. */
+  /** Accepts addresses without a domain, which test data often has. smtp-server rejects them even in lenient mode. */
   override _parseAddressCommand(name: string, command: Buffer): ReturnType<SMTPConnection["_parseAddressCommand"]> {
     return (
       super._parseAddressCommand(name, command) || { address: /<(.*)>/.exec(String(command))?.[1] ?? "", args: false }
@@ -33,7 +33,7 @@ class NoDelayConnection extends SMTPConnection {
   }
 }
 
-/** In a simulation, `tls.connect` gives a plain connection. So the dialogue goes on in plain text after STARTTLS. */
+/** An SMTP connection that stays in plain text after STARTTLS, because `tls.connect` does not encrypt in a simulation. */
 class SimulatedConnection extends NoDelayConnection {
   override upgrade(done: () => void): void {
     this.secure = true;
@@ -41,13 +41,13 @@ class SimulatedConnection extends NoDelayConnection {
   }
 }
 
-/** Returns the function that takes a client's connection. @param certificate undefined: the clients run in a simulation */
+/** Creates the SMTP stub's connection handler. @param certificate undefined if the clients run in a simulation */
 export function serveMail(mailbox: Mailbox, certificate?: Certificate, hidesAuth = false): (socket: Socket) => void {
   const Connection = certificate ? NoDelayConnection : SimulatedConnection;
   let server: SMTPServer | undefined;
   return (socket) => {
     server ??= new SMTPServer({ ...makeOptions(mailbox), ...certificate });
-    // Without an id, the library would draw one from the random numbers of the simulation. A fault may break the connection.
+    // Pass a fixed id, or smtp-server would consume the simulation's random numbers. Ignore socket errors, which injected faults cause.
     Object.assign(new Connection(server, socket, { id: "stand-in" }), { hidesAuth })
       .on("error", () => {})
       .init();
@@ -61,7 +61,7 @@ const makeOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox): SMT
   disableReverseLookup: true,
   socketTimeout: IDLE_TIMEOUT_MS,
   lenientAddressParsing: true,
-  // A client that pipelines sends fewer packets, and in virtual time that would move the events of stored counterexamples.
+  // Disable pipelining. It changes the number of packets, which would shift the events of stored counterexamples.
   hidePIPELINING: true,
   hideSTARTTLS: !offersStartTls,
   authMethods: ["PLAIN", "LOGIN", "XOAUTH2"],
@@ -79,9 +79,9 @@ const makeOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox): SMT
   },
 });
 
-/** The body has the decoded text, and then the HTML. */
+/** Parses an email into a recorded call, whose body is the decoded text followed by the HTML. */
 async function readMail(recipients: readonly string[], bytes: Buffer): Promise<ReceivedCall> {
-  // The last line break belongs to the dot that ends the mail.
+  // Drop the final line break, which is part of SMTP's end-of-data marker.
   const { headers, text, html } = await PostalMime.parse(bytes.subarray(0, -"\r\n".length));
   return {
     url: `mailto:${recipients.join(",")}`,

@@ -5,7 +5,7 @@ import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 export type Send = (path: string, init: RequestInit) => Promise<Response>;
 
 /** All cookies are stored under this one HTTPS origin, regardless of their Domain attribute. */
-const SITE = "https://localhost";
+const COOKIE_ORIGIN = "https://localhost";
 
 /** A client's cookie jar. It is restored together with the data before each schedule. */
 export interface Cookies {
@@ -17,9 +17,9 @@ export const makeCookies = (): Cookies => ({ jar: new CookieJar(null, { prefixSe
 export function createClient(send: Send, defaults: RequestInit = {}, cookies = makeCookies()): ScenarioClient {
   return async (path, { json, ...init } = {}) => {
     // Drop the host: a link taken from an email points to the service's public address.
-    const { pathname, search } = new URL(path, SITE);
+    const { pathname, search } = new URL(path, COOKIE_ORIGIN);
     const headers = new Headers(defaults.headers);
-    const cookie = joinCookies(headers.get("cookie") ?? "", cookies.jar.getCookieStringSync(SITE + pathname));
+    const cookie = joinCookies(headers.get("cookie") ?? "", cookies.jar.getCookieStringSync(COOKIE_ORIGIN + pathname));
     if (cookie) headers.set("cookie", cookie);
     for (const [name, value] of new Headers(init.headers)) headers.set(name, value);
     if (json !== undefined && !headers.has("content-type")) headers.set("content-type", "application/json");
@@ -29,12 +29,12 @@ export function createClient(send: Send, defaults: RequestInit = {}, cookies = m
     const response = await send(pathname + search, { redirect: "manual", ...defaults, ...init, ...body, headers });
     learnHeaders(response.headers);
     for (const line of response.headers.getSetCookie())
-      cookies.jar.setCookieSync(line.replace(/; *domain=[^;]*/gi, ""), SITE + pathname, { ignoreError: true });
+      cookies.jar.setCookieSync(line.replace(/; *domain=[^;]*/gi, ""), COOKIE_ORIGIN + pathname, { ignoreError: true });
     return response;
   };
 }
 
-/** A cookie that the scenario gives its client wins over one of the service with the same name. */
+/** Merges two Cookie headers. A cookie that the scenario set overrides one of the same name that the service set. */
 function joinCookies(given: string, stored: string): string {
   const [own, others] = [given, stored].map((text) => text.split(/; */).filter(Boolean)) as [string[], string[]];
   const names = new Set(own.map((pair) => pair.split("=", 1)[0]));

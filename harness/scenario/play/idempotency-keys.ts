@@ -16,8 +16,8 @@ export interface IdempotencyKey {
   replays(status: number): boolean;
 }
 
-/** Validation, authentication, conflicts, rate limits and gateways fail a request before it executes, so there is no result to replay. */
-const NOT_EXECUTED = [400, 401, 409, 429, 502, 503, 504];
+/** The statuses that a stub does not replay for an idempotency key, because they reject a request before it executes. */
+const UNCACHED_STATUSES = [400, 401, 409, 429, 502, 503, 504];
 
 export const isReadOnly = ({ method }: ReceivedCall): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
 
@@ -33,14 +33,14 @@ export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): Idemp
   return {
     id: `${followsStripe ? new URL(call.url).host : nameEndpoint(call)} ${value}`,
     rejectsChangedParameters: stub.rejectsChangedParameters ?? (followsStripe || stub.idempotencyKey !== undefined),
-    replays: (status) => (followsStripe ? !NOT_EXECUTED.includes(status) : status < 400),
+    replays: (status) => (followsStripe ? !UNCACHED_STATUSES.includes(status) : status < 400),
   };
 }
 
 export const haveSameParameters = (one: ReceivedCall, other: ReceivedCall): boolean =>
   isDeepStrictEqual(readParameters(one), readParameters(other));
 
-/** Ignores what may differ between two encodings of one request: the order of fields, and a random multipart boundary. */
+/** Extracts a call's parameters for comparison. Ignores what may differ between two encodings of one request: the order of fields, and a random multipart boundary. */
 function readParameters({ method, url, headers, body }: ReceivedCall): unknown[] {
   const { pathname, searchParams } = new URL(url);
   const type = headers["content-type"] ?? "";
@@ -56,7 +56,7 @@ function readParameters({ method, url, headers, body }: ReceivedCall): unknown[]
   ];
 }
 
-/** The error has both Stripe's and Square's fields, so that either SDK recognises it. */
+/** Builds the response to a reused idempotency key. The error has both Stripe's and Square's fields, so that either SDK recognises it. */
 export function rejectReusedKey(): Response {
   const message = "This idempotency key was already used with different parameters.";
   const error = { type: "idempotency_error", message };

@@ -1,10 +1,10 @@
-// Plays one trial on any testbed. It records what happens, and judges nothing.
+// Runs one trial in real or virtual time, and records its outcome without judging it.
 import { type Answer, isAccepted, isServerError, type Outcome } from "../outcome.ts";
 import { isRedelivered, isRetried, type Trial } from "../trial.ts";
 import type { Player } from "./player.ts";
 import type { JobDelivery, PlayHints, TimedAction } from "./testbed.ts";
 
-/** The client waits this long before each further try. */
+/** How long the client waits before each retry. */
 const RETRY_AFTER_MS = [1_000, 10_000];
 
 export async function playTrial(player: Player, trial: Trial, hints: PlayHints): Promise<Outcome> {
@@ -22,7 +22,7 @@ export async function playTrial(player: Player, trial: Trial, hints: PlayHints):
     }),
   );
   const backgroundMs = Math.max(0, ...contenders.map((contender) => contender.backgroundMs));
-  if (isRedelivered(trial) || mode === "overtaken") return await playJob(player, trial, contenders[0]!);
+  if (isRedelivered(trial) || mode === "overtaken") return await playJobTrial(player, trial, contenders[0]!);
   let answers: Answer[] = [];
   if (isRetried(trial))
     await testbed.withFaults(async () => {
@@ -36,7 +36,7 @@ export async function playTrial(player: Player, trial: Trial, hints: PlayHints):
     );
   }
   const outcome = await player.readOutcome(answers);
-  return { ...outcome, hasStubFault: stubs.hasFault, probe: await probe(player, hints) };
+  return { ...outcome, hasStubFault: stubs.hasFault, probe: await sendProbe(player, hints) };
 }
 
 async function playActions({ testbed, stubs }: Player, { mode }: Trial, contenders: TimedAction[]): Promise<Answer[]> {
@@ -53,7 +53,7 @@ async function playActions({ testbed, stubs }: Player, { mode }: Trial, contende
   return answers;
 }
 
-async function playJob(player: Player, { mode }: Trial, action: TimedAction): Promise<Outcome> {
+async function playJobTrial(player: Player, { mode }: Trial, action: TimedAction): Promise<Outcome> {
   const { testbed, stubs } = player;
   const jobs = action.job && testbed.jobs;
   // When a counterexample is replayed, the current code may no longer enqueue a job.
@@ -81,7 +81,7 @@ async function tryUntilAnswered(player: Player, action: string): Promise<Answer[
 }
 
 /** Calls the action once more to detect a lock that a fault has leaked, which no table would show. */
-async function probe(player: Player, { probe: action, waitsForLockExpiry }: PlayHints): Promise<Outcome["probe"]> {
+async function sendProbe(player: Player, { probe: action, waitsForLockExpiry }: PlayHints): Promise<Outcome["probe"]> {
   if (action === undefined) return undefined;
   let last = { answer: await player.act(action), waitedMs: 0 };
   if (!waitsForLockExpiry || isAccepted(last.answer)) return last;

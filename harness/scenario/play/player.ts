@@ -2,18 +2,18 @@ import type { ScenarioTools } from "../../contracts/app-scenario.ts";
 import { cut } from "../../core/secrets.ts";
 import { learnFields } from "../../core/seen-secrets.ts";
 import { withoutIds } from "../../core/words.ts";
-import { refuseScenario } from "../file.ts";
+import { scenarioError } from "../file.ts";
 import { type Scenario, toScenarioError } from "../load.ts";
 import { type Answer, type Outcome, parseBody, type Tables } from "../outcome.ts";
 import { type Cookies, createClient, makeCookies, type Send } from "./client.ts";
 import { Stubs } from "./stubs.ts";
-import { ANSWER_WITHIN_MS, type Testbed } from "./testbed.ts";
+import { RESPONSE_TIMEOUT_MS, type Testbed } from "./testbed.ts";
 
-const BUSY_STATUSES = [409, 423, 429];
+const RETRY_LATER_STATUSES = [409, 423, 429];
 
-/** Runs the code of a scenario against the user's service, and reads what it leaves. */
+/** Runs a scenario's setup and actions against the user's service, and reads the resulting data. */
 export class Player {
-  /** The requests of the setup that got an error, each with its answer. */
+  /** Descriptions of the setup requests that got an error response. */
   readonly refusals: string[] = [];
   readonly stubs: Stubs;
   readonly testbed: Testbed;
@@ -62,7 +62,7 @@ export class Player {
     // Validate the request first, so that an invalid one is reported as a scenario error instead of a network failure.
     new Request(`http://service${path}`, init);
     try {
-      const response = await this.testbed.send(path, { signal: AbortSignal.timeout(ANSWER_WITHIN_MS), ...init });
+      const response = await this.testbed.send(path, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS), ...init });
       const text = await response.clone().text();
       learnFields(parseBody(text));
       this.routes.set(response, `${init.method ?? "GET"} ${withoutIds(path.split("?", 1)[0]!)}`);
@@ -88,11 +88,11 @@ export class Player {
       throw toScenarioError(`The action "${action}" failed`, error, this.cwd);
     }
     if (!isResponse(response))
-      throw refuseScenario(
+      throw scenarioError(
         `The action "${action}" must return the response to its request, as in ({ ann }) => ann("/orders").`,
       );
     const { status, headers } = response;
-    const isBusy = BUSY_STATUSES.includes(status) || (status === 503 && headers.has("retry-after"));
+    const isBusy = RETRY_LATER_STATUSES.includes(status) || (status === 503 && headers.has("retry-after"));
     const route = this.routes.get(response);
     return { action, route, status, isBusy, body: await readBody(response), location: readLocation(headers) };
   }
@@ -116,7 +116,7 @@ export class Player {
   private async observe(): Promise<Tables> {
     if (!this.scenario.observe) return {};
     try {
-      const reads = await Promise.all([await this.scenario.observe(this.state)].flat().map(readObserved));
+      const reads = await Promise.all([await this.scenario.observe(this.state)].flat().map(toPlainData));
       const rows = [Object.fromEntries(reads.map((read, index) => [`read${index + 1}`, read]))];
       return { observe: { source: "reads", rows } };
     } catch (error) {
@@ -126,25 +126,25 @@ export class Player {
   }
 }
 
-/** Example: `https://shop.example/orders/7?error=1`. Returns `/orders/*?error=*`. */
+/** Returns the Location header without its host and ids: `https://shop.example/orders/7?error=1` becomes `/orders/*?error=*`. */
 const readLocation = (headers: Headers): string | undefined =>
   headers
     .get("location")
     ?.replace(/^\w+:\/\/[^/]*/, "")
     .replace(/[^?&=]+/g, withoutIds);
 
-/** In virtual time, a framework such as Hono may have put its own class in the place of `Response`. */
+/** Recognises a Response without `instanceof`, because a framework such as Hono may replace the global class in virtual time. */
 const isResponse = (value: unknown): value is Response => Object.prototype.toString.call(value) === "[object Response]";
 
 const readBody = async (response: Response): Promise<unknown> =>
   response.bodyUsed ? null : parseBody(await response.text());
 
-async function readObserved(promised: unknown): Promise<unknown> {
+async function toPlainData(promised: unknown): Promise<unknown> {
   const read = await promised;
   if (isResponse(read)) return { status: read.status, body: await readBody(read) };
   const isPlain = typeof read === "object" && read !== null && !Array.isArray(read) && !(read instanceof Date);
   if (!isPlain) return JSON.parse(JSON.stringify(read ?? null));
   return Object.fromEntries(
-    await Promise.all(Object.entries(read).map(async ([name, inner]) => [name, await readObserved(inner)])),
+    await Promise.all(Object.entries(read).map(async ([name, inner]) => [name, await toPlainData(inner)])),
   );
 }

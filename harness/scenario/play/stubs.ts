@@ -12,12 +12,12 @@ import {
   nameEndpoint,
   rejectReusedKey,
 } from "./idempotency-keys.ts";
-import { ANSWER_WITHIN_MS, type Testbed } from "./testbed.ts";
+import { RESPONSE_TIMEOUT_MS, type Testbed } from "./testbed.ts";
 
 type Callback = Parameters<StandInTools["callBack"]>;
 
 /** A call with an idempotency key. Only an executed call counts as an effect. */
-interface KeyedCall {
+interface IdempotentCall {
   call: ReceivedCall;
   keyId: string;
   state: "executed" | "duplicate" | "rejected";
@@ -26,19 +26,16 @@ interface KeyedCall {
 
 /** The interface between the SMTP stub and the scenario. */
 export interface Mailbox {
-  /**
-   * False: STARTTLS works only for a client that sends it unasked. Many clients take up an offer by themselves,
-   * and those that do not trust the run's certificate would then send no mail.
-   */
+  /** Whether the stub advertises STARTTLS. If it does, many clients upgrade automatically, and those that distrust the run's certificate then send no mail. */
   offersStartTls: boolean;
-  /** True if the server refuses the mail that begins now. */
+  /** Returns true if the stub should reject the incoming email, as an injected fault. */
   shouldInjectFailure(): boolean;
   add(mail: ReceivedCall): void;
 }
 
-/** A provider sends a callback again after these waits, until it gets a status of 2xx. */
-const RESEND_AFTER_MS = [2_000, 10_000, 60_000];
-/** Limits chains of callbacks that each trigger another one. */
+/** The delays after which a stub resends a callback (webhook) until it gets a 2xx status, as real providers do. */
+const CALLBACK_RETRY_DELAYS_MS = [2_000, 10_000, 60_000];
+/** The maximum length of a chain in which each stub callback (webhook) makes the service trigger another. */
 const MAX_CALLBACK_ROUNDS = 10;
 
 export const suggestStub = (host: string, speaksHttp: boolean): string =>
@@ -56,12 +53,12 @@ export class Stubs {
   hasCallback = false;
   /** Idempotency keys are ignored while the user's tests run, because independent tests reuse keys, and each request is replayed later. */
   isRecordingTests = false;
-  private readonly keyedCalls = new WeakMap<ReceivedCall, KeyedCall>();
+  private readonly keyedCalls = new WeakMap<ReceivedCall, IdempotentCall>();
   private readonly testbed: Testbed;
   private readonly mailHosts = new WeakMap<ReceivedCall, string>();
   private trial: Trial | undefined;
   private setupCallCount: number | undefined;
-  /** The callbacks that wait for the answer of the request that caused them. */
+  /** Stub callbacks that are deferred until the service has answered the request that caused them. */
   private waiting: (() => Promise<void>)[] = [];
 
   constructor({ services = {} }: Scenario, testbed: Testbed) {
@@ -69,7 +66,7 @@ export class Stubs {
     this.testbed = testbed;
   }
 
-  /** Forgets all that has happened since the setup. */
+  /** Resets the stubs to their state after the scenario's setup. */
   begin(trial: Trial): void {
     this.setupCallCount ??= this.received.length;
     this.received.length = this.setupCallCount;
@@ -113,12 +110,12 @@ export class Stubs {
         own.state = "rejected";
         return rejectReusedKey();
       }
-      // The failed attempt and its retry count as one call.
+      // Count a failed call and its retry with the same idempotency key as one effect.
       if (first) first.state = "duplicate";
       own.state = "executed";
       return await execute();
     };
-    const own: KeyedCall = { call, keyId: key.id, state: "duplicate", response: respond() };
+    const own: IdempotentCall = { call, keyId: key.id, state: "duplicate", response: respond() };
     this.keyedCalls.set(call, own);
     return (await own.response).clone();
   }
@@ -155,12 +152,12 @@ export class Stubs {
     const { testbed } = this;
     const mode = this.trial?.mode;
     const send = () =>
-      createClient(testbed.send, { method: "POST", signal: AbortSignal.timeout(ANSWER_WITHIN_MS) })(path, init)
+      createClient(testbed.send, { method: "POST", signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) })(path, init)
         .then(async (response) => (await response.arrayBuffer()) && response.ok)
         .catch(() => false);
     const deliver = async (firstTry = send()) => {
       if (await firstTry) return;
-      for (const ms of RESEND_AFTER_MS) {
+      for (const ms of CALLBACK_RETRY_DELAYS_MS) {
         await testbed.backOff(ms);
         if (await send()) return;
       }
@@ -174,14 +171,14 @@ export class Stubs {
     } else this.waiting.push(...(mode === "double-callback" ? [deliver, deliver] : [deliver]));
   }
 
-  /** Sends the callbacks that wait. */
+  /** Sends the stubs' deferred callbacks to the service. */
   async callBack(): Promise<void> {
     const waiting = this.waiting.splice(0);
     if (this.trial?.mode === "double-callback") await Promise.all(waiting.map((deliver) => deliver()));
     else for (const deliver of waiting) await deliver();
   }
 
-  /** Waits, sends the callbacks that background work has caused, and waits for their work, too. */
+  /** Waits for background work, sends the stub callbacks (webhooks) that it triggered, and repeats until none are left. */
   async callBackAfter(wait: () => Promise<void>): Promise<void> {
     await wait();
     for (let round = 0; this.waiting.length > 0 && round < MAX_CALLBACK_ROUNDS; round++) {
@@ -190,7 +187,7 @@ export class Stubs {
     }
   }
 
-  /** The calls since the setup that may change something outside. */
+  /** Lists the external calls since the setup that count as effects, grouped by endpoint. */
   listCalls(): Tables {
     const tables: Tables = {};
     for (const [index, call] of this.received.entries()) {

@@ -2,10 +2,10 @@
 import { formatDuration } from "../judge/times.ts";
 import type { TestFacts } from "./diagnosis.ts";
 
-/** A shorter restart cannot explain a timeout. Mocha's default limit of 2 s is the lowest of the common runners. */
+/** A service restart that takes this long may have caused a test's timeout. The lowest default among common runners is Mocha's 2 s. */
 const SLOW_RESTART_MS = 1_000;
 
-export class Adaptations {
+export class TestRunWorkarounds {
   /** Prepended to the path of each request. */
   pathPrefix: string | undefined;
   /** Whether the tests get the service's port in PORT. By default they do not, because they may listen on PORT and send to its default value. */
@@ -15,7 +15,7 @@ export class Adaptations {
   /** One sentence for each adaptation, for the report. */
   readonly assumptions: string[] = [];
 
-  /** Makes the next adaptation that the facts call for. Resolves with its explanation, or with undefined if there is none. */
+  /** Changes one setting so that the user's failing tests may work in another run. Resolves with an explanation, or undefined if no setting would help. */
   async adaptTo(facts: TestFacts, findPrefix: () => Promise<string | undefined>): Promise<string | undefined> {
     const sentence = this.avoidRestart(facts) ?? this.sharePort(facts) ?? (await this.addPrefix(facts, findPrefix));
     if (sentence) this.assumptions.push(sentence);

@@ -3,16 +3,15 @@ import { groupBy } from "../../core/collections.ts";
 import { readTimeMs } from "../judge/noise.ts";
 import type { Row, Tables } from "../outcome.ts";
 
-/** What one request has changed. */
-export interface Footprint {
+export interface RequestChanges {
   /** `table` if its row count changed, otherwise `table.column` for each changed column. Past timestamps are ignored. */
   fields: string[];
   /** The updated and deleted rows, as table name and primary key. */
   rows: string[];
 }
 
-export function readFootprint(changes: Tables, nowMs: number): Footprint {
-  const footprint: Footprint = { fields: [], rows: [] };
+export function summariseChanges(changes: Tables, nowMs: number): RequestChanges {
+  const footprint: RequestChanges = { fields: [], rows: [] };
   for (const [table, { rows, before = [], key }] of Object.entries(changes)) {
     const describe = (value: unknown) => ((readTimeMs(value) ?? Number.NaN) <= nowMs ? "past" : JSON.stringify(value));
     const listValues = (side: Row[], column: string) => String(side.map((row) => describe(row[column])).sort());
@@ -27,7 +26,7 @@ export function readFootprint(changes: Tables, nowMs: number): Footprint {
 }
 
 /** Finds fields that most GET routes change, such as request logs. They are excluded from comparisons. @param reads the changed fields of each GET route */
-export function findBookkeeping(reads: readonly (readonly string[])[]): string[] {
+export function findFieldsWrittenByGets(reads: readonly (readonly string[])[]): string[] {
   return [...groupBy(reads.flat(), String)]
     .filter(([, same]) => same.length >= Math.max(2, reads.length / 2))
     .map(([field]) => field);

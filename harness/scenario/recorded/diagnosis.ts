@@ -4,15 +4,15 @@ import { stripVTControlCharacters } from "node:util";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
 import { MAIN_DATABASE } from "../../postgres/address.ts";
-import { type Framework, SETUP_LINES } from "./frameworks.ts";
-import type { Notes } from "./own-process.ts";
+import { type Framework, TEST_SETUP_SNIPPETS } from "./frameworks.ts";
+import type { ForwardingLog } from "./own-process.ts";
 
-/** What the tests have sent to PostgreSQL themselves. */
+/** Tracks the SQL that the user's tests send directly to PostgreSQL. */
 export class TestStatements {
   rollbacks = 0;
   readonly madeDatabases = new Set<string>();
 
-  /** Returns the function that takes the statements of one connection. */
+  /** Returns a listener for the SQL statements of one connection. */
   follow(): (sql: string) => void {
     let hasWritten = false;
     return (sql) => {
@@ -27,11 +27,11 @@ export class TestStatements {
 }
 
 export interface TestFacts {
-  notes: Notes;
+  notes: ForwardingLog;
   statements: TestStatements;
   /** The test databases that the service was switched to. */
   followed: readonly string[];
-  /** How many statements of the service were cancelled, because they waited for an open transaction. */
+  /** How many of the service's statements were cancelled because they were blocked by a test's open transaction. */
   deadlocks: number;
   /** The status of each request that may write. */
   statuses: ReadonlySet<number>;
@@ -47,7 +47,7 @@ const ROLLBACK_ADVICE =
   "The tests roll their transactions back, as those of Django and Rails do. Another process cannot see those rows, so such tests cannot drive the service. " +
   "Use tests that commit their data, or write a scenario.";
 
-const list = (names: Iterable<string>): string => cut([...names].join(", "), 200);
+const formatNames = (names: Iterable<string>): string => cut([...names].join(", "), 200);
 
 export function explainUselessTests({ notes, statements, followed, statuses, requests, hasFailed }: TestFacts): string {
   const { rollbacks, madeDatabases } = statements;
@@ -59,7 +59,7 @@ export function explainUselessTests({ notes, statements, followed, statuses, req
   if (rollbacks > 0) reasons.push(ROLLBACK_ADVICE);
   if (madeDatabases.size > 0 && followed.length === 0 && requests > 0)
     reasons.push(
-      `The tests made the database ${list(madeDatabases)}, but the service kept its own database. Holdfast switches it only to a database that has at least half of the service's tables.`,
+      `The tests made the database ${formatNames(madeDatabases)}, but the service kept its own database. Holdfast switches it only to a database that has at least half of the service's tables.`,
     );
   if (reasons.length > 0) return reasons.join(" ");
   if (requests > 0) return "Choose tests that change data.";
@@ -70,19 +70,19 @@ export function explainUselessTests({ notes, statements, followed, statuses, req
     : `They passed, but ${unknown}`;
 }
 
-export const describeMissedHook = (framework: Framework): string =>
-  `If the tests call ${framework} in their own process, Holdfast's hook into it did not take effect. This line of test setup does the same:\n  ${SETUP_LINES[framework]}\n`;
+export const describeFailedHook = (framework: Framework): string =>
+  `If the tests call ${framework} in their own process, Holdfast's hook into it did not take effect. This line of test setup does the same:\n  ${TEST_SETUP_SNIPPETS[framework]}\n`;
 
-function explainNoRequests({ refused, mock }: Notes): string[] {
+function explainNoRequests({ refused, mock }: ForwardingLog): string[] {
   return [
     ...(refused.length > 0
       ? [
-          `The tests could not connect to ${list(refused)}. If they read the service's address from a variable, add --env 'NAME={baseUrl}'.`,
+          `The tests could not connect to ${formatNames(refused)}. If they read the service's address from a variable, add --env 'NAME={baseUrl}'.`,
         ]
       : []),
     ...(mock.length > 0
       ? [
-          `The server of ${list(mock)} was assumed to be a mock. If it is the application, create it outside the test files, or send requests to BASE_URL.`,
+          `The server of ${formatNames(mock)} was assumed to be a mock. If it is the application, create it outside the test files, or send requests to BASE_URL.`,
         ]
       : []),
   ];
@@ -100,20 +100,20 @@ export const describeAssumptions = ({ notes: { forwarded, mock }, followed, dead
         `Holdfast cancelled ${count(deadlocks, "statement")} of the service that seemed to wait for an open transaction of a test.`,
       ]
     : []),
-  ...(followed.length > 0 ? [`The service was switched to the tests' own database (${list(followed)}).`] : []),
+  ...(followed.length > 0 ? [`The service was switched to the tests' own database (${formatNames(followed)}).`] : []),
   ...(forwarded.length > 0
-    ? [`The tests' in-process requests were forwarded to the service (${list(forwarded)}).`]
+    ? [`The tests' in-process requests were forwarded to the service (${formatNames(forwarded)}).`]
     : []),
   ...(mock.length > 0
-    ? [`A server in the tests was assumed to be a mock, so its requests were not forwarded (${list(mock)}).`]
+    ? [`A server in the tests was assumed to be a mock, so its requests were not forwarded (${formatNames(mock)}).`]
     : []),
 ];
 
 /** The summaries of Jest, Vitest and pytest, of Mocha, and of `node --test`. Where a runner also counts files, the tests come last. */
-const FAILED_TESTS = /\b(\d+) fail(?:ed|ing)\b|^(?:#|ℹ) fail (\d+)$/;
+const FAILED_COUNT_PATTERN = /\b(\d+) fail(?:ed|ing)\b|^(?:#|ℹ) fail (\d+)$/;
 
 /** Reads the number of failed tests from a test runner's summary line. Returns undefined for other lines. */
 export function readFailedTests(line: string): string | undefined {
-  const [, before, after] = FAILED_TESTS.exec(stripVTControlCharacters(line)) ?? [];
+  const [, before, after] = FAILED_COUNT_PATTERN.exec(stripVTControlCharacters(line)) ?? [];
   return (before ?? after) && count(Number(before ?? after), "test");
 }

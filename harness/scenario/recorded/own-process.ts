@@ -1,4 +1,4 @@
-// Most tests call their application within their own process. Preloaded files lead those requests to the started service.
+// Most tests call their application within their own process. This module preloads hooks that forward those requests to the started service.
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { z } from "zod";
@@ -6,17 +6,17 @@ import { builtFile } from "../../core/folders.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import type { Environment } from "../../program/shell.ts";
 import { SITE_CUSTOMIZE } from "./preload/python.ts";
-import { type ForwardSettings, type Note, SETTINGS_VARIABLE } from "./preload/settings.ts";
+import { type ForwardingLogEntry, type ForwardSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
 
-const noteSchema = z.object({ kind: z.enum(["forwarded", "mock", "refused"]), subject: z.string() });
+const logEntrySchema = z.object({ kind: z.enum(["forwarded", "mock", "refused"]), subject: z.string() });
 
-export type Notes = Record<Note["kind"], string[]>;
+export type ForwardingLog = Record<ForwardingLogEntry["kind"], string[]>;
 
 export interface Forwarding {
   /** The environment of the tests, with the preloaded files. */
   env: Environment;
   /** Reads what the preloaded files have logged so far. */
-  readNotes(): Notes;
+  readNotes(): ForwardingLog;
 }
 
 export function prepareForwarding(env: Environment, baseUrl: string, cwd: string, supervisor: Supervisor): Forwarding {
@@ -35,10 +35,10 @@ export function prepareForwarding(env: Environment, baseUrl: string, cwd: string
       PYTHONPATH: [folder, env.PYTHONPATH].filter(Boolean).join(delimiter),
     },
     readNotes() {
-      // The last line is empty, or a killed process has not finished it.
+      // Drop the last line, which is either empty or was left incomplete by a killed process.
       const lines = [...new Set(readFileSync(notesFile, "utf8").split("\n").slice(0, -1))].sort();
-      const notes: Notes = { forwarded: [], mock: [], refused: [] };
-      for (const { kind, subject } of lines.map((line) => noteSchema.parse(JSON.parse(line))))
+      const notes: ForwardingLog = { forwarded: [], mock: [], refused: [] };
+      for (const { kind, subject } of lines.map((line) => logEntrySchema.parse(JSON.parse(line))))
         notes[kind].push(subject);
       return notes;
     },

@@ -1,21 +1,21 @@
 // Tests often build the application without the path prefix that its entry point adds. This finds that prefix by experiment.
-import type { Exchange } from "./distinct.ts";
+import type { HttpExchange } from "./distinct.ts";
 
 const MAX_CANDIDATES = 300;
 const UNKNOWN_PATH = "/holdfast-no-such-route";
 
 /**
- * The candidate under which the service knows the most of these requests. Undefined if it knows none.
+ * Finds the path prefix with which most of the requests no longer get 404, if there is one.
  * @param send resolves with the status of a request, or with 0 if it got no response
  */
 export async function findPathPrefix(
-  notFound: readonly Exchange[],
+  notFound: readonly HttpExchange[],
   candidates: readonly string[],
-  send: (request: Exchange) => Promise<number>,
+  send: (request: HttpExchange) => Promise<number>,
 ): Promise<string | undefined> {
-  async function isKnown(request: Exchange, prefix: string): Promise<boolean> {
+  async function isKnown(request: HttpExchange, prefix: string): Promise<boolean> {
     const status = await send({ ...request, url: prefix + request.url });
-    // A login check or a route parameter answers every path in the same way, which proves nothing.
+    // Also try a made-up path. A login check or a catch-all route answers every path alike, which would not prove that the route exists.
     return status !== 404 && status !== 0 && status !== (await send({ ...request, url: prefix + UNKNOWN_PATH }));
   }
   let best: { prefix: string; known: number } | undefined;
@@ -28,5 +28,5 @@ export async function findPathPrefix(
   return best?.prefix;
 }
 
-/** Links that the service returned have the prefix already. */
+/** Prepends the path prefix, unless the URL already has it, as links returned by the service do. */
 export const addPrefix = (url: string, prefix = ""): string => (url.startsWith(`${prefix}/`) ? url : prefix + url);

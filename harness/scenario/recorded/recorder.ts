@@ -5,21 +5,21 @@ import { remembered } from "../../core/remembered.ts";
 import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
-import { ANSWER_WITHIN_MS } from "../play/testbed.ts";
-import { listRewrittenKeys, readAccess, writesRows } from "../search/access.ts";
+import { RESPONSE_TIMEOUT_MS } from "../play/testbed.ts";
+import { listReadThenWrittenKeys, readAccess, writesRows } from "../search/access.ts";
 import { listUnguardedWrites } from "../search/likely-races.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
-import type { WarmCommand } from "../warm/traffic.ts";
-import { readFootprint } from "./changes.ts";
+import type { ProxiedCommand } from "../warm/traffic.ts";
+import { summariseChanges } from "./changes.ts";
 import {
   DistinctRequests,
-  type Exchange,
+  type HttpExchange,
+  isFailed,
   isRead,
-  isRefused,
-  LIMITS,
   type RecordedRequest,
   readGraphQlOperation,
+  SIZE_LIMITS,
 } from "./distinct.ts";
 import { LastSuccesses, MAX_BODY_BYTES } from "./last-successes.ts";
 import type { RouteNames } from "./route-names.ts";
@@ -28,29 +28,29 @@ interface InFlightRequest {
   method: string;
   /** Whether another request ran concurrently, so that the changes since the checkpoint cannot be attributed to this one. */
   isOverlapped: boolean;
-  /** The commands of the service while it runs. Each checkpoint begins a new list. */
-  logs: WarmCommand[][];
+  /** The commands that the service sent during this request, with one list for each checkpoint. */
+  logs: ProxiedCommand[][];
 }
 
 /** The fields of a recorded request that are derived from its database commands. */
 type CommandSummary = Pick<
-  Exchange,
+  HttpExchange,
   "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys" | "hasUnguardedWrite"
 >;
 
 /** A request that stays idle this long is treated as a long poll or stream. Writes get longer, since they may wait for a slow provider. */
 const MAX_IDLE_MS = { read: 250, write: 3_000 };
 /** How long to wait for work that a new route does after its response, before the next request is admitted. */
-const AFTER_ANSWER_MS = 100;
-const MAX_NOT_FOUND = 8;
-/** `fetch` sets these itself, or refuses them. */
+const WAIT_AFTER_RESPONSE_MS = 100;
+const MAX_404_SAMPLES = 8;
+/** The headers that are dropped from a replayed request, because `fetch` sets them itself or rejects them. */
 const CONNECTION_HEADERS =
   /^(host|connection|keep-alive|content-length|transfer-encoding|accept-encoding|upgrade|http2-settings|expect)$/;
 
 export interface RecorderHooks {
   /** Runs before each request is forwarded to the service. */
   beforeRequest(): Promise<void>;
-  /** Called whenever the list of chosen requests may have grown. */
+  /** Called whenever a recorded request may have been added to those that will be tested. */
   onAdded(): void;
 }
 
@@ -60,7 +60,7 @@ export class Recorder {
   /** The statuses of the requests whose method may write. */
   readonly writingStatuses = new Set<number>();
   /** The first requests of different routes that got 404 without causing a write. */
-  readonly notFound: Exchange[] = [];
+  readonly notFound: HttpExchange[] = [];
   private readonly lastSuccesses = new LastSuccesses();
   private readonly deployment: Deployment;
   private readonly routes: RouteNames;
@@ -72,15 +72,15 @@ export class Recorder {
   private catalog = NO_CATALOG;
   private unrecordedInFlight = 0;
   private readonly countByRoute = new Map<string, number>();
-  /** One of each kind of writing statement and external call that the service has sent during the tests. */
-  private readonly writes = new Map<string, WarmCommand>();
+  /** One example of each kind of SQL write and external call that the service sent during the tests. */
+  private readonly writes = new Map<string, ProxiedCommand>();
   /** The writes of each request, including those after its response. The body buffer identifies the request. */
   private readonly lateWrites = new WeakMap<Buffer, string[]>();
   /** The index in the command log from which no request was in flight. */
   private idleFromIndex: number | undefined;
   private readonly inFlight = new Set<InFlightRequest>();
   private readonly recordings = new Set<Promise<void>>();
-  /** The tail of the step queue. It ensures that a request's changes are read before the next checkpoint clears the journal. */
+  /** The last queued recording step. Steps run sequentially, so that a request's changes are read before the next checkpoint clears the journal. */
   private lastStep: Promise<unknown> = Promise.resolve();
   private nextCheckpoint: Promise<Checkpoint> | undefined;
   private error: unknown;
@@ -93,7 +93,7 @@ export class Recorder {
     this.hooks = hooks;
   }
 
-  /** Resolves when the request may go on to the service. */
+  /** Starts recording a request, and resolves when it may be forwarded to the service. */
   admit(request: IncomingMessage, response: ServerResponse): Promise<void> {
     this.requestCount += 1;
     learnHeaders(listHeaders(request));
@@ -117,14 +117,14 @@ export class Recorder {
     this.noteBackground();
   }
 
-  /** The requests that the search gets. */
+  /** The recorded requests that will be tested. */
   listChosen(): RecordedRequest[] {
     const distinct = this.requests.listDistinct();
     return [...distinct, ...this.lastSuccesses.listAdditional(distinct)];
   }
 
-  /** One of each kind of write that came during the tests, and that none of these requests has sent. */
-  listUntestedWrites(tested: readonly RecordedRequest[]): WarmCommand[] {
+  /** One example of each kind of write that occurred during the user's tests, but that no `tested` request sent. */
+  listUntestedWrites(tested: readonly RecordedRequest[]): ProxiedCommand[] {
     const own = new Set(tested.flatMap(({ writes, body }) => [...writes, ...(this.lateWrites.get(body!) ?? [])]));
     return [...this.writes.values()].filter(({ plainKind }) => !own.has(plainKind));
   }
@@ -145,7 +145,7 @@ export class Recorder {
       const commands = this.beginLog();
       const again = this.describe({ ...first, status: await this.sendAgain(first) }, commands);
       await this.deployment.processes.waitUntilIdle();
-      if (isRefused(again) && !isRefused(first)) failures.set(first.route, again.status);
+      if (isFailed(again) && !isFailed(first)) failures.set(first.route, again.status);
       else if (this.isNew(again, commands)) await this.add(again);
     }
     for (const [route, status] of failures)
@@ -161,7 +161,7 @@ export class Recorder {
     const { method = "", url = "" } = request;
     const inTests = this.requestCount;
     const ended = new Promise((resolve) => response.once("close", resolve));
-    const readBody = copyBody(request, LIMITS.bodyBytes);
+    const readBody = copyBody(request, SIZE_LIMITS.bodyBytes);
     let readAnswer: ReturnType<typeof copyBody> | undefined;
     response.once("pipe", (answer) => (readAnswer = copyBody(answer, MAX_BODY_BYTES)));
     const tracked: InFlightRequest = {
@@ -186,14 +186,14 @@ export class Recorder {
     const inRoute = (this.countByRoute.get(sent.route) ?? 0) + 1;
     this.countByRoute.set(sent.route, inRoute);
     const exchange = { ...sent, place: { inRoute, inTests } };
-    if (isRead(method) && !(hasEnded && isRefused(exchange))) this.knownReads.add(this.routes.name(method, url));
+    if (isRead(method) && !(hasEnded && isFailed(exchange))) this.knownReads.add(this.routes.name(method, url));
     if (!hasEnded && !isRead(method))
       requests.leaveOut(
         exchange.route,
         `The response was still incomplete after the service had been idle for ${MAX_IDLE_MS.write / 1_000} s, as with a long poll.`,
       );
     if (!hasEnded) return;
-    if (status === 404 && inRoute === 1 && sent.writes.length === 0 && this.notFound.length < MAX_NOT_FOUND)
+    if (status === 404 && inRoute === 1 && sent.writes.length === 0 && this.notFound.length < MAX_404_SAMPLES)
       this.notFound.push(exchange);
     this.lastSuccesses.note(exchange, parseBody(String(readAnswer?.() ?? "")));
     if (!this.isNew(exchange, commands)) return this.hooks.onAdded();
@@ -201,7 +201,7 @@ export class Recorder {
     else await this.enqueue(() => this.add(exchange));
   }
 
-  /** Runs a step when the changes of the last request have been read, and before the next checkpoint. */
+  /** Queues a recording step, so that it runs after the previous request's changes have been read and before the next checkpoint. */
   enqueue<Result>(step: () => Promise<Result>): Promise<Result> {
     const result = this.lastStep.then(step);
     this.lastStep = result.catch(() => {});
@@ -222,8 +222,8 @@ export class Recorder {
     return this.nextCheckpoint;
   }
 
-  /** Returns the list that gets the next commands of the service. */
-  private beginLog(): WarmCommand[] {
+  /** Starts a new log of the service's commands, and returns it. */
+  private beginLog(): ProxiedCommand[] {
     const { traffic, processes } = this.deployment;
     this.endLog();
     processes.beginSchedule();
@@ -257,29 +257,29 @@ export class Recorder {
     return true;
   }
 
-  /** Resolves with the status, or with 0 if the answer does not end. */
-  async sendAgain(exchange: Exchange): Promise<number> {
+  /** Replays a recorded request. Resolves with its status, or with 0 if the response never completes. */
+  async sendAgain(exchange: HttpExchange): Promise<number> {
     const giveUp = new AbortController();
     const send = async () => {
       const response = await this.deployment.testbed.send(exchange.url, {
-        ...makeInit(exchange),
+        ...toRequestInit(exchange),
         signal: giveUp.signal,
       });
       await response.body?.pipeTo(new WritableStream());
       return response.status;
     };
-    const status = withinTime(ANSWER_WITHIN_MS, send(), () => 0).catch(() => 0);
+    const status = withinTime(RESPONSE_TIMEOUT_MS, send(), () => 0).catch(() => 0);
     await this.awaitEnd(exchange.method, status);
     giveUp.abort();
     return await status;
   }
 
-  private describe<Sent extends Omit<Exchange, keyof CommandSummary | "place">>(
+  private describe<Sent extends Omit<HttpExchange, keyof CommandSummary | "place">>(
     sent: Sent,
-    commands: WarmCommand[],
+    commands: ProxiedCommand[],
   ): Sent & CommandSummary {
     const { method, url, body } = sent;
-    const route = this.routes.name(method, url, (part) => hasValue(commands, part));
+    const route = this.routes.name(method, url, (part) => sqlContainsValue(commands, part));
     const operation = body && readGraphQlOperation(body);
     const writes = commands.filter((command) => this.isWrite(command));
     return {
@@ -289,44 +289,44 @@ export class Recorder {
       statements: [...new Set(commands.map(toCommandKind))].sort(),
       mayHideWrites: commands.some((command) => this.mayWrite(command)),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
-      rewrittenKeys: listRewrittenKeys(commands),
+      rewrittenKeys: listReadThenWrittenKeys(commands),
       hasUnguardedWrite: writes.length > 0 && listUnguardedWrites(commands).length > 0,
     };
   }
 
-  private isWrite(command: WarmCommand): boolean {
+  private isWrite(command: ProxiedCommand): boolean {
     const read = () => readAccess(command, NO_CATALOG).writes.length > 0;
     return command.sql === undefined ? read() : remembered(this.isWriteByKind, command.plainKind, read);
   }
 
-  private mayWrite(command: WarmCommand): boolean {
+  private mayWrite(command: ProxiedCommand): boolean {
     const read = () => writesRows(readAccess(command, this.catalog));
     return command.sql !== undefined && remembered(this.mayWriteByKind, command.plainKind, read);
   }
 
-  private isNew(exchange: Exchange, commands: readonly WarmCommand[]): boolean {
+  private isNew(exchange: HttpExchange, commands: readonly ProxiedCommand[]): boolean {
     return !this.requests.isKnown(exchange) && (commands.length > 0 || !isRead(exchange.method));
   }
 
-  /** Adds the request that has just run alone. */
-  private async add(exchange: Exchange): Promise<void> {
+  /** Records a request that has just run without overlapping another, together with the data that it changed. */
+  private async add(exchange: HttpExchange): Promise<void> {
     const { processes, data, traffic } = this.deployment;
-    await processes.waitUntilIdle(AFTER_ANSWER_MS);
+    await processes.waitUntilIdle(WAIT_AFTER_RESPONSE_MS);
     const { wroteElsewhere, rewrittenKeys, writes } = this.describe(exchange, traffic.log.commands);
     if (exchange.body) this.lateWrites.set(exchange.body, writes);
-    const footprint = readFootprint(await data.readChanges(), Date.now());
+    const footprint = summariseChanges(await data.readChanges(), Date.now());
     this.requests.add({ ...exchange, wroteElsewhere, rewrittenKeys }, footprint);
     this.hooks.onAdded();
   }
 }
 
-export const makeInit = ({ method, headers, body }: Exchange): RequestInit => ({
+export const toRequestInit = ({ method, headers, body }: HttpExchange): RequestInit => ({
   ...{ method, headers, redirect: "manual" },
   body: body?.length && !isRead(method) ? body : null,
 });
 
 /** Drops the key from Redis commands. Keys may contain user names, which would make every request look distinct. */
-const toCommandKind = ({ words, plainKind }: WarmCommand): string =>
+const toCommandKind = ({ words, plainKind }: ProxiedCommand): string =>
   words && !plainKind.startsWith("EVAL ") ? plainKind.split(" ", 1)[0]! : plainKind;
 
 const listHeaders = ({ headers }: IncomingMessage): [string, string][] =>
@@ -343,7 +343,7 @@ function copyBody(message: Readable, maxBytes: number): () => Buffer | undefined
   return () => (message.readableEnded && bytes <= maxBytes ? Buffer.concat(chunks) : undefined);
 }
 
-const hasValue = (commands: readonly WarmCommand[], part: string): boolean =>
+const sqlContainsValue = (commands: readonly ProxiedCommand[], part: string): boolean =>
   commands.some(
     ({ sql, listValues }) =>
       sql !== undefined &&

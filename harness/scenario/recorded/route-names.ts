@@ -22,7 +22,7 @@ export class RouteNames {
   }
 
   /**
-   * Example: `POST /repos/ann/issues/7?x=1`, whose statements had the value `ann`. Returns `POST /repos/{}/issues/{}`.
+   * Returns a request's route. `POST /repos/ann/issues/7` becomes `POST /repos/{}/issues/{}` if `ann` appeared in its SQL.
    * @param isValue whether the service sent a path segment to its database
    */
   name(method: string, url: string, isValue?: (part: string) => boolean): string {

@@ -11,13 +11,13 @@ export interface SourcePaths {
 }
 
 const SOURCE_FILE = /\.([cm]?[jt]s|py|rb|go|php|java|kt|rs|cs|exs?|properties|toml)$|^\.env/;
-const SKIPPED =
+const SKIPPED_FILE_NAME =
   /^(node_modules|vendor|venv|dist|build|target|coverage|harness-results)$|(^|[._-])(tests?|specs?|e2e|mocks?|fixtures?)([._-]|$)/i;
 const MAX_FILES = 5_000;
 const MAX_FILE_BYTES = 300_000;
 const PATH_LITERAL = /["'`](\/[\w/:{}<>$*.-]*)|(?:@(?:Get|Post|Put|Patch|Delete|Controller)|\bpath)\(["']([^"']+)/g;
 /** A setting or call that names a prefix, as in `setGlobalPrefix("api")` or `API_PREFIX=/api`. */
-const PREFIX_SETTING =
+const URL_PREFIX_PATTERN =
   /(?:prefix|mount|(?:root|base|context)[_-]?path)\w*(?:=|[^\n"'`]{0,60}["'`])([\w/-]+)["'`\r\n]/gi;
 
 export function readSourcePaths(cwd: string): SourcePaths {
@@ -27,7 +27,7 @@ export function readSourcePaths(cwd: string): SourcePaths {
     // Next.js, Nuxt and SvelteKit derive their routes from file names.
     if (/(^|\/)(api|routes)\//.test(file)) paths.add(file.replace(/\.[^/]*$/, ""));
     for (const [, absolute, relative = ""] of text.matchAll(PATH_LITERAL)) paths.add(absolute ?? relative);
-    for (const [, prefix = ""] of text.matchAll(PREFIX_SETTING)) named.add(prefix.replace(/^\/?/, "/"));
+    for (const [, prefix = ""] of text.matchAll(URL_PREFIX_PATTERN)) named.add(prefix.replace(/^\/?/, "/"));
   }
   const likely = ["/api", "", ...named].flatMap((prefix) => [prefix, `${prefix.replace(/\/$/, "")}/v1`]);
   const prefixes = [...likely, ...paths]
@@ -36,12 +36,12 @@ export function readSourcePaths(cwd: string): SourcePaths {
   return { fixedWords: new Set([...paths].flatMap((path) => path.split("/"))), prefixes: [...new Set(prefixes)] };
 }
 
-/** Breadth first, because entry points and settings are near the project's root. */
+/** Lists the project's source files breadth first, because entry points and settings are near the project's root. */
 function listSourceFiles(cwd: string): string[] {
   const [folders, files]: [string[], string[]] = [[""], []];
   for (const folder of folders) {
     if (files.length + folders.length >= MAX_FILES) break;
-    for (const entry of listFolder(join(cwd, folder)).filter(({ name }) => !SKIPPED.test(name))) {
+    for (const entry of listFolder(join(cwd, folder)).filter(({ name }) => !SKIPPED_FILE_NAME.test(name))) {
       if (entry.isDirectory() && !entry.name.startsWith(".")) folders.push(join(folder, entry.name));
       else if (entry.isFile() && SOURCE_FILE.test(entry.name)) files.push(join(folder, entry.name));
     }
@@ -53,7 +53,7 @@ function readSmallFile(path: string): string {
   try {
     return statSync(path).size <= MAX_FILE_BYTES ? readFileSync(path, "utf8") : "";
   } catch {
-    // An unreadable file only costs its hints.
+    // Skip an unreadable file. The paths in it would only have been hints.
     return "";
   }
 }

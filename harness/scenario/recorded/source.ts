@@ -20,11 +20,11 @@ import type { ScenarioOutline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
-import { Adaptations } from "./adaptations.ts";
-import { findBookkeeping } from "./changes.ts";
+import { TestRunWorkarounds } from "./adaptations.ts";
+import { findFieldsWrittenByGets } from "./changes.ts";
 import {
   describeAssumptions,
-  describeMissedHook,
+  describeFailedHook,
   explainUselessTests,
   guessWhyTestsFail,
   readFailedTests,
@@ -35,7 +35,7 @@ import { describeOrigin, isRead } from "./distinct.ts";
 import { listInstalledFrameworks } from "./frameworks.ts";
 import { prepareForwarding } from "./own-process.ts";
 import { addPrefix, findPathPrefix } from "./path-prefix.ts";
-import { makeInit, Recorder } from "./recorder.ts";
+import { Recorder, toRequestInit } from "./recorder.ts";
 import { RouteNames } from "./route-names.ts";
 import { readSourcePaths, type SourcePaths } from "./source-paths.ts";
 import { TestsDatabase } from "./tests-database.ts";
@@ -43,26 +43,26 @@ import { TestsDatabase } from "./tests-database.ts";
 /** Joins two request names into the name of the scenario in which they race. */
 const PAIR_SEPARATOR = " + ";
 
-const refuseTests = (message: string): UsageError => new UsageError(message, { code: "BAD_TESTS" });
+const testsUsageError = (message: string): UsageError => new UsageError(message, { code: "BAD_TESTS" });
 
-/** One run of the tests. */
+/** The state for recording one run of the user's tests. */
 interface Recording {
   recorder: Recorder;
   database: TestsDatabase;
   statements: TestStatements;
-  /** Ends the tests early. */
+  /** Aborted to end the tests early, once the wanted requests are recorded. */
   enough: AbortSignal;
 }
 
-export class TestsSource implements ActionSource {
-  /** Kept short, because it is spent once for every recorded route. */
+export class TestRequests implements ActionSource {
+  /** How long each request is observed for background work. It is short, because it is spent once for every recorded route. */
   readonly backgroundWindowMs = 300;
   outlines: ScenarioOutline[] = [];
   unrecorded: RouteRow[] = [];
   bookkeeping: string[] | undefined;
   /** If set, the last recording is unusable, and the tests must run again for this reason. */
   reasonToRunAgain: string | undefined;
-  readonly adaptations = new Adaptations();
+  readonly adaptations = new TestRunWorkarounds();
   /** The request names in the file of known findings. */
   knownNames: readonly string[] = [];
   private sourcePaths: SourcePaths | undefined;
@@ -71,18 +71,18 @@ export class TestsSource implements ActionSource {
   private teardownAfter: number | undefined;
   private refused: string[] = [];
   private untestedWrites: string[] = [];
-  /** Such as "2 tests". Undefined if all have passed. */
+  /** How many of the user's tests failed, as text such as "2 tests". Undefined if all passed. */
   private failedTests: string | undefined;
   /** Builds the error for a test run without usable requests, including its diagnosis. */
-  private refuseRun = (problem: string): UsageError => refuseTests(problem);
+  private refuseRun = (problem: string): UsageError => testsUsageError(problem);
   private readonly command: string;
   private readonly additions: StubsAndIgnores;
   private readonly tell: (sentence: string) => void;
-  /** Filled in after recording. The player already holds a baseline to this object. */
+  /** The actions that replay the recorded requests. The object is filled in place after recording, because the scenario already references it. */
   private actions: Scenario["actions"] = {};
   /** The tests are ended as soon as these requests are recorded. */
   private lastActions: string[] | undefined;
-  /** The requests of a stored schedule. */
+  /** The names of the requests in the counterexample that is being replayed. */
   private replayed: string[] = [];
 
   /** @param scenario the file with `services` and `ignore` @throws UsageError */
@@ -91,9 +91,9 @@ export class TestsSource implements ActionSource {
     scenario: string | undefined,
     cwd: string,
     tell: (sentence: string) => void,
-  ): Promise<TestsSource> {
+  ): Promise<TestRequests> {
     await loadSqlParser();
-    return new TestsSource(
+    return new TestRequests(
       command,
       scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript),
       tell,
@@ -113,7 +113,7 @@ export class TestsSource implements ActionSource {
     this.lastActions = bookkeeping && trial[0]?.split(PAIR_SEPARATOR);
   }
 
-  /** What the table of routes does not show, for the report. */
+  /** What the verdict does not cover, apart from untested routes, for the report. */
   get leftOut(): string[] {
     const { refused, untestedWrites, failedTests, bookkeeping = [] } = this;
     return [
@@ -142,7 +142,7 @@ export class TestsSource implements ActionSource {
     if (this.reasonToRunAgain) return new Map();
     const isFirst = this.outlines.length === 0;
     const { kept, reads, leftOut } = recorder.requests;
-    this.bookkeeping ??= findBookkeeping([...reads.values()]);
+    this.bookkeeping ??= findFieldsWrittenByGets([...reads.values()]);
     const ignore = [...(this.additions.ignore ?? []), ...this.bookkeeping];
     const counts = (field: string) => !ignore.some((entry) => field === entry || field.startsWith(`${entry}.`));
     const requests = recorder
@@ -166,7 +166,7 @@ export class TestsSource implements ActionSource {
       const own: ScenarioOutline[] = [{ ...common, name, actions: [name], recorded, comparedKeys }];
       const isCounted = (row: string) =>
         fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
-      // Pair each request with the next one and with the next non-variant, if they change the same row.
+      // Race each request against its successors if they change the same row: the next request, and the next that is not a mere variant of an earlier one.
       for (const next of new Set([later[0], later.find(({ isVariant }) => !isVariant)]))
         if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row)))
           own.push({
@@ -176,7 +176,7 @@ export class TestsSource implements ActionSource {
             recorded: { ...recorded, origin: undefined },
             isPairOnly: true,
           });
-      this.actions[name] = (tools) => (tools as ScenarioTools).client()(request.url, makeInit(request));
+      this.actions[name] = (tools) => (tools as ScenarioTools).client()(request.url, toRequestInit(request));
       outlines.push(...own);
       for (const outline of own) checkpoints.set(outline.name, checkpoint);
     }
@@ -315,9 +315,9 @@ export class TestsSource implements ActionSource {
       mentionsTimeout,
       restartMs: deployment.testbed.longestSwitchMs,
     };
-    const hooks = recorder.requestCount === 0 ? listInstalledFrameworks(cwd).map(describeMissedHook) : [];
+    const hooks = recorder.requestCount === 0 ? listInstalledFrameworks(cwd).map(describeFailedHook) : [];
     this.refuseRun = (problem) =>
-      refuseTests(
+      testsUsageError(
         `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}${problem}. ${explainUselessTests(facts)}\n${hooks.join("")}${quotedLines(lastLines).trimStart()}`,
       );
     if (enough.aborted)

@@ -4,20 +4,20 @@ import { MAIN_DATABASE } from "../../postgres/address.ts";
 import { IN_USER_SCHEMA } from "../../postgres/journal.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
 import { changeSql, Framer } from "../../postgres/protocol.ts";
-import type { AcceptFromTests, Deployment } from "../warm/deployment.ts";
+import type { Deployment, TestConnectionHandler } from "../warm/deployment.ts";
 
-/** Each database that is set aside takes about 8 MB. Later ones are dropped, and their requests are left out. */
+/** How many databases are preserved when the tests drop them, at about 8 MB each. Requests that used later ones are not tested. */
 const MAX_PRESERVED_DATABASES = 100;
 
 /** If the service waits this long for a lock of a test's idle transaction, the two are assumed to be deadlocked. */
 const DEADLOCK_AFTER_MS = 10_000;
 const DEADLOCK_POLL_MS = 1_000;
 
-const NAME = String.raw`(?:"([^"]+)"|([\w$]+))`;
-const DROPS_DATABASE = new RegExp(String.raw`\bDROP\s+DATABASE\s+(?:IF\s+EXISTS\s+)?${NAME}`, "i");
-const MAKES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s+${NAME}`, "i");
-const COPIES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s[^;\0]*\bTEMPLATE[\s=]+${NAME}`, "i");
-const DROPS = /\bDROP\s+(TABLE|SCHEMA|DATABASE|OWNED|COLUMN|TYPE|INDEX|CONSTRAINT|EXTENSION|VIEW|SEQUENCE)\b/i;
+const SQL_IDENTIFIER = String.raw`(?:"([^"]+)"|([\w$]+))`;
+const DROPS_DATABASE = new RegExp(String.raw`\bDROP\s+DATABASE\s+(?:IF\s+EXISTS\s+)?${SQL_IDENTIFIER}`, "i");
+const MAKES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s+${SQL_IDENTIFIER}`, "i");
+const COPIES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s[^;\0]*\bTEMPLATE[\s=]+${SQL_IDENTIFIER}`, "i");
+const DROP_STATEMENT = /\bDROP\s+(TABLE|SCHEMA|DATABASE|OWNED|COLUMN|TYPE|INDEX|CONSTRAINT|EXTENSION|VIEW|SEQUENCE)\b/i;
 const CHANGES_DATA = /\b(INSERT|UPDATE|DELETE|TRUNCATE|CREATE\s+TABLE)\b/i;
 
 /** Replaces DROP DATABASE for the main database, which cannot be dropped because the tests' admin connection is mapped to it. */
@@ -25,24 +25,24 @@ const EMPTY_DATABASE = `do $$ declare name text; begin
   for name in select nspname from pg_namespace where ${IN_USER_SCHEMA} loop execute format('drop schema %I cascade', name); end loop;
   create schema public;
 end $$`;
-const DO_NOTHING = "do $$ begin end $$";
+const NO_OP_SQL = "do $$ begin end $$";
 
-function findName(pattern: RegExp, sql: string): string | undefined {
+function findSqlName(pattern: RegExp, sql: string): string | undefined {
   const [, quoted, plain] = pattern.exec(sql) ?? [];
   return quoted ?? plain?.toLowerCase();
 }
 
-function spareMainDatabase(sql: string): string {
-  if (findName(DROPS_DATABASE, sql) === MAIN_DATABASE) return EMPTY_DATABASE;
-  return findName(MAKES_DATABASE, sql) === MAIN_DATABASE ? DO_NOTHING : sql;
+function protectMainDatabase(sql: string): string {
+  if (findSqlName(DROPS_DATABASE, sql) === MAIN_DATABASE) return EMPTY_DATABASE;
+  return findSqlName(MAKES_DATABASE, sql) === MAIN_DATABASE ? NO_OP_SQL : sql;
 }
 
 export interface TestsDatabaseHooks {
-  /** Returns the function that gets the statements of a new connection of the tests. */
+  /** Returns a listener for the SQL statements of a new connection from the tests. */
   followConnection(): (sql: string) => void;
-  /** Runs a step when the changes of the requests so far have been read. */
+  /** Runs a step once the database changes of all requests so far have been read. */
   inTurn(step: () => Promise<void>): Promise<void>;
-  /** Called before the tests drop anything. False: the statement is not sent. */
+  /** Called before the tests send a DROP statement. If it returns false, the statement is not sent. */
   mayDrop(): boolean;
 }
 
@@ -55,15 +55,15 @@ interface Connection {
 export class TestsDatabase {
   /** The names of the databases to which the service has moved, by their OID. */
   readonly followed = new Map<number, string>();
-  /** How many statements of the service were cancelled, because they waited for an open transaction. */
+  /** How many of the service's statements were cancelled because they were blocked by a test's open transaction. */
   deadlocks = 0;
   private readonly deployment: Deployment;
   private readonly hooks: TestsDatabaseHooks;
-  /** The tests may have another name for the main database than the service has. */
+  /** Resolves the tests' logins separately, because they may use another name for the main database than the service does. */
   private readonly logins = new Logins();
   /** The database in which the tests have last changed anything. */
   private lastUsed = MAIN_DATABASE;
-  /** False: nothing has changed since `follow` was last called. */
+  /** True if the tests have written since the last check of which database the service should use. */
   private isDue = false;
 
   constructor(deployment: Deployment, hooks: TestsDatabaseHooks) {
@@ -71,7 +71,7 @@ export class TestsDatabase {
     this.hooks = hooks;
   }
 
-  readonly accept: AcceptFromTests = (connect) => {
+  readonly accept: TestConnectionHandler = (connect) => {
     let database = MAIN_DATABASE;
     const resolve: LoginResolver["resolve"] = (startup, directory) => {
       const login = this.logins.resolve(startup, directory);
@@ -98,34 +98,34 @@ export class TestsDatabase {
     const read = (sql: string) => {
       onStatement(sql);
       text += `${sql};`;
-      return spareMainDatabase(sql);
+      return protectMainDatabase(sql);
     };
     const bytes = Buffer.concat(messages.map((message) => changeSql(message, read)));
     // Delay the tests' own writes until the last request's changes have been read, so that clean-up is not attributed to that request.
-    if ([CHANGES_DATA, DROPS, COPIES_DATABASE].some((pattern) => pattern.test(text)))
+    if ([CHANGES_DATA, DROP_STATEMENT, COPIES_DATABASE].some((pattern) => pattern.test(text)))
       await this.hooks.inTurn(() => this.prepareForDropOrCopy(text));
     if (CHANGES_DATA.test(text)) [this.lastUsed, this.isDue] = [database, true];
     if (bytes.length > 0) server.receive(bytes);
   }
 
-  /** PostgreSQL neither drops nor copies a database to which the service is connected. */
+  /** Moves the service off a database that the tests are about to drop or copy, because PostgreSQL does neither while a client is connected. */
   private async prepareForDropOrCopy(sql: string): Promise<void> {
     const { data, testbed } = this.deployment;
-    if (DROPS.test(sql) && !this.hooks.mayDrop()) throw new Error("The tests have been ended.");
-    const [dropped, copied] = [findName(DROPS_DATABASE, sql), findName(COPIES_DATABASE, sql)];
+    if (DROP_STATEMENT.test(sql) && !this.hooks.mayDrop()) throw new Error("The tests have been ended.");
+    const [dropped, copied] = [findSqlName(DROPS_DATABASE, sql), findSqlName(COPIES_DATABASE, sql)];
     if (data.served && [dropped, copied].includes(data.served.name)) await testbed.serve(undefined);
-    if (copied) [this.lastUsed, this.isDue] = [findName(MAKES_DATABASE, sql)!, true];
+    if (copied) [this.lastUsed, this.isDue] = [findSqlName(MAKES_DATABASE, sql)!, true];
     if (!dropped) return;
     const [oid] = [...(await data.listDatabases())].find(([, name]) => name === dropped) ?? [];
     if (oid && [...this.followed.keys()].slice(0, MAX_PRESERVED_DATABASES).includes(oid))
       await data.preserveBeforeDrop(oid, dropped);
   }
 
-  /** A test may wait for an answer while the service waits for a row of that test's open transaction. PostgreSQL cannot see such a deadlock. */
+  /** Cancels the service's statements that are blocked by a test's open transaction. The test may be waiting for the response, a deadlock that PostgreSQL cannot see. */
   async breakDeadlocksDuring<Result>(work: Promise<Result>): Promise<Result> {
     const timer = setInterval(() => {
       const cancelling = this.deployment.data.cancelStuckStatements(DEADLOCK_AFTER_MS);
-      // The tests may have terminated our session. The next poll reconnects.
+      // Ignore errors: the tests may have terminated Holdfast's database session, and the next poll reconnects.
       cancelling.then((cancelled) => (this.deadlocks += cancelled)).catch(() => {});
     }, DEADLOCK_POLL_MS);
     return await work.finally(() => clearInterval(timer));

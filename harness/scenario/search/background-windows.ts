@@ -3,11 +3,11 @@ import type { Profiler } from "./profiler.ts";
 
 /** Actions are checked for background work in batches. A larger batch saves waiting now, but lengthens later checks. */
 const ACTIONS_PER_BATCH = 12;
-/** Timers are late on a busy machine. */
+/** Added to a measured wait, because timers fire late on a busy machine. */
 const MARGIN_MS = 20;
 
 /** Runs a batch of actions, and waits for background work only after the last. If none appears, each action's own wait is cut to the batch's duration. */
-export async function shortenBackgroundWindows(profilers: readonly Profiler[], isOver: () => boolean): Promise<void> {
+export async function shortenBackgroundWaits(profilers: readonly Profiler[], isOver: () => boolean): Promise<void> {
   // Skip services that poll: the reset between two actions would delete pending work before the poll sees it.
   const all = profilers
     .filter(({ outline, idle }) => outline.sharesStart && idle.kinds.length === 0)

@@ -7,21 +7,21 @@ import { cut } from "../../core/secrets.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { Tally } from "../../search/tally.ts";
 import { type Answer, isServerError, isSuccess } from "../outcome.ts";
-import { isRedelivered, LONG_PAUSE, qualify } from "../trial.ts";
+import { isRedelivered, LONG_PAUSE, qualifyName } from "../trial.ts";
 import { findTestedProperty } from "./finding.ts";
-import { DriftError, type Profiler, RestoreFailedError } from "./profiler.ts";
+import { FlakyRunError, type Profiler, RestoreFailedError } from "./profiler.ts";
 import type { Run } from "./runner.ts";
-import type { Task } from "./schedules.ts";
+import type { SearchTask } from "./schedules.ts";
 
-/** The pair or the action that a schedule tests. Shards split the search by it. */
-export const nameTarget = ({ trial }: Task): string =>
-  qualify(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
+/** Names the action or pair of actions that a schedule tests. The search is split into shards by this name. */
+export const nameActions = ({ trial }: SearchTask): string =>
+  qualifyName(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
 
 /** Assigns tasks to shards by action name, because commands can differ between machines. An empty shard repeats the first pair, so that it has a verdict. */
-export function selectShardTasks(tasks: Task[], shard: Shard | undefined): Task[] {
+export function selectShardTasks(tasks: SearchTask[], shard: Shard | undefined): SearchTask[] {
   if (!shard) return tasks;
-  const name = (task: Task) =>
-    `${task.profiler.outline.recorded ? "" : findTestedProperty(task.trial)} ${nameTarget(task)}`;
+  const name = (task: SearchTask) =>
+    `${task.profiler.outline.recorded ? "" : findTestedProperty(task.trial)} ${nameActions(task)}`;
   const own = tasks.filter(
     (task) => createHash("sha1").update(name(task)).digest().readUInt32BE() % shard.count === shard.index,
   );
@@ -37,17 +37,17 @@ const JOB_WITHOUT_EFFECT_MESSAGE =
 export class Coverage {
   /** For each scenario, the actions that could not be tested, each with its reason. */
   private readonly reasons = new Map<Profiler, Map<string, string>>();
-  private readonly planned: Task[] = [];
-  private readonly tried = new Set<Task>();
+  private readonly planned: SearchTask[] = [];
+  private readonly tried = new Set<SearchTask>();
   private readonly succeeded = new Set<string>();
-  /** Why a job could not be delivered twice, by the name of its target. */
+  /** For each job that could not be delivered twice, the reason. */
   readonly untestedJobs = new Map<string, string>();
-  /** The schedules whose pause or fault was not injected, because its command did not come. */
-  readonly missed = new Set<Task>();
+  /** The schedules whose pause or fault was not injected, because the service never sent the targeted command. */
+  readonly missed = new Set<SearchTask>();
 
-  plan(tasks: readonly Task[]): void {
+  plan(tasks: readonly SearchTask[]): void {
     // Stub errors and lease expiry are optional for coverage, because the action may call no stub and hold no lease.
-    const isNeeded = ({ phase, trial, faults }: Task) =>
+    const isNeeded = ({ phase, trial, faults }: SearchTask) =>
       phase !== "further" &&
       trial.mode !== "refused" &&
       trial.mode !== "redelivered-late" &&
@@ -56,14 +56,14 @@ export class Coverage {
   }
 
   /** Records a run, and returns whether its planned pause or fault was really injected. */
-  noteRun(task: Task, { struck, outcome }: Run): boolean {
+  noteRun(task: SearchTask, { struck, outcome }: Run): boolean {
     const { trial, faults } = task;
     for (const answer of outcome?.answers.filter(isSuccess) ?? [])
-      this.succeeded.add(qualify(trial.scenario, answer.action));
+      this.succeeded.add(qualifyName(trial.scenario, answer.action));
     const needsStub = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const cameAgain = !isRedelivered(trial) || ["ended", "waited", "locked"].includes(outcome?.redelivery ?? "");
     const wasInjected = needsStub ? outcome?.hasStubFault === true : struck.length === faults.length && cameAgain;
-    // A missed second pause is not a coverage gap, because a lock may correctly keep the second request from reaching it.
+    // Count a schedule as missed only if not even its first pause was injected. A lock may correctly keep the other request from reaching a second one.
     if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
@@ -74,7 +74,7 @@ export class Coverage {
     if (!reasons.has(action)) this.reasons.set(profiler, reasons.set(action, reason));
   }
 
-  noteDrift(profiler: Profiler, action: string, drift: DriftError): void {
+  noteDrift(profiler: Profiler, action: string, drift: FlakyRunError): void {
     if (drift instanceof RestoreFailedError) return void this.leaveOut(profiler, action, drift.message);
     const advice = profiler.outline.recorded
       ? ""
@@ -92,11 +92,11 @@ export class Coverage {
     const all = [...profiles.values()];
     const problems = [
       ...idle.refusals,
-      ...all.flatMap(({ answer }) => (isSuccess(answer) ? [] : describeRefusal(answer))),
+      ...all.flatMap(({ answer }) => (isSuccess(answer) ? [] : describeFailure(answer))),
     ];
     const next = problems.join(" ") || "If the service keeps its state in Redis, read it with observe.";
     // A constant 404 is allowed: `observe` may check for something that must never exist.
-    const failed = listRefusedReads(profiler).find((status) => status !== 404);
+    const failed = listFailedReadStatuses(profiler).find((status) => status !== 404);
     if (failed !== undefined)
       this.leaveOut(
         profiler,
@@ -106,7 +106,7 @@ export class Coverage {
     for (const [action, { answer }] of profiles) {
       const { status } = (!outline.isPairOnly && outline.recorded) || answer;
       if (answer.status !== status)
-        this.noteDrift(profiler, action, new DriftError(`got ${status} in the tests, and ${answer.status} later`));
+        this.noteDrift(profiler, action, new FlakyRunError(`got ${status} in the tests, and ${answer.status} later`));
       if (all.some(({ hasEffect }) => hasEffect)) continue;
       const reason = outline.isJob
         ? JOB_WITHOUT_EFFECT_MESSAGE
@@ -117,32 +117,33 @@ export class Coverage {
     }
   }
 
-  /** An action that is always refused agrees with every baseline, and proves nothing. Call this after all pairs have run. */
+  /** Marks actions that never succeeded as untested, because they match every baseline trivially. Call this after all pairs have run. */
   checkAnswers(profiler: Profiler): void {
     for (const [action, { answer, hasEffect }] of profiler.profiles) {
       const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
-      if (!works && !this.succeeded.has(qualify(profiler.outline.name, action)))
-        this.leaveOut(profiler, action, `The action never succeeded. ${describeRefusal(answer)}`);
+      if (!works && !this.succeeded.has(qualifyName(profiler.outline.name, action)))
+        this.leaveOut(profiler, action, `The action never succeeded. ${describeFailure(answer)}`);
     }
   }
 
   /** For each pair or action, whether at least half of its attempted pauses or faults were injected. Unpaused runs count only if no pause is possible. */
-  listTried(property: string, isWanted: (task: Task) => boolean = () => true): Record<string, boolean> {
+  listTried(property: string, isWanted: (task: SearchTask) => boolean = () => true): Record<string, boolean> {
     const own = this.planned.filter(
       (task) =>
         findTestedProperty(task.trial) === property &&
         isWanted(task) &&
         !this.findReason(task.profiler, task.trial.actions),
     );
-    const entries = [...groupBy(own, nameTarget)].map(([name, tasks]) => {
+    const entries = [...groupBy(own, nameActions)].map(([name, tasks]) => {
       const pauses = tasks.filter(({ faults }) => faults.length > 0 && property !== ATOMIC);
-      const countIn = (set: Set<Task>) => (pauses.length > 0 ? pauses : tasks).filter((task) => set.has(task)).length;
+      const countIn = (set: Set<SearchTask>) =>
+        (pauses.length > 0 ? pauses : tasks).filter((task) => set.has(task)).length;
       return [name, countIn(this.tried) >= Math.max(1, countIn(this.missed))];
     });
     return Object.fromEntries(entries);
   }
 
-  /** @param isCutShort true: the user has limited the schedules, so each action must have been tried, but not each pair */
+  /** Records what was tested. @param isCutShort whether `--schedules` ended the search, so that each action must have been tried, but not each pair */
   addEvidence(tally: Tally, isCutShort: boolean): void {
     const pairs = this.listTried(
       SERIALIZABLE,
@@ -152,23 +153,23 @@ export class Coverage {
     if (Object.keys(pairs).length > 0)
       tally.addSupport(SERIALIZABLE, { claim: "scenario: serializable", evidence: { pairs } });
     if (Object.keys(actions).length > 0) tally.addSupport(ATOMIC, { claim: "scenario: atomic", evidence: { actions } });
-    const jobs = this.listTried(IDEMPOTENT, (task) => !this.untestedJobs.has(nameTarget(task)));
+    const jobs = this.listTried(IDEMPOTENT, (task) => !this.untestedJobs.has(nameActions(task)));
     if (Object.keys(jobs).length > 0)
       tally.addSupport(IDEMPOTENT, { claim: "scenario: idempotent", evidence: { jobs } });
     for (const [{ outline }, reasons] of this.reasons)
       for (const [reason, same] of outline.recorded ? [] : groupBy([...reasons], ([, text]) => text))
         tally.markUntested(
-          outline.isJob ? IDEMPOTENT : qualify(outline.name, same.map(([action]) => action).join(", ")),
+          outline.isJob ? IDEMPOTENT : qualifyName(outline.name, same.map(([action]) => action).join(", ")),
           reason,
         );
   }
 }
 
-export const describeRefusal = ({ action, status, body }: Answer): string =>
+export const describeFailure = ({ action, status, body }: Answer): string =>
   `Even alone, ${action} → ${status || "no answer"}: ${cut(JSON.stringify(body), 200)}`;
 
-/** The status of each read of `observe` that succeeds neither before nor after any action. */
-export function listRefusedReads({ profiles }: Profiler): number[] {
+/** The statuses of the scenario's `observe` requests that failed in every run. */
+export function listFailedReadStatuses({ profiles }: Profiler): number[] {
   const rows = [...profiles.values()].flatMap(({ reads }) => reads);
   const readStatus = (read: unknown): unknown =>
     read === "no answer" ? 0 : "body" in Object(read) && Object(read).status;

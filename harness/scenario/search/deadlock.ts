@@ -8,10 +8,10 @@ export function describeDeadlock(entries: readonly RecordedEntry[]): string | un
   const abortedAt = entries.findIndex(({ reply }) => reply?.startsWith(ERRORS.deadlock.code));
   const aborted = entries[abortedAt];
   if (!aborted) return undefined;
-  // The survivor's reply can arrive just before the error, so it is identified by its long wait and not by being unanswered.
+  // Identify the other deadlocked statement by its long wait. It may not be pending any more, because its reply can arrive just before the error.
   const waits = listWaits(entries.slice(0, abortedAt), aborted.atMs);
   const own = waits.findLast(({ command }) => command.text === aborted.text && command.process === aborted.process);
-  const overlapMs = ({ command, endMs }: Wait) => endMs - Math.max(command.atMs, own?.command.atMs ?? 0);
+  const overlapMs = ({ command, endMs }: StatementWait) => endMs - Math.max(command.atMs, own?.command.atMs ?? 0);
   const [other] = waits
     .filter((wait) => wait !== own && overlapMs(wait) > 0)
     .sort((a, b) => overlapMs(b) - overlapMs(a));
@@ -19,15 +19,15 @@ export function describeDeadlock(entries: readonly RecordedEntry[]): string | un
   return `Deadlock: \`${aborted.text}\` and ${rival} waited for each other, and PostgreSQL aborted the first. Lock rows in the same order everywhere, for example by sorting their ids.`;
 }
 
-interface Wait {
+interface StatementWait {
   command: RecordedEntry;
   endMs: number;
 }
 
 /** Pairs each statement with the time of its reply, or with `nowMs` if it has none yet. */
-function listWaits(entries: readonly RecordedEntry[], nowMs: number): Wait[] {
-  const waits: Wait[] = [];
-  const unanswered: Wait[] = [];
+function listWaits(entries: readonly RecordedEntry[], nowMs: number): StatementWait[] {
+  const waits: StatementWait[] = [];
+  const unanswered: StatementWait[] = [];
   for (const entry of entries.filter(({ text }) => MAY_WAIT_FOR_LOCK.test(text))) {
     if (entry.kind === "command") unanswered.push({ command: entry, endMs: nowMs });
     if (entry.kind !== "reply") continue;

@@ -3,7 +3,7 @@ import type { CommandFaultName, FaultVariant } from "../../contracts/command-fau
 import { SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE } from "../trial.ts";
 
-/** Longer than the usual timeouts of HTTP clients. */
+/** How long the `delay-reply` fault delays a response. It exceeds the usual timeouts of HTTP clients. */
 const LATE_REPLY_MS = 35_000;
 
 export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; worksOnRealProcesses?: true })[] = [
@@ -16,7 +16,7 @@ export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; work
   { name: "delay-reply", ms: LATE_REPLY_MS, only: "outside" },
 ];
 
-/** Only reused processes get the long pause, which lets a lease expire. */
+/** Lists the faults that a scenario search can inject. The long pause that lets a lease expire is available only on real processes. */
 export function listScenarioFaults(testbed: "virtual" | "warm"): CommandFaultName[] {
   if (testbed === "virtual") return FAULTS.map(({ name }) => name);
   return [...FAULTS.filter(({ worksOnRealProcesses }) => worksOnRealProcesses).map(({ name }) => name), LONG_PAUSE];

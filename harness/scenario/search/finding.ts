@@ -7,13 +7,13 @@ import type { Confirmed } from "../../search/explored.ts";
 import type { Violation } from "../../search/properties.ts";
 import { skipHelperFrames } from "../../traffic/helper-lines.ts";
 import type { RecordedEntry } from "../../traffic/timeline.ts";
-import { explainRuling } from "../judge/harm.ts";
+import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { describeReusedKey } from "../play/idempotency-keys.ts";
 import { isRedelivered, nameJob, nameTrial, type Trial } from "../trial.ts";
-import { overlap, toTableResource } from "./access.ts";
+import { overlap, toTableId } from "./access.ts";
 import { describeDeadlock } from "./deadlock.ts";
-import { describeLock } from "./job-findings.ts";
+import { explainDuplicateJob } from "./job-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
@@ -30,7 +30,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   const { trial } = judged.schedule;
   if (!ruling || !isViolation(ruling)) return run.violation;
   const harmed = ruling.nearest.data.flatMap(({ source, table, host }) =>
-    source === "reads" ? [] : source === "rows" ? toTableResource(table) : `host:${host}`,
+    source === "reads" ? [] : source === "rows" ? toTableId(table) : `host:${host}`,
   );
   const profiles = trial.actions.map((action) => profiler.profiles.get(action)!);
   // Consider only tables with real changes. A shared statement, such as updating a last-used time, would merge unrelated findings.
@@ -53,7 +53,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   };
   const pattern = trial.actions.length === 2 ? describeRacePattern(run.timeline?.entries ?? []) : undefined;
   const ofJob = isRedelivered(trial)
-    ? describeLock(profiler, judged, ruling)
+    ? explainDuplicateJob(profiler, judged, ruling)
     : trial.mode === "overtaken" && EARLY_JOB_ADVICE;
   const job = nameJob(trial.actions[0]!, profiler.outline);
   const additions = Object.fromEntries([...profiler.profiles].map(([action, profile]) => [action, profile.additions]));
@@ -61,7 +61,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     property: findTestedProperty(trial),
     kind,
     message: [
-      ...explainRuling(trial, run.outcome!, ruling, { additions, job }),
+      ...explainViolation(trial, run.outcome!, ruling, { additions, job }),
       ...(run.outcome!.reusedKeys ?? []).map(describeReusedKey),
       describeDeadlock(run.timeline?.entries ?? []) ?? pattern,
       ofJob,
@@ -98,13 +98,13 @@ export function comeFromDifferentLines(one: Confirmed, other: Confirmed): boolea
 export const affectsOtherTables = ({ subjects }: Violation, other: Violation): boolean =>
   (subjects?.harmed ?? []).some((subject) => !other.subjects?.harmed.includes(subject));
 
-const FIXES: Readonly<Record<string, string>> = {
+const RACE_FIX_BY_SQL_VERB: Readonly<Record<string, string>> = {
   INSERT: "a unique index with ON CONFLICT, or for a count, to lock a common row with FOR UPDATE before the read",
   UPDATE: "one UPDATE with its condition, or SELECT … FOR UPDATE in a transaction",
   DELETE: "to continue only if the DELETE has removed a row",
 };
 
-/** Names a pattern only if the statements show it: both requests have read the table of the paused write before either wrote it, and then both did. */
+/** Describes a read-then-write race and its usual fix, if the statements show that both requests read a table before either wrote it. */
 function describeRacePattern(entries: readonly RecordedEntry[]): string | undefined {
   const commands = skipHelperFrames(entries).filter(({ kind }) => kind === "command");
   const { text: paused = "", touches: [table = ""] = [] } = commands.find(({ fault }) => fault) ?? {};
@@ -114,14 +114,14 @@ function describeRacePattern(entries: readonly RecordedEntry[]): string | undefi
   const reads = statements.slice(0, firstWrite).filter(({ text }) => !/ FOR (NO KEY )?UPDATE/i.test(text));
   const writes = statements.filter(({ text }) => text.startsWith(verb));
   const isByBoth = (own: readonly RecordedEntry[]) => new Set(own.map(({ process }) => process)).size > 1;
-  if (!FIXES[verb] || !isByBoth(reads) || !isByBoth(writes)) return undefined;
-  return `Read, then ${verb.toLowerCase()}: both requests read ${table}${showLine(reads[0]!)} before either wrote it${showLine(writes[0]!)}. The usual fix is ${FIXES[verb]}.`;
+  if (!RACE_FIX_BY_SQL_VERB[verb] || !isByBoth(reads) || !isByBoth(writes)) return undefined;
+  return `Read, then ${verb.toLowerCase()}: both requests read ${table}${formatSourceLine(reads[0]!)} before either wrote it${formatSourceLine(writes[0]!)}. The usual fix is ${RACE_FIX_BY_SQL_VERB[verb]}.`;
 }
 
-const showLine = ({ place }: RecordedEntry): string => (place ? ` (${basename(place)})` : "");
+const formatSourceLine = ({ place }: RecordedEntry): string => (place ? ` (${basename(place)})` : "");
 
-/** 0 is the worst: wrong data without any fault, then damage after a fault, then a crash, and last wrong responses with correct data. */
-export function rankHarm({ property, rank }: Violation): number {
+/** Ranks a violation from 0 (worst): wrong data without a fault, wrong data after a fault, a crash, and wrong responses with correct data. */
+export function rankSeverity({ property, rank }: Violation): number {
   if (rank) return 3;
   if (property === SERIALIZABLE || property === IDEMPOTENT) return 0;
   return property === ATOMIC ? 1 : 2;

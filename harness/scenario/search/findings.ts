@@ -14,15 +14,15 @@ import {
   findTestedProperty,
   findViolation,
   isSameBug,
-  rankHarm,
+  rankSeverity,
 } from "./finding.ts";
-import { type JudgedRun, judgeAfterRecovery, mayBeRepaired, playAndJudge, prepareBaselines } from "./judge-run.ts";
-import { BaselineFailedError, DriftError, type Profiler } from "./profiler.ts";
+import { type JudgedRun, judgeAfterRecovery, mayStillRecover, playAndJudge, prepareBaselines } from "./judge-run.ts";
+import { BaselineFailedError, FlakyRunError, type Profiler } from "./profiler.ts";
 
-/** How often a violation must be reproduced on reused processes before it is tried on fresh ones. */
-const REPEATS = 2;
+/** How often a violation must be reproduced on the running processes before it is retried on restarted ones. */
+const REQUIRED_REPRODUCTIONS = 2;
 /** How many reproduction attempts may fail. After a pause ends, the order of the two requests is no longer controlled. */
-const MAX_MISSES = 2;
+const MAX_FAILED_REPRODUCTIONS = 2;
 const MAX_LISTED_DUPLICATES = 5;
 
 interface Occurrence {
@@ -34,7 +34,7 @@ interface Occurrence {
 
 interface Finding extends Occurrence {
   confirmed: Confirmed;
-  /** The other trials that fail by the same statements. */
+  /** Other failures that the same statements cause, which are merged into this finding. */
   alike: Occurrence[];
 }
 
@@ -61,7 +61,7 @@ export class Findings {
   /** The confirmed findings, most severe first. */
   get confirmed(): Confirmed[] {
     return this.found
-      .toSorted((a, b) => rankHarm(a.confirmed.violation) - rankHarm(b.confirmed.violation))
+      .toSorted((a, b) => rankSeverity(a.confirmed.violation) - rankSeverity(b.confirmed.violation))
       .map(({ confirmed, alike }) => {
         const { violation } = confirmed;
         const kinds = [...new Set(alike.map((other) => other.violation.kind))].filter(
@@ -91,10 +91,10 @@ export class Findings {
     return this.seenOnce.filter((once) => !this.violations.some((violation) => covers(pickKey(violation), once)));
   }
 
-  /** True if the schedule could only show again what is reported or known. */
+  /** Whether the schedule can be skipped, because it could only repeat a finding that is already reported or known. */
   isAlreadyReported(profiler: Profiler, schedule: Schedule): boolean {
     const { trial } = schedule;
-    const key = makeKey(
+    const key = toFindingKey(
       { property: findTestedProperty(trial), kind: blankSecretsIn(nameTrial(trial, profiler.outline)) },
       schedule,
     );
@@ -102,7 +102,7 @@ export class Findings {
     return settled.some((other) => covers(pickKey(other), key));
   }
 
-  /** Resolves with true if the run shows a new finding. */
+  /** Records a violation, and resolves with true if it is confirmed as a new finding. */
   async addViolation(
     profiler: Profiler,
     judged: JudgedRun,
@@ -110,9 +110,9 @@ export class Findings {
     foundAfter: number,
   ): Promise<boolean> {
     const { schedule } = judged;
-    if (this.options.collects && !this.known.some((key) => covers(key, makeKey(violation, schedule))))
+    if (this.options.collects && !this.known.some((key) => covers(key, toFindingKey(violation, schedule))))
       this.known.push({ ...pickKey(violation), faults: nameFaults(schedule.faults).filter((name) => name !== PAUSE) });
-    const known = this.known.find((key) => covers(key, makeKey(violation, schedule)));
+    const known = this.known.find((key) => covers(key, toFindingKey(violation, schedule)));
     if (known) {
       this.passedOver.set(known, { ...pickKey(known), message: violation.message, rank: violation.rank, foundAfter });
       return false;
@@ -129,10 +129,10 @@ export class Findings {
     const explaining = this.found.filter((other) => explains(other, occurrence));
     const same = explaining.find((other) => shareAction(other, occurrence)) ?? explaining[0];
     // Reproduce even a duplicate once, because on real processes a background timer may have caused the difference.
-    if (same && profiler.runner.warm && !(await repeat(profiler, schedule, violation, 1)))
+    if (same && profiler.runner.warm && !(await reproduceViolation(profiler, schedule, violation, 1)))
       this.noteUnrepeated(profiler, judged, violation);
     else same?.alike.push(occurrence);
-    if (same || this.repaired.has(toPartialWorkKey(violation, schedule))) return false;
+    if (same || this.repaired.has(toViolationKey(violation, schedule))) return false;
     const shown = await this.confirm(profiler, judged, violation);
     if (!shown) return false;
     // The new finding absorbs earlier ones that it explains, such as wrong responses caused by the same statements.
@@ -146,11 +146,11 @@ export class Findings {
   private async confirm(profiler: Profiler, judged: JudgedRun, violation: Violation): Promise<Confirmed | undefined> {
     const { schedule } = judged;
     const { warm } = profiler.runner;
-    const shown = await repeat(profiler, schedule, violation, warm ? REPEATS : 1);
+    const shown = await reproduceViolation(profiler, schedule, violation, warm ? REQUIRED_REPRODUCTIONS : 1);
     if (!shown) return void this.noteUnrepeated(profiler, judged, violation);
-    if (!warm || !mayBeRepaired(profiler, judged) || !judged.ruling) return shown;
+    if (!warm || !mayStillRecover(profiler, judged) || !judged.ruling) return shown;
     if (findViolation(profiler, await judgeAfterRecovery(profiler, judged))) return shown;
-    this.repaired.add(toPartialWorkKey(violation, schedule));
+    this.repaired.add(toViolationKey(violation, schedule));
     return undefined;
   }
 
@@ -208,17 +208,17 @@ export class Findings {
       // Warm up each process: it reports source lines only after its first database connection.
       for (const action of new Set(schedule.trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, profiler.runner.warm?.servers ?? 0);
-      const shown = await repeat(profiler, schedule, violation, 1);
+      const shown = await reproduceViolation(profiler, schedule, violation, 1);
       if (shown) return { ...shown, foundAfter };
       if (profiler.runner.warm?.hasSkippedSetup) {
-        // The race may need something that the tests left in the service's memory.
+        // Retry after rerunning the user's tests, because the race may depend on state that they left in the service's memory.
         await profiler.runner.warm.stop();
         return await this.reproduce(occurrence);
       }
       this.seenOnce.push(violation);
       return "not again";
     } catch (error) {
-      if (!(error instanceof DriftError || error instanceof BaselineFailedError)) throw error;
+      if (!(error instanceof FlakyRunError || error instanceof BaselineFailedError)) throw error;
       this.warnOfFreshProcesses(error);
       return undefined;
     }
@@ -226,29 +226,29 @@ export class Findings {
 
   private warnOfFreshProcesses({ message }: Error): void {
     this.warnings.push(
-      `A finding occurred ${REPEATS + 1} times, but could not be retried on fresh processes: ${message.split("\n", 1)[0]}`,
+      `A finding occurred ${REQUIRED_REPRODUCTIONS + 1} times, but could not be retried on fresh processes: ${message.split("\n", 1)[0]}`,
     );
   }
 }
 
-/** Builds the key for matching known findings. A race matches whether or not its entry lists the pause as a fault. */
-const makeKey = ({ property, kind }: FindingKey, { faults }: Schedule): FindingKey => ({
+/** Builds the key that is looked up in the user's known-findings file. A race's key always includes `delay-request`, so it matches entries with or without that fault. */
+const toFindingKey = ({ property, kind }: FindingKey, { faults }: Schedule): FindingKey => ({
   property,
   kind,
   faults: [...nameFaults(faults), ...(property === SERIALIZABLE ? [PAUSE] : [])],
 });
 
-/** The key includes the fault, because a service may recover from a broken connection but not from a kill. */
-const toPartialWorkKey = ({ message }: Violation, { faults }: Schedule): string => `${nameFaults(faults)} ${message}`;
+/** Identifies a violation that the service later repaired. The key includes the fault, because a service may recover from a broken connection but not from a kill. */
+const toViolationKey = ({ message }: Violation, { faults }: Schedule): string => `${nameFaults(faults)} ${message}`;
 
-/** Resolves with the last run, if the schedule has shown the violation so many times. */
-async function repeat(
+/** Replays a schedule until the violation has recurred `times` times. Resolves with the last run, or undefined if it does not recur. */
+async function reproduceViolation(
   profiler: Profiler,
   schedule: Schedule,
   first: Violation,
   times: number,
 ): Promise<Confirmed | undefined> {
-  for (let hits = 0, misses = 0; misses <= (profiler.runner.warm ? MAX_MISSES : 0); ) {
+  for (let hits = 0, misses = 0; misses <= (profiler.runner.warm ? MAX_FAILED_REPRODUCTIONS : 0); ) {
     const judged = await playAndJudge(profiler, schedule, { isForReport: true });
     const violation = findViolation(profiler, judged);
     if (violation?.property !== first.property) misses += 1;

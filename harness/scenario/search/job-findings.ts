@@ -2,14 +2,14 @@
 
 import type { SeenCommand } from "../../search/strategy.ts";
 import { withTitles } from "../../traffic/timeline.ts";
-import type { Ruling } from "../judge/judge.ts";
+import type { RunVerdict } from "../judge/judge.ts";
 import { LONG_PAUSE, type Schedule } from "../trial.ts";
 import { findLock } from "./job.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
-/** The fix depends on what was done twice, and on the servers that the job has. */
-function adviseFix({ nearest }: Ruling, steps: readonly SeenCommand[]): string {
+/** Suggests how to make a job idempotent, depending on what it did twice and on whether it uses PostgreSQL. */
+function adviseFix({ nearest }: RunVerdict, steps: readonly SeenCommand[]): string {
   const claim = steps.some(({ sql }) => sql !== undefined)
     ? "one statement, such as UPDATE … WHERE NOT done or an INSERT with a unique key"
     : "SET NX";
@@ -18,7 +18,7 @@ function adviseFix({ nearest }: Ruling, steps: readonly SeenCommand[]): string {
   return `Claim the work with ${claim}, and continue only if that succeeded.`;
 }
 
-export function describeLock(profiler: Profiler, { schedule, run }: JudgedRun, ruling: Ruling): string {
+export function explainDuplicateJob(profiler: Profiler, { schedule, run }: JudgedRun, ruling: RunVerdict): string {
   const { mode, actions } = schedule.trial;
   const [pause] = schedule.faults;
   const { steps } = profiler.profiles.get(actions[0]!)!;
@@ -59,7 +59,7 @@ export const canBeRedelivered = (profiler: Profiler, action: string, named: read
 export function findToleratedFailure(
   profiler: Profiler,
   { trial, faults }: Schedule,
-  ruling: Ruling,
+  ruling: RunVerdict,
   named: readonly string[],
 ): ToleratedFailure | undefined {
   const { guarantee } = profiler.runner.subject;

@@ -2,21 +2,21 @@
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { LONG_PAUSE, PAUSE } from "../trial.ts";
-import { ANY_KEY, overlap, readAccess, toKeyResource, toTableResource } from "./access.ts";
+import { ANY_KEY, overlap, readAccess, toKeyId, toTableId } from "./access.ts";
 import { listQueueTables } from "./job.ts";
 import type { Command, Profiler } from "./profiler.ts";
 import type { Run } from "./runner.ts";
-import { canPauseBeforeCommit, makeTask, mayTakeLease, sampleByKind, type Task } from "./schedules.ts";
+import { canPauseBeforeCommit, makeTask, mayTakeLease, type SearchTask, sampleByKind } from "./schedules.ts";
 
 const pauseAt = ({ at }: Command, how: Partial<CommandFault> = {}): CommandFault[] => [
   { name: PAUSE, at, ms: 0, ...how },
 ];
 
 /** Lists the redelivery schedules. Redelivery after completion comes first, because it gives the simplest counterexample. */
-export function listRedeliveries(profiler: Profiler, action: string): Task[] {
+export function listRedeliveries(profiler: Profiler, action: string): SearchTask[] {
   const { steps } = profiler.profiles.get(action)!;
   const leaseAt = steps.findIndex(mayTakeLease);
-  // Skip the first step: pausing there would just run the two deliveries sequentially.
+  // Pause before each of the job's commands except the first, where a pause would just run the two deliveries sequentially.
   const before = sampleByKind(steps.slice(1)).map((step) => pauseAt(step));
   const inside = sampleByKind(steps.filter(canPauseBeforeCommit)).map((step) => pauseAt(step, { isInside: true }));
   const underLease = leaseAt < 0 ? [] : sampleByKind(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
@@ -30,14 +30,12 @@ export function listRedeliveries(profiler: Profiler, action: string): Task[] {
   ];
 }
 
-/** The request is paused at each write that follows the one which adds the job. */
-export function listEarlyJobTasks(profiler: Profiler, action: string): Task[] {
+/** Lists schedules that run a job before its request has finished, by pausing the request at each write after it enqueued the job. */
+export function listJobRequestRaces(profiler: Profiler, action: string): SearchTask[] {
   const { commands, timing } = profiler.profiles.get(action)!;
   const { groups, keys, tables } = timing.job!;
   const own = commands.filter(({ at }) => !groups.includes(at.process));
-  const addedAt = own.findIndex(({ writes }) =>
-    overlap(writes, [...keys.map(toKeyResource), ...tables.map(toTableResource)]),
-  );
+  const addedAt = own.findIndex(({ writes }) => overlap(writes, [...keys.map(toKeyId), ...tables.map(toTableId)]));
   const later = own
     .slice(addedAt + 1)
     .filter((command) => command.isWrite && !(command.words && command.isInTransaction));
@@ -52,7 +50,7 @@ export function mayHaveAskedForRetry(profiler: Profiler, action: string, sent: r
   const { commands, timing } = profiler.profiles.get(action)!;
   const { catalog } = profiler.idle;
   const usual = [...commands.map(({ kind }) => kind), ...profiler.backgroundKinds];
-  const queue = [ANY_KEY, ...listQueueTables(timing.job!, catalog).map(toTableResource)];
+  const queue = [ANY_KEY, ...listQueueTables(timing.job!, catalog).map(toTableId)];
   return sent.some(
     (command) =>
       timing.job!.groups.includes(command.at.process) &&
@@ -62,7 +60,7 @@ export function mayHaveAskedForRetry(profiler: Profiler, action: string, sent: r
 }
 
 /** If the second worker skipped the job while the first was paused, adds a schedule that then kills the first worker. */
-export function listKillsAfterSkip(task: Task, { outcome, commands }: Run): Task[] {
+export function listFollowUpKills(task: SearchTask, { outcome, commands }: Run): SearchTask[] {
   const { profiler, trial, faults } = task;
   const [pause] = faults;
   if (trial.mode !== "redelivered" || pause?.name !== PAUSE || pause.isInside || outcome?.redelivery !== "ended")

@@ -4,31 +4,31 @@ import { blankSecrets } from "../../core/secrets.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import type { Violation } from "../../search/properties.ts";
 import type { Tally } from "../../search/tally.ts";
-import { isRedelivered, LONG_PAUSE, nameJob, qualify } from "../trial.ts";
-import { type Coverage, nameTarget } from "./coverage.ts";
+import { isRedelivered, LONG_PAUSE, nameJob, qualifyName } from "../trial.ts";
+import { type Coverage, nameActions } from "./coverage.ts";
 import { canBeRedelivered, findToleratedFailure } from "./job-findings.ts";
-import { listEarlyJobTasks, listKillsAfterSkip, listRedeliveries } from "./job-schedules.ts";
+import { listFollowUpKills, listJobRequestRaces, listRedeliveries } from "./job-schedules.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 import { makePendingRow } from "./routes.ts";
-import type { Task } from "./schedules.ts";
+import type { SearchTask } from "./schedules.ts";
 
 export interface JobOptions {
-  /** False: no job is delivered twice. */
+  /** Whether the search tests delivering each job twice. */
   redelivers?: boolean | undefined;
   /** The faults of `--only-faults`. */
   namedFaults?: readonly string[] | undefined;
 }
 
 /** Kills per job are limited, because each costs a process restart and the earliest ones find the most. */
-const MAX_KILLS = 2;
+const MAX_KILLS_PER_JOB = 2;
 
-const NOT_TAKEN_MESSAGE =
+const NOT_REDELIVERED_MESSAGE =
   "No second worker took the job when it was redelivered. Start two worker processes, as with --workers 2 or --role 'worker:2=…'. If there are two already, restoring the job's keys and rows may not be enough for this queue.";
 const NO_EFFECT_MESSAGE = "The job wrote no row and no key, and called no stub, so a duplicate run cannot be detected.";
 
 /** Groups redelivery schedules, so that a tolerated failure is reported once per group. */
-const classifyRedelivery = (task: Pick<Task, "trial" | "faults">): string =>
+const classifyRedelivery = (task: Pick<SearchTask, "trial" | "faults">): string =>
   task.trial.mode === "redelivered-and-killed"
     ? "kill"
     : task.trial.mode === "redelivered-late" || task.faults[0]?.name === LONG_PAUSE
@@ -52,14 +52,14 @@ export class JobSearch {
     this.tally = tally;
   }
 
-  listTasks(profiler: Profiler): Task[] {
+  listTasks(profiler: Profiler): SearchTask[] {
     const { outline, profiles } = profiler;
     const adding = [...profiles].filter(([, { timing }]) => timing.job && !outline.isPairOnly);
     return adding.flatMap(([action, { steps }]) => {
-      const earlyJobTasks = outline.isJob ? [] : listEarlyJobTasks(profiler, action);
+      const earlyJobTasks = outline.isJob ? [] : listJobRequestRaces(profiler, action);
       if (!this.redelivers) return earlyJobTasks;
       const redeliveries = listRedeliveries(profiler, action);
-      const target = nameTarget(redeliveries[0]!);
+      const target = nameActions(redeliveries[0]!);
       this.jobs.push({ profiler, action, target });
       if (!outline.isJob && !steps.some(({ isWrite }) => isWrite))
         this.coverage.untestedJobs.set(target, NO_EFFECT_MESSAGE);
@@ -67,32 +67,32 @@ export class JobSearch {
     });
   }
 
-  /** If a plain redelivery already fails, schedules with lease expiry or kills add nothing. */
-  isRedundant(task: Task): boolean {
+  /** Whether a schedule can be skipped. If a plain redelivery already fails, schedules with lease expiry or kills add nothing. */
+  isRedundant(task: SearchTask): boolean {
     if (!isRedelivered(task.trial)) return false;
-    const [target, sort] = [nameTarget(task), classifyRedelivery(task)];
+    const [target, sort] = [nameActions(task), classifyRedelivery(task)];
     const harms = this.harms.get(target);
     if (this.coverage.untestedJobs.has(target)) return true;
     return sort === "plain" ? harms?.get(sort) !== undefined : Boolean(harms?.has("plain") || harms?.has(sort));
   }
 
-  /** Takes a run that has shown no harm, and returns the schedules that follow from it. */
-  listFollowUpTasks(task: Task, { run }: JudgedRun): Task[] {
-    const target = nameTarget(task);
-    if (run.outcome?.redelivery === "not taken") this.coverage.untestedJobs.set(target, NOT_TAKEN_MESSAGE);
-    const kills = (this.kills.get(target) ?? 0) < MAX_KILLS ? listKillsAfterSkip(task, run) : [];
+  /** After a passing redelivery run, returns the follow-up schedules that kill the first worker. */
+  listFollowUpTasks(task: SearchTask, { run }: JudgedRun): SearchTask[] {
+    const target = nameActions(task);
+    if (run.outcome?.redelivery === "not taken") this.coverage.untestedJobs.set(target, NOT_REDELIVERED_MESSAGE);
+    const kills = (this.kills.get(target) ?? 0) < MAX_KILLS_PER_JOB ? listFollowUpKills(task, run) : [];
     this.kills.set(target, (this.kills.get(target) ?? 0) + kills.length);
     return kills;
   }
 
   /** Records a failure as "not guaranteed" if it is tolerated, and returns whether it was. */
-  tolerate(task: Task, { ruling }: JudgedRun, { message }: Violation): boolean {
+  tolerate(task: SearchTask, { ruling }: JudgedRun, { message }: Violation): boolean {
     if (!isRedelivered(task.trial) || !ruling) return false;
     const excuse = findToleratedFailure(task.profiler, task, ruling, this.namedFaults);
     const [harm] = message.split("\n", 1);
-    const harms = this.harms.get(nameTarget(task)) ?? new Map<string, string | undefined>();
+    const harms = this.harms.get(nameActions(task)) ?? new Map<string, string | undefined>();
     this.harms.set(
-      nameTarget(task),
+      nameActions(task),
       harms.set(classifyRedelivery(task), excuse && `It breaks ${excuse.condition}: ${harm}`),
     );
     if (!excuse) return false;
@@ -109,7 +109,7 @@ export class JobSearch {
       if (!profiler.outline.recorded && canBeRedelivered(profiler, action, this.namedFaults))
         this.tally.markUntested(
           IDEMPOTENT,
-          profiler.outline.isJob ? reason : `${qualify(profiler.outline.name, action)}: ${reason}`,
+          profiler.outline.isJob ? reason : `${qualifyName(profiler.outline.name, action)}: ${reason}`,
         );
   }
 
@@ -131,8 +131,8 @@ export class JobSearch {
     });
   }
 
-  /** @param found the violations of the search, the known ones included */
-  listRoutes(found: readonly Pick<Violation, "kind" | "message">[], pending: readonly Task[]): RouteRow[] {
+  /** Builds the report's rows for the redelivered jobs. @param found all violations, including known findings */
+  listRoutes(found: readonly Pick<Violation, "kind" | "message">[], pending: readonly SearchTask[]): RouteRow[] {
     const tried = this.coverage.listTried(IDEMPOTENT);
     return this.jobs.flatMap(({ profiler, action, target }): RouteRow | [] => {
       const route = blankSecrets(nameJob(action, profiler.outline));
@@ -141,7 +141,7 @@ export class JobSearch {
       const reason = this.coverage.findReason(profiler) ?? this.coverage.untestedJobs.get(target);
       if (reason) return { route, grade: "left out", detail: reason };
       if (pending.some((task) => task.profiler === profiler && isRedelivered(task.trial))) return makePendingRow(route);
-      // Without an entry, the job belongs to another shard.
+      // A job that is missing from `tried` belongs to another shard, and gets no row.
       if (!tried[target])
         return target in tried ? { route, grade: "left out", detail: "It was not delivered twice." } : [];
       const limit = this.harms.get(target)?.get("plain");

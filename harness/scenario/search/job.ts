@@ -1,50 +1,50 @@
-// Tells the steps of a job from the bookkeeping of its queue, and finds the lock among them.
+// Separates a job's own commands from its queue library's commands, and finds the job's lock among them.
 import { withoutIds } from "../../core/words.ts";
 import { hasRole } from "../../program/queues.ts";
 import { findKeys } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
-import type { Catalog, TakenJob } from "../outcome.ts";
-import { type Access, toTableResource } from "./access.ts";
+import type { Catalog, DequeuedJob } from "../outcome.ts";
+import { type DataAccess, toTableId } from "./access.ts";
 
-type Sent = Pick<SeenCommand, "words">;
+type RedisCommand = Pick<SeenCommand, "words">;
 
-const listKeys = ({ words: [name = "", ...args] = [] }: Sent): string[] => findKeys(name.toUpperCase(), args);
+const listKeys = ({ words: [name = "", ...args] = [] }: RedisCommand): string[] => findKeys(name.toUpperCase(), args);
 
-function isQueueKey(key: string, { keys }: TakenJob): boolean {
+function isQueueKey(key: string, { keys }: DequeuedJob): boolean {
   return hasRole("owns", key) || keys.some((own) => withoutIds(own) === withoutIds(key));
 }
 
 /** True for a command to Redis that names a key of the queue, or no key at all. */
-export function isQueueCommand(command: Sent, job: TakenJob): boolean {
+export function isQueueCommand(command: RedisCommand, job: DequeuedJob): boolean {
   if (!command.words) return false;
   const keys = listKeys(command);
   return keys.length === 0 || keys.some((key) => isQueueKey(key, job));
 }
 
-export const listOwnKeys = (command: Sent, job: TakenJob): string[] =>
+export const listNonQueueKeys = (command: RedisCommand, job: DequeuedJob): string[] =>
   command.words && !isQueueCommand(command, job) ? listKeys(command) : [];
 
 /** The tables that belong to a job's queue. If the queue library has its own schema, that is every table in it. */
-export function listQueueTables({ tables }: TakenJob, catalog: Catalog): string[] {
+export function listQueueTables({ tables }: DequeuedJob, catalog: Catalog): string[] {
   const schemas = tables.filter((table) => hasRole("owns", table)).map((table) => `${table.split(".", 1)[0]}.`);
   const others = Object.keys(catalog.tables).filter((table) => schemas.some((schema) => table.startsWith(schema)));
   return [...new Set([...tables, ...others])];
 }
 
 /** The commands of the workers that belong to the job itself. */
-export function listSteps<Command extends SeenCommand & Access>(
+export function listJobCommands<Command extends SeenCommand & DataAccess>(
   commands: readonly Command[],
-  job: TakenJob,
+  job: DequeuedJob,
   catalog: Catalog,
 ): Command[] {
-  const queueTables = listQueueTables(job, catalog).map(toTableResource);
+  const queueTables = listQueueTables(job, catalog).map(toTableId);
   const steps: Command[] = [];
   for (const command of commands.filter(({ at }) => job.groups.includes(at.process))) {
     const { sql, reads, writes, isWrite, at } = command;
     const subjects = [...reads, ...writes];
     const isBookkeeping =
       subjects.length > 0 && subjects.every((subject) => queueTables.includes(subject)) && job.library !== undefined;
-    // A commit belongs to the statement before it.
+    // A COMMIT counts as part of the job only if the statement before it does.
     const isOwnCommit = isWrite && steps.some((step) => at.command.endsWith(` after ${step.at.command}`));
     const isStep =
       sql === undefined ? !isQueueCommand(command, job) : subjects.length > 0 ? !isBookkeeping : isOwnCommit;
@@ -63,7 +63,7 @@ export interface JobLock {
 const ADVISORY_LOCK = /\bpg_(try_)?advisory_(xact_)?lock/i;
 const ADVISORY_UNLOCK = /\bpg_advisory_unlock/i;
 
-/** A guess that changes only the words of a finding: a lock is `SET NX`, an advisory lock, or a script on a key with such a name. */
+/** Guesses the job's lock: `SET NX`, an advisory lock, or a script on a key named like a lock. The guess never changes a verdict. */
 export function findLock(steps: readonly SeenCommand[]): JobLock | undefined {
   const takesKey = (step: SeenCommand) => {
     const [name = "", ...args] = step.words ?? [];

@@ -1,41 +1,41 @@
 // Plays a schedule and compares it with sequential baselines. An extra baseline is run before any violation is reported.
 
 import { dropIdleCalls } from "../judge/idle.ts";
-import { type Baselines, isViolation, judge, type Ruling } from "../judge/judge.ts";
+import { type Baselines, isViolation, judge, type RunVerdict } from "../judge/judge.ts";
 import {
+  type ActionOrder,
   countSuccesses,
-  listOrdersOfPair,
-  listOrdersOfRefusal,
-  listOrdersOfTries,
-  lostConflict,
-  type Order,
+  isConflictResponse,
+  listBackToBackOrders,
+  listRetryBaselines,
+  listSequentialOrders,
 } from "../judge/orders.ts";
 import { isAccepted, isSuccess, type Outcome } from "../outcome.ts";
 import type { PlayHints } from "../play/testbed.ts";
 import { isRedelivered, isRetried, type Schedule, type Trial } from "../trial.ts";
 import { mayHaveAskedForRetry } from "./job-schedules.ts";
-import { BaselineFailedError, DriftError, type Profiler } from "./profiler.ts";
+import { BaselineFailedError, FlakyRunError, type Profiler } from "./profiler.ts";
 import type { PlayOptions, Run } from "./runner.ts";
 
 export interface JudgedRun {
   schedule: Schedule;
   run: Run;
-  /** Undefined if the run has no outcome. */
-  ruling: Ruling | undefined;
+  /** The result of comparing the run with its baselines. Undefined if the run ended early. */
+  ruling: RunVerdict | undefined;
   /** Judges another outcome of the same schedule by the same baselines. */
-  judgeAgain?(outcome: Outcome): Ruling;
+  judgeAgain?(outcome: Outcome): RunVerdict;
 }
 
-const findProbe = (trial: Trial): string | undefined => (isRetried(trial) ? trial.actions[0] : undefined);
+const findProbeAction = (trial: Trial): string | undefined => (isRetried(trial) ? trial.actions[0] : undefined);
 
 export const playSchedule = (
   profiler: Profiler,
   schedule: Schedule,
   options?: PlayOptions,
   hints?: Partial<PlayHints>,
-): Promise<Run> => profiler.play(schedule, { probe: findProbe(schedule.trial), ...hints }, options);
+): Promise<Run> => profiler.play(schedule, { probe: findProbeAction(schedule.trial), ...hints }, options);
 
-/** @param played an existing run of the schedule, to judge instead of playing it again @throws BaselineFailedError, DriftError */
+/** @param played an existing run of the schedule, to judge instead of playing it again @throws BaselineFailedError, FlakyRunError */
 export async function playAndJudge(
   profiler: Profiler,
   schedule: Schedule,
@@ -44,7 +44,7 @@ export async function playAndJudge(
 ): Promise<JudgedRun> {
   const first = await judgeRun(profiler, schedule, played ?? (await playSchedule(profiler, schedule, options)));
   if (profiler.runner.warm && schedule.trial.mode === "together")
-    return await playUnpausedPairs(profiler, first, options);
+    return await raceWithoutPauses(profiler, first, options);
   if (first.ruling?.grade !== "blocked") return first;
   return await judgeRun(
     profiler,
@@ -53,17 +53,17 @@ export async function playAndJudge(
   );
 }
 
-/** How often a pair is sent without pauses: until about `commands` commands were sent, within the two bounds. */
-const UNPAUSED_PAIRS = { least: 6, most: 24, commands: 600 };
+/** How often two requests are raced without injected pauses: until about `commands` commands were sent, but between `least` and `most` times. */
+const RACE_ATTEMPT_LIMITS = { least: 6, most: 24, commands: 600 };
 /** Reproducing a race without pauses depends on chance, so it gets this many times more attempts. */
-const REPRODUCTION_FACTOR = 8;
-/** Actions with longer background work get the minimum number of unpaused runs, because each run is slow. */
-const LONG_BACKGROUND_MS = 50;
+const REPRODUCTION_ATTEMPTS_FACTOR = 8;
+/** An action whose background work takes longer than this is raced only the minimum number of times, because each run is slow. */
+const SLOW_ACTION_THRESHOLD_MS = 50;
 
-function countUnpausedPairs(profiler: Profiler, { actions }: Trial): number {
-  const { least, most, commands } = UNPAUSED_PAIRS;
+function countRaceAttempts(profiler: Profiler, { actions }: Trial): number {
+  const { least, most, commands } = RACE_ATTEMPT_LIMITS;
   const profiles = actions.map((action) => profiler.profiles.get(action)!);
-  if (profiles.some(({ timing }) => timing.backgroundMs > LONG_BACKGROUND_MS) || profiler.awaitsPolls(actions))
+  if (profiles.some(({ timing }) => timing.backgroundMs > SLOW_ACTION_THRESHOLD_MS) || profiler.awaitsPolls(actions))
     return least;
   const sent = profiles.flatMap((profile) => profile.commands).filter(({ isAfterWork }) => !isAfterWork).length;
   return Math.max(least, Math.min(most, Math.floor(commands / sent)));
@@ -72,12 +72,12 @@ function countUnpausedPairs(profiler: Profiler, { actions }: Trial): number {
 /**
  * Repeatedly sends both requests concurrently without pauses, to catch races that pausing commands cannot. Returns the first violation, if
  * there is one.
- * @throws BaselineFailedError, DriftError
+ * @throws BaselineFailedError, FlakyRunError
  */
-async function playUnpausedPairs(profiler: Profiler, first: JudgedRun, options?: PlayOptions): Promise<JudgedRun> {
+async function raceWithoutPauses(profiler: Profiler, first: JudgedRun, options?: PlayOptions): Promise<JudgedRun> {
   const { schedule } = first;
   const { actions } = schedule.trial;
-  const most = countUnpausedPairs(profiler, schedule.trial) * (options?.isForReport ? REPRODUCTION_FACTOR : 1);
+  const most = countRaceAttempts(profiler, schedule.trial) * (options?.isForReport ? REPRODUCTION_ATTEMPTS_FACTOR : 1);
   let telling = first;
   for (let [pairs, judged] = [1, first]; ; pairs++) {
     const { ruling, run } = judged;
@@ -102,13 +102,13 @@ export async function prepareBaselines(trials: readonly { profiler: Profiler; tr
     if (!(profiler.outline.sharesStart || profiler.outline.recorded) || trial.actions.length < 2) continue;
     for (const actions of [trial.actions, trial.actions.toReversed()])
       await profiler.findBaselines({ mode: "serial", actions }, 2).catch((error: unknown) => {
-        if (!(error instanceof DriftError || error instanceof BaselineFailedError)) throw error;
+        if (!(error instanceof FlakyRunError || error instanceof BaselineFailedError)) throw error;
       });
   }
 }
 
-/** True if the service may still finish what the run has left half done. */
-export function mayBeRepaired(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
+/** Whether the service may still complete the run's partial work, for example through a retry. */
+export function mayStillRecover(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
   return (
     isRetried(trial) || (trial.mode === "overtaken" && mayHaveAskedForRetry(profiler, trial.actions[0]!, run.commands))
   );
@@ -134,23 +134,23 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
     isRecordedRequest: profiler.outline.recorded !== undefined,
     isRace: trial.actions.length === 2,
   };
-  const gather = async (orders: readonly Order[], count: number | "one more") => {
+  const gather = async (orders: readonly ActionOrder[], count: number | "one more") => {
     const found: Baselines[] = [];
     for (const order of orders)
-      found.push({ order, outcomes: await profiler.findBaselines(order, count, findProbe(trial)) });
+      found.push({ order, outcomes: await profiler.findBaselines(order, count, findProbeAction(trial)) });
     return found;
   };
-  const orders = await listOrders(profiler, trial, outcome);
+  const orders = await listBaselineOrders(profiler, trial, outcome);
   let baselines = await gather(orders, 2);
   let ruling = judge(outcome, baselines, rules);
   if (isViolation(ruling)) {
     // Two baselines may agree by chance, for example on a time in whole seconds. Run another in a later second before reporting a violation.
     await warm?.awaitNextSecond(Math.max(...baselines.map(({ outcomes }) => outcomes[0]!.clock.untilMs)));
     const hasBackground = trial.actions.some((action) => profiler.profiles.get(action)!.timing.backgroundMs > 0);
-    const refusals = hasBackground && trial.actions.length === 2 ? listOrdersOfRefusal(outcome.answers) : [];
+    const refusals = hasBackground && trial.actions.length === 2 ? listBackToBackOrders(outcome.answers) : [];
     baselines = [
       ...(await gather(orders, warm ? "one more" : 3)),
-      // A back-to-back run is a valid baseline only if its second request was rejected. Otherwise the background work of the two races.
+      // A run with no wait between its requests is a valid baseline only if the second was rejected. Otherwise their background work races.
       ...(await gather(refusals, 2)).filter(({ outcomes }) => outcomes.every(({ answers }) => !isSuccess(answers[1]!))),
     ];
     ruling = judge(outcome, baselines, rules);
@@ -158,14 +158,14 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
   return { schedule, run, ruling, judgeAgain: (other) => judge(other, baselines, rules) };
 }
 
-async function listOrders(profiler: Profiler, trial: Trial, { answers }: Outcome): Promise<Order[]> {
+async function listBaselineOrders(profiler: Profiler, trial: Trial, { answers }: Outcome): Promise<ActionOrder[]> {
   const { actions } = trial;
   if (isRetried(trial)) {
     const twice = await profiler.findBaselines({ mode: "serial", actions: [...actions, ...actions] }, 2);
-    return listOrdersOfTries(answers, countSuccesses(answers, twice));
+    return listRetryBaselines(answers, countSuccesses(answers, twice));
   }
   if (actions.length === 1) return [{ mode: "serial", actions }];
-  return listOrdersOfPair(answers, (answer) =>
-    profiler.outline.recorded ? !isAccepted(answer) : lostConflict(answer, answers),
+  return listSequentialOrders(answers, (answer) =>
+    profiler.outline.recorded ? !isAccepted(answer) : isConflictResponse(answer, answers),
   );
 }

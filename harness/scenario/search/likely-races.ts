@@ -5,7 +5,7 @@ import { NO_CATALOG } from "../outcome.ts";
 import { PAUSE, type ScenarioOutline } from "../trial.ts";
 import { LOCKING_READ, overlap, readAccess } from "./access.ts";
 import { findLock } from "./job.ts";
-import type { Task } from "./schedules.ts";
+import type { SearchTask } from "./schedules.ts";
 
 /** The writes to a table or key that the same request has read before, outside a lock or a serializable transaction. */
 export function listUnguardedWrites<Command extends SeenCommand>(commands: readonly Command[]): Command[] {
@@ -26,7 +26,7 @@ export function listUnguardedWrites<Command extends SeenCommand>(commands: reado
   return found;
 }
 
-/** Likely races come first, and single requests before pairs. Routes then get equal shares of work, so a costly one does not delay the others. */
+/** Sorts scenarios: likely races first, and single requests before pairs. Routes then take turns by cost, so that a slow one does not delay the others. */
 export function sortByLikelihood(outlines: readonly ScenarioOutline[]): ScenarioOutline[] {
   const workByRoute = new Map<string, number>();
   const ranked = outlines.map((outline) => {
@@ -41,7 +41,7 @@ export function sortByLikelihood(outlines: readonly ScenarioOutline[]): Scenario
 }
 
 /** Whether a schedule pauses the first request between an unguarded read and the write that depends on it. */
-export function isLikelyRace({ profiler, trial, faults: [pause, ...others], phase }: Task): boolean {
+export function isLikelyRace({ profiler, trial, faults: [pause, ...others], phase }: SearchTask): boolean {
   if (
     trial.mode !== "interleaved" ||
     phase === "further" ||

@@ -5,59 +5,59 @@ import { remembered } from "../../core/remembered.ts";
 import { cut } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { type Difference, findDifferences } from "../judge/compare.ts";
-import { findDrift, findDriftingTables } from "../judge/drift.ts";
+import { findNondeterminism, findUnstableTables } from "../judge/drift.ts";
 import { dropIdleCalls, type IdleActivity, learnIdleActivity } from "../judge/idle.ts";
-import type { Rules, Ruling } from "../judge/judge.ts";
-import { learnNoise } from "../judge/noise.ts";
-import type { Order } from "../judge/orders.ts";
+import type { JudgeRules, RunVerdict } from "../judge/judge.ts";
+import { findVolatileFields } from "../judge/noise.ts";
+import type { ActionOrder } from "../judge/orders.ts";
 import { findTimeDifferences, formatDuration } from "../judge/times.ts";
 import { type Answer, type IdleObservation, isAccepted, type Outcome, type Row } from "../outcome.ts";
 import { type ActionTiming, NO_HINTS, type PlayHints } from "../play/testbed.ts";
 import type { Mode, ScenarioOutline, Schedule } from "../trial.ts";
 import {
-  type Access,
+  type DataAccess,
   findLastEffect,
   joinAccesses,
   overlap,
   readAccess,
-  toTableResource,
+  toTableId,
   writesUnignoredData,
 } from "./access.ts";
-import { listQueueTables, listSteps } from "./job.ts";
+import { listJobCommands, listQueueTables } from "./job.ts";
 import type { PlayOptions, Run, ScenarioRunner } from "./runner.ts";
 
-export interface Command extends SeenCommand, Access {
+export interface Command extends SeenCommand, DataAccess {
   /** Whether the command was sent after the action's response and last write, like an unrelated poll. */
   isAfterWork: boolean;
 }
 
 /** What an action does when it runs alone. */
-export interface Profile {
+export interface ActionProfile {
   answer: Answer;
   timing: ActionTiming;
   commands: Command[];
   /** The commands that a worker sends for the job that this action enqueues. */
   steps: Command[];
-  access: Access;
+  access: DataAccess;
   shortestTtlMs: number;
-  /** The tables that the action changes beyond noise, as `table:` resources. */
+  /** The tables that the action changes in more than ids and timestamps, each prefixed with `table:`. */
   changedTables: string[];
   /** About how many rows the action inserts, updates or deletes. */
   changedRowCount: number;
   /** One table name per row that the action inserts. */
   additions: string[];
-  /** What `observe` has read without the action, and after it. */
+  /** The results of the scenario's `observe` function without the action, and after it. */
   reads: Row[];
   hasEffect: boolean;
   hasCallback: boolean;
 }
 
-export interface IdleProfile extends Pick<IdleObservation, "refusals" | "catalog"> {
+export interface IdleServiceBehaviour extends Pick<IdleObservation, "refusals" | "catalog"> {
   kinds: string[];
   activity: IdleActivity;
 }
 
-/** A run without faults has ended early, so nothing can be compared with it. */
+/** Thrown if a run without faults ends early, which leaves no baseline to compare with. */
 export class BaselineFailedError extends Error {
   readonly run: Run;
   /** Replays the failed run with a timeline, for the report. */
@@ -76,19 +76,19 @@ async function requireOutcome(play: (options?: PlayOptions) => Promise<Run>): Pr
   return { ...run, outcome: run.outcome };
 }
 
-/** Equal runs have left different results. */
-export class DriftError extends Error {}
+/** Thrown if identical sequential runs leave different results. */
+export class FlakyRunError extends Error {}
 
-/** The data that an action uses could not be put back. The message is ready to show to the user. */
-export class RestoreFailedError extends DriftError {}
+/** Thrown if the data that an action uses could not be restored. The message is ready to show to the user. */
+export class RestoreFailedError extends FlakyRunError {}
 
 /** An action got no response even when run alone. It is skipped, because every further run would wait for the full timeout. */
 export class NoResponseError extends Error {}
 
-/** An action with longer apparent background work is profiled twice, because an unrelated, infrequent poll looks the same. */
-const RECHECK_BACKGROUND_ABOVE_MS = 100;
+/** An action whose background work seems to last longer than this is profiled again, because an unrelated, infrequent poll looks the same. */
+const REPROFILE_THRESHOLD_MS = 100;
 
-export async function profileIdleService(runner: ScenarioRunner, scenario: string): Promise<IdleProfile> {
+export async function profileIdleService(runner: ScenarioRunner, scenario: string): Promise<IdleServiceBehaviour> {
   const schedule: Schedule = { trial: { scenario, mode: "idle", actions: [] }, faults: [] };
   const run = await requireOutcome((options) => runner.play(schedule, NO_HINTS, options));
   const { halfMs, refusals, catalog } = run.outcome.idle!;
@@ -99,7 +99,7 @@ export async function profileIdleService(runner: ScenarioRunner, scenario: strin
   return { kinds, activity: learnIdleActivity(run.outcome), refusals, catalog };
 }
 
-/** An updated row appears as two differences: one missing row and one extra row. */
+/** Counts the changed rows. An updated row appears as two differences: one missing row and one extra row. */
 function countChangedRows(changes: readonly Difference[]): number {
   const rows = changes.filter(({ source }) => source === "rows");
   const extra = rows.filter(({ isExtra }) => isExtra).length;
@@ -109,30 +109,30 @@ function countChangedRows(changes: readonly Difference[]): number {
 export class Profiler {
   readonly runner: ScenarioRunner;
   readonly outline: ScenarioOutline;
-  readonly idle: IdleProfile;
-  readonly profiles = new Map<string, Profile>();
+  readonly idle: IdleServiceBehaviour;
+  readonly profiles = new Map<string, ActionProfile>();
   /** The kinds of commands of the idle service, and the rarer ones that workers send without a job. */
   readonly backgroundKinds: Set<string>;
-  /** The names of the tables, calls and reads that any run had. */
+  /** The names of all tables, stub endpoints and `observe` results seen in any run. */
   readonly seenNames = new Set<string>();
   /** Shortened waits for background work, for actions that are known to have none after that time. */
   readonly shortWindowsMs = new Map<string, number | undefined>();
   private readonly timings: Record<string, ActionTiming> = {};
   private readonly baselines = new Map<string, Outcome[]>();
   private readonly commandsOf = new WeakMap<Outcome, readonly SeenCommand[]>();
-  /** The resources that the scenario's actions write. */
+  /** The tables, keys and hosts that the scenario's actions write. */
   private readonly writes: string[] = [];
   private wasRateLimited = false;
   private readonly driftingTables = new Set<string>();
 
-  constructor(runner: ScenarioRunner, outline: ScenarioOutline, idle: IdleProfile) {
+  constructor(runner: ScenarioRunner, outline: ScenarioOutline, idle: IdleServiceBehaviour) {
     this.runner = runner;
     this.outline = outline;
     this.idle = idle;
     this.backgroundKinds = new Set(idle.kinds);
   }
 
-  get rules(): Pick<Rules, "ignored" | "noise"> {
+  get rules(): Pick<JudgeRules, "ignored" | "noise"> {
     const { tables, fields } = this.idle.activity;
     return { ignored: [...this.outline.ignore, ...tables, ...this.timerTables], noise: fields };
   }
@@ -147,11 +147,11 @@ export class Profiler {
   }
 
   isWritten(table: string): boolean {
-    return this.writes.includes(toTableResource(table));
+    return this.writes.includes(toTableId(table));
   }
 
   /** True if the run differs from its baseline only in tables that no action writes. */
-  isCausedByTimer({ nearest: { data, statuses } }: Ruling): boolean {
+  isCausedByTimer({ nearest: { data, statuses } }: RunVerdict): boolean {
     return (
       statuses.length === 0 &&
       data.length > 0 &&
@@ -170,13 +170,13 @@ export class Profiler {
   }
 
   private checkForDrift(runs: readonly Outcome[]): string | undefined {
-    if (!this.runner.warm || !findDrift(runs, this.rules)) return undefined;
+    if (!this.runner.warm || !findNondeterminism(runs, this.rules)) return undefined;
     // Attribute a table to a timer only if a statement wrote it directly. Otherwise one of the action's triggers might be the writer.
     const commands = runs.flatMap((run) => this.commandsOf.get(run)!);
     const { writes } = joinAccesses(commands.map((command) => readAccess(command, this.idle.catalog)));
-    for (const table of findDriftingTables(runs, this.rules))
-      if (writes.includes(toTableResource(table))) this.driftingTables.add(table);
-    return findDrift(runs, this.rules);
+    for (const table of findUnstableTables(runs, this.rules))
+      if (writes.includes(toTableId(table))) this.driftingTables.add(table);
+    return findNondeterminism(runs, this.rules);
   }
 
   async play(schedule: Schedule, hints?: Partial<PlayHints>, options?: PlayOptions): Promise<Run> {
@@ -202,7 +202,7 @@ export class Profiler {
       ...[...this.profiles.values()].map(({ access }) => access),
       ...commands.map((command) => readAccess(command, this.idle.catalog)),
     ]);
-    const used = tables.filter((table) => overlap([toTableResource(table)], [...reads, ...writes]));
+    const used = tables.filter((table) => overlap([toTableId(table)], [...reads, ...writes]));
     if (used.length > 0)
       throw new RestoreFailedError(
         `The rows of ${cut(used.join(", "), 200)} could not be restored. A table was dropped, renamed or altered, or was written while Holdfast's triggers were disabled.`,
@@ -222,8 +222,8 @@ export class Profiler {
     return run;
   }
 
-  /** @throws BaselineFailedError, DriftError, NoResponseError */
-  async profileAction(action: string): Promise<Profile> {
+  /** @throws BaselineFailedError, FlakyRunError, NoResponseError */
+  async profileAction(action: string): Promise<ActionProfile> {
     const { warm } = this.runner;
     this.wasRateLimited = false;
     const attempt = this.measureAction(action);
@@ -235,7 +235,7 @@ export class Profiler {
     return await this.measureAction(action);
   }
 
-  private async measureAction(action: string): Promise<Profile> {
+  private async measureAction(action: string): Promise<ActionProfile> {
     const { warm } = this.runner;
     let profiled = await this.runProfilingTrial(action);
     // Background work appeared within the shortened wait. More may follow, so profile again with the full wait.
@@ -251,7 +251,7 @@ export class Profiler {
         `Even when sent alone, the request got no response within ${formatDuration(profiled.timing.answerMs)}.`,
       );
     }
-    if (warm && !this.outline.isJob && profiled.timing.backgroundMs > RECHECK_BACKGROUND_ABOVE_MS) {
+    if (warm && !this.outline.isJob && profiled.timing.backgroundMs > REPROFILE_THRESHOLD_MS) {
       const again = await this.runProfilingTrial(action, profiled.commands);
       if (again.timing.backgroundMs < profiled.timing.backgroundMs / 2) profiled = again;
     }
@@ -261,15 +261,15 @@ export class Profiler {
       ...(warm && { polls: this.findPolls(profiled.commands, profiled.timing) }),
     };
     this.writes.push(...joinAccesses(own).writes);
-    // Send the action to every process, and to one of them twice, so that in-memory state shows up as drift.
+    // Send the action to every process, and to one of them twice, so that in-memory state shows up as differing results.
     const alone = await this.findBaselines({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
     const drift = this.checkForDrift([profiled.outcome, ...alone]);
-    if (drift) throw new DriftError(drift);
+    if (drift) throw new FlakyRunError(drift);
     const none = await this.findBaselines({ mode: "serial", actions: [] }, 2);
-    const masks = { ...this.rules, noise: new Set([...learnNoise([alone, none]), ...this.rules.noise]) };
+    const masks = { ...this.rules, noise: new Set([...findVolatileFields([alone, none]), ...this.rules.noise]) };
     const changes = findDifferences(alone[0]!, none[0]!, masks);
-    // A cascade or a trigger writes tables that no statement names.
-    const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => toTableResource(table));
+    // Also count every table that changed as written, because cascades and triggers write tables that no statement names.
+    const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => toTableId(table));
     this.writes.push(...writes);
     // Keep only commands that recur. The first call also fills caches and opens connections, which later runs do not.
     const places = alone.map((run) => new Set(this.commandsOf.get(run)?.map(toCommandKey)));
@@ -280,7 +280,7 @@ export class Profiler {
     const profile = {
       ...profiled,
       commands,
-      steps: job ? listSteps(ofJob, job, this.idle.catalog) : [],
+      steps: job ? listJobCommands(ofJob, job, this.idle.catalog) : [],
       answer: alone[0]!.answers[0]!,
       access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
       changedTables: writes,
@@ -305,7 +305,7 @@ export class Profiler {
     return twice.every(({ answers: [first, second] }) => isAccepted(first!) && !isAccepted(second!));
   }
 
-  /** The statements of the idle service that read what an action has written, and then lead to a write. */
+  /** Finds the service's polling queries that pick up an action's writes, as an outbox relay does. */
   private findPolls(commands: readonly Command[], { backgroundMs }: ActionTiming): string[] {
     const isIdle = ({ kind }: Command) => this.idle.kinds.includes(kind);
     const { writes } = joinAccesses(commands.filter((command) => !command.isAfterWork && !isIdle(command)));
@@ -345,9 +345,9 @@ export class Profiler {
   /**
    * Returns at least `count` cached runs of a sequential order. "one more" forces a new run.
    * @param probe an action to call once more at the end of each run
-   * @throws BaselineFailedError, DriftError
+   * @throws BaselineFailedError, FlakyRunError
    */
-  async findBaselines({ mode, actions }: Order, count: number | "one more", probe?: string): Promise<Outcome[]> {
+  async findBaselines({ mode, actions }: ActionOrder, count: number | "one more", probe?: string): Promise<Outcome[]> {
     const { warm } = this.runner;
     await warm?.prepare(this.outline.name);
     const key = JSON.stringify([warm?.generation, mode, actions, probe]);
@@ -360,7 +360,7 @@ export class Profiler {
     const drift = this.checkForDrift(known);
     if (!drift) return known;
     this.baselines.delete(key);
-    throw new DriftError(drift);
+    throw new FlakyRunError(drift);
   }
 }
 

@@ -5,13 +5,13 @@ import { blankSecrets, blankSecretsIn } from "../../core/secrets.ts";
 import type { Remarks } from "../../search/observed.ts";
 import { describeDifferences, describeOrder } from "../judge/harm.ts";
 import { compareBodies, isViolation } from "../judge/judge.ts";
-import { findClockFields, findRepeatedNoise } from "../judge/noise.ts";
+import { findDuplicateTokens, findTimeFields } from "../judge/noise.ts";
 import { formatDuration } from "../judge/times.ts";
 import { isAccepted, isSuccess, showStatus } from "../outcome.ts";
 import { describeReusedKey } from "../play/idempotency-keys.ts";
 import { isRetried, type ScenarioOutline } from "../trial.ts";
 import { ANY_KEY, overlap, writesRows } from "./access.ts";
-import { describeRefusal, listRefusedReads } from "./coverage.ts";
+import { describeFailure, listFailedReadStatuses } from "./coverage.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 import { changesNothing, onlyReads } from "./routes.ts";
@@ -23,7 +23,7 @@ function describeSource({ name, recorded }: ScenarioOutline, routes: readonly st
   return parts.length > 0 ? `(${parts.join(", ")})` : "";
 }
 
-export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial }, run, ruling }: JudgedRun): Remarks {
+export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial }, run, ruling }: JudgedRun): Remarks {
   const remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
   if (!ruling) return remarks;
   const { grade, nearest, masks } = ruling;
@@ -35,13 +35,13 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
   };
   const noteLimit = (text: string) =>
     remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.` });
-  // Report only fields that were masked by inference. Generated columns and timestamps are obviously noise.
+  // Report only the fields that were masked because they varied between runs. Masking generated columns and timestamps needs no explanation.
   const generated = Object.entries(idle.catalog.tables).flatMap(([name, table]) =>
     (table.generated ?? []).map((column) => `${name}.${column}`),
   );
   const obvious = new Set([
     ...generated,
-    ...[run.outcome!, ...ruling.comparisons.map(({ baseline }) => baseline)].flatMap(findClockFields),
+    ...[run.outcome!, ...ruling.comparisons.map(({ baseline }) => baseline)].flatMap(findTimeFields),
   ]);
   remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
   for (const endpoint of run.outcome!.reusedKeys ?? [])
@@ -65,7 +65,7 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
       `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. Holdfast assumed an optimistic-locking conflict.`,
     );
   const baselines = equal.map(({ baseline }) => baseline);
-  for (const field of findRepeatedNoise(run.outcome!, baselines, masks.noise))
+  for (const field of findDuplicateTokens(run.outcome!, baselines, masks.noise))
     warn(
       `repeats ${field}`,
       `${played} left the same value twice in ${field}, and no sequential run does. If it must be unique, as an invoice number must, that is a race.`,
@@ -85,24 +85,24 @@ export function collectRemarks({ outline, idle }: Profiler, { schedule: { trial 
   return blankSecretsIn(remarks);
 }
 
-export function warnOfScenario(profiler: Profiler): string[] {
+export function listScenarioWarnings(profiler: Profiler): string[] {
   const { idle, profiles, outline } = profiler;
   const refused = outline.recorded ? [] : [...profiles.values()].filter(({ answer }) => !isSuccess(answer));
   return [
     ...idle.refusals,
     ...refused.map(({ answer }) =>
-      blankSecrets(`${describeRefusal(answer)} ${describeSource(outline, answer.route ? [answer.route] : [])}`.trim()),
+      blankSecrets(`${describeFailure(answer)} ${describeSource(outline, answer.route ? [answer.route] : [])}`.trim()),
     ),
-    ...(listRefusedReads(profiler).includes(404)
+    ...(listFailedReadStatuses(profiler).includes(404)
       ? [`A read of observe always gets 404. Check its path. ${describeSource(outline, [])}`.trim()]
       : []),
     ...outline.ignore
-      .filter((entry) => !matchesAnything(entry, profiler))
+      .filter((entry) => !isIgnoreEntryUsed(entry, profiler))
       .map((entry) => `ignore has "${entry}", which matches no table, column or host in this run. Check its spelling.`),
   ];
 }
 
-function matchesAnything(entry: string, { idle, outline, seenNames }: Profiler): boolean {
+function isIgnoreEntryUsed(entry: string, { idle, outline, seenNames }: Profiler): boolean {
   const { tables } = idle.catalog;
   const fields = [
     ...Object.entries(tables).flatMap(([name, { columns }]) => columns.map((column) => `${name}.${column}`)),
@@ -115,7 +115,7 @@ function matchesAnything(entry: string, { idle, outline, seenNames }: Profiler):
   );
 }
 
-const writesUnreadKeys = ({ profiles, outline }: Profiler): boolean =>
+const writesUncomparedKeys = ({ profiles, outline }: Profiler): boolean =>
   !outline.isJob &&
   !outline.comparedKeys?.includes(ANY_KEY) &&
   [...profiles.values()].some(
@@ -124,8 +124,8 @@ const writesUnreadKeys = ({ profiles, outline }: Profiler): boolean =>
       commands.some(({ words, isWrite, writes }) => words && isWrite && !overlap(writes, outline.comparedKeys ?? [])),
   );
 
-/** What the judge has left out of its comparisons. */
-export function listUncompared(profilers: readonly Profiler[], masked: ReadonlySet<string>): string[] {
+/** Lists the data and situations that were not compared with the baseline, for the report. */
+export function listUncomparedData(profilers: readonly Profiler[], masked: ReadonlySet<string>): string[] {
   const idleRoutes = profilers
     .filter((profiler) => changesNothing(profiler) && !onlyReads(profiler))
     .map(({ outline }) => outline.name);
@@ -143,7 +143,7 @@ export function listUncompared(profilers: readonly Profiler[], masked: ReadonlyS
       ? [`pauses inside COPY, or inside SQL that contains its own COMMIT (${[...unpaused].join(", ")})`]
       : []),
     ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
-    ...(profilers.some(writesUnreadKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
+    ...(profilers.some(writesUncomparedKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
     ...(profilers.some(({ outline }) => outline.comparedKeys?.length)
       ? [`keys in Redis that have a TTL${profilers[0]!.outline.isJob ? " of a day or less" : ""}`]
       : []),

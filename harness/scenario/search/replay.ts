@@ -4,33 +4,33 @@ import { loadSqlParser } from "../../postgres/parser.ts";
 import type { Observed } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { NO_HINTS } from "../play/testbed.ts";
-import { readTrial } from "../trial.ts";
+import { parseTrial } from "../trial.ts";
 import { Coverage } from "./coverage.ts";
 import { findTestedProperty, findViolation } from "./finding.ts";
-import { type JudgedRun, judgeAfterRecovery, judgeRun, mayBeRepaired, playAndJudge } from "./judge-run.ts";
+import { type JudgedRun, judgeAfterRecovery, judgeRun, mayStillRecover, playAndJudge } from "./judge-run.ts";
 import {
   BaselineFailedError,
-  DriftError,
+  FlakyRunError,
   NoResponseError,
   Profiler,
   profileIdleService,
   RestoreFailedError,
 } from "./profiler.ts";
-import { collectRemarks } from "./remarks.ts";
+import { collectWarnings } from "./remarks.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
 
-export interface Replayed {
+export interface ReplayResult {
   run: Run;
   /** Judges another run of the same schedule, such as one on real processes. */
   judgeOther(observed: Observed): Promise<Observed>;
 }
 
-export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedule): Promise<Replayed> {
+export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedule): Promise<ReplayResult> {
   await loadSqlParser();
   const { outlines } = runner.subject;
-  const trial = readTrial(stored.trial, outlines);
+  const trial = parseTrial(stored.trial, outlines);
   const schedule = { trial, faults: stored.faults };
-  const unjudged = (run: Run): Replayed => ({ run, judgeOther: async (observed) => observed });
+  const unjudged = (run: Run): ReplayResult => ({ run, judgeOther: async (observed) => observed });
   let profiler: Profiler | undefined;
   try {
     const outline = outlines.find(({ name }) => name === trial.scenario)!;
@@ -38,23 +38,23 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
     profiler = own;
     for (const action of new Set(trial.actions)) await own.profileAction(action);
     let judged = await playAndJudge(own, schedule, { isForReport: true });
-    if (runner.warm && mayBeRepaired(own, judged) && judged.ruling && findViolation(own, judged))
+    if (runner.warm && mayStillRecover(own, judged) && judged.ruling && findViolation(own, judged))
       judged = await judgeAfterRecovery(own, judged);
     return {
-      run: addRuling(own, judged),
-      judgeOther: async (observed) => addRuling(own, await judgeRun(own, schedule, { ...observed, stored } as Run)),
+      run: attachVerdict(own, judged),
+      judgeOther: async (observed) => attachVerdict(own, await judgeRun(own, schedule, { ...observed, stored } as Run)),
     };
   } catch (error) {
     if (error instanceof BaselineFailedError) return unjudged(await error.show());
     if (error instanceof RestoreFailedError)
       return unjudged({ ...(await runner.play(schedule, NO_HINTS, { isForReport: true })), gap: error.message });
-    if (!(error instanceof DriftError || error instanceof NoResponseError)) throw error;
-    const gap = error instanceof DriftError ? `On the same data, a sequential run ${error.message}.` : error.message;
+    if (!(error instanceof FlakyRunError || error instanceof NoResponseError)) throw error;
+    const gap = error instanceof FlakyRunError ? `On the same data, a sequential run ${error.message}.` : error.message;
     return unjudged({ ...(await profiler!.play(schedule, {}, { isForReport: true })), gap });
   }
 }
 
-function addRuling(profiler: Profiler, judged: JudgedRun): Run {
+function attachVerdict(profiler: Profiler, judged: JudgedRun): Run {
   const { run, schedule, ruling } = judged;
   const violation = findViolation(profiler, judged);
   // Check coverage too: a service that now rejects every request would match its baselines and pass.
@@ -66,7 +66,7 @@ function addRuling(profiler: Profiler, judged: JudgedRun): Run {
     ...run,
     violation,
     gap: run.gap ?? (violation ? undefined : coverage.findReason(profiler)),
-    remarks: collectRemarks(profiler, judged),
+    remarks: collectWarnings(profiler, judged),
     ...(ruling && {
       checked: [...run.checked, property],
       support: { ...run.support, [property]: { claim: "scenario: replay", evidence: { trials: tried } } },

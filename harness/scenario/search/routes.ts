@@ -9,7 +9,7 @@ import { writesUnignoredData } from "./access.ts";
 import type { Coverage } from "./coverage.ts";
 import type { Findings } from "./findings.ts";
 import type { Profiler } from "./profiler.ts";
-import type { Task } from "./schedules.ts";
+import type { SearchTask } from "./schedules.ts";
 
 /** Whether the action queries a server but never writes. An action without any command is excluded, since it may change in-memory state. */
 export const onlyReads = ({ profiles, ignoredTables }: Profiler): boolean =>
@@ -27,7 +27,7 @@ export function listRoutes(
   coverage: Coverage,
   findings: Findings,
   errors: ReadonlyMap<Profiler, string>,
-  pending: readonly Task[],
+  pending: readonly SearchTask[],
 ): RouteRow[] {
   const tried = coverage.listTried(SERIALIZABLE);
   const gradeRoute = (profiler: Profiler): RouteRow | undefined => {
@@ -54,7 +54,7 @@ export function listRoutes(
     if (left.length > 0 && tried[profiler.outline.name])
       return { route, grade: "held", detail: `No race found. Not yet tested: ${count(left.length, "fault")}.` };
     if (tried[profiler.outline.name]) return { route, grade: "held" };
-    // Without an entry, the route belongs to another shard.
+    // A route that is missing from `tried` belongs to another shard, and gets no row.
     return profiler.outline.name in tried
       ? { route, grade: "left out", detail: "The request could not be paused at its commands, so no race was tested." }
       : undefined;
@@ -71,7 +71,7 @@ export const makePendingRow = (route: string): RouteRow => ({
   isPending: true,
 });
 
-export const listUnprofiled = (outlines: Iterable<ScenarioOutline>): RouteRow[] =>
+export const listPendingRoutes = (outlines: Iterable<ScenarioOutline>): RouteRow[] =>
   [...outlines]
     .filter(({ isPairOnly, recorded }) => !isPairOnly && recorded?.hasWritten)
     .map(({ name }) => makePendingRow(name));
@@ -84,7 +84,7 @@ export function describeTooFewRoutes(routes: readonly RouteRow[]): string | unde
   return `${leftOut} of ${routes.length} routes were not tested, which is more than a quarter. The table of routes says why.`;
 }
 
-export function warnOfErrors(routes: readonly RouteRow[]): string[] {
+export function warnOfServerErrors(routes: readonly RouteRow[]): string[] {
   const names = routes.filter(({ grade }) => grade === "only an error").map(({ route }) => route);
   if (names.length === 0) return [];
   return [`One of two concurrent calls gets a 5xx response, but the data stays correct: ${names.join(", ")}.`];

@@ -5,11 +5,11 @@ import type { Outcome } from "../outcome.ts";
 import type { PlayHints } from "../play/testbed.ts";
 import type { ScenarioOutline, Schedule } from "../trial.ts";
 
-/** What one schedule has shown. */
+/** The result of running one schedule. */
 export interface Run extends Observed {
-  /** Undefined if the run ended early, because of a crash or an unsupported feature. */
+  /** The responses and final data. Undefined if the run ended early, because of a crash or an unsupported feature. */
   outcome?: Outcome | undefined;
-  /** How much this run added to `ScenarioRunner.spentMs`. */
+  /** How much of the search's time budget this run used. */
   spentMs?: number | undefined;
   /** The schedule as a counterexample stores it. */
   stored: FaultSchedule;
@@ -30,19 +30,19 @@ export interface PlayOptions {
   isRepaired?: ((outcome: Outcome) => boolean) | undefined;
 }
 
-/** What is under test, and the options of the user that the judge needs. */
-export interface Subject extends Pick<AppPlan, "guarantee" | "recoverWithinMs"> {
+/** The scenarios under test, and the user's options that affect the verdict. */
+export interface SearchSubject extends Pick<AppPlan, "guarantee" | "recoverWithinMs"> {
   outlines: readonly ScenarioOutline[];
 }
 
 /** Plays schedules for the search. Each begins with the data that the setup has left. */
 export interface ScenarioRunner {
-  readonly subject: Subject;
+  readonly subject: SearchSubject;
   /** How many schedules may be in progress. */
   readonly concurrency: number;
-  /** What `--time` counts: processor time in virtual time, and the clock on reused processes. */
+  /** The time counted against `--time`: CPU time in a simulation, and elapsed time on real processes. */
   readonly spentMs: number;
-  /** What this testbed has not tested. */
+  /** What this kind of run cannot test, for the report. */
   readonly leftOut: readonly string[];
   play(schedule: Schedule, hints: PlayHints, options?: PlayOptions): Promise<Run>;
   /** Present if the schedules run on real, reused processes instead of in virtual time. */
@@ -50,14 +50,14 @@ export interface ScenarioRunner {
 }
 
 export interface ProcessControl {
-  /** Changes when the servers and processes are replaced. Outcomes of different generations have other ids, and cannot be compared. */
+  /** A counter that increases when the servers and processes are replaced. Outcomes of different generations have other ids, and cannot be compared. */
   readonly generation: number;
   /** The number of processes that serve HTTP requests. */
   readonly servers: number;
   /** False if a killed process would restart too slowly, or not at all. */
   readonly canKill: boolean;
   readonly faultsLeftOut: readonly string[];
-  /** Starts servers and processes for this scenario, unless they run. */
+  /** Starts servers and processes for this scenario, unless they are already running. */
   prepare(scenario: string): Promise<void>;
   /** Clears the service's memory. The servers and the recording of the tests are kept where that is enough. */
   restart(): Promise<void>;

@@ -1,46 +1,46 @@
-// Lists the schedules of a scenario, in the order in which they find the most.
+// Lists the schedules of a scenario, with those most likely to find a bug first.
 import type { CommandFault, CommandFaultName } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import { canStrike, inTurns, type SeenCommand, SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";
-import { conflict, listLocked, overlap, readAccess, writesRows } from "./access.ts";
+import { conflict, listLockedData, overlap, readAccess, writesRows } from "./access.ts";
 import { FAULTS } from "./faults.ts";
-import type { Command, Profile, Profiler } from "./profiler.ts";
+import type { ActionProfile, Command, Profiler } from "./profiler.ts";
 
 /** The phases of a search, in order. All but "further" form the first pass, which must complete for the run to pass. */
 export const SEARCH_PHASES = ["itself", "pairs", "faults", "kills", "further"] as const;
 export type SearchPhase = (typeof SEARCH_PHASES)[number];
 
-export interface Task extends Schedule {
+export interface SearchTask extends Schedule {
   profiler: Profiler;
   phase: SearchPhase;
 }
 
-/** Long enough for a quick request to pass, and far below a sensible timeout. */
+/** How long one request is paused so that another can overtake it: enough for a quick request, but far below usual timeouts. */
 const PAUSE_MS = 200;
-/** A longer pause would set off the timeouts of the service or of its client, and so be a fault. */
+/** The longest pause of a request. A longer one would trigger timeouts in the service or its client, instead of only reordering commands. */
 const MAX_PAUSE_MS = 1_000;
 /** Of the commands that a loop or poll repeats, only the first few and the last are used as pause points. */
 const MAX_COMMANDS_PER_KIND = 4;
 
 /** All unordered pairs of actions to race, normally including each action with itself. */
-export function listPairs({ actions, isPairOnly }: Profiler["outline"]): [string, string][] {
+export function listActionPairs({ actions, isPairOnly }: Profiler["outline"]): [string, string][] {
   return actions.flatMap((first, index) =>
     actions.slice(isPairOnly ? index + 1 : index).map((second): [string, string] => [first, second]),
   );
 }
 
-export function listTasks(profiler: Profiler, allowed: readonly CommandFaultName[]): Task[] {
+export function listTasks(profiler: Profiler, allowed: readonly CommandFaultName[]): SearchTask[] {
   const { outline, profiles } = profiler;
-  const pairs = listPairs(outline).filter((pair) => pair.every((action) => profiles.has(action)));
+  const pairs = listActionPairs(outline).filter((pair) => pair.every((action) => profiles.has(action)));
   return [
     ...pairs.flatMap((pair) => listRaces(profiler, pair, allowed)),
-    ...(outline.isPairOnly ? [] : [...profiles.keys()]).flatMap((action) => listFailures(profiler, action, allowed)),
+    ...(outline.isPairOnly ? [] : [...profiles.keys()]).flatMap((action) => listFaultTasks(profiler, action, allowed)),
   ];
 }
 
 /** Sorts by phase, then round-robin, so that every pair gets its first schedule before any gets its second. */
-export const sortTasks = (tasks: readonly Task[]): Task[] =>
+export const sortTasks = (tasks: readonly SearchTask[]): SearchTask[] =>
   SEARCH_PHASES.flatMap((phase) =>
     inTurns(
       tasks.filter((task) => task.phase === phase),
@@ -54,21 +54,22 @@ export const makeTask = (
   mode: Mode,
   actions: string[],
   faults: CommandFault[] = [],
-): Task => ({
+): SearchTask => ({
   profiler,
   phase,
   trial: { scenario: profiler.outline.name, mode, actions },
   faults,
 });
 
-function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly CommandFaultName[]): Task[] {
+function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly CommandFaultName[]): SearchTask[] {
   const isItself = pair[0] === pair[1];
   const phase = isItself ? "itself" : "pairs";
-  const findProfiles = (actions: string[]) => actions.map((name) => profiler.profiles.get(name)) as [Profile, Profile];
+  const findProfiles = (actions: string[]) =>
+    actions.map((name) => profiler.profiles.get(name)) as [ActionProfile, ActionProfile];
   const [one, other] = findProfiles(pair);
   const together = makeTask(profiler, phase, "together", pair);
   if (!conflict(one.access, other.access) && !isItself) return [together];
-  const [writes, inside, rest]: [Task[], Task[], Task[]] = [[], [], []];
+  const [writes, inside, rest]: [SearchTask[], SearchTask[], SearchTask[]] = [[], [], []];
   for (const actions of isItself ? [pair] : [pair, pair.toReversed()]) {
     const [first, rival] = findProfiles(actions);
     const pause = (at: CommandFault["at"], when: SearchPhase, how: Partial<CommandFault> = {}) =>
@@ -82,24 +83,23 @@ function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly
       else rest.push(pause(command.at, overlap(command.reads, rival.access.writes) ? phase : "further"));
       if (command.isWrite && leaseAt >= 0 && own.indexOf(command) > leaseAt)
         rest.push(pause(command.at, "faults", { name: LONG_PAUSE }));
-      for (const afterRows of listRowPauses(command, first, rival))
+      for (const afterRows of listRowCountsToPauseAt(command, first, rival))
         inside.push(pause(command.at, phase, { afterRows }));
       // Only autocommit statements need a pause before their commit. A transaction is already paused at its COMMIT.
       if (!canPauseBeforeCommit(command)) continue;
       const task = pause(command.at, isAside ? "further" : phase, { isInside: true });
       inside.push(task);
-      if (profiler.runner.warm)
-        inside.push(...listPausesBeforeRivalCommit(task, own.slice(0, own.indexOf(command) + 1), rival));
+      if (profiler.runner.warm) inside.push(...listCommitRaces(task, own.slice(0, own.indexOf(command) + 1), rival));
     }
   }
-  // Real processes repeat the unpaused pair many times, so it goes last and is skipped if a pause finds the race.
+  // On real processes, the schedule without pauses is repeated many times, so it goes last and is skipped if a pause finds the race.
   return profiler.runner.warm ? [...writes, ...inside, ...rest, together] : [...writes, together, ...inside, ...rest];
 }
 
-/** The numbers of rows after which to pause a statement. Two requests deadlock if they lock the same rows in different orders. */
-function listRowPauses(command: Command, own: Profile, rival: Profile): number[] {
+/** Chooses after how many written rows to pause a multi-row statement. This exposes deadlocks between requests that lock the same rows in different orders. */
+function listRowCountsToPauseAt(command: Command, own: ActionProfile, rival: ActionProfile): number[] {
   const { writes, rowCount } = command;
-  if (!writesRows(command) || !overlap(writes, rival.commands.flatMap(listLocked))) return [];
+  if (!writesRows(command) || !overlap(writes, rival.commands.flatMap(listLockedData))) return [];
   // A command tag omits the rows that functions, triggers and WITH clauses write, so the action's total is used as an estimate.
   const rows = writes.length === 1 && rowCount !== undefined ? rowCount : Math.max(rowCount ?? 0, own.changedRowCount);
   const candidates = own === rival ? [1] : [1, 2, Math.ceil(rows / 2), rows - 1];
@@ -110,15 +110,15 @@ export const canPauseBeforeCommit = (command: Command): boolean =>
   command.autocommit === "pausable" && writesRows(command);
 
 /**
- * A statement paused before its commit keeps its row locks, which may block the rival too early. These schedules instead pause the first
- * request before its statement, until the rival is about to commit its own.
+ * Lists schedules that pause the first request before its statement, until the second request is about to commit. Pausing the first at its own
+ * commit would keep its row locks, and block the second too early.
  * @param sent the first request's commands, up to the paused one
  */
-function listPausesBeforeRivalCommit(task: Task, sent: readonly Command[], rival: Profile): Task[] {
+function listCommitRaces(task: SearchTask, sent: readonly Command[], rival: ActionProfile): SearchTask[] {
   const paused = sent.at(-1)!;
   const { isInside: _, ...before } = task.faults[0]!;
   const locking = rival.commands.filter(
-    (command) => !command.isAfterWork && overlap(listLocked(command), paused.writes),
+    (command) => !command.isAfterWork && overlap(listLockedData(command), paused.writes),
   );
   return sampleByKind(locking.slice(1).filter(canPauseBeforeCommit)).map(({ at, kind }) => {
     const nth = at.nth + sent.filter((command) => command.kind === kind).length;
@@ -130,7 +130,7 @@ export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenComm
   /^(setnx|eval|fcall)/i.test(name) || (/^set$/i.test(name) && args.slice(2).some((word) => /^nx$/i.test(word)));
 
 /** The pause length in virtual time: long enough for the other request to finish, but short enough that two pauses do not outlast a TTL. */
-function choosePauseMs(first: Profile, { timing, shortestTtlMs }: Profile): number {
+function choosePauseMs(first: ActionProfile, { timing, shortestTtlMs }: ActionProfile): number {
   const neededMs = Math.max(PAUSE_MS, Math.ceil(timing.answerMs + timing.backgroundMs) + SHORT_MS);
   return Math.max(
     SHORT_MS,
@@ -138,7 +138,7 @@ function choosePauseMs(first: Profile, { timing, shortestTtlMs }: Profile): numb
   );
 }
 
-function listFailures(profiler: Profiler, action: string, allowed: readonly CommandFaultName[]): Task[] {
+function listFaultTasks(profiler: Profiler, action: string, allowed: readonly CommandFaultName[]): SearchTask[] {
   const { outline, runner } = profiler;
   const { commands, hasCallback } = profiler.profiles.get(action)!;
   const play = (phase: SearchPhase, mode: Mode, faults?: CommandFault[]) =>
@@ -168,7 +168,7 @@ function listFailures(profiler: Profiler, action: string, allowed: readonly Comm
 }
 
 /** Derives two-pause schedules: the second request is also paused, at one of the commands that it reached during the first pause. */
-export function listSecondPauses(task: Task, commands: readonly SeenCommand[]): Task[] {
+export function listTwoPauseSchedules(task: SearchTask, commands: readonly SeenCommand[]): SearchTask[] {
   const { profiler, trial, faults, phase } = task;
   const [first] = faults;
   if (trial.mode !== "interleaved") return [];

@@ -17,24 +17,24 @@ import { Tally } from "../../search/tally.ts";
 import { medianOf } from "../../statistics/significance.ts";
 import { covers } from "../../verdict/finding-key.ts";
 import { LONG_PAUSE, type ScenarioOutline } from "../trial.ts";
-import { shortenBackgroundWindows } from "./background-windows.ts";
-import { Coverage, nameTarget, selectShardTasks } from "./coverage.ts";
+import { shortenBackgroundWaits } from "./background-windows.ts";
+import { Coverage, nameActions, selectShardTasks } from "./coverage.ts";
 import { findTestedProperty, findViolation } from "./finding.ts";
 import { Findings } from "./findings.ts";
 import { type JobOptions, JobSearch } from "./job-search.ts";
 import { type JudgedRun, playAndJudge, playSchedule, prepareBaselines } from "./judge-run.ts";
 import { isLikelyRace, sortByLikelihood } from "./likely-races.ts";
-import { BaselineFailedError, DriftError, NoResponseError, Profiler, profileIdleService } from "./profiler.ts";
-import { collectRemarks, listUncompared, warnOfScenario } from "./remarks.ts";
-import { describeTooFewRoutes, listRoutes, listUnprofiled, warnOfErrors } from "./routes.ts";
+import { BaselineFailedError, FlakyRunError, NoResponseError, Profiler, profileIdleService } from "./profiler.ts";
+import { collectWarnings, listScenarioWarnings, listUncomparedData } from "./remarks.ts";
+import { describeTooFewRoutes, listPendingRoutes, listRoutes, warnOfServerErrors } from "./routes.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
-import { listSecondPauses, listTasks, sortTasks, type Task } from "./schedules.ts";
+import { listTasks, listTwoPauseSchedules, type SearchTask, sortTasks } from "./schedules.ts";
 
-const FIRST_PASS = "each pause and each fault";
-/** Without `--time`, the first pass may take this much processor time. On reused processes it has no limit. */
+const FIRST_PASS_LABEL = "each pause and each fault";
+/** The CPU time limit for the first pass in virtual time, unless the user gave `--time`. */
 const MAX_FIRST_PASS_MS = 300_000;
 /** The budget per scenario after the first pass on real processes. It counts schedules instead of time, so a busy machine tests the same ones. */
-const FURTHER_WARM_SCHEDULES = 50;
+const SCHEDULES_AFTER_FIRST_PASS = 50;
 /** How often the service is restarted for one pair or action whose baselines have become inconsistent. */
 const MAX_RESTARTS = 3;
 const MIN_SCHEDULES_FOR_ESTIMATE = 10;
@@ -59,7 +59,7 @@ export class ScenarioSearch {
   /** Pairs that have crashed a process. They are not tried again, because each crash costs a restart. */
   private readonly crashed = new Set<string>();
   /** The schedules that have not run. */
-  private readonly pending = { firstPass: new Set<Task>(), further: new Set<Task>() };
+  private readonly pending = { firstPass: new Set<SearchTask>(), further: new Set<SearchTask>() };
   private readonly unprofiled: Set<ScenarioOutline>;
   private readonly timesMs: number[] = [];
   private profilingMs = 0;
@@ -79,7 +79,7 @@ export class ScenarioSearch {
   async run(): Promise<void> {
     await loadSqlParser();
     const { outlines } = this.runner.subject;
-    // On reused processes, each setup that sends requests needs processes of its own.
+    // In a real run, a scenario whose setup sends requests cannot share the service's processes with other scenarios.
     const needsOwn = ({ recorded, sharesStart }: ScenarioOutline) => this.runner.warm && !recorded && !sharesStart;
     const groups = groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
     try {
@@ -96,7 +96,7 @@ export class ScenarioSearch {
   private async search(outlines: readonly ScenarioOutline[]): Promise<void> {
     const { pending, coverage, tally, options, runner } = this;
     const profilers: Profiler[] = [];
-    const listed: Task[] = [];
+    const listed: SearchTask[] = [];
     // Recorded requests are many, so each one's likeliest races run as soon as it is profiled. A shard first needs the whole list to pick its part.
     const startsEarly = outlines[0]?.recorded !== undefined && !options.shard;
     for await (const profiler of this.profileActions(startsEarly ? sortByLikelihood(outlines) : outlines)) {
@@ -119,7 +119,7 @@ export class ScenarioSearch {
     for (const profiler of profilers)
       if (!options.shard || profiler.profiles.size === 1) coverage.checkAnswers(profiler);
     const [before, isBounded] = [tally.schedules, options.isTimeGiven || options.schedules !== undefined];
-    const maxFurther = FURTHER_WARM_SCHEDULES * (outlines[0]!.sharesStart ? outlines.length : 1);
+    const maxFurther = SCHEDULES_AFTER_FIRST_PASS * (outlines[0]!.sharesStart ? outlines.length : 1);
     const isDefaultSpent = () =>
       runner.warm ? tally.schedules >= before + maxFurther : runner.spentMs >= options.timeMs;
     const further = [...pending.further].filter(({ profiler }) => profilers.includes(profiler));
@@ -127,7 +127,7 @@ export class ScenarioSearch {
     await this.playAll(sortTasks(further), () => (isBounded ? this.isBudgetSpent() : isDefaultSpent()));
   }
 
-  private plan(tasks: readonly Task[]): void {
+  private plan(tasks: readonly SearchTask[]): void {
     this.coverage.plan(tasks);
     for (const task of tasks) this.pending[task.phase === "further" ? "further" : "firstPass"].add(task);
   }
@@ -139,7 +139,7 @@ export class ScenarioSearch {
     // Scenarios that share processes also share one profile of the idle service.
     const idle = runner.warm && (await profileIdleService(runner, outlines[0]!.name));
     const shared = idle ? outlines.map((outline) => new Profiler(runner, outline, idle)) : [];
-    await shortenBackgroundWindows(shared, isOver);
+    await shortenBackgroundWaits(shared, isOver);
     for (const [index, outline] of outlines.entries()) {
       if (isOver()) break;
       const profiler = shared[index] ?? new Profiler(runner, outline, await profileIdleService(runner, outline.name));
@@ -150,7 +150,7 @@ export class ScenarioSearch {
         this.showProgress("running sequential baselines");
         await profiler.profileAction(action).catch((error: unknown) => {
           if (error instanceof NoResponseError) this.coverage.leaveOut(profiler, action, error.message);
-          else if (error instanceof DriftError) this.coverage.noteDrift(profiler, action, error);
+          else if (error instanceof FlakyRunError) this.coverage.noteDrift(profiler, action, error);
           else throw error;
         });
       }
@@ -172,9 +172,9 @@ export class ScenarioSearch {
     return this.tally.schedules >= this.maxSchedules || this.runner.spentMs >= (isTimeGiven ? timeMs : defaultMs);
   }
 
-  private async playAll(tasks: Task[], isOver: () => boolean): Promise<void> {
+  private async playAll(tasks: SearchTask[], isOver: () => boolean): Promise<void> {
     const { pending, runner } = this;
-    const close = (task: Task) => pending.firstPass.delete(task) || pending.further.delete(task);
+    const close = (task: SearchTask) => pending.firstPass.delete(task) || pending.further.delete(task);
     let inFlight = 0;
     const campaign = {
       next: () => {
@@ -184,7 +184,7 @@ export class ScenarioSearch {
         inFlight += 1;
         return tasks.shift();
       },
-      consume: async (task: Task, run: Run | undefined) => {
+      consume: async (task: SearchTask, run: Run | undefined) => {
         if (this.isEnded || this.tally.schedules >= this.maxSchedules) return true;
         await this.judgeWithRestarts(task, run);
         close(task);
@@ -193,18 +193,18 @@ export class ScenarioSearch {
         return this.isEnded;
       },
     };
-    const play = (task: Task) =>
+    const play = (task: SearchTask) =>
       playSchedule(task.profiler, task).catch((error: unknown) =>
-        error instanceof DriftError ? undefined : Promise.reject(error),
+        error instanceof FlakyRunError ? undefined : Promise.reject(error),
       );
-    await runInOrder<Task, Run | undefined>([play], campaign, runner.concurrency);
+    await runInOrder<SearchTask, Run | undefined>([play], campaign, runner.concurrency);
   }
 
-  private isRedundant(task: Task): boolean {
+  private isRedundant(task: SearchTask): boolean {
     const { profiler, trial, phase, faults } = task;
-    if (trial.actions.length === 2 && this.crashed.has(nameTarget(task))) return true;
+    if (trial.actions.length === 2 && this.crashed.has(nameActions(task))) return true;
     if ((phase === "kills" || trial.mode === "redelivered-and-killed") && !this.runner.warm!.canKill) return true;
-    if (trial.mode === "interleaved" && faults[0]?.name === LONG_PAUSE && this.toleratedTargets.has(nameTarget(task)))
+    if (trial.mode === "interleaved" && faults[0]?.name === LONG_PAUSE && this.toleratedTargets.has(nameActions(task)))
       return true;
     if (this.jobs.isRedundant(task)) return true;
     return (
@@ -213,44 +213,44 @@ export class ScenarioSearch {
   }
 
   /** Judges a run. If in-memory state has made the baselines inconsistent, restarts the service and plays the schedule again. */
-  private async judgeWithRestarts(task: Task, run: Run | undefined): Promise<void> {
+  private async judgeWithRestarts(task: SearchTask, run: Run | undefined): Promise<void> {
     try {
       await this.recordResult(task, await playAndJudge(task.profiler, task, undefined, run));
     } catch (error) {
-      if (!(error instanceof DriftError)) throw error;
-      const restarts = this.restarts.get(nameTarget(task)) ?? 0;
+      if (!(error instanceof FlakyRunError)) throw error;
+      const restarts = this.restarts.get(nameActions(task)) ?? 0;
       if (!run || restarts >= MAX_RESTARTS) {
         for (const action of task.trial.actions) this.coverage.noteDrift(task.profiler, action, error);
         return;
       }
-      this.restarts.set(nameTarget(task), restarts + 1);
+      this.restarts.set(nameActions(task), restarts + 1);
       await this.runner.warm!.restart();
       await this.judgeWithRestarts(task, undefined);
     }
   }
 
-  private async recordResult(task: Task, judged: JudgedRun): Promise<void> {
+  private async recordResult(task: SearchTask, judged: JudgedRun): Promise<void> {
     const { profiler, trial, faults } = task;
     const { run, ruling } = judged;
     const isRefused = run.outcome?.answers.some(({ status }) => status === 429);
-    // An in-memory rate limiter or cache may have cut the request short, and the run would pass trivially. A new baseline exposes that as drift.
+    // Run another baseline, to detect an in-memory rate limiter or cache that cut the request short and so made the run pass trivially.
     if (this.runner.warm && (isRefused || (faults.length > 0 && run.struck.length === 0)))
       for (const action of new Set(trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, "one more");
     const violation = findViolation(profiler, judged);
     const checked = this.coverage.noteRun(task, run) ? [...run.checked, findTestedProperty(trial)] : run.checked;
-    this.tally.add({ ...run, checked, remarks: collectRemarks(profiler, judged) });
-    if (this.runner.warm && run.violation && trial.actions.length === 2) this.crashed.add(nameTarget(task));
+    this.tally.add({ ...run, checked, remarks: collectWarnings(profiler, judged) });
+    if (this.runner.warm && run.violation && trial.actions.length === 2) this.crashed.add(nameActions(task));
     this.timesMs.push(run.spentMs ?? 0);
     this.isEnded ||= run.isOutOfTime === true;
     if (ruling?.grade === "only an error")
       this.errors.set(profiler, run.outcome!.answers.map(({ status }) => status || "no answer").join(" and "));
     if (violation) {
       if (!this.jobs.tolerate(task, judged, violation))
-        await this.report(profiler, judged, violation, nameTarget(task));
+        await this.report(profiler, judged, violation, nameActions(task));
       return;
     }
-    const seconds = run.struck.length > 0 ? listSecondPauses(task, run.commands) : [];
+    const seconds = run.struck.length > 0 ? listTwoPauseSchedules(task, run.commands) : [];
     for (const next of [...this.jobs.listFollowUpTasks(task, judged), ...seconds]) this.pending.further.add(next);
   }
 
@@ -284,7 +284,7 @@ export class ScenarioSearch {
     if (this.options.known?.some((key) => covers(key, run.violation!))) {
       this.tally.noteKnown([run.violation]);
       return void this.tally.markUntested(
-        FIRST_PASS,
+        FIRST_PASS_LABEL,
         "The sequential baseline itself hits a known finding, so other runs cannot be compared with it.",
       );
     }
@@ -307,7 +307,7 @@ export class ScenarioSearch {
     onProgress?.({ phase, schedules: tally.schedules, cpuMs: runner.spentMs, budget: { timeMs }, left, remainingMs });
   }
 
-  /** Records in the tally what the search has and has not covered. */
+  /** Records what the search has and has not tested, for the verdict. */
   private addEvidence(): void {
     const { tally, findings, pending, unprofiled } = this;
     const isCutShort = tally.schedules >= this.maxSchedules;
@@ -317,12 +317,12 @@ export class ScenarioSearch {
     const spent = { schedules: tally.schedules, cpuMs: this.runner.spentMs };
     if (!this.isEnded && unprofiled.size > 0)
       tally.markUntested(
-        FIRST_PASS,
+        FIRST_PASS_LABEL,
         "The search ended before it reached every action. Raise or remove --time and --schedules.",
       );
     if (!this.isEnded && !isCutShort && pending.firstPass.size > 0)
       tally.markUntested(
-        FIRST_PASS,
+        FIRST_PASS_LABEL,
         `The time limit was reached. ${describeNeededTime(pending.firstPass.size, spent)}`,
       );
     const routes = this.listRoutes();
@@ -332,21 +332,21 @@ export class ScenarioSearch {
       tally.markUntested(violation.property, describeUnconfirmed(violation));
   }
 
-  /** The table of routes at this moment. Only recorded tests have one. */
+  /** The report's row for each route so far. Undefined unless the requests were recorded with `--tests`. */
   listRoutes(): RouteRow[] | undefined {
     const { unrecorded } = this.options;
     const { outlines } = this.runner.subject;
     const profilers = this.profilers
       .filter(({ outline }) => !this.unprofiled.has(outline))
       .sort((a, b) => outlines.indexOf(a.outline) - outlines.indexOf(b.outline));
-    // With `--schedules`, the user has chosen how much is enough.
+    // Once the user's `--schedules` limit is reached, the remaining schedules are not reported as pending.
     const pending = this.tally.schedules >= this.maxSchedules ? [] : [...this.pending.firstPass];
     return (
       unrecorded &&
       sortRoutes([
         ...listRoutes(profilers, this.coverage, this.findings, this.errors, pending),
         ...this.jobs.listRoutes([...this.findings.violations, ...this.findings.passedOver.values()], pending),
-        ...listUnprofiled(this.unprofiled),
+        ...listPendingRoutes(this.unprofiled),
         ...unrecorded,
       ])
     );
@@ -379,8 +379,8 @@ export class ScenarioSearch {
       limits: tally.limits,
       warnings: [
         ...new Set([
-          ...profilers.flatMap(warnOfScenario),
-          ...warnOfErrors(routes ?? []),
+          ...profilers.flatMap(listScenarioWarnings),
+          ...warnOfServerErrors(routes ?? []),
           ...findings.warnings,
           ...tally.warnings(),
         ]),
@@ -415,7 +415,7 @@ export class ScenarioSearch {
       ...this.jobs.listLeftOut(),
       ...((hasFaults && this.runner.warm?.faultsLeftOut) || []),
       ...this.runner.leftOut,
-      ...listUncompared(this.profilers, this.tally.masked),
+      ...listUncomparedData(this.profilers, this.tally.masked),
     ];
   }
 }

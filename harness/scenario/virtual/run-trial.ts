@@ -11,7 +11,7 @@ import { playTrial } from "../play/play.ts";
 import { Player } from "../play/player.ts";
 import { type Stubs, suggestStub } from "../play/stubs.ts";
 import { NO_HINTS } from "../play/testbed.ts";
-import { readTrial } from "../trial.ts";
+import { parseTrial } from "../trial.ts";
 import type { VirtualHints } from "./runner.ts";
 import { VirtualTestbed } from "./testbed.ts";
 
@@ -21,7 +21,7 @@ export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace)
   const scenarios = await loadScenarios(plan.scenario!, cwd, (path) => new Loader(host).start(path));
   const outlines = listOutlines(scenarios);
   scene.scenarios = { outlines, guarantee: plan.guarantee, recoverWithinMs: plan.recoverWithinMs };
-  const trial = readTrial(scene.order.schedule.trial, outlines);
+  const trial = parseTrial(scene.order.schedule.trial, outlines);
   const hints = (scene.order.hints ?? NO_HINTS) as VirtualHints;
   const testbed = new VirtualTestbed(sim, scene, plan, hints);
   const player = new Player(scenarios.get(trial.scenario)!, testbed, cwd);

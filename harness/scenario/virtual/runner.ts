@@ -1,4 +1,4 @@
-// Plays the schedules of a scenario in processes that simulate.
+// Runs a scenario's schedules in virtual time, on a pool of simulation processes.
 import { availableParallelism } from "node:os";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { RunOrder } from "../../search/observed.ts";
@@ -8,8 +8,8 @@ import type { VirtualRun } from "../../simulation/virtual/runner.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { Outcome } from "../outcome.ts";
 import { type PlayHints, RECOVERY_MS } from "../play/testbed.ts";
-import type { PlayOptions, Run, ScenarioRunner, Subject } from "../search/runner.ts";
-import { type Schedule, storeTrial } from "../trial.ts";
+import type { PlayOptions, Run, ScenarioRunner, SearchSubject } from "../search/runner.ts";
+import { type Schedule, serializeTrial } from "../trial.ts";
 
 export interface VirtualHints extends PlayHints {
   variant?: number | undefined;
@@ -18,7 +18,7 @@ export interface VirtualHints extends PlayHints {
 }
 
 export interface VirtualRunnerOptions {
-  subject: Subject;
+  subject: SearchSubject;
   seed: number;
   first: SimulationProcess;
   start(): SimulationProcess;
@@ -30,7 +30,7 @@ export interface VirtualRunnerOptions {
   show?(order: RunOrder): Promise<VirtualRun>;
 }
 
-/** The clocks of the baselines. They differ in every part of a date, and none is near midnight. */
+/** The wall clock times at which the baseline runs start. They differ in every part of a date, and none is near midnight. */
 const BASELINE_START_TIMES_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.789Z", "2026-03-11T13:27:41.321Z"].map(
   Date.parse,
 );
@@ -38,9 +38,9 @@ const BASELINE_START_TIMES_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.78
 const MORE_CORES_AFTER_MS = 4_000;
 
 export class VirtualRunner implements ScenarioRunner {
-  /** Fixed regardless of the core count, so that every machine plays the same schedules. */
+  /** How many schedules may be in progress. It is independent of the core count, so that every machine plays the same schedules. */
   readonly concurrency = 8;
-  readonly subject: Subject;
+  readonly subject: SearchSubject;
   readonly leftOut: readonly string[];
   spentMs = 0;
   private readonly options: VirtualRunnerOptions;
@@ -61,7 +61,7 @@ export class VirtualRunner implements ScenarioRunner {
     const { seed, budget, show = this.showInFreshProcess } = this.options;
     const stored: FaultSchedule = {
       ...(variant === undefined ? { seed } : { seed: variant + 1, startMs: BASELINE_START_TIMES_MS[variant] }),
-      trial: storeTrial(trial),
+      trial: serializeTrial(trial),
       faults: [...faults],
     };
     const order: RunOrder = {

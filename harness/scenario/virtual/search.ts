@@ -8,20 +8,20 @@ import { startSimulationProcess } from "../../simulation/explore/virtual-process
 import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 import type { VirtualRun } from "../../simulation/virtual/runner.ts";
-import { type Replayed, replayScenario } from "../search/replay.ts";
-import type { Subject } from "../search/runner.ts";
+import { type ReplayResult, replayScenario } from "../search/replay.ts";
+import type { SearchSubject } from "../search/runner.ts";
 import { ScenarioSearch } from "../search/search.ts";
 import { type VirtualHints, VirtualRunner } from "./runner.ts";
 
 export const searchInVirtualTime: NonNullable<SimulationSearchOptions["searchScenarios"]> = async (begun, options) => {
   const { seed, cores } = options;
-  const runner = new VirtualRunner({ ...begun, subject: begun.scenarios as Subject, seed, cores });
+  const runner = new VirtualRunner({ ...begun, subject: begun.scenarios as SearchSubject, seed, cores });
   const search = new ScenarioSearch(runner, options, begun.tally);
   await search.run();
   return { hasUnconfirmed: search.findings.unconfirmed.length > 0, conclude: () => search.result };
 };
 
-export interface VirtualReplay extends Pick<Replayed, "judgeOther"> {
+export interface VirtualReplay extends Pick<ReplayResult, "judgeOther"> {
   run: VirtualRun;
   /** The hints for playing this schedule again, in virtual time (`hints`) or on real processes (`realHints`). */
   hints?: unknown;
@@ -43,7 +43,7 @@ export async function replayInVirtualTime<Result>(
     return process.run({ ...makeReplayOrder(schedule), schedule: order.schedule, hints });
   };
   try {
-    const subject = first.scenarios as Subject;
+    const subject = first.scenarios as SearchSubject;
     const runner = new VirtualRunner({
       subject,
       seed: schedule.seed,

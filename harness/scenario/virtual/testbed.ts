@@ -10,8 +10,8 @@ import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
 import { fetchFrom } from "../../simulation/scene/sim.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
-import { listTables, readCatalog, readChangedRows, readWholeTables, skipIds } from "../database.ts";
-import { refuseScenario } from "../file.ts";
+import { advanceSequences, listTables, readCatalog, readChangedRows, readWholeTables } from "../database.ts";
+import { scenarioError } from "../file.ts";
 import { type Answer, type Catalog, NO_CATALOG, type Tables } from "../outcome.ts";
 import type { Send } from "../play/client.ts";
 import { type PlayHints, RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
@@ -19,15 +19,15 @@ import { type PlayHints, RECOVERY_MS, type Testbed, type TimedAction } from "../
 /** Holdfast's own queries use this host name, which keeps them out of the timeline. */
 const ADMIN_HOST = "holdfast-rows";
 /** The service counts as idle after this long without a command. That exceeds the usual polling interval of queue workers. */
-const QUIET_MS = 6_000;
+const IDLE_AFTER_MS = 6_000;
 /** Added to measured waits, because simulated network delays vary between runs. */
 const MARGIN_MS = 50;
-/** Each half of the idle run is longer than a trial, so a timer that can fire in a trial fires in both. */
+/** The duration of each half of the run without requests. It exceeds a trial's, so any timer that can fire in a trial is seen in both halves. */
 const IDLE_WINDOW_MS = 130_000;
 /** A request without a response after this long is assumed to be waiting for a lock. */
-const BLOCKED_MS = 1_000;
-/** Locks get an hour to expire, and more than a day if the service sends few commands meanwhile. */
-const LOCK_WAITS = { firstMs: 60_000, leastMs: 3_600_000, maxMs: 90_000_000, mostCommands: 10_000 };
+const ASSUME_BLOCKED_AFTER_MS = 1_000;
+/** How long to wait for a leaked lock to expire: an hour, or more than a day if the service sends few commands meanwhile. */
+const LOCK_EXPIRY_WAITS = { firstMs: 60_000, leastMs: 3_600_000, maxMs: 90_000_000, mostCommands: 10_000 };
 
 /** The user's service in a simulation. It lives for one schedule. */
 export class VirtualTestbed implements Testbed {
@@ -60,16 +60,16 @@ export class VirtualTestbed implements Testbed {
     this.servers = listServers();
     if (this.servers.length > 0) return;
     const lines = sim.output.slice(-12).map(({ process, text }) => `${process} | ${text}`);
-    throw refuseScenario(
+    throw scenarioError(
       `No process listened. A scenario needs an HTTP server. Try --start-within.${quotedLines(lines)}`,
     );
   }
 
-  readonly awaitSetup = (): Promise<void> => this.sim.sleep(QUIET_MS);
+  readonly awaitSetup = (): Promise<void> => this.sim.sleep(IDLE_AFTER_MS);
 
-  /** @param variant runs with different numbers get other ids from the database, and begin at another process */
+  /** @param variant varies the generated ids and the process that gets the first request, between repeats of a trial */
   async beginTrial(variant: number): Promise<void> {
-    if (variant > 0) await this.withDatabase((client) => skipIds(client, 7 * variant));
+    if (variant > 0) await this.withDatabase((client) => advanceSequences(client, 7 * variant));
     this.turn = variant;
     this.scene.timeline?.clear();
   }
@@ -102,7 +102,7 @@ export class VirtualTestbed implements Testbed {
       answers.push(first.start().finally(() => (endMs = sim.nowMs + first.backgroundMs + MARGIN_MS)));
       answers[0]!.catch(() => {});
       while (!this.faultWasInjected && sim.nowMs < endMs) await sim.sleep(5);
-      // A statement whose commit is held must first reach its server.
+      // If the pause is just before a statement's commit, give the statement time to reach PostgreSQL first.
       if (this.scene.traffic.struck[0]?.isInside) await sim.sleep(SHORT_MS / 2);
       const startSecond = () => {
         answers.push(second.start());
@@ -128,20 +128,20 @@ export class VirtualTestbed implements Testbed {
   }
 
   async waitForRival(request: Promise<unknown>): Promise<void> {
-    await Promise.race([request, this.sim.sleep(BLOCKED_MS)]);
+    await Promise.race([request, this.sim.sleep(ASSUME_BLOCKED_AFTER_MS)]);
   }
 
   /** Waits as briefly as possible, so that short TTLs survive between two actions. Work that a timer picks up gets the full recovery time. */
   waitForBackgroundWork(backgroundMs: number): Promise<void> {
-    const mayAwaitTimer = backgroundMs > MARGIN_MS && (this.hints.idleKinds.length > 0 || backgroundMs > QUIET_MS);
+    const mayAwaitTimer = backgroundMs > MARGIN_MS && (this.hints.idleKinds.length > 0 || backgroundMs > IDLE_AFTER_MS);
     return this.sim.sleep(mayAwaitTimer ? this.recoveryMs : 2 * backgroundMs + MARGIN_MS);
   }
 
   async waitBeforeReading(backgroundMs: number): Promise<void> {
     await this.waitForBackgroundWork(backgroundMs);
     const before = this.countCommands();
-    await this.sim.sleep(QUIET_MS);
-    if (this.countCommands() > before) await this.sim.sleep(QUIET_MS);
+    await this.sim.sleep(IDLE_AFTER_MS);
+    if (this.countCommands() > before) await this.sim.sleep(IDLE_AFTER_MS);
   }
 
   awaitRecovery(backgroundMs: number): Promise<void> {
@@ -161,9 +161,9 @@ export class VirtualTestbed implements Testbed {
   }
 
   async *waitForLockExpiry(): AsyncIterable<number> {
-    // A replay on real processes would really wait for hours.
+    // Skip the wait in a replay on real processes, where it would take hours.
     if (this.scene.steering) return;
-    const { firstMs, leastMs, maxMs, mostCommands } = LOCK_WAITS;
+    const { firstMs, leastMs, maxMs, mostCommands } = LOCK_EXPIRY_WAITS;
     for (let waitedMs = 0; waitedMs < (this.countCommands() < mostCommands ? maxMs : leastMs); ) {
       const stepMs = Math.max(firstMs, waitedMs);
       await this.sim.sleep(stepMs);
@@ -192,7 +192,7 @@ export class VirtualTestbed implements Testbed {
     return (await this.withDatabase(readCatalog)) ?? NO_CATALOG;
   }
 
-  /** Undefined if the run has no PostgreSQL. */
+  /** Runs `work` with an admin connection to PostgreSQL. Resolves with undefined if the run has no PostgreSQL. */
   async withDatabase<Result>(work: (client: pg.Client) => Promise<Result>): Promise<Result | undefined> {
     const { stage, switchboard } = this.scene;
     const { postgres } = stage;

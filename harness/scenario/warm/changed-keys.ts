@@ -4,11 +4,11 @@ import type { Redis } from "ioredis";
 import { withoutIds } from "../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import { parseBody, type Tables } from "../outcome.ts";
-import { overlap, toKeyResource } from "../search/access.ts";
+import { overlap, toKeyId } from "../search/access.ts";
 
 /**
- * The keys that are new, changed or gone, in one table for each pattern.
- * @param leastTtlMs a key with a shorter TTL is taken for a cache, a lock or a limiter
+ * Reads the added, changed and deleted Redis keys, grouped by key pattern.
+ * @param leastTtlMs keys with a shorter TTL are skipped as caches, locks or rate limiters
  */
 export async function readChangedKeys(
   redis: Redis,
@@ -21,7 +21,7 @@ export async function readChangedKeys(
   for (const [id, { db, key, ttlMs }] of new Map([...before, ...now])) {
     const [was, is] = [before.get(id), now.get(id)];
     if ((ttlMs > 0 && ttlMs < leastTtlMs) || (was && is && was.dump.equals(is.dump))) continue;
-    if (!overlap([toKeyResource(String(key))], subjects)) continue;
+    if (!overlap([toKeyId(String(key))], subjects)) continue;
     const name = `Redis ${withoutIds(String(key))}`;
     tables[name] ??= { source: "reads", rows: [] };
     tables[name].rows.push({ key: String(key), value: await readValue(redis, db, key) });

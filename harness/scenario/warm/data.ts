@@ -23,14 +23,13 @@ export interface Checkpoint {
   spared?: readonly string[];
 }
 
-/** What a restore has not brought back. */
 export interface UnrestoredData {
   tables: string[];
   /** Databases that were dropped, which also destroyed their change journals. */
   databases: string[];
 }
 
-/** Lists the user's databases. Preserved copies are skipped unless requested by OID, because they would slow down every reset. */
+/** Lists the user's databases. Those that Holdfast saved from the tests' DROP DATABASE are skipped unless requested by OID, because they would slow down every reset. */
 const LIST_DATABASES = `select oid, datname from pg_database where datallowconn and not datistemplate and datname <> '${OWN_DATABASE}'
   and (datname !~ '^${KEPT_PREFIX}' or oid = $1)`;
 
@@ -39,13 +38,13 @@ const CANCEL_STUCK_STATEMENTS = `select pg_cancel_backend(pid) from pg_stat_acti
     where holder.pid = any(pg_blocking_pids(waiter.pid)) and holder.state = 'idle in transaction' and holder.state_change < now() - $1::interval)`;
 
 /** Added to a lease's TTL so that it cannot expire during a pause. */
-const FROZEN_TTL_MS = 3_600_000;
+const TTL_EXTENSION_MS = 3_600_000;
 
-export class WarmData {
+export class Databases {
   /** The test database that currently replaces the main one for the service, if any. */
   served: { oid: number; name: string } | undefined;
   readonly redis: Redis;
-  /** Undefined if the run has no PostgreSQL. */
+  /** The admin connection. Undefined if the run has no PostgreSQL. */
   private readonly server: { address: pg.ClientConfig; connection: pg.Pool } | undefined;
   private readonly databases = new Map<number, JournaledDatabase>();
   private readonly preserved = new Map<number, JournaledDatabase>();
@@ -59,7 +58,7 @@ export class WarmData {
     };
   }
 
-  /** From now on, each changed row is recorded, in each database that exists now. Resolves with their names. */
+  /** Starts recording row changes in every existing database. Resolves with the databases' names. */
   async followDatabases(): Promise<Checkpoint["databases"]> {
     const { server, databases, preserved, served } = this;
     const names = await this.listDatabases(served?.oid);
@@ -77,7 +76,7 @@ export class WarmData {
     return names;
   }
 
-  /** The names of the databases by their OID. @param wanted it is listed even if it was set aside */
+  /** Lists the user's database names by OID. @param wanted the OID of a database to include even if the tests dropped it and Holdfast kept a copy */
   async listDatabases(wanted = 0): Promise<Map<number, string>> {
     const listed = await this.server?.connection.query({ name: "databases", text: LIST_DATABASES, values: [wanted] });
     return new Map(listed?.rows.map(({ oid, datname }) => [oid, datname]));
@@ -170,7 +169,7 @@ export class WarmData {
     );
   }
 
-  /** Lets keys with a TTL expire now, if they are new since the checkpoint. Resolves with the longest time that one had left, or 0. */
+  /** Immediately expires the chosen keys that have a TTL and are newer than the checkpoint. Resolves with their longest remaining TTL, or 0. */
   async expire(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<number> {
     const leases = await this.listLeases(checkpoint, isChosen);
     await this.setTtls(leases, () => 0);
@@ -180,7 +179,7 @@ export class WarmData {
   /** Keeps the chosen new keys from expiring. Resolves with a function that restores their TTLs. */
   async freeze(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<() => Promise<void>> {
     const leases = await this.listLeases(checkpoint, isChosen);
-    await this.setTtls(leases, ({ ttlMs }) => ttlMs + FROZEN_TTL_MS);
+    await this.setTtls(leases, ({ ttlMs }) => ttlMs + TTL_EXTENSION_MS);
     return () => this.setTtls(leases, ({ ttlMs }) => ttlMs);
   }
 

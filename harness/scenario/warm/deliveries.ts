@@ -3,41 +3,41 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../../program/clock.ts";
 import { queueWith } from "../../program/queues.ts";
-import type { Answer, Redelivery, TakenJob } from "../outcome.ts";
+import type { Answer, DequeuedJob, Redelivery } from "../outcome.ts";
 import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../play/testbed.ts";
 import { isQueueCommand } from "../search/job.ts";
 import { LONG_PAUSE, type Mode } from "../trial.ts";
 import { JobCompletion } from "./job-completion.ts";
 import { QueuedJob, takeSnapshot } from "./queued-job.ts";
 import type { TestbedParts } from "./testbed-parts.ts";
-import type { Pause, WarmCommand } from "./traffic.ts";
+import type { Pause, ProxiedCommand } from "./traffic.ts";
 
 /** The base timeout for a worker to take a job. Three times the delay of its first delivery is added. */
-const TAKE_WITHIN_MS = 15_000;
+const DEQUEUE_TIMEOUT_MS = 15_000;
 /** A request that is idle this long while the workers are paused is assumed to be waiting for its job's result. */
 const BLOCKED_ON_WORKER_MS = 3_000;
-/** A worker that was refused a lock may ask again within this time. */
-const POLL_WITHIN_MS = 1_200;
+/** How long to wait for a worker to retry after it failed to acquire a lock. */
+const LOCK_RETRY_WAIT_MS = 1_200;
 /** The maximum number of lock retries by a worker that a schedule waits for. */
-const MAX_TRIES = 40;
+const MAX_LOCK_RETRIES = 40;
 const POLL_INTERVAL_MS = 5;
 
-/** What the deliveries need of the warm testbed. */
+/** The testbed methods that job delivery uses. */
 interface DeliveryTestbed extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
-  duringPause: WarmCommand[] | undefined;
+  duringPause: ProxiedCommand[] | undefined;
   waitForRival(request: Promise<unknown>, timing: ActionTiming): Promise<"finished" | "blocked">;
   nextPause(): Promise<void>;
-  expireLeases(pause: Pause | undefined, job?: TakenJob): Promise<boolean>;
+  expireLeases(pause: Pause | undefined, job?: DequeuedJob): Promise<boolean>;
   freezeLeases(): Promise<() => Promise<void>>;
 }
 
-/** The job of `--start` or `--bullmq`, which each action puts into its queue. */
+/** The job that `--start` or `--bullmq` added, which each schedule enqueues again. */
 export interface RecordedJob {
   job: QueuedJob;
-  facts: TakenJob;
+  facts: DequeuedJob;
   /** The kind of the job's last command, excluding the queue library's own commands. */
   lastStep: string | undefined;
-  /** The kind of command that marks the job's end. Set only for jobs with long idle gaps, where waiting for idleness would be slow. */
+  /** The kind of command that a worker sends last for this job. Set only if the job sleeps for long, so that detecting its end by idleness would be slow. */
   ending: string | undefined;
 }
 
@@ -47,11 +47,11 @@ export class Deliveries implements JobDelivery {
   readonly completion: JobCompletion;
   private readonly parts: TestbedParts;
   private readonly testbed: DeliveryTestbed;
-  /** When a first delivery was last taken, by the clock of the schedule. */
+  /** When a worker last took a job's first delivery, in ms since the schedule began. */
   private takenMs = 0;
   /** How many end-of-job commands must be seen before all deliveries count as finished. */
   private expectedFinalCommands = 0;
-  /** Lock commands that the worker is known not to retry after a refusal. */
+  /** The lock commands that the worker is known not to retry when the lock is taken. */
   private readonly refusalsWithoutRetry = new Set<string>();
 
   constructor(parts: TestbedParts, testbed: DeliveryTestbed) {
@@ -69,7 +69,7 @@ export class Deliveries implements JobDelivery {
     return this.parts.traffic.log.commands.filter(({ kind }) => kind === this.recordedJob?.ending).length;
   }
 
-  /** Holds back all worker commands, so that no worker can take a job until the gate is opened. */
+  /** Pauses all worker commands in the proxy, so that no worker can take a job. */
   async holdWorkers(): Promise<void> {
     const { traffic, data } = this.parts;
     traffic.gate.close(this.parts.processes.listWorkerNames("any"));
@@ -79,7 +79,7 @@ export class Deliveries implements JobDelivery {
       await this.sleep(1);
   }
 
-  /** Holds the workers, and returns a function that reads what is stored from now on. */
+  /** Pauses the workers, and returns a function that reads the keys and rows stored since then, which contain the new job. */
   async beginAdding(): Promise<() => Promise<QueuedJob>> {
     const { data, traffic, processes } = this.parts;
     await this.holdWorkers();
@@ -134,14 +134,14 @@ export class Deliveries implements JobDelivery {
     return [];
   }
 
-  /** Offers a job of a known queue. Resolves with false if the action has added none this time, or nobody took it. */
+  /** Lets a worker take a job whose queue is known from profiling. Resolves with false if no job was enqueued, or no worker took it. */
   private async offerKnown(
     added: QueuedJob | undefined,
-    { sources, waitedMs }: TakenJob,
+    { sources, waitedMs }: DequeuedJob,
     delivery: "first" | "second",
   ): Promise<boolean> {
     if (!added?.names.some((name) => sources.includes(name))) return false;
-    const withinMs = (TAKE_WITHIN_MS + 3 * waitedMs) * measureSlowdown();
+    const withinMs = (DEQUEUE_TIMEOUT_MS + 3 * waitedMs) * measureSlowdown();
     return (await this.offer(added.narrowTo(sources), delivery, withinMs)).length > 0;
   }
 
@@ -151,7 +151,7 @@ export class Deliveries implements JobDelivery {
     this.parts.traffic.gate.open();
   }
 
-  async describe(job: QueuedJob, sources: string[], waitedMs: number): Promise<TakenJob> {
+  async describe(job: QueuedJob, sources: string[], waitedMs: number): Promise<DequeuedJob> {
     const { processes } = this.parts;
     const present = await this.parts.data.listKeyNames();
     const tables = job.tables.map(({ name }) => name);
@@ -257,7 +257,7 @@ export class Deliveries implements JobDelivery {
     const sentBefore = commands.length;
     this.expectedFinalCommands = this.countFinalCommands() + 1;
     traffic.describesStatements = true;
-    // If one process handles both deliveries, show the second in its own timeline lane.
+    // If one process handles both deliveries, show the second in its own timeline column.
     const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
     traffic.lane = lane;
     const isPut = await job.put();
@@ -271,7 +271,7 @@ export class Deliveries implements JobDelivery {
       .then(() => this.awaitStep(hasBegun))
       .then(() => testbed.waitForBackgroundWork(action.backgroundMs));
     // Allow for the idle wait that detects the job's end, so that it is not mistaken for blocking on a lock.
-    const timing = { answerMs: action.backgroundMs + POLL_WITHIN_MS, backgroundMs: action.backgroundMs };
+    const timing = { answerMs: action.backgroundMs + LOCK_RETRY_WAIT_MS, backgroundMs: action.backgroundMs };
     const hasEnded = (await testbed.waitForRival(secondRun, timing)) === "finished" && !(await this.retriesLock());
     testbed.duringPause = commands.slice(sentBefore);
     traffic.lane = undefined;
@@ -283,12 +283,12 @@ export class Deliveries implements JobDelivery {
       pause!.kill();
     } else pause?.release();
     await secondRun;
-    for (let tries = 0; !hasEnded && tries < MAX_TRIES && (await this.retriesLock()); tries++);
+    for (let tries = 0; !hasEnded && tries < MAX_LOCK_RETRIES && (await this.retriesLock()); tries++);
     if (!isTaken) return isPut ? "not taken" : "locked";
     return hasEnded ? "ended" : "waited";
   }
 
-  /** A worker that was refused a lock has either skipped the job, or sleeps until its next try. Only a wait tells which. */
+  /** Waits to see whether a worker that failed to acquire a lock tries again. Without waiting, a retry delay looks like a skipped job. */
   private async retriesLock(): Promise<boolean> {
     const { traffic, processes } = this.parts;
     const refused = this.parts.processes
@@ -296,7 +296,7 @@ export class Deliveries implements JobDelivery {
       .flatMap((name) => traffic.findRefusedLock(name) ?? []);
     if (refused.every((command) => this.refusalsWithoutRetry.has(command))) return false;
     const { workCount } = traffic;
-    for (let ms = 0; workCount === traffic.workCount && ms < POLL_WITHIN_MS; ms += 10) await this.sleep(10);
+    for (let ms = 0; workCount === traffic.workCount && ms < LOCK_RETRY_WAIT_MS; ms += 10) await this.sleep(10);
     await processes.waitUntilIdle();
     if (workCount < traffic.workCount) return true;
     for (const command of refused) this.refusalsWithoutRetry.add(command);

@@ -24,15 +24,15 @@ import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
 import { type Scenario, toScenarioError } from "../load.ts";
 import { Player } from "../play/player.ts";
-import { WarmData } from "./data.ts";
+import { Databases } from "./data.ts";
 import { JobEffects } from "./job-effects.ts";
 import { SourceLineFinder } from "./places.ts";
 import { LOOPBACK, Ports, relay } from "./ports.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
 import { Processes, type ProcessOptions, type ServiceProcess } from "./processes.ts";
 import { StubRouter } from "./stub-router.ts";
-import { WarmTestbed } from "./testbed.ts";
-import { WarmTraffic } from "./traffic.ts";
+import { RealTimeTestbed } from "./testbed.ts";
+import { TrafficProxy } from "./traffic.ts";
 
 /** The run's private PostgreSQL, and the guard that blocks connections to the user's own servers. */
 export interface PrivateServers {
@@ -47,30 +47,29 @@ export interface PrivateServers {
 
 export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fail"> {
   redis: RedisInstallation;
-  /** A further port for Redis. Default: 6379 in a private network. */
+  /** An additional port on which Redis is reachable. Defaults to 6379 in a private network. */
   listen: number | undefined;
   backgroundWindowMs: number;
-  /** Extra environment variables for the Redis server. */
   redisEnv?: Record<string, string> | undefined;
   openSurroundings(): Promise<PrivateServers>;
   onUnstubbedHost(host: string): void;
 }
 
-/** Takes a connection of the user's tests to PostgreSQL. `connect` routes it on to the server. */
-export type AcceptFromTests = (connect: (logins: LoginResolver) => Wire) => Wire;
+/** Handles a connection from the user's tests to PostgreSQL. `connect` routes it on to the server. */
+export type TestConnectionHandler = (connect: (logins: LoginResolver) => Wire) => Wire;
 
 const USUAL_REDIS_PORT = 6_379;
 
 export class Deployment {
-  readonly traffic = new WarmTraffic();
+  readonly traffic = new TrafficProxy();
   readonly places = new SourceLineFinder();
   readonly ports = new Ports();
   readonly effects = new JobEffects();
   readonly processes: Processes;
-  readonly data: WarmData;
-  readonly testbed: WarmTestbed;
+  readonly data: Databases;
+  readonly testbed: RealTimeTestbed;
   readonly player: Player;
-  /** The players of the other scenarios that share these processes, by their names. */
+  /** The other scenarios that share these processes, by name. */
   readonly playersByScenario = new Map<string, Player>();
   /** The databases to which the service has logged in by their own names. */
   readonly namedDatabases = new Set<string>();
@@ -84,7 +83,7 @@ export class Deployment {
   private readonly redis: RedisServer;
   private readonly outside: StubRouter;
   private readonly logins = new Logins();
-  private acceptFromTests: AcceptFromTests = (connect) => connect(this.logins);
+  private acceptFromTests: TestConnectionHandler = (connect) => connect(this.logins);
 
   /** Starts the servers, but not yet the service. */
   static async open(options: DeploymentOptions, scenario: Scenario): Promise<Deployment> {
@@ -132,9 +131,9 @@ export class Deployment {
       options.onLine?.(name, line);
     };
     this.processes = new Processes({ ...options, traffic, signal, fail, onLine });
-    this.data = new WarmData(redis.admin, surroundings.database);
+    this.data = new Databases(redis.admin, surroundings.database);
     const { processes, data } = this;
-    this.testbed = new WarmTestbed({
+    this.testbed = new RealTimeTestbed({
       processes,
       traffic,
       data,
@@ -160,7 +159,7 @@ export class Deployment {
     const { members } = this.processes;
     const findMember = (from = 0, to = 0) => {
       const source = this.owners.findSource({ from, to });
-      return source === TESTS ? undefined : (members.find(({ name }) => name === source) ?? members[0]);
+      return source === TESTS_PROCESS_NAME ? undefined : (members.find(({ name }) => name === source) ?? members[0]);
     };
     const findSender = ({ remotePort, localPort }: Socket) => findMember(remotePort, localPort);
     if (listen > 0) await this.serveRedis(findSender, listen);
@@ -200,7 +199,8 @@ export class Deployment {
     this.acceptFromTests = accept;
     const own = { ...(await this.openServers(undefined)), PORT: String(await freePort()), ...variables };
     const { env } = makeEnvironment(plan, 0, own, environment);
-    // The tests load the application's settings, so `{http}` needs a number there, too. Their own PORT stays, because they may send to its default.
+    // Restore the tests' original PORT, because they may send requests to its default. A port was needed above only to fill `{http}` in the
+    // application's settings.
     return "PORT" in plan.env ? env : { ...env, PORT: environment.PORT };
   }
 
@@ -215,7 +215,7 @@ export class Deployment {
       REDIS_PORT: String(redisPort),
       ...(postgresPort && { PGPORT: String(postgresPort) }),
       ...(effectsUrl && { EFFECTS_URL: effectsUrl }),
-      ...sourceEnvironment(this.id, member?.name ?? TESTS),
+      ...sourceEnvironment(this.id, member?.name ?? TESTS_PROCESS_NAME),
     };
   }
 
@@ -248,7 +248,7 @@ export class Deployment {
     });
   }
 
-  /** Rejects as soon as the deployment cannot go on, with the reason. */
+  /** Runs `work`, but rejects as soon as the service fails or the run is aborted. */
   async runUntilAborted<Result>(work: () => Promise<Result>): Promise<Result> {
     const { signal } = this;
     signal.throwIfAborted();
@@ -276,4 +276,4 @@ export class Deployment {
   }
 }
 
-const TESTS = "tests";
+const TESTS_PROCESS_NAME = "tests";

@@ -1,11 +1,11 @@
 // Finds out when a job has ended, and which commands of the workers belong to their timers.
 import { setTimeout as sleep } from "node:timers/promises";
 import { hasRole } from "../../program/queues.ts";
-import type { TakenJob } from "../outcome.ts";
+import type { DequeuedJob } from "../outcome.ts";
 import { isQueueCommand } from "../search/job.ts";
 import type { QueuedJob } from "./queued-job.ts";
 import type { TestbedParts } from "./testbed-parts.ts";
-import type { WarmCommand } from "./traffic.ts";
+import type { ProxiedCommand } from "./traffic.ts";
 
 /** Limits the wait for a job that never becomes idle, as a multiple of the idle threshold. */
 const MAX_IDLE_PERIODS = 40;
@@ -26,7 +26,7 @@ export class JobCompletion {
    * Waits until the workers have been idle for `idleMs` with no open transaction. Resolves with the job's longest idle gap.
    * @param seemsBusy extends the wait while it returns true
    */
-  async wait(job: TakenJob, idleMs: number, seemsBusy = async () => false): Promise<number> {
+  async wait(job: DequeuedJob, idleMs: number, seemsBusy = async () => false): Promise<number> {
     const { traffic, processes, effects, backgroundWindowMs } = this.parts;
     const { commands } = traffic.log;
     const workers = this.parts.processes.listWorkerNames("any");
@@ -60,7 +60,7 @@ export class JobCompletion {
     const workers = this.parts.processes.listWorkerNames("first");
     const claims = commands.map(({ kind }) => kind).filter((kind) => traffic.isBackgroundKind(kind));
     const sentBefore = commands.length;
-    // A worker that uses LISTEN does not poll for its next job.
+    // Whether the worker has asked for its next job. A worker that uses LISTEN never polls, so it always counts as having asked.
     const hasAsked = () =>
       job.isNotified ||
       workers.some((name) => traffic.isBlocked(name)) ||
@@ -70,9 +70,9 @@ export class JobCompletion {
 
   /** Classifies commands that followed an idle gap as timer traffic: queue commands that cannot be the job's acknowledgement, and commands that several workers send. */
   private learnTimers(
-    fresh: readonly WarmCommand[],
-    earlier: readonly WarmCommand[],
-    job: TakenJob,
+    fresh: readonly ProxiedCommand[],
+    earlier: readonly ProxiedCommand[],
+    job: DequeuedJob,
     wasBusy: boolean,
   ): void {
     for (const command of fresh) {

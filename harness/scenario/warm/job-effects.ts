@@ -3,9 +3,9 @@ import { type EffectObserver, type SeenEffect, watchEffects } from "../../progra
 import type { AppPlan } from "../../program/plan.ts";
 import type { Tables } from "../outcome.ts";
 import type { ServiceProcess } from "./processes.ts";
-import type { WarmTraffic } from "./traffic.ts";
+import type { TrafficProxy } from "./traffic.ts";
 
-const TABLE = "its effect";
+const EFFECTS_TABLE_NAME = "its effect";
 
 export class JobEffects {
   /** The time of the latest effect, relative to the start of the schedule. */
@@ -14,7 +14,7 @@ export class JobEffects {
   private watch: EffectObserver | undefined;
 
   /** Starts collecting effects. `--effect-sql` needs nothing here, because all rows are compared anyway. */
-  async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: WarmTraffic): Promise<void> {
+  async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: TrafficProxy): Promise<void> {
     if (effects === undefined || effects.in === "sql") return;
     this.watch = await watchEffects(effects, {
       workers,
@@ -44,7 +44,7 @@ export class JobEffects {
   async readTables(): Promise<Tables> {
     await this.watch?.caughtUp();
     const rows = this.seen.map(({ identity }) => ({ job: identity }));
-    return rows.length > 0 ? { [TABLE]: { source: "calls", rows } } : {};
+    return rows.length > 0 ? { [EFFECTS_TABLE_NAME]: { source: "calls", rows } } : {};
   }
 
   async forget(): Promise<void> {

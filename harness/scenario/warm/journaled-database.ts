@@ -1,4 +1,4 @@
-// One database of the private PostgreSQL: its checkpoints, and what has changed since one.
+// Takes and restores checkpoints of one PostgreSQL database, using a journal of its changed rows.
 import { isDeepStrictEqual } from "node:util";
 import pg from "pg";
 import {
@@ -17,13 +17,13 @@ import { type ListedTable, listTables, readCatalog, readChangedRows } from "../d
 import type { Catalog, Table, Tables } from "../outcome.ts";
 
 /** Terminates sessions with uncommitted writes, whose locks would block a restore. */
-const END_OPEN_WRITERS = `select pg_terminate_backend(pid) from pg_stat_activity
+const TERMINATE_WRITERS_SQL = `select pg_terminate_backend(pid) from pg_stat_activity
   where backend_xid is not null and pid <> pg_backend_pid() and backend_type = 'client backend'`;
 const LOCK_ERRORS = ["55P03", "40P01"];
 const MAX_RESTORE_TRIES = 5;
 /** Idle connections close after this time, because DROP DATABASE and CREATE DATABASE … TEMPLATE wait only 5 s for other sessions. */
 const IDLE_DISCONNECT_MS = 3_000;
-const SETTINGS = "-c lock_timeout=2s -c statement_timeout=0 -c search_path=public";
+const PG_OPTIONS = "-c lock_timeout=2s -c statement_timeout=0 -c search_path=public";
 
 /** A row that was inserted (`n` > 0) or deleted (`n` < 0). */
 export interface JournalRow {
@@ -45,7 +45,7 @@ const WRITE_ROWS = `select set_config('session_replication_role', 'replica', tru
 
 /** Opens a single connection that reconnects if the tests terminate its session. */
 export const openConnection = (address: pg.ClientConfig): pg.Pool =>
-  new pg.Pool({ ...address, max: 1, idleTimeoutMillis: IDLE_DISCONNECT_MS, options: SETTINGS }).on("error", () => {});
+  new pg.Pool({ ...address, max: 1, idleTimeoutMillis: IDLE_DISCONNECT_MS, options: PG_OPTIONS }).on("error", () => {});
 
 export class JournaledDatabase {
   /** Prepended to table names in reports. Empty for the service's main database. */
@@ -67,7 +67,7 @@ export class JournaledDatabase {
     this.connection = openConnection(address);
   }
 
-  /** From now on, each changed row is recorded. A copy of another database has its journal already. */
+  /** Installs the triggers that record row changes, unless the database was copied from one that has them. */
   async beginJournal(): Promise<void> {
     if (!(await this.connection.query(HAS_CHECKPOINTS)).rowCount)
       await this.queryDespiteLocks({ text: BEGIN_CHECKPOINTS });
@@ -102,7 +102,7 @@ export class JournaledDatabase {
     return this.addPrefix(await read());
   }
 
-  /** The rows that have come or gone since the checkpoint, in the form in which they can be written again. */
+  /** The rows that were inserted or deleted since the checkpoint, in the form that `writeRows` accepts. */
   async listJournal(): Promise<JournalRow[]> {
     return (await this.connection.query<JournalRow>({ name: "journal", text: LIST_JOURNAL })).rows;
   }
@@ -110,7 +110,7 @@ export class JournaledDatabase {
   /** Returns a function that tells whether anybody has since changed, deleted or locked one of these rows of a table. */
   async watchRows(rows: readonly JournalRow[]): Promise<() => Promise<boolean>> {
     const { table } = rows[0]!;
-    // A row that is locked or changed gets another xmax.
+    // Read each row's xmax, which PostgreSQL changes when the row is locked, updated or deleted.
     const list = (condition: string, values: unknown[]) =>
       this.connection.query(`select ctid::text, xmax::text from only ${table} r where ${condition} order by 1`, [
         values,
@@ -140,7 +140,7 @@ export class JournaledDatabase {
     await this.queryDespiteLocks({ text: prepareRowPause(afterRows) });
   }
 
-  /** Resolves with the function that ends the pause. Until then, the pause occupies this database's only connection. */
+  /** Makes writing statements block partway through their rows. Resolves with a function that unblocks them and frees this database's only connection. */
   async beginRowPause(): Promise<() => Promise<unknown>> {
     const client = await this.connection.connect();
     // A checked-out client has no error listener, and the server may stop if the run is interrupted.
@@ -176,7 +176,7 @@ export class JournaledDatabase {
         return await this.connection.query(query);
       } catch (error) {
         if (tries >= MAX_RESTORE_TRIES || !LOCK_ERRORS.includes(Object(error).code)) throw error;
-        await this.connection.query(END_OPEN_WRITERS);
+        await this.connection.query(TERMINATE_WRITERS_SQL);
       }
     }
   }

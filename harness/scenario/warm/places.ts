@@ -1,17 +1,17 @@
-// Gives the commands of a timeline their lines of code: from the preloaded file in Node, and otherwise from a comment in the statement.
+// Finds the source line that sent each command: through a preloaded hook in Node, and otherwise from an SQL comment.
 import { existsSync } from "node:fs";
 import type { Socket } from "node:net";
 import { resolve } from "node:path";
 import { unescape as decodeLeniently } from "node:querystring";
 import { createInterface } from "node:readline";
 import { withinTime } from "../../core/waiting.ts";
-import type { PlacedCommand } from "./preload/settings.ts";
-import type { WarmCommand } from "./traffic.ts";
+import type { CommandSourceLine } from "./preload/settings.ts";
+import type { ProxiedCommand } from "./traffic.ts";
 
 /** How long to wait for a process to report source lines. On timeout, the report just lacks them. */
-const ANSWER_WITHIN_MS = 20_000;
+const REPLY_TIMEOUT_MS = 20_000;
 /** A tag of sqlcommenter with a file and a line, as Rails writes it for `source_location`. */
-const COMMENTED_PLACE = /\b(?:file|source_location)='([^']+)'/;
+const SOURCE_LOCATION_TAG = /\b(?:file|source_location)='([^']+)'/;
 
 export class SourceLineFinder {
   private readonly processes = new Set<{ sender: string; socket: Socket; lines: AsyncIterator<string> }>();
@@ -33,34 +33,34 @@ export class SourceLineFinder {
   }
 
   /** Attaches source lines to commands. Those of a killed process borrow the lines of the same kind of command in another process. */
-  async finish(commands: readonly WarmCommand[], cwd: string): Promise<void> {
+  async finish(commands: readonly ProxiedCommand[], cwd: string): Promise<void> {
     const all = await this.ask("finish");
     const unused = new Set(all);
     for (const { sender, plainKind, sql, entries } of commands) {
       const alike = all.filter(({ kind }) => kind === plainKind);
       const own = alike.find((command) => command.sender === sender && unused.delete(command));
-      const { place = readComment(sql, cwd), caller } = own ?? alike[0] ?? {};
+      const { place = readSourceLineFromSql(sql, cwd), caller } = own ?? alike[0] ?? {};
       for (const entry of entries) Object.assign(entry, { place, caller });
     }
   }
 
-  private async ask(line: "begin" | "finish"): Promise<(PlacedCommand & { sender: string })[]> {
+  private async ask(line: "begin" | "finish"): Promise<(CommandSourceLine & { sender: string })[]> {
     const answers = [...this.processes].map(async ({ sender, socket, lines }) => {
       socket.write(`${line}\n`);
       const answer = lines
         .next()
-        .then(({ value = "[]" }): PlacedCommand[] => JSON.parse(value))
+        .then(({ value = "[]" }): CommandSourceLine[] => JSON.parse(value))
         .catch(() => []);
-      return (await withinTime(ANSWER_WITHIN_MS, answer, () => [])).map((command) => ({ ...command, sender }));
+      return (await withinTime(REPLY_TIMEOUT_MS, answer, () => [])).map((command) => ({ ...command, sender }));
     });
     return (await Promise.all(answers)).flat();
   }
 }
 
-function readComment(sql = "", cwd: string): string | undefined {
-  const tag = COMMENTED_PLACE.exec(sql.includes("/*") ? sql.slice(sql.indexOf("/*")) : "")?.[1] ?? "";
+function readSourceLineFromSql(sql = "", cwd: string): string | undefined {
+  const tag = SOURCE_LOCATION_TAG.exec(sql.includes("/*") ? sql.slice(sql.indexOf("/*")) : "")?.[1] ?? "";
   const [, file, line] = /^([^:]+):(\d+)/.exec(decodeLeniently(tag)) ?? [];
   const path = file && resolve(cwd, file);
-  // The report quotes the file, so it must be one of the project.
+  // Accept only files inside the project, because the report quotes their content.
   return path?.startsWith(`${cwd}/`) && existsSync(path) ? `${path}:${line}` : undefined;
 }

@@ -5,12 +5,12 @@ import { type Accept, pipe, wireOf } from "../../core/wire.ts";
 
 export const LOOPBACK = "127.0.0.1";
 
-/** The listeners of one generation of reused processes. They close together, with their connections. */
+/** The TCP listeners for one running instance of the service. They close together, with their connections. */
 export class Ports {
   private readonly listeners: net.Server[] = [];
   private readonly sockets = new Set<net.Socket>();
 
-  /** @param port default: a free one @throws UnavailableError if it is taken */
+  /** Listens on `port`, or on a free port by default. @throws UnavailableError if the port is in use */
   async listen(onSocket: (socket: net.Socket) => void, port = 0): Promise<number> {
     const listener = net.createServer({ noDelay: true }, (socket) => onSocket(this.track(socket)));
     this.listeners.push(listener);

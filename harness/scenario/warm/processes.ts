@@ -16,7 +16,7 @@ import type { ProgramOptions } from "../../program/program.ts";
 import { findLastError, quotable, quotedLines } from "../../program/shell.ts";
 import { startWorkers, type Workers } from "../../program/workers.ts";
 import { formatDuration } from "../judge/times.ts";
-import type { Sender, WarmTraffic } from "./traffic.ts";
+import type { Sender, TrafficProxy } from "./traffic.ts";
 
 export interface ServiceProcess extends Sender {
   worker: number;
@@ -35,17 +35,17 @@ export interface ProcessOptions {
   plan: AppPlan;
   supervisor: Supervisor;
   cwd: string;
-  /** Gets a file with the output of each process. */
+  /** The folder for each process's log file. */
   outputFolder: string;
-  traffic: WarmTraffic;
-  /** The wall clock that each process gets when it starts. Absent: the true one. */
+  traffic: TrafficProxy;
+  /** A fake wall clock for the processes. If absent, they use the system clock. */
   clock?: MovedClock | undefined;
   signal: AbortSignal;
   onLine?: ((name: string, line: string) => void) | undefined;
   fail(error: unknown): void;
 }
 
-type Launch = Pick<ProgramOptions, "command" | "env">;
+type LaunchOptions = Pick<ProgramOptions, "command" | "env">;
 
 /** The service's start command fails the second time, for example because it also seeds the database. */
 export class CannotRestart extends UsageError {}
@@ -97,15 +97,15 @@ export class Processes {
     return this.members.filter(({ host }) => host === undefined || !this.options.plan.http);
   }
 
-  /** The names of the workers that may get a first or a second delivery. The only process of a role gets both. */
+  /** The names of the workers that may get a first or a second delivery. If a role has only one process, it gets both. */
   listWorkerNames(delivery: "first" | "second" | "any"): string[] {
     const roles = [...groupBy(this.workers, ({ group }) => group).values()];
     const ranges = { first: [0, 1], second: [-1], any: [] };
     return roles.flatMap((members) => members.slice(...ranges[delivery])).map(({ name }) => name);
   }
 
-  /** The processes of a role start one after the other, because each may migrate the database. @throws UsageError */
-  async start(prepare: (member: ServiceProcess) => Promise<Launch>): Promise<void> {
+  /** Starts the service. Processes of the same role start sequentially, because each may migrate the database. @throws UsageError */
+  async start(prepare: (member: ServiceProcess) => Promise<LaunchOptions>): Promise<void> {
     mkdirSync(this.options.outputFolder, { recursive: true });
     const groups = [...new Set(this.members.map(({ group }) => group))];
     const startGroup = async (group: string) => {
@@ -123,7 +123,7 @@ export class Processes {
     this.hasStarted = true;
   }
 
-  private launch(member: ServiceProcess, launch: Launch): void {
+  private launch(member: ServiceProcess, launch: LaunchOptions): void {
     const { supervisor, cwd, outputFolder, traffic, onLine, fail, signal } = this.options;
     const { name } = member;
     signal.throwIfAborted();
@@ -188,7 +188,7 @@ export class Processes {
       for (let ms = 0; hasBeenIdle && ms < STARTUP_IDLE_MS.silent && !asksForJobs(); ms += STARTUP_IDLE_MS.listening)
         await this.waitUntilIdleFor(STARTUP_IDLE_MS.listening, endMs);
     }
-    // Many servers listen before they have loaded their code, or migrated.
+    // Wait until the process is idle, because many servers listen before they have loaded their code or run their migrations.
     await this.waitUntilIdleFor(STARTUP_IDLE_MS.listening, endMs);
     Object.assign(member, { isUp: true, ends: 0, pids: this.listPids([member]) });
   }
@@ -270,9 +270,9 @@ export class Processes {
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.members.map(({ runner }) => runner?.end(END_GRACE_MS).then(runner.close)));
+    await Promise.all(this.members.map(({ runner }) => runner?.end(SHUTDOWN_GRACE_MS).then(runner.close)));
   }
 }
 
-/** A process gets a moment to remove its own files, such as one with its process id. */
-const END_GRACE_MS = 500;
+/** How long a process gets to shut down, so that it can remove files such as its pid file. */
+const SHUTDOWN_GRACE_MS = 500;

@@ -1,7 +1,7 @@
 // Represents a job by the keys and rows that its producer stored and a worker removes. That works without knowing the queue library.
 import { groupBy } from "../../core/collections.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies } from "../../redis/key-copies.ts";
-import type { WarmData } from "./data.ts";
+import type { Databases } from "./data.ts";
 import type { JournaledDatabase, JournalRow } from "./journaled-database.ts";
 
 interface StoredKey extends KeyCopy {
@@ -15,14 +15,14 @@ interface StoredRows {
   rows: JournalRow[];
 }
 
-/** The data before an action. */
+/** The Redis keys and changed rows that exist before an action enqueues its job. */
 export interface Snapshot {
   keys: KeyCopies;
   rows: ReadonlySet<string>;
 }
 
 /** A Lua script that returns each key's size. Reading does not shrink a stream, so each caught-up consumer group subtracts one. */
-const MEASURE_KEYS = `local lengths = { list = "LLEN", set = "SCARD", zset = "ZCARD", hash = "HLEN", stream = "XLEN", string = "EXISTS" }
+const KEY_SIZE_LUA = `local lengths = { list = "LLEN", set = "SCARD", zset = "ZCARD", hash = "HLEN", stream = "XLEN", string = "EXISTS" }
 local function field(pairs, name) for at = 1, #pairs, 2 do if pairs[at] == name then return pairs[at + 1] end end end
 local sizes = {}
 for at = 1, #ARGV, 2 do
@@ -42,10 +42,10 @@ return sizes`;
 
 const toRowKey = ({ table, text }: JournalRow): string => `${table} ${text}`;
 
-/** `bull:` for `bull:mail:wait`. A name without a separator has none. */
+/** Returns a key's first segment, such as `bull:` for `bull:mail:wait`, or undefined if it has no separator. */
 const findPrefix = (key: string): string | undefined => /^[^:.]+[:.]/.exec(key)?.[0];
 
-export async function takeSnapshot(data: WarmData): Promise<Snapshot> {
+export async function takeSnapshot(data: Databases): Promise<Snapshot> {
   const [keys, journals] = await Promise.all([
     listKeyCopies(data.redis),
     data.inEachDatabase((one) => one.listJournal()),
@@ -56,11 +56,11 @@ export async function takeSnapshot(data: WarmData): Promise<Snapshot> {
 export class QueuedJob {
   readonly keys: readonly StoredKey[];
   readonly tables: readonly StoredRows[];
-  private readonly data: WarmData;
+  private readonly data: Databases;
   private readonly notifications: ReadonlyMap<string, string>;
 
   /** Reads everything stored since the snapshot, including data unrelated to the job. @param notifications the NOTIFY payloads that workers received */
-  static async read(data: WarmData, before: Snapshot, notifications: ReadonlyMap<string, string>): Promise<QueuedJob> {
+  static async read(data: Databases, before: Snapshot, notifications: ReadonlyMap<string, string>): Promise<QueuedJob> {
     const keys = [...(await listKeyCopies(data.redis))]
       .map(([id, copy]) => ({ ...copy, name: copy.key.toString("latin1"), before: before.keys.get(id) }))
       .filter(({ dump, before: earlier }) => !earlier?.dump.equals(dump));
@@ -76,7 +76,7 @@ export class QueuedJob {
   }
 
   private constructor(
-    data: WarmData,
+    data: Databases,
     keys: readonly StoredKey[],
     tables: readonly StoredRows[],
     notifications: ReadonlyMap<string, string>,
@@ -113,7 +113,7 @@ export class QueuedJob {
   async trackRemoval(): Promise<() => Promise<string[]>> {
     const lasting = this.keys.filter(({ ttlMs }) => ttlMs < 0);
     const measure = async () =>
-      (await this.data.redis.call("EVAL", MEASURE_KEYS, 0, ...lasting.flatMap(({ db, key }) => [db, key]))) as number[];
+      (await this.data.redis.call("EVAL", KEY_SIZE_LUA, 0, ...lasting.flatMap(({ db, key }) => [db, key]))) as number[];
     const sizes = await measure();
     const watches = await Promise.all(this.tables.map(({ database, rows }) => database.watchRows(rows)));
     return async () => {

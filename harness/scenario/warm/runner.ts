@@ -11,9 +11,9 @@ import { type Outcome, showStatus } from "../outcome.ts";
 import { playTrial } from "../play/play.ts";
 import { NO_HINTS, type PlayHints } from "../play/testbed.ts";
 import { describeDeadlock } from "../search/deadlock.ts";
-import { DriftError } from "../search/profiler.ts";
-import type { PlayOptions, ProcessControl, Run, ScenarioRunner, Subject } from "../search/runner.ts";
-import { PAUSE, type ScenarioOutline, type Schedule, storeTrial } from "../trial.ts";
+import { FlakyRunError } from "../search/profiler.ts";
+import type { PlayOptions, ProcessControl, Run, ScenarioRunner, SearchSubject } from "../search/runner.ts";
+import { PAUSE, type ScenarioOutline, type Schedule, serializeTrial } from "../trial.ts";
 import type { Checkpoint } from "./data.ts";
 import { Deployment, type DeploymentOptions } from "./deployment.ts";
 import { CannotRestart } from "./processes.ts";
@@ -29,54 +29,54 @@ export interface ActionSource {
   /** What the verdict does not cover, for the report. */
   readonly leftOut?: readonly string[];
   load(scenario: string | undefined): Promise<Scenario>;
-  /** Starts the service, and brings the data to where each scenario of this deployment begins. */
+  /** Starts the service and runs the setup. Resolves with the checkpoint from which each scenario starts. */
   setUp(deployment: Deployment, scenario: string | undefined): Promise<Map<string, Checkpoint>>;
 }
 
-export interface WarmOptions extends Omit<DeploymentOptions, "backgroundWindowMs" | "onUnstubbedHost"> {
+export interface RealTimeOptions extends Omit<DeploymentOptions, "backgroundWindowMs" | "onUnstubbedHost"> {
   seed: number;
   /** Whether to inject kills even if the service restarts slowly, because the user gave `--time` or named the fault. */
   killsSlowStarters: boolean;
   tell(sentence: string): void;
 }
 
-/** Without `--time`, only a service that starts in this much processor time is killed. */
-const QUICK_START_MS = 2_000;
-const SECOND_MS = 1_050;
+/** Kill faults are skipped if the service needs more CPU time than this to start, unless the user gave `--time`. */
+const MAX_STARTUP_FOR_KILLS_MS = 2_000;
+const JUST_OVER_A_SECOND_MS = 1_050;
 
-interface Running {
+interface RunningService {
   deployment: Deployment;
   checkpoints: Map<string, Checkpoint>;
   restoreCookies(): void;
-  /** Set if only the processes were restarted: the scenarios that are known to work on the new ones. */
+  /** The scenarios that are known to still work after a restart of the processes alone. Undefined if there was no such restart. */
   verified?: Set<string>;
 }
 
-export class WarmRunner implements ScenarioRunner, ProcessControl {
+export class RealTimeRunner implements ScenarioRunner, ProcessControl {
   readonly concurrency = 1;
   readonly warm: ProcessControl = this;
   generation = 0;
   servers = 0;
   spentMs = 0;
   private readonly source: ActionSource;
-  private readonly options: WarmOptions;
+  private readonly options: RealTimeOptions;
   private readonly backgroundWindowMs: number;
   private readonly unstubbedHosts = new Set<string>();
-  private running: Running | undefined;
+  private running: RunningService | undefined;
   /** For each recorded scenario, the status that its first request got before any restart. */
   private readonly usualStatuses = new Map<string, string>();
   /** False once the service has shown that it needs state in memory from the tests, such as sessions. */
   private canSkipSetup = true;
   private whyNoKills: string | undefined;
 
-  constructor(source: ActionSource, options: WarmOptions) {
+  constructor(source: ActionSource, options: RealTimeOptions) {
     this.source = source;
     this.options = options;
 
     this.backgroundWindowMs = options.plan.backgroundWithinMs ?? source.backgroundWindowMs;
   }
 
-  get subject(): Subject {
+  get subject(): SearchSubject {
     const { guarantee, recoverWithinMs } = this.options.plan;
     return { outlines: this.source.outlines, guarantee, recoverWithinMs };
   }
@@ -103,7 +103,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
     ];
   }
 
-  /** @param scenario default: the first */
+  /** Starts the servers and the service for a scenario (by default the first), unless they are already running. */
   async prepare(scenario?: string): Promise<void> {
     if (scenario !== undefined) await this.verifyAfterRestart(scenario);
     if (this.running && (scenario === undefined || this.running.checkpoints.has(scenario))) return;
@@ -126,10 +126,10 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       throw error;
     }
     if (scenario !== undefined && !this.running.checkpoints.has(scenario))
-      throw new DriftError("was not sent again when the tests ran a second time");
+      throw new FlakyRunError("was not sent again when the tests ran a second time");
     const { servers, startCpuMs } = deployment.processes;
     this.servers = servers.length;
-    if (this.spentMs === 0 && startCpuMs > QUICK_START_MS && !options.killsSlowStarters)
+    if (this.spentMs === 0 && startCpuMs > MAX_STARTUP_FOR_KILLS_MS && !options.killsSlowStarters)
       this.whyNoKills = `a start takes ${formatDuration(startCpuMs)} of processor time (--time allows them)`;
   }
 
@@ -147,7 +147,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       running.verified = new Set();
       this.generation += 1;
     } catch (error) {
-      // The start command may fail on the data that the tests have left.
+      // Fall back to a full restart with new servers, because the start command may fail on the data that the tests have left.
       if (!(error instanceof UsageError) || error.code === "OWN_SERVER") throw error;
       this.canSkipSetup = false;
       await this.stop();
@@ -180,7 +180,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
   }
 
   awaitNextSecond(sinceMs: number): Promise<void> {
-    return sleep(Math.max(0, sinceMs + SECOND_MS - Date.now()));
+    return sleep(Math.max(0, sinceMs + JUST_OVER_A_SECOND_MS - Date.now()));
   }
 
   async play(schedule: Schedule, hints: PlayHints, options: PlayOptions = {}): Promise<Run> {
@@ -209,7 +209,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
   }
 
   private async playOn(
-    running: Running,
+    running: RunningService,
     schedule: Schedule,
     hints: PlayHints,
     { isForReport, isRepaired }: PlayOptions,
@@ -224,7 +224,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       isRepaired && (async () => isRepaired(await player.readOutcome([]))),
     );
     restoreCookies();
-    // Do not compare Redis keys in fault runs or their baselines (both have a probe): a counter may legitimately count each retry.
+    // Do not compare Redis keys in fault runs or their baselines (recognised by `hints.probe`): a counter may legitimately count each retry.
     testbed.comparedKeys = trial.mode !== "idle" && hints.probe === undefined ? (hints.comparedKeys ?? []) : [];
     if (isForReport) await places.begin();
     processes.beginSchedule(variant);
@@ -236,7 +236,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
     traffic.isRecording = isForReport === true || trial.mode === "serial";
     traffic.describesStatements = isForReport === true;
     const outcome = await playTrial(player, trial, hints);
-    // The work of the probe and of `observe` must not reach the next schedule.
+    // Wait for background work that the final checking requests have started, so that it cannot affect the next schedule.
     if (hints.probe !== undefined || outcome.tables.observe)
       await testbed.waitForBackgroundWork(hints.timings[hints.probe ?? ""]?.backgroundMs ?? 0);
     await processes.awaitAllUp();
@@ -275,7 +275,7 @@ export class WarmRunner implements ScenarioRunner, ProcessControl {
       commands: testbed.duringPause ?? [...commands],
       stored: {
         seed: this.options.seed,
-        trial: storeTrial(trial),
+        trial: serializeTrial(trial),
         faults: struck,
         bookkeeping: this.source.bookkeeping,
       },

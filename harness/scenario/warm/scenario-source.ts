@@ -6,7 +6,7 @@ import type { ActionSource } from "./runner.ts";
 
 const BACKGROUND_WINDOW_MS = 2_000;
 /** The wait for the setup's background work. It exceeds a second, so that the setup's timestamps differ from those of the actions. */
-const AFTER_SETUP_MS = 1_100;
+const WAIT_AFTER_SETUP_MS = 1_100;
 
 /** The actions of a scenario file. Each setup that sends a request gets its own deployment. @throws UsageError */
 export async function openScenarioFile(written: string, cwd: string): Promise<ActionSource> {
@@ -31,7 +31,7 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
       await player.stubs.callBackAfter(async () => {
         await processes.waitUntilIdle();
         if (scenarios.get(scenario)!.setup)
-          await sleep(options.plan.backgroundWithinMs ?? AFTER_SETUP_MS, undefined, { signal });
+          await sleep(options.plan.backgroundWithinMs ?? WAIT_AFTER_SETUP_MS, undefined, { signal });
         await processes.waitUntilIdle();
       });
       const names = sharing.includes(scenario) ? sharing : [scenario];
@@ -51,7 +51,7 @@ async function canShareDeployment({ setup, services = {} }: Scenario): Promise<b
   if (Object.keys(services).length > 0) return false;
   let onRequest = () => {};
   const hasSent = new Promise<false>((resolve) => (onRequest = () => resolve(false)));
-  // The request is never answered, so the setup goes no further.
+  // Give the setup a client that never responds, so that the dry run stops at its first request.
   const client = () => () => new Promise<Response>(onRequest);
   const tryIt = async () => {
     await setup?.({ client, received: [] });

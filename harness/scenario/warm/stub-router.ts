@@ -11,17 +11,17 @@ import { answerWith } from "../../search/stub-listener.ts";
 import type { Stubs } from "../play/stubs.ts";
 import { LOOPBACK, type Ports, relay } from "./ports.ts";
 import type { Redirect } from "./preload/settings.ts";
-import type { Sender, WarmTraffic } from "./traffic.ts";
+import type { Sender, TrafficProxy } from "./traffic.ts";
 
 export interface StubRouterOptions {
   stubs: Stubs;
-  traffic: WarmTraffic;
+  traffic: TrafficProxy;
   ports: Ports;
   /** A world-readable folder for certificate files. */
   folder: string;
-  /** Nodemailer refuses to send with empty credentials if the server offers AUTH. Other clients refuse to log in if it does not. */
+  /** Whether the SMTP stub must hide AUTH. Nodemailer refuses to send with empty credentials if the server offers AUTH. Other clients refuse to log in if it does not. */
   usesNodemailer: boolean;
-  /** Is notified of a host without a stub. */
+  /** Called when the service contacts a host that has no stub. */
   onUnstubbedHost(host: string): void;
   /** Receives errors thrown by the user's stub code. */
   fail(error: unknown): void;
@@ -45,7 +45,6 @@ export class StubRouter {
   private readonly options: StubRouterOptions;
   private readonly stubAddresses: string[];
   private readonly tls: TlsTermination;
-  /** The ports at which the stubs themselves listen. */
   private readonly stubPorts = new Map<string, number>();
 
   constructor(options: StubRouterOptions) {
@@ -54,7 +53,7 @@ export class StubRouter {
     this.tls = terminateTls(this.stubAddresses.map(readHost));
   }
 
-  /** @param findSender gives the process behind a connection to a port that all share */
+  /** Starts the stubs' servers. @param findSender identifies the process that connected to a shared port */
   async start(findSender: (socket: Socket) => Sender): Promise<void> {
     const { ports } = this.options;
     for (const place of this.stubAddresses) {
@@ -102,7 +101,7 @@ export class StubRouter {
     return this.tls.decrypt(socket).on("error", () => {});
   }
 
-  /** @param place undefined: the client speaks to a proxy, and names the host itself */
+  /** Routes a connection to its stub. @param place the stub's address, or undefined if the client names it in an HTTP proxy request */
   private accept(socket: Socket, sender: Sender, place?: string): void {
     const { stubs, traffic, ports, onUnstubbedHost } = this.options;
     const link = (to: string) => traffic.intercept(sender, ports.dial(this.stubPorts.get(to)!), { host: readHost(to) });
@@ -132,7 +131,7 @@ export class StubRouter {
   }
 }
 
-/** A request to a proxy has the whole URL. Its connection is closed afterwards, because the next request may be for another host. */
+/** Rewrites an HTTP proxy request's absolute URL to a path. Adds `Connection: close`, because the client's next request may be for another host. */
 const toOriginForm = (bytes: Buffer): Buffer =>
   Buffer.from(
     bytes.toString("latin1").replace(/^(\S+) https?:\/\/[^/ ]*\/?(.*\r\n)/, "$1 /$2Connection: close\r\n"),

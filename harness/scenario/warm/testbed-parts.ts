@@ -1,12 +1,12 @@
-import type { WarmData } from "./data.ts";
+import type { Databases } from "./data.ts";
 import type { JobEffects } from "./job-effects.ts";
 import type { Processes } from "./processes.ts";
-import type { WarmTraffic } from "./traffic.ts";
+import type { TrafficProxy } from "./traffic.ts";
 
 export interface TestbedParts {
   processes: Processes;
-  traffic: WarmTraffic;
-  data: WarmData;
+  traffic: TrafficProxy;
+  data: Databases;
   effects: JobEffects;
   signal: AbortSignal;
   /** How long an action is observed for background work. */

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MovableSessions } from "../../postgres/movable-sessions.ts";
-import type { Answer, Catalog, Tables, TakenJob } from "../outcome.ts";
+import type { Answer, Catalog, DequeuedJob, Tables } from "../outcome.ts";
 import type { Send } from "../play/client.ts";
 import { RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
 import { isQueueCommand } from "../search/job.ts";
@@ -9,33 +9,33 @@ import { LONG_PAUSE } from "../trial.ts";
 import type { Checkpoint, UnrestoredData } from "./data.ts";
 import { Deliveries } from "./deliveries.ts";
 import type { TestbedParts } from "./testbed-parts.ts";
-import type { Pause, WarmCommand } from "./traffic.ts";
+import type { Pause, ProxiedCommand } from "./traffic.ts";
 
 const IDLE_WINDOW_MS = 1_100;
 /** A request that is idle this much longer than usual is assumed to be blocked on an in-process lock or in Redis. */
 const IN_PROCESS_LOCK_WAIT_MS = 250;
 /** The maximum wait for background work, for services that never stop sending commands. */
-const MAX_SETTLE_MS = 12_000;
+const MAX_BACKGROUND_WAIT_MS = 12_000;
 /** How long to wait for Redis clients to reconnect, since they may then resend a command. */
 const RECONNECT_MS = 500;
 /** A job's keys are compared if their TTL exceeds a day, as with a monthly quota. Shorter-lived keys are assumed to be locks or caches. */
 const MIN_TTL_OF_DATA_MS = 25 * 3_600_000;
 const JOB_END_POLL_MS = 50;
 const ROW_PAUSE_POLL_MS = 3;
-const REPAIR_POLL_MS = 1_000;
+const RECOVERY_POLL_MS = 1_000;
 
-/** The user's service on real processes, which outlive a schedule. */
-export class WarmTestbed implements Testbed {
+/** Runs the user's service on real processes, which are reused across schedules. */
+export class RealTimeTestbed implements Testbed {
   readonly startedAtMs = Date.now();
   /** If set, requests go to this proxy, which chooses the process. */
   frontUrl: string | undefined;
   /** The commands that the second request or worker sent while the first was paused. */
-  duringPause: WarmCommand[] | undefined;
-  /** The values of these keys in Redis are read with the tables. */
+  duringPause: ProxiedCommand[] | undefined;
+  /** The Redis keys whose values are compared with the baseline. */
   comparedKeys: readonly string[] = [];
   /** If set, shortens the wait for an action's background work. */
   shortWindowMs: number | undefined;
-  /** If set before the service starts, it changes databases without a restart. */
+  /** If set before the service starts, its PostgreSQL connections can be moved to another database without a restart. */
   movableSessions: MovableSessions | undefined;
   /** The longest time that a restart for a change of database has taken. */
   longestSwitchMs = 0;
@@ -54,7 +54,7 @@ export class WarmTestbed implements Testbed {
     return this.parts.processes.workers.length > 0 ? this.deliveries : undefined;
   }
 
-  /** @param isRepaired if set, the service gets its whole time to recover, until this is true */
+  /** Restores the data before a schedule. @param isRepaired if given, the schedule waits for recovery until this returns true or the time is up */
   async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<UnrestoredData> {
     const { processes, data, traffic, effects } = this.parts;
     await processes.awaitAllUp();
@@ -164,7 +164,7 @@ export class WarmTestbed implements Testbed {
   }
 
   /** Expires the leases taken in this run, as if the pause had outlasted them. Resolves with false if there were none. @param job its queue's own leases are kept */
-  async expireLeases(pause: Pause | undefined, job?: TakenJob): Promise<boolean> {
+  async expireLeases(pause: Pause | undefined, job?: DequeuedJob): Promise<boolean> {
     const leftMs = await this.parts.data.expire(this.checkpoint!, this.findLeases(job));
     if (pause) pause.fault.ms = leftMs;
     if (pause && leftMs === 0) this.parts.traffic.log.struck.pop();
@@ -176,7 +176,7 @@ export class WarmTestbed implements Testbed {
     return this.parts.data.freeze(this.checkpoint!, this.findLeases());
   }
 
-  private findLeases(job?: TakenJob): (key: string) => boolean {
+  private findLeases(job?: DequeuedJob): (key: string) => boolean {
     const taking = this.parts.traffic.log.commands.filter(
       (command) => mayTakeLease(command) && !(job && isQueueCommand(command, job)),
     );
@@ -215,7 +215,7 @@ export class WarmTestbed implements Testbed {
   /** Waits until the service is idle, then gives its timers as long as the background work took during profiling. */
   async waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const { traffic, processes } = this.parts;
-    const endMs = performance.now() + MAX_SETTLE_MS + 2 * backgroundMs;
+    const endMs = performance.now() + MAX_BACKGROUND_WAIT_MS + 2 * backgroundMs;
     await processes.waitUntilIdle();
     await this.awaitPolls(endMs);
     for (let work = -1; backgroundMs > 0 && work < traffic.workCount && performance.now() < endMs; ) {
@@ -228,7 +228,7 @@ export class WarmTestbed implements Testbed {
     }
   }
 
-  /** The time until the next poll differs from run to run, so only the poll itself shows that no work is left. */
+  /** Waits until the service has polled for pending work again. A fixed wait would not do, because the time until the next poll varies. */
   private async awaitPolls(endMs: number): Promise<void> {
     const { traffic, processes } = this.parts;
     while (traffic.duePolls.size > 0 && performance.now() < endMs) {
@@ -246,7 +246,7 @@ export class WarmTestbed implements Testbed {
     await this.waitForBackgroundWork(backgroundMs);
     const endMs = performance.now() + (this.parts.recoverWithinMs ?? RECOVERY_MS);
     while (this.isRepaired && performance.now() < endMs && !(await this.isRepaired())) {
-      await this.sleep(REPAIR_POLL_MS);
+      await this.sleep(RECOVERY_POLL_MS);
       await this.waitForBackgroundWork(0);
     }
   }
@@ -287,7 +287,7 @@ export class WarmTestbed implements Testbed {
     if (leftMs > 0) yield leftMs;
     const limitMs = this.isRepaired ? (this.parts.recoverWithinMs ?? RECOVERY_MS) : 0;
     for (let waitedMs = 0; waitedMs < limitMs; ) {
-      const stepMs = Math.min(limitMs - waitedMs, Math.max(REPAIR_POLL_MS, waitedMs));
+      const stepMs = Math.min(limitMs - waitedMs, Math.max(RECOVERY_POLL_MS, waitedMs));
       await this.sleep(stepMs);
       waitedMs += stepMs;
       yield waitedMs;

@@ -1,4 +1,4 @@
-// Sees each command of the reused processes before its server does, and pauses it or injects a fault there.
+// Intercepts the commands that real processes send to their servers, to record them, pause them or inject faults.
 import { setTimeout as sleep } from "node:timers/promises";
 import { type CommandFault, type CommandTrait, effectOf } from "../../contracts/command-fault.ts";
 import type { Accept } from "../../core/wire.ts";
@@ -11,18 +11,18 @@ import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { LONG_PAUSE, PAUSE } from "../trial.ts";
 import { WorkerGate } from "./worker-gate.ts";
 
-/** A process of the service. All processes of one role are one group. */
+/** A service process that sends commands. `group` is its role name. */
 export interface Sender {
   name: string;
   group: string;
   kill(): void;
 }
 
-export interface WarmCommand extends SeenCommand {
+export interface ProxiedCommand extends SeenCommand {
   sender: string;
   /** The command's kind without the role prefix, such as `UPDATE accounts #3fa2`. */
   plainKind: string;
-  /** The entries of the timeline that show it. */
+  /** The timeline entries that show this command. */
   entries: RecordedEntry[];
   listValues(): readonly (string | null)[];
 }
@@ -38,9 +38,9 @@ export interface Pause {
 interface Connection {
   sender: Sender;
   link: Link;
-  /** True if the server has got bytes, and has not answered. */
+  /** True while the connection is waiting for the server's reply. */
   isWaiting: boolean;
-  /** True if its last command waits for work, as BLPOP does. */
+  /** True if the connection's last command is a blocking read, such as BLPOP. */
   isBlocking: boolean;
   isPaused: boolean;
   isInTransaction: boolean;
@@ -48,7 +48,7 @@ interface Connection {
   /** Admits the command that is queued behind a blocking read, or the blocking read that is queued behind other commands. */
   admitQueued?: (() => void) | undefined;
   isIdle?: boolean;
-  /** True if nothing more reaches its server. */
+  /** True once the sender was killed. Its remaining bytes are not forwarded to the server. */
   isDead?: boolean;
   /** Whether the last command wrote rows that a polling worker may pick up. */
   mayLeaveWork?: boolean;
@@ -58,33 +58,33 @@ interface Connection {
 
 /** Commands beyond this number in one run are not recorded, and so are never paused. */
 const MAX_COMMANDS = 20_000;
-/** A request whose command is refused this many times in a row is assumed to be polling for a lock. */
-const MIN_REFUSALS_FOR_POLLING = 3;
+/** A request whose command fails this many times in a row is assumed to be polling for a lock. */
+const MIN_FAILED_LOCK_ATTEMPTS = 3;
 const SERIALIZABLE = /\bISOLATION\s+LEVEL\s+SERIALIZABLE\b/i;
 const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
-const REFUSAL = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
+const LOCK_BUSY_REPLY = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
-/** What Redis answers to a blocking read that has ended without work, in RESP2 and RESP3. */
-const NIL = /^(\*-1|\$-1|_)\r\n$/;
+/** Matches Redis's reply to a blocking read that timed out, in RESP2 and RESP3. */
+const NIL_REPLY = /^(\*-1|\$-1|_)\r\n$/;
 /** The byte offset of the channel name in PostgreSQL's NotificationResponse. */
-const CHANNEL_OFFSET = 9;
-/** The maximum number of CLIENT UNBLOCK rounds when blocking reads are withdrawn. */
-const MAX_UNBLOCKS = 200;
+const NOTIFY_CHANNEL_OFFSET = 9;
+/** How often CLIENT UNBLOCK is retried to cancel the workers' blocking reads. */
+const MAX_UNBLOCK_ATTEMPTS = 200;
 
 /** Strips the arguments from a Redis lock command, because each attempt may use a new token. */
-const withoutToken = (text: string): string => (/^(SET|EVAL)/.test(text) ? text.split(" ", 2).join(" ") : text);
+const stripLockToken = (text: string): string => (/^(SET|EVAL)/.test(text) ? text.split(" ", 2).join(" ") : text);
 
 /** Whether a chunked HTTP request is unfinished. Telemetry agents stream for many seconds, which must not count as waiting for a reply. */
-function leavesBodyOpen(bytes: Buffer, wasOpen: boolean): boolean {
+function isChunkedBodyUnfinished(bytes: Buffer, wasOpen: boolean): boolean {
   const text = bytes.toString("latin1");
   const isChunked = wasOpen || /\r\ntransfer-encoding: *chunked/i.test(text.split("\r\n\r\n", 1)[0]!);
   return isChunked && !/(^|\r\n)0\r\n\r\n$/.test(text);
 }
 
-/** What one schedule has sent. */
+/** The commands, faults and pauses recorded during one schedule. */
 export class TrafficLog {
   readonly startMs = performance.now();
-  readonly commands: WarmCommand[] = [];
+  readonly commands: ProxiedCommand[] = [];
   readonly struck: CommandFault[] = [];
   readonly pauses: Pause[] = [];
   readonly entries: RecordedEntry[] = [];
@@ -94,17 +94,16 @@ export class TrafficLog {
   readonly notifications = new Map<string, string>();
 }
 
-export class WarmTraffic {
+export class TrafficProxy {
   log = new TrafficLog();
   /** Commands are logged and faults are injected only while this is true. */
   isRecording = false;
-  /** Putting each statement and its result into words is costly. Only a report and `isPolling` need it. */
+  /** Whether to format each SQL statement and its result as text. That is slow, and only reports and lock-polling detection need it. */
   describesStatements = false;
-  /** Counts the packets of all connections. */
   packetCount = 0;
-  /** Counts the commands that the idle service does not send. */
+  /** The number of commands so far, excluding those that the service also sends while idle. */
   workCount = 0;
-  /** The timeline lane for new commands, used to separate two requests within one process. If undefined, each connection keeps its lane. */
+  /** The timeline column for new commands, which separates two requests within one process. If undefined, each connection keeps its column. */
   lane: string | undefined;
   /** The polling commands that have not run since the last write, and may still pick up work. */
   duePolls = new Set<string>();
@@ -114,7 +113,7 @@ export class WarmTraffic {
   readonly routineKinds = new Set<string>();
   /** True until the service gets its first request or job. Until then, every command counts as background traffic. */
   isStarting = true;
-  /** While blocking reads are taken back from Redis, this gets the functions that send them again. */
+  /** Set while blocking Redis reads are being cancelled. Collects the functions that resend them. */
   private withdrawn: (() => void)[] | undefined;
   /** Each process's latest reply, excluding background traffic. */
   private readonly lastReplyOf = new Map<string, RecordedEntry>();
@@ -123,7 +122,7 @@ export class WarmTraffic {
   private idleKinds: readonly string[] = [];
   private polls: readonly string[] = [];
   private readonly connections = new Set<Connection>();
-  private readonly commandOf = new WeakMap<object, WarmCommand>();
+  private readonly commandOf = new WeakMap<object, ProxiedCommand>();
 
   begin(faults: readonly CommandFault[], idleKinds: readonly string[], polls: readonly string[] = []): void {
     this.log = new TrafficLog();
@@ -139,7 +138,7 @@ export class WarmTraffic {
     for (const connection of this.connections) connection.lane = undefined;
   }
 
-  /** No further fault of the schedule is injected. */
+  /** Cancels the schedule's remaining faults. */
   endFaults(): void {
     this.faults = [];
   }
@@ -155,7 +154,7 @@ export class WarmTraffic {
     return false;
   }
 
-  /** True if the service sends this kind of command unasked. */
+  /** Whether the service sends this kind of command even without a request or job. */
   isBackgroundKind(kind: string): boolean {
     return this.idleKinds.includes(kind) || this.routineKinds.has(kind);
   }
@@ -178,23 +177,23 @@ export class WarmTraffic {
     );
   }
 
-  /** The last command of this process, without its token, if it may have asked for a lock and was refused. */
+  /** Returns the process's last command, without its token, if it looks like a failed attempt to acquire a lock. */
   findRefusedLock(sender: string): string | undefined {
     const { text = "", reply = "" } = this.lastReplyOf.get(sender) ?? {};
-    return REFUSAL.test(reply) && /^(SET|EVAL|SELECT|UPDATE|INSERT|GET|EXISTS)/.test(text)
-      ? withoutToken(text)
+    return LOCK_BUSY_REPLY.test(reply) && /^(SET|EVAL|SELECT|UPDATE|INSERT|GET|EXISTS)/.test(text)
+      ? stripLockToken(text)
       : undefined;
   }
 
   /**
-   * Cancels blocking Redis reads and queues them at the gate, unnoticed by their clients. Otherwise a paused worker could still receive a job.
+   * Cancels blocking Redis reads and queues them in the proxy, unnoticed by their clients. Otherwise a paused worker could still receive a job.
    * @param unblock makes blocked reads time out
    */
   async withdrawReads(unblock: () => Promise<void>): Promise<void> {
     const withdrawn: (() => void)[] = [];
     this.withdrawn = withdrawn;
     try {
-      for (let tries = 0; this.isBlocked() && tries < MAX_UNBLOCKS; tries++) {
+      for (let tries = 0; this.isBlocked() && tries < MAX_UNBLOCK_ATTEMPTS; tries++) {
         await unblock();
         await sleep(1);
       }
@@ -249,10 +248,7 @@ export class WarmTraffic {
     };
   }
 
-  /**
-   * Keeps a blocking read alone on its connection, as if its client did not pipeline. Redis would run the commands in this order anyway, but
-   * one that waits inside Redis could no longer be held at the gate.
-   */
+  /** Forwards a command, but never pipelines it with a blocking read. A command that is queued behind such a read inside Redis could no longer be paused. */
   private admit(connection: Connection, kind: string, pass: () => void): void {
     const { link, sender, isBlocking } = connection;
     const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING.test(`${kind} `));
@@ -282,10 +278,10 @@ export class WarmTraffic {
         receive: (bytes) => {
           pass(false);
           if (connection.link.isToPostgres && readType(bytes) === SERVER.Notification) {
-            const [channel = "", payload = ""] = readTexts(bytes, CHANNEL_OFFSET);
+            const [channel = "", payload = ""] = readTexts(bytes, NOTIFY_CHANNEL_OFFSET);
             this.log.notifications.set(channel, payload);
           }
-          if (this.withdrawn && connection.isBlocking && NIL.test(bytes.toString("latin1", 0, 6)))
+          if (this.withdrawn && connection.isBlocking && NIL_REPLY.test(bytes.toString("latin1", 0, 6)))
             this.withdrawn.push(() => this.gate.admit({ sender: connection.sender.name, connection, pass: sendAgain }));
           else client.receive(bytes);
         },
@@ -298,7 +294,7 @@ export class WarmTraffic {
           if (connection.isDead) return;
           const { isToPostgres, isToRedis } = connection.link;
           lastSent = bytes;
-          isStreaming = !isToPostgres && !isToRedis && leavesBodyOpen(bytes, isStreaming);
+          isStreaming = !isToPostgres && !isToRedis && isChunkedBodyUnfinished(bytes, isStreaming);
           pass(!isStreaming);
           server.receive(bytes);
         },
@@ -334,7 +330,7 @@ export class WarmTraffic {
       nth: log.counts.set(kind, (log.counts.get(kind) ?? 0) + 1).get(kind)!,
     };
     const traits: CommandTrait[] = batch ? ["postgres"] : words ? ["redis"] : [];
-    const sent: WarmCommand = {
+    const sent: ProxiedCommand = {
       ...{ at, kind, plainKind, branch: kind, traits, words, sql: batch?.sql, atMs: this.nowMs() },
       sender: sender.name,
       isInTransaction: connection.isInTransaction,
@@ -353,7 +349,7 @@ export class WarmTraffic {
     return this.inject({ ...due }, connection, sent);
   }
 
-  private inject(fault: CommandFault, connection: Connection, sent: WarmCommand): CommandFault {
+  private inject(fault: CommandFault, connection: Connection, sent: ProxiedCommand): CommandFault {
     const { link, sender, lane = sender.name } = connection;
     const { log } = this;
     const entry = this.addTimelineEntry(lane, "fault", `${fault.at.command}: ${effectOf(fault)}`);
@@ -390,16 +386,16 @@ export class WarmTraffic {
       this.log.requests.addCommand(link, entry);
       this.commandOf.get(link.request!)?.entries.push(entry);
     } else if (!isIdle) {
-      this.lastReplies = [...this.lastReplies.slice(1 - MIN_REFUSALS_FOR_POLLING), entry];
+      this.lastReplies = [...this.lastReplies.slice(1 - MIN_FAILED_LOCK_ATTEMPTS), entry];
       if (!connection.isBlocking) this.lastReplyOf.set(sender.name, entry);
     }
     return entry;
   }
 
-  /** True if since this time, a request has got the same refusal again and again, as from a lock. */
+  /** Whether the same command has failed several times in a row since `sinceMs`, as when a request polls for a lock. */
   isPolling(sinceMs: number): boolean {
-    const refusals = this.lastReplies.filter(({ atMs, reply = "" }) => atMs >= sinceMs && REFUSAL.test(reply));
-    const tries = refusals.map(({ text }) => withoutToken(text));
-    return tries.length === MIN_REFUSALS_FOR_POLLING && new Set(tries).size === 1;
+    const refusals = this.lastReplies.filter(({ atMs, reply = "" }) => atMs >= sinceMs && LOCK_BUSY_REPLY.test(reply));
+    const tries = refusals.map(({ text }) => stripLockToken(text));
+    return tries.length === MIN_FAILED_LOCK_ATTEMPTS && new Set(tries).size === 1;
   }
 }

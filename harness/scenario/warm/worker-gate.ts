@@ -1,7 +1,6 @@
 // Holds back the database commands of chosen workers, so that Holdfast decides which worker takes a job, and when.
 
-/** A command that waits at the gate. */
-interface Held {
+interface PausedCommand {
   sender: string;
   connection: object;
   pass(): void;
@@ -12,10 +11,10 @@ export class WorkerGate {
   readonly delayed = new Set<string>();
   onHold: (() => void) | undefined;
   private closed = new Set<string>();
-  private held: Held[] = [];
+  private held: PausedCommand[] = [];
 
-  /** Passes the command at once, unless the gate is closed for its process. */
-  admit(command: Held): void {
+  /** Forwards the command immediately, unless its process is paused. */
+  admit(command: PausedCommand): void {
     if (!this.closed.has(command.sender)) return void command.pass();
     this.held.push(command);
     this.delayed.add(command.sender);
@@ -32,24 +31,24 @@ export class WorkerGate {
     this.closed = new Set([...this.closed, ...senders]);
   }
 
-  /** @param senders default: all */
+  /** Resumes the given processes (by default all), and forwards their paused commands. */
   open(senders: readonly string[] = [...this.closed]): void {
     for (const sender of senders) this.closed.delete(sender);
     for (const { pass } of this.remove(({ sender }) => senders.includes(sender))) pass();
   }
 
-  /** Returns the function that passes the oldest command of these processes. Undefined if none waits. */
+  /** Returns a function that forwards the oldest paused command of these processes, or undefined if there is none. */
   findNext(senders: readonly string[]): (() => void) | undefined {
     const next = this.held.find(({ sender }) => senders.includes(sender));
     return next && (() => this.remove((other) => other === next)[0]?.pass());
   }
 
-  /** Forgets the commands of a connection that its client has given up. Returns true if it had any. */
+  /** Discards the paused commands of a closed connection. Returns true if it had any. */
   drop(connection: object): boolean {
     return this.remove((other) => other.connection === connection).length > 0;
   }
 
-  private remove(isChosen: (command: Held) => boolean): Held[] {
+  private remove(isChosen: (command: PausedCommand) => boolean): PausedCommand[] {
     const chosen = this.held.filter(isChosen);
     this.held = this.held.filter((command) => !isChosen(command));
     return chosen;

@@ -4,7 +4,7 @@ import type { Doc } from "yjs";
 import type { Picker } from "../../../harness/contracts/replicas.ts";
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
 import { profileApplication } from "../../../harness/converge/app/profile.ts";
-import { listAppKinds } from "../../../harness/converge/app/step-generator.ts";
+import { listEventKinds } from "../../../harness/converge/app/step-generator.ts";
 import { StepLog } from "../../../harness/converge/app/step-log.ts";
 import { POOLS } from "../../../harness/converge/schedule/pool.ts";
 import { Generator } from "../../../harness/converge/schedule/schedule.ts";
@@ -29,7 +29,7 @@ const generator = new Generator({
   minEvents: maxEvents,
   maxEvents,
   pools: POOLS,
-  kinds: listAppKinds(application),
+  kinds: listEventKinds(application),
   regions: [3],
 });
 const recordings: RecordedStep[][] = [];

@@ -1,4 +1,4 @@
-import { ONLY_REAL } from "../../../app/virtual/faults.ts";
+import { REAL_RUN_ONLY_FAULTS } from "../../../app/virtual/faults.ts";
 import { listUnseenWork } from "../../../program/plan.ts";
 import { replayCommand } from "../../request.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
@@ -26,7 +26,7 @@ export async function makeVirtualAppRequest(app: CheckedApp): Promise<Simulation
   // Without faults, the search has no schedule that runs across a month.
   const unplayed = options.values.faults.join() === "none" ? "month" : "year";
   if (mode.work === "jobs")
-    return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...ONLY_REAL, ...listIgnored(app)] };
+    return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listIgnored(app)] };
   const withoutVirtual = replayCommand("app", ON_BOTH_TESTBEDS, options, { seed: plan.seed });
   return { ...request, warmCommand: withoutVirtual + formatProgram(command) };
 }

@@ -1,12 +1,12 @@
 // Compares the data and effects after a recovery with those of the undisturbed job. Pure functions of snapshots.
 import { hasRole } from "../../../program/queues.ts";
-import { findDifferences, type Masks, subtract } from "../../judge/compare.ts";
-import { learnNoise } from "../../judge/noise.ts";
+import { type FieldMasks, findDifferences, subtract } from "../../judge/compare.ts";
+import { findVolatileFields } from "../../judge/noise.ts";
 import type { JobRecording } from "./record.ts";
-import { isSameItem, type JobEffect, listChangedPlaces, type Snapshot } from "./snapshot.ts";
+import { isSameItem, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 
 /** The effects and tables in which a recovered job did less, or more, than the undisturbed one. */
-export interface Deviation {
+export interface EffectMismatch {
   missing: string[];
   repeated: string[];
 }
@@ -15,7 +15,7 @@ const DAY_MS = 86_400_000;
 
 export class CrashJudge {
   private readonly recording: JobRecording;
-  private readonly masks: Masks;
+  private readonly masks: FieldMasks;
   /** False if an effect's name changes from run to run, as a generated id does. Effects are then only counted. */
   private readonly hasStableNames: boolean;
 
@@ -23,9 +23,11 @@ export class CrashJudge {
   constructor(recording: JobRecording, control: Snapshot, ignored: readonly string[]) {
     const { empty, finished, queued, library, states } = recording;
     const clock = { fromMs: queued.timeMs - DAY_MS, untilMs: control.timeMs + DAY_MS };
-    const noise = learnNoise([[finished, control].map(({ tables }) => ({ tables, clock, answers: [], tookMs: 0 }))]);
-    // The queue's own tables count attempts, so they rightly differ after a crash.
-    const produced = listChangedPlaces(empty, queued);
+    const noise = findVolatileFields([
+      [finished, control].map(({ tables }) => ({ tables, clock, answers: [], tookMs: 0 })),
+    ]);
+    // Exclude the queue's own tables from the comparison. They count attempts, so they legitimately differ after a crash.
+    const produced = listChangedData(empty, queued);
     const claim = states.find(({ changed }) => changed.some((place) => produced.includes(place)));
     const queueTables = Object.keys(finished.tables).filter(
       (name) => (produced.includes(name) && claim?.changed.includes(name)) || library?.owns(name),
@@ -38,9 +40,9 @@ export class CrashJudge {
   }
 
   /** @param earlier the effects from before the crash */
-  compare(earlier: readonly JobEffect[], recovered: Snapshot): Deviation {
+  compare(earlier: readonly JobEffect[], recovered: Snapshot): EffectMismatch {
     const { finished } = this.recording;
-    // A receiver ignores a request whose idempotency key it has seen.
+    // Drop effects that repeat an earlier idempotency key, because the receiver would ignore them.
     const later = recovered.effects.filter(({ key }) => key === undefined || !earlier.some((one) => one.key === key));
     const describe = (effects: readonly JobEffect[]) =>
       effects.map(({ identity }) => ({ text: this.hasStableNames ? `the effect "${identity}"` : "the effect" }));
@@ -65,27 +67,24 @@ export class CrashJudge {
 const countRows = ({ tables }: Snapshot, name: string): number =>
   (tables[name]?.rows.length ?? 0) + (tables[name]?.before?.length ?? 0);
 
-/** The keys and tables from which the job could still come back. When in doubt a place is listed, because that only prolongs the wait. */
-export function listStoredPlaces({ empty, finished, library }: JobRecording, now: Snapshot): string[] {
+/** The keys and tables from which the job could still come back. Doubtful ones are included, because that only prolongs the wait. */
+export function listJobLocations({ empty, finished, library }: JobRecording, now: Snapshot): string[] {
   const isBookkeeping = (id: string, place: string) =>
     library?.owns(place) && (hasRole("noJobs", place) || isSameItem(id, now, finished));
   const stored = [...now.items].filter(([id, { place }]) => !isSameItem(id, now, empty) && !isBookkeeping(id, place));
   return [...new Set(stored.map(([, { place }]) => place))];
 }
 
-/** What the crashed worker left half-way, such as a claim or a lock, as far as no new worker has touched it. */
-export function listLeftovers({ empty, finished }: JobRecording, crash: Snapshot, now: Snapshot): string[] {
+/** The keys and tables with temporary data of the crashed worker, such as a lock, that no new worker has changed since. */
+export function listCrashLeftovers({ empty, finished }: JobRecording, crash: Snapshot, now: Snapshot): string[] {
   const left = [...crash.items].filter(
     ([id]) => isSameItem(id, crash, now) && !isSameItem(id, crash, finished) && !isSameItem(id, crash, empty),
   );
   return [...new Set(left.map(([, { place }]) => place))];
 }
 
-/**
- * Whether a state that loses the job is a gap inside the queue library: only the library's own commands follow it until the job is safe again,
- * and the job has had no effect by then.
- */
-export function isLibraryGap(
+/** Whether a job loss is the queue library's fault: the crash falls between the library's own commands, before the job has had any effect. */
+export function isLostByLibrary(
   { states, library }: Pick<JobRecording, "states" | "library">,
   index: number,
   isLost: readonly boolean[],

@@ -9,16 +9,16 @@ import { BLOCKING } from "../../../traffic/join-entries.ts";
 import type { Deployment } from "../../warm/deployment.ts";
 import { addJob } from "../producer.ts";
 import { UntestableJob } from "../source.ts";
-import { createCounter, type JobEffect, listChangedPlaces, type Snapshot } from "./snapshot.ts";
+import { createCounter, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 export interface CrashState {
   /** The commands that led to this state. */
   command: string;
-  /** The keys and tables that they changed. */
+  /** The keys and tables that changed since the previous state. */
   changed: string[];
   snapshot: Snapshot;
-  /** The effects outside the servers that had happened when the state began, and when it ended. A crash cannot undo them. */
+  /** The job's external effects, such as HTTP calls, at the start and at the end of this state. A crash cannot undo them. */
   effectsBefore: JobEffect[];
   effectsAfter: JobEffect[];
 }
@@ -37,13 +37,13 @@ export interface JobRecording {
 }
 
 const EFFECT_TIMEOUT_MS = 30_000;
-/** A statement may wait for a lock that only a later step releases. */
+/** How long a step waits for its reply. The wait is limited, because a statement may be blocked on a lock that only a later step releases. */
 const REPLY_TIMEOUT_MS = 2_000;
-/** A line that was printed before a command may be read this much later than the command. */
+/** How long to wait for a worker's output, which can reach Holdfast later than a command that was sent after it. */
 const OUTPUT_DELAY_MS = 10;
-const MAX_STATES = 40;
-/** How many states are saved after the same change: in a loop of the job, and in a heartbeat or poll that idle workers send too. */
-const MAX_REPEATS = { job: 6, background: 1 };
+const MAX_CRASH_STATES = 40;
+/** How many crash states are saved for a repeated change: one from a loop in the job, or from a heartbeat or poll that idle workers send too. */
+const MAX_STATES_PER_CHANGE = { job: 6, background: 1 };
 
 /** @throws UntestableJob */
 export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
@@ -52,10 +52,10 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const empty = await testbed.takeSnapshot();
   await addJob(deployment, CRASH_IDS.job);
   const queued = await testbed.takeSnapshot();
-  if (listChangedPlaces(empty, queued).length === 0)
+  if (listChangedData(empty, queued).length === 0)
     throw new UntestableJob("The producer stored nothing in this run's Redis or PostgreSQL.");
   const recorder = new StateRecorder(queued);
-  const passCommands = createStepper(deployment);
+  const passCommands = createCommandStepper(deployment);
   const measureIdleMs = testbed.createIdleMeter();
   let [idleMs, longestIdleMs] = [0, 0];
   const hasEffect = () => recorder.latest.effects.length > 0;
@@ -67,8 +67,8 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     const hasNewState = recorder.noteData(step, await testbed.takeSnapshot());
     const hasNewEffect = recorder.latest.effects.length > knownEffects;
     if (hasNewEffect || hasNewState) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
-    if (recorder.states.length + step.effects.length > MAX_STATES)
-      throw new UntestableJob(`The job has more than ${MAX_STATES} steps.`);
+    if (recorder.states.length + step.effects.length > MAX_CRASH_STATES)
+      throw new UntestableJob(`The job has more than ${MAX_CRASH_STATES} steps.`);
     if (plan.work.from === "command" && new Set(recorder.latest.effects.map(({ identity }) => identity)).size > 1)
       throw new UntestableJob("--start adds several jobs; use {id} to add one at a time.");
   }
@@ -78,25 +78,25 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   return { empty, queued, finished, states, longestIdleMs, library, sampledCommands: [...sampledCommands] };
 }
 
-interface Step {
+interface JobStep {
   /** The effects that happened before the commands were sent. */
   effects: JobEffect[];
-  /** Absent: no command was waiting. */
+  /** The commands that the worker sent in this step, if any. */
   command?: string;
   /** Whether the workers send these commands without a job, too. */
   isBackground?: boolean;
 }
 
-/** Returns a function that passes on the commands that wait at the gate. A pipeline is one step, because a kill cannot split it. */
-function createStepper({ traffic, processes, effects, data }: Deployment): () => Promise<Step> {
+/** Returns a function that forwards the workers' next paused commands to the server. A pipeline is one step, because a kill cannot split it. */
+function createCommandStepper({ traffic, processes, effects, data }: Deployment): () => Promise<JobStep> {
   const workers = processes.listWorkerNames("any");
   const listCommands = (from: number) =>
     traffic.log.entries.slice(from).flatMap(({ kind, text }) => (kind === "command" ? text : []));
-  // A blocking read was logged before the job was added, and is sent again without a new entry.
+  // Attribute the worker's blocking read to the first step. That read was logged before the job was added, and is resent without a new log entry.
   let blockingReads = listCommands(0)
     .filter((text) => BLOCKING.test(text))
     .slice(-1);
-  // A job can go on while a command is held, as it does during Celery's early acknowledgement. So effects are read when the command arrives.
+  // Read the effects as soon as a command is paused, because the job may continue meanwhile, as it does during Celery's early acknowledgement.
   let effectsAtArrival = effects.list();
   traffic.gate.onHold = () => {
     effectsAtArrival = processes
@@ -117,7 +117,7 @@ function createStepper({ traffic, processes, effects, data }: Deployment): () =>
     traffic.gate.open();
     traffic.gate.close(workers);
     for (let ms = 0; ms === 0 || (traffic.hasPendingCommand() && ms < REPLY_TIMEOUT_MS); ms += 1) await sleep(1);
-    // A blocking read does not count as pending. Redis has served it by the time it answers a later command.
+    // Ping Redis to be sure that it has served any blocking read, because such reads are not tracked as pending commands.
     await data.redis.ping();
     const command = describeCommands([...blockingReads, ...listCommands(before.entries)]);
     blockingReads = [];
@@ -125,7 +125,7 @@ function createStepper({ traffic, processes, effects, data }: Deployment): () =>
   };
 }
 
-/** Keeps each command's name and its key or table. The values may be the user's data. */
+/** Summarises commands by name and key or table. Values are omitted, because they may be the user's data. */
 function describeCommands(texts: readonly string[]): string {
   const names = texts
     .filter((text) => !/^(MULTI|BEGIN|PUBLISH)/.test(text))
@@ -133,7 +133,7 @@ function describeCommands(texts: readonly string[]): string {
   return cut([...new Set(names)].join(", ").replace(/, EXEC$/, ""), 60);
 }
 
-/** The hash of a script and the start of a complex statement mean little, so such a step is named by what it changed. */
+/** Names a step for the report. Scripts and complex statements are named by the keys and tables that they changed, because their text says little. */
 function nameStep(command: string | undefined, changed: readonly string[]): string {
   const verb = command ? /\b(EVAL|COMMIT|WITH|SELECT)\b/i.exec(command)?.[0] : "a command";
   if (verb === undefined) return command!;
@@ -147,7 +147,7 @@ class StateRecorder {
   readonly states: CrashState[] = [];
   readonly sampledCommands = new Set<string>();
   latest: Snapshot;
-  /** The present state. It is in `states` unless it only repeats an earlier change. */
+  /** The latest crash state. It is omitted from `states` if it only repeats an earlier change. */
   private current: CrashState;
   private readonly countChange = createCounter();
 
@@ -170,8 +170,8 @@ class StateRecorder {
   }
 
   /** Returns true if the step has led to a state that must be tested. */
-  noteData({ command, effects, isBackground }: Step, snapshot: Snapshot): boolean {
-    const changed = listChangedPlaces(this.latest, snapshot);
+  noteData({ command, effects, isBackground }: JobStep, snapshot: Snapshot): boolean {
+    const changed = listChangedData(this.latest, snapshot);
     const growth = `${snapshot.items.size - this.latest.items.size} ${snapshot.effects.length}`;
     this.latest = snapshot;
     if (changed.length === 0) return false;
@@ -183,7 +183,7 @@ class StateRecorder {
       effectsAfter: effects,
     };
     const repeats = this.countChange(`${keyPattern(this.current.command)} ${changed.map(keyPattern)} ${growth}`);
-    const isSaved = repeats <= MAX_REPEATS[isBackground ? "background" : "job"];
+    const isSaved = repeats <= MAX_STATES_PER_CHANGE[isBackground ? "background" : "job"];
     if (isSaved) this.states.push(this.current);
     else if (!isBackground) this.sampledCommands.add(this.current.command);
     return isSaved;

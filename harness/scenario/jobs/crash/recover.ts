@@ -11,9 +11,9 @@ import { type AppPlan, CRASH_IDS } from "../../../program/plan.ts";
 import { keyPattern } from "../../../redis/commands.ts";
 import { addJob } from "../producer.ts";
 import { UntestableJob } from "../source.ts";
-import { CrashJudge, listLeftovers, listStoredPlaces } from "./judge.ts";
+import { CrashJudge, listCrashLeftovers, listJobLocations } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
-import { createCounter, listChangedPlaces, type Snapshot } from "./snapshot.ts";
+import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 export interface Recovery {
@@ -29,10 +29,10 @@ export interface Recovery {
 
 const POLL_INTERVAL_MS = 40;
 /** How long idle workers get to take a job that is ready. */
-const TAKE_TIMEOUT_MS = 15_000;
+const DEQUEUE_TIMEOUT_MS = 15_000;
 const IDLE_MARGIN_MS = 400;
-/** A confirmation adds these jumps, so that a failure does not depend on one coarse jump. */
-const CONFIRMING_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
+/** Extra clock jumps for the run that confirms a failure, so that the failure does not depend on one coarse jump. */
+const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
 
 export class CrashRecovery {
   judge!: CrashJudge;
@@ -43,7 +43,7 @@ export class CrashRecovery {
   private idleLimitMs = 0;
   /** How long new workers take to start and to do a job that is ready. */
   private jobMs = 0;
-  /** How long after their start workers run their slowest timer. Undefined until one wait for a sweeper has shown it. */
+  /** How long after their start workers run their slowest timer. That timer may requeue abandoned jobs. Undefined until measured. */
   private sweeperMs: number | undefined;
 
   constructor(testbed: CrashTestbed, recording: JobRecording) {
@@ -57,7 +57,7 @@ export class CrashRecovery {
     const { queued, finished, longestIdleMs } = this.recording;
     await this.testbed.restartAt(queued.timeMs + JUMPS_MS[0]!, queued);
     const isDone = ({ effects }: Snapshot) => effects.length >= finished.effects.length;
-    const run = await this.runWorkers({ idleLimitMs: longestIdleMs + TAKE_TIMEOUT_MS, isDone });
+    const run = await this.runWorkers({ idleLimitMs: longestIdleMs + DEQUEUE_TIMEOUT_MS, isDone });
     this.jobMs = run.elapsedMs;
     this.idleLimitMs = 1.2 * Math.max(longestIdleMs, run.longestIdleMs) + IDLE_MARGIN_MS;
     const { snapshot } = finished.journals.size > 0 ? await this.runWorkers({}) : run;
@@ -71,8 +71,10 @@ export class CrashRecovery {
   /** Whether the job could still come back and change the verdict. */
   isPending(state: CrashState, { snapshots }: Recovery): boolean {
     const now = snapshots.at(-1) ?? state.snapshot;
-    if (!snapshots.some((one) => this.isComplete(state, one))) return listStoredPlaces(this.recording, now).length > 0;
-    return this.plan.guarantee !== "at-least-once" && listLeftovers(this.recording, state.snapshot, now).length > 0;
+    if (!snapshots.some((one) => this.isComplete(state, one))) return listJobLocations(this.recording, now).length > 0;
+    return (
+      this.plan.guarantee !== "at-least-once" && listCrashLeftovers(this.recording, state.snapshot, now).length > 0
+    );
   }
 
   /** @param earlier a failed recovery, which this one confirms with more jumps and longer waits */
@@ -123,14 +125,14 @@ export class CrashRecovery {
     const { recording } = this;
     const { recoverWithinMs } = this.plan;
     if (this.testbed.fixedClockReason) return planRecovery([0], [], 0);
-    if (listStoredPlaces(recording, snapshot).length === 0) return planRecovery(JUMPS_MS.slice(-1), [], 0);
+    if (listJobLocations(recording, snapshot).length === 0) return planRecovery(JUMPS_MS.slice(-1), [], 0);
     const ttlsMs = [...snapshot.keys.values()].flatMap(({ key, ttlMs }) =>
       recording.library?.owns(String(key)) ? [] : ttlMs,
     );
     const leadMs = 2 * (this.jobMs + this.idleLimitMs) + (this.sweeperMs ?? 0);
-    const periods = planRecovery([0, ...JUMPS_MS, ...(earlier ? CONFIRMING_JUMPS_MS : [])], ttlsMs, leadMs);
+    const periods = planRecovery([0, ...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])], ttlsMs, leadMs);
     if (recoverWithinMs === undefined) return periods;
-    // A missed deadline is confirmed in real time, because timers inside a worker ignore jumps.
+    // Confirm a missed deadline by waiting in real time, because timers inside a worker ignore clock jumps.
     const fromMs = recoverWithinMs - (earlier?.isLate && earlier.backAfterMs !== undefined ? MAX_REAL_WAIT_MS : leadMs);
     return [
       ...periods.filter(({ untilMs }) => untilMs < fromMs),
@@ -145,26 +147,26 @@ export class CrashRecovery {
     return Math.min(waitMs, MAX_REAL_WAIT_MS, 2 * (this.sweeperMs ?? waitMs)) + this.jobMs;
   }
 
-  /** A timer shows as a kind of command that first appears late. Without one, later states need not wait as long. */
+  /** Estimates the workers' slowest timer from the last new kind of command, so that later crash states need not wait longer than that. */
   private noteSweeper(resolvedAfterMs: number): void {
     const { commands } = this.testbed.deployment.traffic.log;
     const firstSentMs = new Map(commands.toReversed().map(({ kind, atMs = 0 }) => [kind, atMs]));
     this.sweeperMs = Math.max(this.sweeperMs ?? 0, resolvedAfterMs, ...firstSentMs.values());
   }
 
-  /** A leftover such as a lock without a TTL can block all later jobs, so this adds a new job. */
+  /** Adds a new job, and returns true if no worker does it. A crash can block the queue, for example by leaving a lock without a TTL. */
   private async blocksQueue(crash: Snapshot): Promise<boolean> {
     const { testbed, recording } = this;
     const before = await testbed.takeSnapshot();
-    const leftovers = listLeftovers(recording, crash, before).filter((place) => !recording.library?.owns(place));
+    const leftovers = listCrashLeftovers(recording, crash, before).filter((place) => !recording.library?.owns(place));
     // A producer without {id} would add the same job again, which the program may rightly skip.
     if (leftovers.length === 0 || this.plan.work.from === "command") return false;
     await addJob(testbed.deployment, CRASH_IDS.probe);
     const isDone = ({ effects }: Snapshot) => effects.length > before.effects.length;
-    // Workers that rarely poll look for jobs when they start.
+    // If the running workers do not take the job, restart them, because workers that rarely poll still look for jobs at start-up.
     if (isDone((await this.runWorkers({ isDone })).snapshot)) return false;
     await testbed.restartAt(testbed.nowMs() + RETRY_JUMP_MS);
-    return !isDone((await this.runWorkers({ idleLimitMs: this.idleLimitMs + TAKE_TIMEOUT_MS, isDone })).snapshot);
+    return !isDone((await this.runWorkers({ idleLimitMs: this.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone })).snapshot);
   }
 
   /** Lets the workers run until `isDone`, or until they are idle and `mustWait` is false. */
@@ -185,10 +187,10 @@ export class CrashRecovery {
       const before = snapshot;
       snapshot = await testbed.takeSnapshot();
       const changes = [
-        ...listChangedPlaces(before, snapshot),
+        ...listChangedData(before, snapshot),
         ...(snapshot.effects.length > before.effects.length ? ["effect"] : []),
       ];
-      // A place that changes more often than the job has steps holds a heartbeat, and shows no progress.
+      // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not progress.
       const progress = changes.filter((place) => countChange(keyPattern(place)) <= recording.states.length);
       if (progress.length > 0) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
     }

@@ -1,7 +1,7 @@
 // `worker-kill` at every step of one job: record the job, recover from each state, and confirm the failures.
 import type { AppPlan } from "../../../program/plan.ts";
 import { type CrashStep, type CrashSteps, isCrashFailure } from "../../../results/app-schema.ts";
-import { isLibraryGap, listLeftovers, listStoredPlaces } from "./judge.ts";
+import { isLostByLibrary, listCrashLeftovers, listJobLocations } from "./judge.ts";
 import { type CrashState, type JobRecording, recordJob } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { CrashTestbed } from "./testbed.ts";
@@ -24,12 +24,12 @@ export async function killAtEachStep(
 
   const recoveries = new Map<CrashState, Recovery>();
 
-  /** A second test of the same state confirms the first. */
+  /** Tests recovery from one crash state. Calling it again for the same state confirms the result with longer waits. */
   async function test(state: CrashState): Promise<CrashStep[]> {
     show(
       `${recoveries.has(state) ? "confirming step" : "step"} ${states.indexOf(state) + 1} of ${states.length}, after ${state.command}`,
     );
-    // The control run has recovered from the first state, and the last one is that of a finished job.
+    // Two states need no test: the newly enqueued job, which was already rerun from its snapshot, and the finished job.
     const isKnownSafe =
       (state === states[0] || (state === states.at(-1) && plan.effects?.in !== "sql" && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;
@@ -47,13 +47,14 @@ export async function killAtEachStep(
   for (const state of states) results.push(await test(state));
   function listWithExcuses(index: number): CrashStep[] {
     const isLost = results.map(([first]) => first?.outcome === "lost");
-    const isGap = isLost[index] && isLibraryGap(recording, index, isLost);
+    const isGap = isLost[index] && isLostByLibrary(recording, index, isLost);
     return results[index]!.map((step) => {
-      if (ALLOWED[plan.guarantee ?? "exactly-once"].includes(step.outcome)) return { ...step, excuse: "guarantee" };
+      if (OUTCOMES_BY_GUARANTEE[plan.guarantee ?? "exactly-once"].includes(step.outcome))
+        return { ...step, excuse: "guarantee" };
       return isGap ? { ...step, excuse: "library" } : step;
     });
   }
-  // One confirmed step is enough for each kind of failure. If a failure does not repeat, the more patient run counts.
+  // Rerun one failing step for each kind of failure. The rerun waits longer, so its result replaces the first one.
   const confirmed = new Set<string>();
   for (const [index, state] of states.entries()) {
     const listFailures = () =>
@@ -72,13 +73,13 @@ export async function killAtEachStep(
   };
 }
 
-const ALLOWED: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
+const OUTCOMES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
   "exactly-once": [],
   "at-least-once": ["repeated"],
   "at-most-once": ["lost", "half-done"],
 };
 
-/** One step for the state's command, and one for each effect that followed it. They leave the same data, so they share one recovery. */
+/** Builds a crash state's report rows: a crash after its command, and after each following effect. These leave the same data, so they share one recovery. */
 function describeSteps(
   recording: JobRecording,
   { judge, plan: { guarantee } }: CrashRecovery,
@@ -88,7 +89,7 @@ function describeSteps(
   const { command, changed, effectsBefore, effectsAfter } = state;
   const { snapshots, backAfterMs, blocksQueue, isLate } = recovery;
   const last = snapshots.at(-1)!;
-  const leftovers = listLeftovers(recording, state.snapshot, last);
+  const leftovers = listCrashLeftovers(recording, state.snapshot, last);
   return Array.from({ length: effectsAfter.length - effectsBefore.length + 1 }, (_, newEffects): CrashStep => {
     const earlier = effectsAfter.slice(0, effectsBefore.length + newEffects);
     const deviations = snapshots.map((snapshot) => judge.compare(earlier, snapshot));
@@ -99,7 +100,7 @@ function describeSteps(
       newEffects === 0
         ? { after: command, changed, backAfterMs }
         : { after: `the effect "${earlier.at(-1)!.identity}"`, changed: [], backAfterMs };
-    const storedIn = leftovers.length > 0 ? leftovers : listStoredPlaces(recording, last);
+    const storedIn = leftovers.length > 0 ? leftovers : listJobLocations(recording, last);
     if (blocksQueue) return { ...step, outcome: "blocks the queue", storedIn };
     // A job that is both incomplete and repeated is shown as whichever its guarantee forbids.
     if (missing.length > 0 && (repeated.length === 0 || guarantee !== "at-most-once"))

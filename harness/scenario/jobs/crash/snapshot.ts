@@ -7,22 +7,22 @@ import type { JournaledDatabase, JournalRow } from "../../warm/journaled-databas
 export type JobEffect = Pick<SeenEffect, "identity" | "key">;
 
 export interface Snapshot {
-  /** By the servers' wall clock. */
+  /** When the snapshot was taken, by the servers' wall clock. */
   timeMs: number;
   keys: KeyCopies;
   /** The rows that were added or removed since before the job was enqueued, by their database. */
   journals: ReadonlyMap<JournaledDatabase, JournalRow[]>;
-  /** The same rows, in the form that the scenario judge compares. */
+  /** The changed rows, in the form that `findDifferences` compares. */
   tables: Tables;
   /** The keys and rows in one form, by a unique id. `place` is the name of the key or table. */
   items: ReadonlyMap<string, { place: string; content: string }>;
   effects: JobEffect[];
 }
 
-type Items = Pick<Snapshot, "items">;
+type KeysAndRows = Pick<Snapshot, "items">;
 
-/** A TTL counts only as present or absent, so neither passing time nor a renewal is a change. */
-export function indexItems(keys: KeyCopies, rows: readonly JournalRow[]): Snapshot["items"] {
+/** Indexes keys and rows by a unique id. A TTL counts only as present or absent, so neither passing time nor a renewal is a change. */
+export function indexKeysAndRows(keys: KeyCopies, rows: readonly JournalRow[]): Snapshot["items"] {
   return new Map([
     ...[...keys].map(
       ([id, { key, dump, ttlMs }]) =>
@@ -32,10 +32,10 @@ export function indexItems(keys: KeyCopies, rows: readonly JournalRow[]): Snapsh
   ]);
 }
 
-export const isSameItem = (id: string, one: Items, other: Items): boolean =>
+export const isSameItem = (id: string, one: KeysAndRows, other: KeysAndRows): boolean =>
   one.items.get(id)?.content === other.items.get(id)?.content;
 
-export function listChangedPlaces(before: Items, after: Items): string[] {
+export function listChangedData(before: KeysAndRows, after: KeysAndRows): string[] {
   const changed = [...before.items, ...after.items].filter(([id]) => !isSameItem(id, before, after));
   return [...new Set(changed.map(([, { place }]) => place))].sort();
 }

@@ -10,15 +10,15 @@ import { subtract } from "../../judge/compare.ts";
 import type { Checkpoint } from "../../warm/data.ts";
 import type { Deployment } from "../../warm/deployment.ts";
 import { UntestableJob } from "../source.ts";
-import { indexItems, type JobEffect, type Snapshot } from "./snapshot.ts";
+import { indexKeysAndRows, type JobEffect, type Snapshot } from "./snapshot.ts";
 
 const DISCONNECT_TIMEOUT_MS = 2_000;
-/** A worker that polls without a pause is never idle. So busy time counts as idle time too, at this rate. */
+/** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
 const BUSY_TIME_WEIGHT = 0.1;
 
 export class CrashTestbed {
   readonly deployment: Deployment;
-  /** Why time cannot jump for this program, as part of a sentence. Undefined: it can. */
+  /** Why the clocks cannot be advanced for this program, as part of a sentence. Undefined if they can. */
   fixedClockReason: string | undefined;
   private readonly effectQuery: ReturnType<typeof listRows> | undefined;
   private initialEffectRows: { text: string }[] = [];
@@ -38,7 +38,7 @@ export class CrashTestbed {
     return this.clock?.nowMs() ?? Date.now();
   }
 
-  /** Starts the workers, and leaves their commands held at the gate. */
+  /** Starts the workers, and pauses their commands in the proxy. */
   async start(): Promise<void> {
     const { deployment } = this;
     deployment.traffic.describesStatements = true;
@@ -54,13 +54,13 @@ export class CrashTestbed {
 
   async takeSnapshot(): Promise<Snapshot> {
     const { data } = this.deployment;
-    // Effects are read first, so the data is never older than they are.
+    // Read the effects first, so that the snapshot's data is never older than its effects.
     const effects = await this.listEffects();
     const keys = await listKeyCopies(data.redis);
     const journals = new Map(
       await data.inEachDatabase(async (database) => [database, await database.listJournal()] as const),
     );
-    const items = indexItems(keys, [...journals.values()].flat());
+    const items = indexKeysAndRows(keys, [...journals.values()].flat());
     return { timeMs: this.nowMs(), keys, journals, items, effects, tables: await data.readChanges() };
   }
 
@@ -81,7 +81,7 @@ export class CrashTestbed {
   async restartAt(timeMs: number, snapshot?: Snapshot): Promise<void> {
     const { processes, traffic, signal } = this.deployment;
     await processes.crashAll(async () => {
-      // A dead worker's blocking read could still take the restored job.
+      // Wait until the killed workers' connections have closed, because a leftover blocking read could take the restored job.
       for (let ms = 0; traffic.connectionCount > 0 && ms < DISCONNECT_TIMEOUT_MS; ms += 5)
         await sleep(5, undefined, { signal });
       traffic.gate.open();

@@ -1,7 +1,7 @@
-// Fastify's `inject` uses no socket. Fastify announces each new instance on a channel, which Jest's own modules share.
+// Forwards Fastify's `inject`, which uses no socket. New instances are detected through a diagnostics channel, which works inside Jest too.
 import { subscribe } from "node:diagnostics_channel";
 import { IncomingMessage, type ServerResponse } from "node:http";
-import { forward, note } from "./forward.ts";
+import { forward, logForwarding } from "./forward.ts";
 import type { ForwardSettings } from "./settings.ts";
 
 type Hook = (
@@ -14,7 +14,7 @@ export function forwardInjections(settings: ForwardSettings): void {
   const onRequest: Hook = (request, reply, done) => {
     // Real socket requests are handled by `servers.ts`. Only injected ones are forwarded here.
     if (!(request.raw instanceof IncomingMessage)) {
-      note(settings, "forwarded", "Fastify's inject");
+      logForwarding(settings, "forwarded", "Fastify's inject");
       reply.hijack();
       forward(settings, request.raw, reply.raw);
     }

@@ -1,10 +1,10 @@
 import { appendFileSync } from "node:fs";
 import http, { type IncomingMessage, type ServerResponse } from "node:http";
-import type { ForwardSettings, Note } from "./settings.ts";
+import type { ForwardingLogEntry, ForwardSettings } from "./settings.ts";
 
 // Keep the original `http.request`, because libraries such as nock replace it later.
 const { request: sendRequest } = http;
-const noted = new Set<string>();
+const loggedLines = new Set<string>();
 
 /** Sends a request on to the started service, and answers it with the service's answer. */
 export function forward({ baseUrl }: ForwardSettings, request: IncomingMessage, response: ServerResponse): void {
@@ -20,13 +20,13 @@ export function forward({ baseUrl }: ForwardSettings, request: IncomingMessage, 
 }
 
 /** Appends an event to the notes file that Holdfast reads after the tests. Duplicates are skipped. */
-export function note({ notesFile }: ForwardSettings, kind: Note["kind"], subject: string): void {
-  const line = `${JSON.stringify({ kind, subject } satisfies Note)}\n`;
-  if (noted.has(line)) return;
-  noted.add(line);
+export function logForwarding({ notesFile }: ForwardSettings, kind: ForwardingLogEntry["kind"], subject: string): void {
+  const line = `${JSON.stringify({ kind, subject } satisfies ForwardingLogEntry)}\n`;
+  if (loggedLines.has(line)) return;
+  loggedLines.add(line);
   try {
     appendFileSync(notesFile, line);
   } catch {
-    // The run is over, or the tests have replaced the file system. Neither must fail a test.
+    // Ignore the error, which must not fail a user's test. Either the run is over, or the tests have mocked the file system.
   }
 }

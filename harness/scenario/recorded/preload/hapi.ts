@@ -2,30 +2,30 @@
 // Jest.
 import { type IncomingMessage, ServerResponse } from "node:http";
 import { Readable } from "node:stream";
-import { forward, note } from "./forward.ts";
+import { forward, logForwarding } from "./forward.ts";
 import type { ForwardSettings } from "./settings.ts";
 
-/** When its body is known, Hapi's request calls `next`, or from @hapi/shot 6.0.3 on resolves. That starts the application. */
+/** A request from Hapi's `server.inject`. Hapi handles it once `prepare` calls `next` or, since @hapi/shot 6.0.3, resolves. */
 type InjectedRequest = IncomingMessage & { prepare(next: () => void): Promise<void> | undefined };
 type InjectedResponse = ServerResponse & { _shot: { payloadChunks: Buffer[] } };
 
 export function forwardHapiInjections(settings: ForwardSettings): void {
   let request: InjectedRequest | undefined;
-  onShotAssigned(Readable.prototype, (made) => (request = made as InjectedRequest));
-  // The response is made just after its request.
-  onShotAssigned(ServerResponse.prototype, (made) => {
+  onInjectedObject(Readable.prototype, (made) => (request = made as InjectedRequest));
+  // Hapi creates each response right after its request, so pair it with the latest request.
+  onInjectedObject(ServerResponse.prototype, (made) => {
     const [own, response] = [request, made as InjectedResponse];
     if (typeof own?.prepare !== "function") return;
     const { prepare } = own;
-    note(settings, "forwarded", "Hapi's inject");
-    provideResult(response);
+    logForwarding(settings, "forwarded", "Hapi's inject");
+    defineResponseResult(response);
     const send = () => forward(settings, own, response);
     // The promise never resolves, so that the application does not answer, too.
     own.prepare = () => new Promise((_, reject) => void prepare.call(own, send)?.then(send, reject));
   });
 }
 
-function onShotAssigned(prototype: object, onSet: (subject: object) => void): void {
+function onInjectedObject(prototype: object, onSet: (subject: object) => void): void {
   Object.defineProperty(prototype, "_shot", {
     configurable: true,
     set(this: object, value: unknown) {
@@ -35,8 +35,8 @@ function onShotAssigned(prototype: object, onSet: (subject: object) => void): vo
   });
 }
 
-/** Tests read the handler's value from `result`. Hapi looks for it under a symbol that it does not export, so only its description is known. */
-function provideResult(response: InjectedResponse): void {
+/** Fills in `response.result`, which Hapi tests read. Hapi looks it up under a private symbol, so a proxy matches that symbol's description. */
+function defineResponseResult(response: InjectedResponse): void {
   const readResult = () => {
     const text = Buffer.concat(response._shot.payloadChunks).toString();
     return text && String(response.getHeader("content-type")).includes("json") ? JSON.parse(text) : undefined;

@@ -2,7 +2,7 @@
 import { syncBuiltinESMExports } from "node:module";
 import vm from "node:vm";
 import { listInstalledFrameworks } from "../frameworks.ts";
-import { note } from "./forward.ts";
+import { logForwarding } from "./forward.ts";
 import type { ForwardSettings } from "./settings.ts";
 
 type HonoApp = Record<"request" | "fetch", (request: Request) => unknown>;
@@ -13,15 +13,15 @@ const isHonoApp = (value: object): value is HonoApp =>
 export function forwardHonoRequests(settings: ForwardSettings): void {
   if (![settings.cwd, process.cwd()].flatMap(listInstalledFrameworks).includes("hono")) return;
   const wrapNewApps = (realm: ObjectConstructor) => {
-    realm.assign = withResult(realm.assign, (target) => isHonoApp(target) && wrapApp(target, settings));
+    realm.assign = spyOnResult(realm.assign, (target) => isHonoApp(target) && wrapApp(target, settings));
   };
   wrapNewApps(Object);
   // Jest runs each test file in a new context, which has its own `Object`.
-  vm.createContext = withResult(vm.createContext, (context) => wrapNewApps(vm.runInContext("Object", context)));
+  vm.createContext = spyOnResult(vm.createContext, (context) => wrapNewApps(vm.runInContext("Object", context)));
   syncBuiltinESMExports();
 }
 
-function withResult<Original extends (...args: never[]) => unknown>(
+function spyOnResult<Original extends (...args: never[]) => unknown>(
   original: Original,
   onResult: (result: object) => void,
 ): Original {
@@ -49,7 +49,7 @@ function wrapApp(app: HonoApp, settings: ForwardSettings): void {
 }
 
 async function send(request: Request, settings: ForwardSettings): Promise<Response> {
-  note(settings, "forwarded", "Hono's app.request");
+  logForwarding(settings, "forwarded", "Hono's app.request");
   const { pathname, search } = new URL(request.url);
   const { method, headers } = request;
   const body = request.body && (await request.arrayBuffer());

@@ -6,13 +6,13 @@ import { isAbsolute, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { takeStack } from "../../../traffic/places/caller.ts";
 
-export interface Origin {
+export interface ServerClassification {
   isApplication: boolean;
   /** The test library or source file on which the classification is based. */
   source: string;
 }
 
-/** A server that one of these has made or started is the one under test. */
+/** Matches the libraries that create or start only the application under test, never a mock server. */
 const TESTING_LIBRARY = /\/node_modules\/(supertest|chai-http|@nestjs\/core)\//;
 /**
  * Heuristic: a file with such a name belongs to the tests, and any other file of the project to the application. A wrong guess lets an
@@ -20,10 +20,10 @@ const TESTING_LIBRARY = /\/node_modules\/(supertest|chai-http|@nestjs\/core)\//;
  */
 const TEST_FILE = /(^|[/._-])(tests?|specs?|e2e|mocks?|fakes?|stubs?|fixtures?)([/._-])/i;
 
-export class ServerOrigins {
-  /** The stacks at which a server was made and started, or an application of Express was made. */
+export class ServerClassifier {
+  /** The stack traces of where each HTTP server or Express app was created and started. */
   private readonly stacks = new WeakMap<object, string>();
-  private readonly judged = new WeakMap<http.Server, Origin>();
+  private readonly judged = new WeakMap<http.Server, ServerClassification>();
   private readonly cwd: string;
 
   constructor(cwd: string) {
@@ -43,12 +43,12 @@ export class ServerOrigins {
     };
   }
 
-  judge(server: http.Server): Origin {
+  judge(server: http.Server): ServerClassification {
     if (!this.judged.has(server)) this.judged.set(server, this.findOrigin(server));
     return this.judged.get(server)!;
   }
 
-  private findOrigin(server: http.Server): Origin {
+  private findOrigin(server: http.Server): ServerClassification {
     const handlers = server.listeners("request");
     const stacks = [server, ...handlers].map((subject) => this.stacks.get(subject) ?? "").join("\n");
     const library = TESTING_LIBRARY.exec(stacks)?.[1];
@@ -56,7 +56,7 @@ export class ServerOrigins {
     const places = [...stacks.matchAll(/(?:\(|at (?:async )?)((?:file:\/\/)?\/.+?)(?:\?.*)?:\d+:\d+\)?$/gm)];
     const files = [...places.map(([, file = ""]) => file), ...handlers.flatMap((one) => locateFunction(one) ?? [])]
       .map((file) => (file.startsWith("file:") ? fileURLToPath(file) : file))
-      .filter((file) => isAbsolute(file) && !file.includes("/node_modules/") && !file.startsWith(OWN_FOLDER))
+      .filter((file) => isAbsolute(file) && !file.includes("/node_modules/") && !file.startsWith(HOLDFAST_FOLDER))
       .map((file) => relative(this.cwd, file));
     const application = files.find((file) => !TEST_FILE.test(file));
     return { isApplication: application !== undefined, source: application ?? files[0] ?? "a library" };
@@ -64,8 +64,8 @@ export class ServerOrigins {
 }
 
 /** Holdfast's own build folder, whose stack frames are ignored. */
-const OWN_FOLDER = fileURLToPath(new URL("../../../../", import.meta.url));
-const PROBE = "__holdfastHandler";
+const HOLDFAST_FOLDER = fileURLToPath(new URL("../../../../", import.meta.url));
+const HANDLER_GLOBAL_NAME = "__holdfastHandler";
 
 /** The file in which a function is written. Only the inspector knows that. Undefined if this Node has none, or the function is native. */
 function locateFunction(handler: unknown): string | undefined {
@@ -73,7 +73,7 @@ function locateFunction(handler: unknown): string | undefined {
   const { Session }: typeof import("node:inspector") = createRequire(import.meta.url)("node:inspector");
   const session = new Session();
   const urls = new Map<string, string>();
-  // Within its own thread, a session answers before `post` returns.
+  // Calls the inspector synchronously. That works because a same-thread session responds before `post` returns.
   const ask = (method: string, parameters: object = {}) => {
     let answer: unknown;
     session.post(method, parameters, (_error, result) => (answer = result));
@@ -81,15 +81,15 @@ function locateFunction(handler: unknown): string | undefined {
   };
   session.connect();
   session.on("Debugger.scriptParsed", ({ params }) => urls.set(params.scriptId, params.url));
-  Reflect.set(globalThis, PROBE, handler);
+  Reflect.set(globalThis, HANDLER_GLOBAL_NAME, handler);
   try {
     ask("Debugger.enable");
-    const objectId = ask("Runtime.evaluate", { expression: PROBE }).result?.objectId;
+    const objectId = ask("Runtime.evaluate", { expression: HANDLER_GLOBAL_NAME }).result?.objectId;
     const properties: { name: string; value?: { value?: { scriptId?: string } } }[] =
       ask("Runtime.getProperties", { objectId }).internalProperties ?? [];
     return urls.get(properties.find(({ name }) => name === "[[FunctionLocation]]")?.value?.value?.scriptId ?? "");
   } finally {
-    Reflect.deleteProperty(globalThis, PROBE);
+    Reflect.deleteProperty(globalThis, HANDLER_GLOBAL_NAME);
     session.disconnect();
   }
 }

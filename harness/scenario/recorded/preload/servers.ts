@@ -3,12 +3,12 @@ import { subscribe } from "node:diagnostics_channel";
 import http, { type IncomingMessage, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { LOCAL } from "../../../core/host-names.ts";
-import { forward, note } from "./forward.ts";
-import { ServerOrigins } from "./origins.ts";
+import { forward, logForwarding } from "./forward.ts";
+import { ServerClassifier } from "./origins.ts";
 import type { ForwardSettings } from "./settings.ts";
 
 export function forwardServers(settings: ForwardSettings): void {
-  const origins = new ServerOrigins(settings.cwd);
+  const origins = new ServerClassifier(settings.cwd);
   const clients = trackClientSockets(settings);
   const { emit } = http.Server.prototype;
   http.Server.prototype.emit = function (this: http.Server, name: string, ...args: unknown[]): boolean {
@@ -17,7 +17,7 @@ export function forwardServers(settings: ForwardSettings): void {
     if (name !== "request" || ![...clients].some(({ localPort }) => localPort === request.socket?.remotePort))
       return Reflect.apply(emit, this, [name, ...args]);
     const { isApplication, source } = origins.judge(this);
-    note(settings, isApplication ? "forwarded" : "mock", source);
+    logForwarding(settings, isApplication ? "forwarded" : "mock", source);
     if (!isApplication) return Reflect.apply(emit, this, [name, ...args]);
     forward(settings, request, response);
     return true;
@@ -32,10 +32,10 @@ function trackClientSockets(settings: ForwardSettings): ReadonlySet<Socket> {
     clients.add(socket);
     socket.once("close", () => {
       clients.delete(socket);
-      // With several addresses for a name, Node has an error for each.
+      // If a host name has several addresses, Node reports one error for each. Use the first.
       const error = Object(socket.errored);
       const { code, address = "", port } = error.errors?.[0] ?? error;
-      if (code === "ECONNREFUSED" && LOCAL.test(address)) note(settings, "refused", `localhost:${port}`);
+      if (code === "ECONNREFUSED" && LOCAL.test(address)) logForwarding(settings, "refused", `localhost:${port}`);
     });
   });
   return clients;

@@ -1,4 +1,4 @@
-// What the run and the files that it preloads into the tests tell each other.
+// The settings and log entries that Holdfast exchanges with the hooks that it preloads into the user's tests.
 
 export const SETTINGS_VARIABLE = "HOLDFAST_TESTS";
 
@@ -7,13 +7,13 @@ export interface ForwardSettings {
   baseUrl: string;
   /** The project root. File paths are made relative to it before they are classified. */
   cwd: string;
-  /** Gets a line of JSON for each `Note`. */
+  /** The file to which the preloaded hooks append one JSON line for each event. */
   notesFile: string;
 }
 
-export interface Note {
-  /** `mock`: a server was left alone. `refused`: nothing listened at an address of this machine. */
+export interface ForwardingLogEntry {
+  /** What happened to a test's request: it was `forwarded` to the service, left to a `mock` server, or its local connection was `refused`. */
   kind: "forwarded" | "mock" | "refused";
-  /** A client, a file or an address. */
+  /** The test client, source file or address that the event concerns. */
   subject: string;
 }

@@ -5,24 +5,24 @@ import type { Wire } from "../../../core/wire.ts";
 import { isPostgres } from "../../../postgres/protocol.ts";
 import { isHttp, isResp, Link, type LinkWatcher } from "../../../traffic/link.ts";
 import { Calls } from "../../../traffic/places/calls.ts";
-import type { PlacedCommand } from "./settings.ts";
+import type { CommandSourceLine } from "./settings.ts";
 
-const NOWHERE: Wire = { receive() {}, finished() {}, lost() {} };
+const NO_OP_CONNECTION: Wire = { receive() {}, finished() {}, lost() {} };
 
 type Chunk = { chunk: Buffer | string; encoding: BufferEncoding };
 
-export function notePlaces(port: number): void {
+export function recordSourceLines(port: number): void {
   const time = { eventsRun: 0, current: { name: "service" } };
   /** A protocol parser for each socket. Undefined for sockets that are not Redis, PostgreSQL or HTTP clients. */
   const links = new WeakMap<object, Link | undefined>();
   let calls: Calls | undefined;
-  let placed: PlacedCommand[] = [];
+  let placed: CommandSourceLine[] = [];
   let control: net.Socket | undefined;
 
   const watcher: LinkWatcher = {
     admit: (_link, _kind, go) => go(),
     sending({ request }, kind) {
-      const command: PlacedCommand = { kind };
+      const command: CommandSourceLine = { kind };
       if (calls) placed.push(command);
       request?.sent?.shownBy.push(command);
       return undefined;
@@ -55,14 +55,14 @@ export function notePlaces(port: number): void {
         .on("line", handleControlLine)
         .on("error", () => {});
     }
-    return new Link(NOWHERE, () => NOWHERE, { ...ends, actor: undefined }, watcher);
+    return new Link(NO_OP_CONNECTION, () => NO_OP_CONNECTION, { ...ends, actor: undefined }, watcher);
   }
 
   const { prototype } = net.Socket;
   const write = Reflect.get(prototype, "_writeGeneric");
   Reflect.set(prototype, "_writeGeneric", function (this: net.Socket, ...args: [boolean, never, BufferEncoding]) {
     const [isList, data, encoding] = args;
-    // Node calls this again when the socket has connected.
+    // Skip writes on a socket that is still connecting, because Node repeats them once it has connected.
     if (!this.connecting && (!links.has(this) || links.get(this))) {
       const chunks: Chunk[] = isList ? data : [{ chunk: data, encoding }];
       const packet = Buffer.concat(
@@ -70,7 +70,8 @@ export function notePlaces(port: number): void {
       );
       if (!links.has(this)) links.set(this, openLink(packet));
       calls?.sending(this, packet);
-      // A link that records keeps each request until its reply, which it never gets here. So it records only while source lines are wanted.
+      // Record requests only while source lines are being collected. The parser keeps each request until its reply, which it never sees here, so it
+      // would leak memory.
       watcher.record = calls && ((_link, kind, text) => ({ atMs: 0, process: "", kind, text }));
       links.get(this)?.receive(packet);
       watcher.record = undefined;

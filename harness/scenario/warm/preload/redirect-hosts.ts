@@ -1,4 +1,4 @@
-// By default, Node's clients do not read the proxy variables. So their sockets are led to the stubs.
+// Redirects Node's sockets to the stubs, because Node's HTTP clients ignore the proxy variables by default.
 import dns from "node:dns";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
@@ -9,7 +9,7 @@ import type { Redirect } from "./settings.ts";
 type Callback = (error: null, ...results: unknown[]) => void;
 
 export function redirectHosts(redirects: readonly Redirect[]): void {
-  // Some clients, such as nodemailer, look a name up themselves. Each host gets a loopback address, by which it is known again.
+  // Give each stubbed host its own loopback address, so that it is still recognised if a client such as nodemailer resolves the name itself.
   const hosts = redirects.map(({ place }) => place.split(":", 1)[0]!);
   const addresses = new Map(hosts.map((host, index) => [host, `127.77.${index >> 7}.${1 + (index & 127)}`]));
   const answer = (owner: object, name: string, results: (address: string, options: unknown) => unknown[]) => {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { judgeApp } from "../../../../harness/app/judge/judge.ts";
 import { measureRecovery } from "../../../../harness/app/judge/recovery.ts";
-import { readLedger } from "../../../../harness/app/record/ledger.ts";
-import { readHealing } from "../../../../harness/app/record/read-record.ts";
+import { readJobs } from "../../../../harness/app/record/ledger.ts";
+import { readRecovery } from "../../../../harness/app/record/read-record.ts";
 import { playTrial } from "../../../../harness/app/trial/trial.ts";
 import { Activity } from "../../../../harness/program/record/activity.ts";
 import { listMarks } from "../../../../harness/program/record/events.ts";
@@ -83,7 +83,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false,
         for (const job of world.queue) job.dueMs -= 3_600_000;
       },
     },
-    ledger: () => readLedger(plan, recorder.events, { trial: 1 }).units,
+    ledger: () => readJobs(plan, recorder.events, { trial: 1 }).units,
     catchUp: async () => {},
     isRunning: () => true,
     async restartWorkers(meanwhile) {
@@ -111,7 +111,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false,
       harm(world);
     },
   });
-  const healing = readHealing(plan, recorder.events);
+  const healing = readRecovery(plan, recorder.events);
   const common = { isComplete: true, stalls: [] };
   const { harms, properties } = judgeApp({
     guarantee: "exactly-once",

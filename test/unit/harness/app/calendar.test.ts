@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { countConsecutiveTicks, listRecurrences } from "../../../../harness/app/virtual/calendar.ts";
+import { countConsecutiveTicks, listSameTimeTicks } from "../../../../harness/app/virtual/calendar.ts";
 import { findNextTick, parseTimetable } from "../../../../harness/program/timetable.ts";
 
 test.each([
@@ -13,5 +13,5 @@ test.each([
   const timetable = parseTimetable(due, "UTC");
   const firstMs = findNextTick(timetable, Date.UTC(2026, 0, 1));
   expect(countConsecutiveTicks(timetable, firstMs)).toBe(ticks);
-  expect(listRecurrences(timetable, firstMs).map((atMs) => Math.floor((atMs - firstMs) / 3_600_000))).toEqual(hours);
+  expect(listSameTimeTicks(timetable, firstMs).map((atMs) => Math.floor((atMs - firstMs) / 3_600_000))).toEqual(hours);
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { learnJobNames } from "../../../../harness/app/infer/job-names.ts";
-import { readLedger } from "../../../../harness/app/record/ledger.ts";
+import { readJobs } from "../../../../harness/app/record/ledger.ts";
 import { parseEvents } from "../../../../harness/program/record/events.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
@@ -16,12 +16,12 @@ const show = ({ units }) =>
   );
 const rows = (story: string, batch?: string, stated = {}) =>
   show(
-    readLedger({ ...plan, ...stated }, eventsOf(story), {
+    readJobs({ ...plan, ...stated }, eventsOf(story), {
       names: batch === undefined ? batch : { batch: new Set(batch.split(" ")), areOffered: true, form: undefined },
     }),
   );
 const readAfter = (baseline: string, story: string, stated = {}) =>
-  readLedger({ ...plan, ...stated }, eventsOf(story), { names: learnJobNames(plan, eventsOf(baseline)) });
+  readJobs({ ...plan, ...stated }, eventsOf(story), { names: learnJobNames(plan, eventsOf(baseline)) });
 const batchAt = (ms: number, detail = "{}") => `${ms} 0 starts;; ${ms + 1} 0 mark load-end ${detail}`;
 
 test("a job that was added by its number is known in the path of its request", () => {
@@ -121,14 +121,14 @@ describe("the baseline decides between names and counting", () => {
     const events = eventsOf(`${offers};; 2 1 does /pay/a-4`).map((event) =>
       event.op === "arrive" ? { ...event, detail: { uuid: `a-${event.job}` } } : event,
     );
-    expect(show(readLedger(plan, events))).toEqual(["3", "/pay/a-4 2"]);
+    expect(show(readJobs(plan, events))).toEqual(["3", "/pay/a-4 2"]);
   });
 });
 
 test("a job of the baseline that the same processes do again is a repeat", () => {
   const baseline = eventsOf("1 0 adds 1;; 2 1 does 1");
-  const options = { names: learnJobNames(plan, baseline), earlier: readLedger(plan, baseline).units };
-  expect(show(readLedger(plan, eventsOf("5 0 adds 2;; 6 1 does 1"), options))).toEqual(["2", "1 2 6"]);
+  const options = { names: learnJobNames(plan, baseline), earlier: readJobs(plan, baseline).units };
+  expect(show(readJobs(plan, eventsOf("5 0 adds 2;; 6 1 does 1"), options))).toEqual(["2", "1 2 6"]);
 });
 
 test("a load script that ends with an error is refused work", () => {
@@ -139,7 +139,7 @@ test("a load script that ends with an error is refused work", () => {
 });
 
 test("the names of the first batch are no guess", () => {
-  expect(readLedger(plan, eventsOf(`${batchAt(1)};; 3 1 does 1;; 4 1 does 2`)).guess).toBeUndefined();
+  expect(readJobs(plan, eventsOf(`${batchAt(1)};; 3 1 does 1;; 4 1 does 2`)).guess).toBeUndefined();
 });
 
 const ignored = (ms, job) => `${ms} 1 is shared-key {"job":"${job}","firstJob":"x","key":"k","text":"t"}`;
@@ -155,6 +155,6 @@ test.each([
 });
 
 test("work whose request was ignored owes an effect, also if nobody offered it", () => {
-  const { units } = readLedger(plan, eventsOf(`1 1 does a;; ${ignored(2, "b")}`));
+  const { units } = readJobs(plan, eventsOf(`1 1 does a;; ${ignored(2, "b")}`));
   expect(units.map(({ owesEffect }) => owesEffect)).toEqual([false, true]);
 });

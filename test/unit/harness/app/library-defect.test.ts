@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { watchListening } from "../../../../harness/app/real/listening.ts";
+import { detectStoppedPolling } from "../../../../harness/app/real/listening.ts";
 import { CALM, judgeStories, stuckUntil, trialOf } from "./judge-stories.ts";
 
 const ONLINE = "PUBLISH /0.celeryev/worker.online";
@@ -13,7 +13,11 @@ test.each([
   ["is blocked", [ONLINE, BEAT], []],
 ])("a Celery worker that %s", (_, commands, expected) => {
   const noted: string[] = [];
-  const note = watchListening({ now: () => 0, incarnationOf: () => 1, noteWorker: (_, name) => noted.push(name) });
+  const note = detectStoppedPolling({
+    now: () => 0,
+    incarnationOf: () => 1,
+    noteWorker: (_, name) => noted.push(name),
+  });
   for (const command of commands) note(1, command.split(" "));
   expect(noted).toEqual(expected);
 });

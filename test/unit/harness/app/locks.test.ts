@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { seenLocks } from "../../../../harness/app/infer/locks.ts";
+import { inferLocks } from "../../../../harness/app/infer/locks.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 import { parseEvents } from "../../../../harness/program/record/events.ts";
 
@@ -16,7 +16,7 @@ const acquire = (atMs: number, worker: number, key: string) => event(atMs, worke
 const release = (atMs: number, worker: number, key: string) => event(atMs, worker, { op: "release", key });
 const effect = (atMs: number, worker: number) => event(atMs, worker, { job: String(atMs) });
 const ofJobs = (events: readonly HistoryEvent[]) =>
-  seenLocks(parseEvents(events)).map((lock) => [lock.name, lock.ofJobs]);
+  inferLocks(parseEvents(events)).map((lock) => [lock.name, lock.ofJobs]);
 
 /** Ten jobs, each second one of which the second worker does. */
 const tenJobs = Array.from({ length: 10 }, (_, index) => ({ atMs: 1_000 * (index + 1), worker: 1 + (index % 2) }));

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createProfiler } from "../../../../harness/app/infer/profile.ts";
-import { sizeBacklog } from "../../../../harness/app/real/backlog.ts";
+import { chooseBacklogSize } from "../../../../harness/app/real/backlog.ts";
 import { describeTimeouts, planDefaultTrials } from "../../../../harness/app/real/default-faults.ts";
 import { makeExpectations } from "../../../../harness/app/real/expectations.ts";
 import { recoveryBoundMs } from "../../../../harness/app/trial/recovery-bound.ts";
@@ -103,7 +103,7 @@ test.each([
   [2_000, { jobs: 2, holdMs: 2_000 }],
   [20_000, undefined],
 ])("a deploy amid jobs of %d ms gets the backlog %j", (jobMs, backlog) => {
-  expect(sizeBacklog({ jobMs, claims: { isQueue: true } })).toEqual(backlog);
+  expect(chooseBacklogSize({ jobMs, claims: { isQueue: true } })).toEqual(backlog);
 });
 
 test("a counter that gets its TTL in a second command is known with the reply after which it does", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { describeSilences, findResidue } from "../../../../harness/app/virtual/residue.ts";
+import { describeInactivity, findLeaks } from "../../../../harness/app/virtual/residue.ts";
 
 const inventory = (more = {}) => ({
   keys: [],
@@ -9,7 +9,7 @@ const inventory = (more = {}) => ({
   opened: [],
   ...more,
 });
-const subjects = (before, now) => findResidue(inventory(before), inventory(now)).map(({ subject }) => subject);
+const subjects = (before, now) => findLeaks(inventory(before), inventory(now)).map(({ subject }) => subject);
 
 test("a key without a TTL is residue only if such keys always had one", () => {
   const [expiring, keys] = [new Set(["hits:*"]), [{ key: "hits:7", expires: false }]];
@@ -38,9 +38,9 @@ test("a transaction or an advisory lock is residue unless the baseline left as m
 test("a process is silent if none of its connections to a server has carried anything since the probe", () => {
   const used = (process, activeMs) => ({ process, server: "Redis", activeMs, last: { kind: "GET user:*" } });
   const opened = [used("a-1", 500), used("a-1", 700), used("a-2", 500), used("a-2", 9_000), used("a-3", 600)];
-  expect(describeSilences({ opened, connections: [opened[4]] }, 9_000, () => true)).toEqual([
+  expect(describeInactivity({ opened, connections: [opened[4]] }, 9_000, () => true)).toEqual([
     "a-1 has asked Redis for nothing since 700 ms. Its last command was GET user:*.",
     "a-3 has asked Redis for nothing since 600 ms, though it has an open connection. Its last command was GET user:*.",
   ]);
-  expect(describeSilences({ opened, connections: [] }, 9_000, (process) => process === "a-2")).toEqual([]);
+  expect(describeInactivity({ opened, connections: [] }, 9_000, (process) => process === "a-2")).toEqual([]);
 });

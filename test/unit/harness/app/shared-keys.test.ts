@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { SharedKeys } from "../../../../harness/app/infer/shared-keys.ts";
+import { QueueKeyCheck } from "../../../../harness/app/infer/shared-keys.ts";
 
 test("a heartbeat that was first taken for the producer's does not show that the worker serves its queue", async () => {
-  const keys = new SharedKeys();
+  const keys = new QueueKeyCheck();
   const readOpen = async () => new Map([["waiting", 40]]);
   let isKnownWorker = false;
   keys.note("producer", ["alive"], () => !isKnownWorker);

@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { describeLongRun, forecastMs, orderRounds } from "../../../../harness/app/real/forecast.ts";
-import { countLanes } from "../../../../harness/app/real/lane-count.ts";
-import { ProducerTurns } from "../../../../harness/app/real/producer-turns.ts";
+import { chooseParallelism } from "../../../../harness/app/real/lane-count.ts";
+import { ProducerThrottle } from "../../../../harness/app/real/producer-turns.ts";
 import { RoundQueue } from "../../../../harness/app/real/round-queue.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
@@ -105,7 +105,7 @@ describe.runIf(process.platform === "linux")("the number of lanes", () => {
   ])("is %i (%s) with %j", ([expected, why, { footprint, freeMb = 16_000, ...needs }]) => {
     const usual = { profile: {}, topology: "single", rounds: 12 };
     const measured = { memoryMb: 300, cores: 0.1, ...footprint };
-    const { lanes, reason = "" } = countLanes(
+    const { lanes, reason = "" } = chooseParallelism(
       { ...usual, ...needs, plan: { work: {}, ...needs.plan }, footprint: measured },
       { cores: 2, freeMb },
     );
@@ -137,7 +137,7 @@ test("a slow producer makes a long run, also if lanes bring it under ten minutes
 test("the commands of a round wait for a burst of another, but not for ever", async () => {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
-  const turns = new ProducerTurns();
+  const turns = new ProducerThrottle();
   const started: number[] = [];
   for (const round of [2, 2, 2, 3, 2])
     void turns.run(round, new AbortController().signal, () => new Promise(() => started.push(round)));

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createJobTrail } from "../../../../harness/app/real/job-trail.ts";
+import { createJobCommandLog } from "../../../../harness/app/real/job-trail.ts";
 import { createStatementReader } from "../../../../harness/app/record/statements.ts";
 import { encode, encodeStartup, int32 } from "../../../../harness/postgres/protocol.ts";
 import { watchStatements } from "../../../../harness/postgres/statement-watch.ts";
@@ -28,7 +28,7 @@ test.each([
 });
 
 test("a job is followed by the id of its row, although that is the number of another job", () => {
-  const [read, trail] = [createStatementReader(), createJobTrail()];
+  const [read, trail] = [createStatementReader(), createJobCommandLog()];
   const note = (atNs, answered) => trail.note({ ...read(answered), atNs, worker: 1, incarnation: 1 });
   for (const job of [1, 2, 3, 4]) {
     const id = `${job + 1}`;

@@ -1,4 +1,4 @@
-import { createJobTrail } from "../../../../harness/app/real/job-trail.ts";
+import { createJobCommandLog } from "../../../../harness/app/real/job-trail.ts";
 import { readCommands } from "../../../../harness/app/record/redis-commands.ts";
 import { faultNamed } from "../../../../harness/faults/registry.ts";
 
@@ -10,7 +10,7 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
  */
 export function roundOf(round: number, story: string, { profiler } = {}) {
   // A script is written with its name in place of its hash.
-  const trail = createJobTrail((hash) => hash);
+  const trail = createJobCommandLog((hash) => hash);
   const events = [];
   const tokens = new Map<string, string>();
   const jobs = new Set<string>();

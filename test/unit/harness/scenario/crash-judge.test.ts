@@ -3,9 +3,9 @@ import { planRecovery } from "../../../../harness/program/clock-jumps.ts";
 import { findLibrary, hasRole } from "../../../../harness/program/queues.ts";
 import {
   CrashJudge,
-  isLibraryGap,
-  listLeftovers,
-  listStoredPlaces,
+  isLostByLibrary,
+  listCrashLeftovers,
+  listJobLocations,
 } from "../../../../harness/scenario/jobs/crash/judge.ts";
 
 const snapshot = (places, effects = []) => ({
@@ -34,8 +34,8 @@ test.each([
 });
 
 test("a claim is a leftover until a worker touches it", () => {
-  expect([claimed, done([3])].map((now) => listLeftovers(recording, claimed, now))).toEqual([["jobs"], []]);
-  expect([claimed, empty].map((now) => listStoredPlaces(recording, now))).toEqual([["jobs"], []]);
+  expect([claimed, done([3])].map((now) => listCrashLeftovers(recording, claimed, now))).toEqual([["jobs"], []]);
+  expect([claimed, empty].map((now) => listJobLocations(recording, now))).toEqual([["jobs"], []]);
 });
 
 test.each([
@@ -46,7 +46,7 @@ test.each([
   ["only a name resembles the library's", "unacked", "unacked", [], false],
 ])("whose gap it is if %s", (_, key, closedBy, effectsBefore, expected) => {
   const steps = [{}, { changed: [closedBy], effectsBefore }, {}];
-  expect(isLibraryGap({ states: steps, library: findLibrary([key]) }, 0, [true, false, false])).toBe(expected);
+  expect(isLostByLibrary({ states: steps, library: findLibrary([key]) }, 0, [true, false, false])).toBe(expected);
 });
 
 test("prefixed keys, metrics and scheduled jobs are recognised", () => {

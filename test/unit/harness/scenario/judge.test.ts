@@ -1,16 +1,16 @@
 import { expect, test } from "vitest";
 import { findDifferences } from "../../../../harness/scenario/judge/compare.ts";
-import { findDrift } from "../../../../harness/scenario/judge/drift.ts";
-import { explainRuling } from "../../../../harness/scenario/judge/harm.ts";
+import { findNondeterminism } from "../../../../harness/scenario/judge/drift.ts";
+import { explainViolation } from "../../../../harness/scenario/judge/harm.ts";
 import { dropIdleCalls, learnIdleActivity } from "../../../../harness/scenario/judge/idle.ts";
 import { compareBodies, isViolation, judge } from "../../../../harness/scenario/judge/judge.ts";
-import { findRepeatedNoise, learnNoise, readTimeMs } from "../../../../harness/scenario/judge/noise.ts";
+import { findDuplicateTokens, findVolatileFields, readTimeMs } from "../../../../harness/scenario/judge/noise.ts";
 import {
   countSuccesses,
-  listOrdersOfPair,
-  listOrdersOfRefusal,
-  listOrdersOfTries,
-  lostConflict,
+  isConflictResponse,
+  listBackToBackOrders,
+  listRetryBaselines,
+  listSequentialOrders,
 } from "../../../../harness/scenario/judge/orders.ts";
 
 const [NOW, HOUR, DAY] = [Date.parse("2026-01-01T00:00:00Z"), 3_600_000, 86_400_000];
@@ -24,7 +24,7 @@ const outcome = (tables, more = {}) => ({
   ),
 });
 const diff = (seen, references, ignored = []) =>
-  findDifferences(seen, references[0], { noise: learnNoise([references]), ignored }).map(
+  findDifferences(seen, references[0], { noise: findVolatileFields([references]), ignored }).map(
     ({ isExtra, text }) => `${isExtra ? "+" : "-"} ${text}`,
   );
 const answer = (action, status, isBusy = false) => ({ action, status, isBusy, body: null });
@@ -63,7 +63,7 @@ test.each([
 const rule = (seen, outcomes, rules = {}, order = {}) =>
   judge(seen, [{ order: { mode: "serial", actions: ["a"], ...order }, outcomes }], { ...RULES, ...rules });
 const explain = (seen, reference, mode = "retried", actions = ["a"]) =>
-  explainRuling({ scenario: "default", mode, actions }, seen, rule(seen, [reference]));
+  explainViolation({ scenario: "default", mode, actions }, seen, rule(seen, [reference]));
 const changed = (before, ...rows) => outcome({ t: rows }, { t: { before } });
 
 test("changed rows compare as whole tables would", () => {
@@ -142,7 +142,7 @@ test("a wrong time is shown as its distance", () => {
 });
 
 test("only a request that was told to come again may count as never sent", () => {
-  const list = (...pair) => listOrdersOfPair(pair, ({ isBusy }) => isBusy).map(({ actions }) => actions.join(""));
+  const list = (...pair) => listSequentialOrders(pair, ({ isBusy }) => isBusy).map(({ actions }) => actions.join(""));
   expect(list(answer("a", 200), answer("b", 500))).toEqual(["ab", "ba"]);
   expect(list(answer("a", 200), answer("b", 409, true))).toEqual(["ab", "ba", "a"]);
   expect(list(answer("a", 409, true), answer("b", 409, true))).toEqual(["ab", "ba", "b", "a", ""]);
@@ -150,14 +150,14 @@ test("only a request that was told to come again may count as never sent", () =>
 
 test("only a refusal, and no error, may be explained by work that is under way", () => {
   const list = (status) =>
-    listOrdersOfRefusal([answer("a", status), answer("b", 200)]).map(({ actions }) => actions.join(""));
+    listBackToBackOrders([answer("a", status), answer("b", 200)]).map(({ actions }) => actions.join(""));
   expect([410, 200, 500, 0].map(list)).toEqual([["ba"], [], [], []]);
 });
 
 test("each success has happened, and each other try may have", () => {
   const tries = [answer("a", 0), answer("a", 200)];
   expect(
-    [0, 1, 2].map((successes) => listOrdersOfTries(tries, successes).map(({ actions }) => actions.length)),
+    [0, 1, 2].map((successes) => listRetryBaselines(tries, successes).map(({ actions }) => actions.length)),
   ).toEqual([[0, 1, 2], [1, 2], [2]]);
 });
 
@@ -255,12 +255,12 @@ test("only what an idle service does in both halves is a habit", () => {
 
 test("drift is another status, a change that only some runs make, or an amount that grows from run to run", () => {
   const update = (row) => changed([{ n: 100, token: "a", until: 2e9 }], { n: 110, token: "a", until: 2e9, ...row });
-  const drift = (...runs) => findDrift(runs, RULES);
+  const drift = (...runs) => findNondeterminism(runs, RULES);
   expect(drift(update({ token: "b", until: 3e9 }), update({ token: "c", until: 3e9 + 1 }))).toBeUndefined();
   expect(drift(changed([], { n: 1 }), changed([], { n: 2 }))).toBeUndefined();
   expect(drift(update(), update(), outcome({}))).toBe("left different rows (t.n) in two runs");
   expect(drift(update(), update({ n: 120 }))).toBe("left different rows (t.n) in two runs");
-  expect(findDrift([update(), update({ n: 120 })], { ...RULES, noise: ["t.n"] })).toBeUndefined();
+  expect(findNondeterminism([update(), update({ n: 120 })], { ...RULES, noise: ["t.n"] })).toBeUndefined();
   expect(drift(...[201, 0].map((status) => ({ ...update(), answers: [answer("a", status)] })))).toBe(
     "got 201 in one run, and no answer in another",
   );
@@ -302,7 +302,7 @@ test.each([true, false])(
     const run = (...calls) => outcome({ pay: calls }, { pay: { ...CALLS.pay, hasIdempotencyKeys } });
     const [once, twice] = [run({ cents: 5 }), run({ cents: 5 }, { cents: 5 })];
     const ruling = judge(twice, [{ order: { mode: "serial", actions: ["pay"] }, outcomes: [once, once] }], RULES);
-    const text = explainRuling({ scenario: "default", mode: "retried", actions: ["pay"] }, twice, ruling).join();
+    const text = explainViolation({ scenario: "default", mode: "retried", actions: ["pay"] }, twice, ruling).join();
     expect(text.includes("a different Idempotency-Key")).toBe(hasIdempotencyKeys);
   },
 );
@@ -313,7 +313,7 @@ test("a request that has barely begun is also compared with a whole one, and its
     order: { mode: "serial", actions: Array(calls).fill("a") },
     outcomes: [one],
   }));
-  const lines = explainRuling({ mode: "retried", actions: ["a"] }, seen, judge(seen, references, RULES));
+  const lines = explainViolation({ mode: "retried", actions: ["a"] }, seen, judge(seen, references, RULES));
   expect(lines.at(-1)).toBe("Compared with a complete call, it left 2 rows too few in events.");
 });
 
@@ -340,7 +340,7 @@ test.each([
 test("a noisy text that only a race stores twice is found, unless it is short or a time", () => {
   const run = (...numbers) => outcome({ invoices: numbers.map((number) => ({ number })) });
   const find = (text, reference = run("INV-0102-1", "INV-0102-2")) =>
-    findRepeatedNoise(run(text, text), [reference], new Set(["invoices.number"]));
+    findDuplicateTokens(run(text, text), [reference], new Set(["invoices.number"]));
   expect(find("INV-0101-1")).toEqual(["invoices.number"]);
   expect([find("red"), find("2026-01-01"), find("INV-0101-1", run("INV-0102-1", "INV-0102-1"))]).toEqual([[], [], []]);
 });
@@ -398,13 +398,13 @@ test.each([
 });
 
 test("412 and 422 give way only to a success", () => {
-  const gives = (status, other) => lostConflict(answer("a", status), [answer("a", status), answer("a", other)]);
+  const gives = (status, other) => isConflictResponse(answer("a", status), [answer("a", status), answer("a", other)]);
   expect([gives(412, 200), gives(422, 200), gives(422, 422), gives(400, 200)]).toEqual([true, true, false, false]);
 });
 
 test("an error in the body of a 200 gives way to a success, and not to another error", () => {
   const [refused, granted] = [{ ...answer("a", 200), body: { errors: ["Taken"] } }, answer("a", 200)];
-  expect([granted, refused].map((other) => lostConflict(refused, [refused, other]))).toEqual([true, false]);
+  expect([granted, refused].map((other) => isConflictResponse(refused, [refused, other]))).toEqual([true, false]);
 });
 
 test("a success that has stored none of its rows says so", () => {
@@ -413,7 +413,7 @@ test("a success that has stored none of its rows says so", () => {
   const rows = (count) => ({ ...outcome({ t: Array(count).fill({ n: 1 }) }), answers });
   const ruling = judge(rows(1), [{ order: { mode: "serial", actions, answers }, outcomes: [rows(2)] }], RULES);
   const explainWith = (added) =>
-    explainRuling({ mode: "together", actions }, rows(1), ruling, { additions: { a: added } })[0];
+    explainViolation({ mode: "together", actions }, rows(1), ruling, { additions: { a: added } })[0];
   expect(explainWith(["t"])).toBe("Two concurrent calls of a got 201 and 201, but one success stored nothing in t.");
   expect(explainWith(["t", "t"])).toBe("Two concurrent calls of a left 1 row too few in t.");
 });

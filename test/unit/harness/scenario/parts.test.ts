@@ -1,18 +1,22 @@
 import { beforeAll, expect, test } from "vitest";
-import { RouteNames } from "../../../../harness/scenario/recorded/route-names.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 import { parseExactly } from "../../../../harness/scenario/exact-json.ts";
 import { createClient } from "../../../../harness/scenario/play/client.ts";
-import { findBookkeeping, readFootprint } from "../../../../harness/scenario/recorded/changes.ts";
+import { findFieldsWrittenByGets, summariseChanges } from "../../../../harness/scenario/recorded/changes.ts";
 import {
   DistinctRequests,
   describeOrigin,
-  LIMITS,
   readGraphQlOperation,
+  SIZE_LIMITS,
 } from "../../../../harness/scenario/recorded/distinct.ts";
-import { LastSuccesses, MAX_ADDRESSES, MAX_PER_ROUTE } from "../../../../harness/scenario/recorded/last-successes.ts";
+import {
+  LastSuccesses,
+  MAX_PER_ROUTE,
+  MAX_TRACKED_URLS,
+} from "../../../../harness/scenario/recorded/last-successes.ts";
+import { RouteNames } from "../../../../harness/scenario/recorded/route-names.ts";
 import { conflict, findLastEffect, readAccess } from "../../../../harness/scenario/search/access.ts";
-import { WarmTraffic } from "../../../../harness/scenario/warm/traffic.ts";
+import { TrafficProxy } from "../../../../harness/scenario/warm/traffic.ts";
 
 beforeAll(loadSqlParser);
 
@@ -63,7 +67,7 @@ test.each([
 
 test("a route has no ids and no values, and GraphQL has one for each operation", () => {
   const routes = new RouteNames();
-expect(routes.name("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
+  expect(routes.name("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
     "PUT /api/v1/posts/{}/likes/{}",
   );
   routes.name("POST", "/auth/email/register", (part) => part === "email");
@@ -88,8 +92,8 @@ const makeExchange = (route, more) => ({
 });
 
 test.each([
-  [LIMITS.requests, 0],
-  [LIMITS.allBodiesBytes / LIMITS.bodyBytes, LIMITS.bodyBytes],
+  [SIZE_LIMITS.requests, 0],
+  [SIZE_LIMITS.allBodiesBytes / SIZE_LIMITS.bodyBytes, SIZE_LIMITS.bodyBytes],
 ])("of ten times too many requests, %i are kept, and the others are left out by name", (most, length) => {
   const requests = new DistinctRequests();
   for (let index = 0; index < 10 * most; index++)
@@ -110,7 +114,7 @@ test.each([
 ])("the last success before a refusal is tested, too, unless it is the first of its route (%#)", (statuses, chosen) => {
   const last = new LastSuccesses();
   const book = (more) => makeExchange("POST /{}/book", { url: "/7/book", writes: ["INSERT"], ...more });
-  for (let id = 0; id < 10 * MAX_ADDRESSES; id++) last.note(book({ url: `/other${id}/book` }));
+  for (let id = 0; id < 10 * MAX_TRACKED_URLS; id++) last.note(book({ url: `/other${id}/book` }));
   const bookings = statuses.map((status, checkpoint) => book({ status, checkpoint }));
   for (const booking of bookings) last.note(booking);
   expect(last.listAdditional([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
@@ -147,9 +151,9 @@ test("requests of a route are one only if their statements are, and a variant sa
     ["POST /jars/{}", undefined],
     ["POST /jars/{} (request 3)", "It is request 13 of the tests: POST /jars/empty, which changes jars.count."],
   ]);
-  for (let index = 0; index < 10 * LIMITS.variants; index++) send("/jars/fill", [`SELECT ${index}`, "UPDATE"]);
+  for (let index = 0; index < 10 * SIZE_LIMITS.variants; index++) send("/jars/fill", [`SELECT ${index}`, "UPDATE"]);
   expect([requests.kept.length, ...requests.leftOut.keys()]).toEqual([
-    1 + LIMITS.variants,
+    1 + SIZE_LIMITS.variants,
     "POST /jars/{} (further requests)",
   ]);
 });
@@ -182,16 +186,16 @@ test("a route that got only errors is named", () => {
 
 test("of many overlapped requests of a route, the first ones and one with a new write are sent again", () => {
   const requests = new DistinctRequests();
-  for (let index = 0; index < 10 * LIMITS.overlapped; index++)
+  for (let index = 0; index < 10 * SIZE_LIMITS.overlapped; index++)
     requests.addOverlapped(makeExchange("POST /rpc", { index, writes: [index === 99 ? "DELETE a" : "UPDATE a"] }));
   expect(requests.overlapped.map(({ index }) => index)).toEqual([0, 1, 2, 99]);
 });
 
 test("a time of last use is no change, and what one reading route alone writes is no bookkeeping", () => {
   const changes = { tokens: { key: "id", before: [{ id: 1, at: "2026-01-01" }], rows: [{ id: 1, at: "2026-01-02" }] } };
-  expect(readFootprint(changes, Date.parse("2026-01-03"))).toEqual({ fields: [], rows: [] });
-  expect(readFootprint(changes, Date.parse("2026-01-01"))).toEqual({ fields: ["tokens.at"], rows: ["tokens 1"] });
-  expect(findBookkeeping([["log", "links.used"], ["log"]])).toEqual(["log"]);
+  expect(summariseChanges(changes, Date.parse("2026-01-03"))).toEqual({ fields: [], rows: [] });
+  expect(summariseChanges(changes, Date.parse("2026-01-01"))).toEqual({ fields: ["tokens.at"], rows: ["tokens 1"] });
+  expect(findFieldsWrittenByGets([["log", "links.used"], ["log"]])).toEqual(["log"]);
 });
 
 test("background work ends with the commit of its last write that is compared", () => {
@@ -209,7 +213,7 @@ test("background work ends with the commit of its last write that is compared", 
 });
 
 test("a stand-in works on a streamed request only after its last chunk", () => {
-  const traffic = new WarmTraffic();
+  const traffic = new TrafficProxy();
   const wire = { receive() {}, finished() {}, lost() {} };
   const link = traffic.intercept({ name: "server-1", group: "server" }, () => wire, { host: "apm.example" })(wire);
   const packets = ["POST /events HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "2\r\n{}\r\n", "0\r\n\r\n"];
