@@ -9,14 +9,14 @@ import { listAnswers, sentNs } from "../../program/record/events.ts";
 import type { AppResult, TrialRow } from "../../results/app-schema.ts";
 import { sentence, tagOf } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
-import { mergeProperties, verdictOf } from "../../verdict/verdict.ts";
+import { verdictOf } from "../../verdict/verdict.ts";
 import { countedEffects, isMissing, isRepeated } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { Failure } from "../judge/record.ts";
 import { type RecordedTrial, type RunRecord, readRecord } from "../record/read-record.ts";
 import { type IndexedRound, parseRounds, readLocks } from "../record/read-round.ts";
 import { findAssumptions } from "./assumptions.ts";
-import { reportCrashSteps } from "./crash-steps.ts";
+import { keepWorstProperties, reportCrashSteps } from "./crash-steps.ts";
 import { describeTolerated, explain, findFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
@@ -72,7 +72,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     };
   });
   const findings = [...(crashes?.findings ?? []), ...timedFindings];
-  const ofTrials = mergeProperties([...judgement.properties, ...(crashes?.properties ?? [])]).map(
+  const ofTrials = keepWorstProperties([...judgement.properties, ...(crashes?.properties ?? [])]).map(
     (property): Property => {
       if (property.state !== "violated") return property;
       const own = findings.filter((finding) => finding.property === property.name);

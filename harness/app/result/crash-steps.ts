@@ -94,8 +94,8 @@ function listDetails(
 
 const SEVERITY = { held: 0, "not tested": 1, violated: 2 };
 
-/** Merges properties that have the same name, keeping the worst state. If all passed, their evidence is combined. */
-export function mergeProperties(properties: readonly Property[]): Property[] {
+/** Unlike in `mergeProperties`, a pass does not outweigh "not tested": the baseline passing says nothing about an unknown crash step. */
+export function keepWorstProperties(properties: readonly Property[]): Property[] {
   return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
     const worst = same.toSorted((a, b) => SEVERITY[b.state] - SEVERITY[a.state])[0]!;
     const evidence = same.map((one) => one.state === "held" && one.tested);
