@@ -18,7 +18,9 @@ async function startStub(more = {}) {
   const mails = [];
   const sockets = [];
   const mailbox = { offersStartTls: false, shouldInjectFailure: () => false, add: (mail) => mails.push(mail), ...more };
-  const server = net.createServer(serveMail(mailbox, certificate, more.hidesAuth)).on("connection", (socket) => sockets.push(socket));
+  const server = net
+    .createServer(serveMail(mailbox, certificate, more.hidesAuth))
+    .on("connection", (socket) => sockets.push(socket));
   onTestFinished(() => void server.close());
   await once(server.listen(0, host), "listening");
   const { port } = server.address();
@@ -44,13 +46,16 @@ describe("Nodemailer", () => {
     expect(mails).toMatchObject([RECEIVED]);
   });
 
-  test.each([{ user: "", pass: "" }, { user: "shop" }, auth])("sends with the login %j if AUTH is hidden", async (login) => {
-const { mails, send } = await startStub({ hidesAuth: true });
-await send({ auth: login });
-expect(mails).toMatchObject([RECEIVED]);
-});
+  test.each([{ user: "", pass: "" }, { user: "shop" }, auth])(
+    "sends with the login %j if AUTH is hidden",
+    async (login) => {
+      const { mails, send } = await startStub({ hidesAuth: true });
+      await send({ auth: login });
+      expect(mails).toMatchObject([RECEIVED]);
+    },
+  );
 
-test("hands over a mail whose addresses have no domain", async () => {
+  test("hands over a mail whose addresses have no domain", async () => {
     const { mails, send } = await startStub();
     await send({}, { ...MAIL, envelope: { from: { address: "shop" }, to: [{ address: "ann" }] } });
     expect(mails).toMatchObject([{ url: "mailto:ann" }]);

@@ -12,8 +12,8 @@ import { startFaultProxy } from "../../harness/faults/proxy/fault-proxy.ts";
 import { socketIn } from "../../harness/postgres/address.ts";
 import { Backend } from "../../harness/postgres/backend.ts";
 import { Batcher, ReplyCutter } from "../../harness/postgres/batches.ts";
-import { MovableSessions } from "../../harness/postgres/movable-sessions.ts";
 import { openGateway } from "../../harness/postgres/gateway.ts";
+import { MovableSessions } from "../../harness/postgres/movable-sessions.ts";
 import {
   asksForPassword,
   encode,
@@ -202,39 +202,43 @@ test("a request for encryption may come byte by byte", async () => {
 });
 
 async function logIn(options) {
-const client = new pg.Client({ ...run.gateway.address, user: "postgres", database: "app", ...options });
-onTestFinished(() => client.end());
-await client.connect();
-return client;
+  const client = new pg.Client({ ...run.gateway.address, user: "postgres", database: "app", ...options });
+  onTestFinished(() => client.end());
+  await client.connect();
+  return client;
 }
 
 test.each(["ci_user", `it's "odd"`])("the unknown login %s becomes a role that can own tables", async (user) => {
-const database = `owned_${user.length}`;
+  const database = `owned_${user.length}`;
   await (await logIn()).query(`create database ${database}`);
   await logIn({ user, database });
   const client = await logIn({ user, database });
-await client.query(`create temp table owned (); alter table owned owner to ${pg.escapeIdentifier(user)}`);
-expect((await client.query("select current_user")).rows).toEqual([{ current_user: user }]);
+  await client.query(`create temp table owned (); alter table owned owner to ${pg.escapeIdentifier(user)}`);
+  expect((await client.query("select current_user")).rows).toEqual([{ current_user: user }]);
 });
 
 test("a moved connection keeps its settings and prepared statements, and finishes its transaction first", async () => {
-const sessions = new MovableSessions();
-let database = "app";
-const logins = { resolve: () => ({ user: "postgres", database }) };
-const client = await logIn({ port: await run.gateway.listen(sessions.wrap((wire) => run.gateway.server.acceptWith(logins, wire))) });
-const read = async () => (await client.query({ name: "where", text: "select current_database() || current_setting('work_mem') as at" })).rows[0].at;
-await client.query("create database moved");
-await client.query("set work_mem = '7MB'");
-expect(await read()).toBe("app7MB");
-database = "moved";
-sessions.reconnect();
-expect(await read()).toBe("moved7MB");
-await client.query("begin");
-database = "app";
-sessions.reconnect();
-expect(await read()).toBe("moved7MB");
-await client.query("commit");
-expect(await read()).toBe("app7MB");
+  const sessions = new MovableSessions();
+  let database = "app";
+  const logins = { resolve: () => ({ user: "postgres", database }) };
+  const client = await logIn({
+    port: await run.gateway.listen(sessions.wrap((wire) => run.gateway.server.acceptWith(logins, wire))),
+  });
+  const read = async () =>
+    (await client.query({ name: "where", text: "select current_database() || current_setting('work_mem') as at" }))
+      .rows[0].at;
+  await client.query("create database moved");
+  await client.query("set work_mem = '7MB'");
+  expect(await read()).toBe("app7MB");
+  database = "moved";
+  sessions.reconnect();
+  expect(await read()).toBe("moved7MB");
+  await client.query("begin");
+  database = "app";
+  sessions.reconnect();
+  expect(await read()).toBe("moved7MB");
+  await client.query("commit");
+  expect(await read()).toBe("app7MB");
 });
 
 test("an unknown user does not pass row-level security, even that which is made after the login", async () => {

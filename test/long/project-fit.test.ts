@@ -5,7 +5,8 @@ import { expect, test, vi } from "vitest";
 import { startHarness } from "../e2e/run-harness.ts";
 import { project } from "../e2e/simulations/project.ts";
 
-const SCHEMA = "create table votes (poll int); create table stars (post int primary key); create table notes (text text)";
+const SCHEMA =
+  "create table votes (poll int); create table stars (post int primary key); create table notes (text text)";
 const APP = `import { createServer } from "node:http";
 import pg from "pg";
 export const pool = new pg.Pool({ idleTimeoutMillis: 0 });
@@ -33,46 +34,70 @@ async function post(path, port = new URL(env.BASE_URL).port) {
 `;
 
 function start(tests, server = "serve(env.PORT)", ...flags) {
-const cwd = project({ "app.mjs": APP, "schema.sql": SCHEMA, "server.mjs": IMPORTS + server, "tests.mjs": `${IMPORTS} fs.appendFileSync("runs", "x"); ${tests}; process.exit()` }, ["pg"]);
-const own = ["--json", "--workers", "1", "--faults", "none", "--postgres", "schema.sql", "--tests", "node tests.mjs"];
-const child = startHarness(["app", ...own, ...flags, "--", "node", "server.mjs"], cwd);
-async function finish() {
-const { stdout, stderr } = await child;
-expect(stdout, stderr).not.toBe("");
-return { ...JSON.parse(stdout), stderr, testRuns: readFileSync(join(cwd, "runs"), "utf8").length };
-}
-return { cwd, child, finish };
+  const cwd = project(
+    {
+      "app.mjs": APP,
+      "schema.sql": SCHEMA,
+      "server.mjs": IMPORTS + server,
+      "tests.mjs": `${IMPORTS} fs.appendFileSync("runs", "x"); ${tests}; process.exit()`,
+    },
+    ["pg"],
+  );
+  const own = ["--json", "--workers", "1", "--faults", "none", "--postgres", "schema.sql", "--tests", "node tests.mjs"];
+  const child = startHarness(["app", ...own, ...flags, "--", "node", "server.mjs"], cwd);
+  async function finish() {
+    const { stdout, stderr } = await child;
+    expect(stdout, stderr).not.toBe("");
+    return { ...JSON.parse(stdout), stderr, testRuns: readFileSync(join(cwd, "runs"), "utf8").length };
+  }
+  return { cwd, child, finish };
 }
 
 const OWN_DATABASE = `await pool.query("create database own"); await new pg.Pool({ database: "own" }).query("${SCHEMA}");`;
 const SLOW_START = 'await pool.query("select 1"); setTimeout(() => serve(env.PORT), 8000)';
 
 test.each([
-["a path prefix", 2, 'await post("/votes")', 'serve(env.PORT, "/polls/v7")', []],
-["a shared port variable", 1, 'await post("/votes", env.WEB)', "serve(env.WEB)", ["--env", "WEB={http}"]],
-["tests that listen on that port", 1, 'serve(env.WEB); await post("/votes", env.WEB)', "serve(env.WEB)", ["--env", "WEB={http}"]],
-["a shared PORT", 2, 'await post("/votes", String(env.PORT))', undefined, []],
-["a start that outlasts a test", 2, `${OWN_DATABASE} await post("/votes")`, SLOW_START, ["--env", "LIMIT_MS=7000"]],
-["sessions in memory", 2, 'await post("/login"); await post("/votes")', undefined, ["--env", "NEEDS_SESSION=1"]],
+  ["a path prefix", 2, 'await post("/votes")', 'serve(env.PORT, "/polls/v7")', []],
+  ["a shared port variable", 1, 'await post("/votes", env.WEB)', "serve(env.WEB)", ["--env", "WEB={http}"]],
+  [
+    "tests that listen on that port",
+    1,
+    'serve(env.WEB); await post("/votes", env.WEB)',
+    "serve(env.WEB)",
+    ["--env", "WEB={http}"],
+  ],
+  ["a shared PORT", 2, 'await post("/votes", String(env.PORT))', undefined, []],
+  ["a start that outlasts a test", 2, `${OWN_DATABASE} await post("/votes")`, SLOW_START, ["--env", "LIMIT_MS=7000"]],
+  ["sessions in memory", 2, 'await post("/login"); await post("/votes")', undefined, ["--env", "NEEDS_SESSION=1"]],
 ])("the race is found despite %s, in %i runs of the tests", async (_, runs, tests, server, flags) => {
-const { status, routes, leftOut, testRuns } = await start(tests, server, ...flags).finish();
-expect([status, testRuns]).toEqual(["failed", runs]);
-expect(routes).toMatchObject([{ route: "POST /votes", grade: "wrong data" }]);
-expect(leftOut.join()).not.toContain("that failed");
+  const { status, routes, leftOut, testRuns } = await start(tests, server, ...flags).finish();
+  expect([status, testRuns]).toEqual(["failed", runs]);
+  expect(routes).toMatchObject([{ route: "POST /votes", grade: "wrong data" }]);
+  expect(leftOut.join()).not.toContain("that failed");
 });
 
 test("two successes of a request that only sets a state are a warning", async () => {
-const { status, warnings } = await start('await post("/star")').finish();
-expect([status, warnings]).toEqual(["passed", [expect.stringMatching(/^POST .star: .* both succeeded.* 409/)]]);
+  const { status, warnings } = await start('await post("/star")').finish();
+  expect([status, warnings]).toEqual(["passed", [expect.stringMatching(/^POST .star: .* both succeeded.* 409/)]]);
 });
 
 test("the likeliest race comes first and is printed immediately, and Ctrl-C ends with FAILED and the table", async () => {
-const { cwd, child, finish } = start('await post("/notes"); await post("/votes")', undefined, "--background-within", "10s");
-const page = join(cwd, "harness-results/latest/report.html");
-await vi.waitUntil(() => existsSync(page) && readFileSync(page, "utf8").includes("twice in votes"), { timeout: 200_000 });
-child.kill("SIGINT");
-const { status, routes, stderr } = await finish();
-expect(stderr).toMatch(/Found at app.mjs:6: .*POST .votes/);
-expect(status).toBe("failed");
-expect(routes).toMatchObject([{ route: "POST /votes", grade: "wrong data" }, { route: "POST /notes", isPending: true }]);
+  const { cwd, child, finish } = start(
+    'await post("/notes"); await post("/votes")',
+    undefined,
+    "--background-within",
+    "10s",
+  );
+  const page = join(cwd, "harness-results/latest/report.html");
+  await vi.waitUntil(() => existsSync(page) && readFileSync(page, "utf8").includes("twice in votes"), {
+    timeout: 200_000,
+  });
+  child.kill("SIGINT");
+  const { status, routes, stderr } = await finish();
+  expect(stderr).toMatch(/Found at app.mjs:6: .*POST .votes/);
+  expect(status).toBe("failed");
+  expect(routes).toMatchObject([
+    { route: "POST /votes", grade: "wrong data" },
+    { route: "POST /notes", isPending: true },
+  ]);
 });

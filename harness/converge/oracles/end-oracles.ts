@@ -30,7 +30,7 @@ export function* reloadRegion(copies: ReplicaCopies, region: number): Task<LawVi
 
 const deltaFull: LawOracle = {
   name: "DELTA-FULL",
-  title: "the same operations give a different result in another encoding",
+  title: "the result depends on how the operations are encoded",
   tier: "deep",
   summary: "Copies of one replica get the same operations in different encodings, and differ afterwards",
   *judge(copies) {

@@ -17,7 +17,7 @@ test.each([
   ["document", /this is a string\.$/],
   [[convergeResult()], /this is an array\.$/],
   [Promise.resolve(convergeResult()), /this is a promise: await it\.$/],
-  [lockResult(), /this is one of the kind lock\.$/],
+  [lockResult(), /but got one of the kind lock\.$/],
   [{ kind: "converge" }, /this one is incomplete: schema: expected "harness.result\/1" \(and \d+ more\)\.$/],
 ])("what is no result of converge is refused, with what it is: %o", (value, message) => {
   const judge = () => assertConverges(value as never);

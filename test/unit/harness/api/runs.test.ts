@@ -86,7 +86,7 @@ test.each(Object.entries(functions))(
 
 test("compare and replay say what they were given instead of a result or a counterexample", async () => {
   const pending = Promise.resolve({ kind: "lock" });
-  await expect(compare(pending as never, "head")).rejects.toThrow("this is a promise: await it.");
+  await expect(compare(pending as never, "head")).rejects.toThrow("but got a promise: await it.");
   await expect(compare(null as never, "head")).rejects.toThrow(/^compare takes two results, .*, but got null\.$/);
   await expect(replay(pending as never)).rejects.toThrow(/^replay takes a counterexample, .*, but got a promise/);
   await expect(replay(null as never)).rejects.toThrow(UsageError);

@@ -39,7 +39,7 @@ describe("a replay file", () => {
 
   test.each([
     ["cut short", formatReplayFile(file).slice(0, 200), /its end is missing/],
-    ["something else", '{"schema": "harness.result/1"}', /is not a counterexample.*harness\.result\/1/],
+    ["something else", '{"schema": "harness.result/1"}', /is not a Holdfast counterexample.*harness\.result\/1/],
     ["of another version", '{"schema": "harness.counterexample/7"}', /another version \(harness\.counterexample\/7\)/],
     [
       "with an event that there is not",

@@ -92,7 +92,9 @@ test("binary is small", () => {
 
 test("what is no history is refused, cut or altered", () => {
   const bytes = encodeHistory({ header, events });
-  expect(() => decodeHistory(bytes.subarray(0, bytes.length - 9), "cut.hfb")).toThrow(/cut.hfb is no history/);
+  expect(() => decodeHistory(bytes.subarray(0, bytes.length - 9), "cut.hfb")).toThrow(
+    /cut.hfb cannot be read as a history/,
+  );
   expect(() => decodeHistory(Buffer.from("{}"), "x")).toThrow("does not begin with HFB1");
 });
 

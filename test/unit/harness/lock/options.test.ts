@@ -37,7 +37,7 @@ test.each([
   [{ sweep: ["workers=1,0"] }, "0 is too small"],
   [{ sweep: ["workers=1,x"] }, '"x"'],
   [{ sweep: ["rate=10/s,max"] }, "A sweep cannot include the rate max"],
-  [{ sweep: ["workers=1,2"], workers: ["3"] }, "leave out --workers"],
+  [{ sweep: ["workers=1,2"], workers: ["3"] }, "remove --workers"],
   [{ sweep: ["rate"], rate: ["max"] }, "remove --rate max."],
   [{ sweep: ["rate"], keys: ["1"] }, "remove --keys."],
   [{ sweep: ["workers=1.5"] }, '"1.5" is not a whole number.'],

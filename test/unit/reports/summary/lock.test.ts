@@ -64,7 +64,7 @@ describe("the trials", () => {
     const said = (findings: LockResult["findings"]) => trialSentences({ ...tried({ defect }), findings })[0];
     expect(said([])).toMatch(/The defect was not seen on real processes\.$/);
     expect(said([found])).toMatch(/It happened on real processes, too, in another part of this run\.$/);
-    expect(said([{ ...found, class: "worker's clock" }])).toMatch(/The defect occurred on real processes, too/);
+    expect(said([{ ...found, class: "worker's clock" }])).toMatch(/It happened on real processes, too/);
     expect(said([{ ...found, arm: "another" }])).toMatch(/The defect was not seen on real processes\.$/);
   });
 });
@@ -83,7 +83,9 @@ describe("the advice", () => {
 
   it("argues from the duplicates of the run, and from shared keys only where there are some", () => {
     expect(advise("Worth a lock")).toMatch(/^Without a lock, .* made 45 jobs run twice\. .* idempotent\.$/);
-    expect(advise("Worth a lock", { productPerKey: 0.5 })).toMatch(/45 jobs.* meets 0.5 others .* need a lock above/);
+    expect(advise("Worth a lock", { productPerKey: 0.5 })).toMatch(
+      /45 jobs.* overlaps 0.5 others .* need a lock above/,
+    );
     expect(advise("Worth a lock", { productPerKey: 0.001, duplicated: 0 })).toMatch(/^Different jobs .* need no lock/);
     expect(advise("Worth a lock", { duplicated: 0 })).toMatch(/^No two jobs shared a key\. If all did, .* 22 others/);
   });

@@ -89,7 +89,9 @@ describe("what is said of a matrix", () => {
       if (text === "") continue;
       expect(text.includes("No cell reached a verdict"), name).toBe(true);
       expect(
-        /PASSED|finished|wherever a verdict|nothing broke/i.exec(text.replaceAll(/<style>.*<\/style>|passed/g, ""))?.[0],
+        /PASSED|finished|wherever a verdict|nothing broke/i.exec(
+          text.replaceAll(/<style>.*<\/style>|passed/g, ""),
+        )?.[0],
         name,
       ).toBe(undefined);
     }

@@ -25,7 +25,7 @@ it("a matrix in which something broke is not called passed", () => {
 
 it("a number stays with its unit and with what it counts", () => {
   expect(unbroken("39.3% of 6 windows (15 → 0), 794 (−21.3%)")).toBe(
-    "39.3\u00a0% of 6\u00a0windows (15\u00a0→\u00a00), 794 (−21.3\u00a0%)",
+    "39.3% of 6\u00a0windows (15\u00a0→\u00a00), 794 (−21.3%)",
   );
   expect(unbroken("worker 12 did job 3 again")).toBe("worker\u00a012 did job\u00a03 again");
 });

@@ -12,7 +12,7 @@ it("draws one counterexample, and names one of each other kind", () => {
   const kinds = ["LOST-UPDATE", "LOST-UPDATE", "CAUSALITY", "CAUSALITY", "LOST-UPDATE"];
   const text = reportOf(kinds.map((oracle, index) => ({ ...lostUpdate(), oracle, index })));
   expect(text.match(/✗ row-lww: .*/g)).toEqual([
-    "✗ row-lww: An older write shows over a newer one (311 times)",
+    "✗ row-lww: An older write overrides a newer one (311 times)",
     "✗ row-lww: An update was lost (7,204 times)",
   ]);
   expect(text.match(/fra {3}cai {3}tok/g)).toHaveLength(1);

@@ -44,7 +44,7 @@ describe("what the configuration file says of another way to run", () => {
 
   test("what the command line itself says twice is refused as before", async () => {
     const agents = ["redis://127.0.0.1:1"];
-    await expect(request({ agents, schedules: ["64"], time: ["10s"] })).rejects.toThrow("leave out --time");
+    await expect(request({ agents, schedules: ["64"], time: ["10s"] })).rejects.toThrow("remove --time");
     await expect(request({ zoo: ["true"], crdt: ["document"] })).rejects.toThrow("document is not one of them");
     expect((await request({ zoo: ["true"], crdt: ["row-lww"] })).plan.crdts).toHaveLength(1);
     await expect(request({ depth: ["6"] })).rejects.toThrow("requires --exhaustive");

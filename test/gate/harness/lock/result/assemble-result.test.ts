@@ -228,7 +228,7 @@ describe("status", () => {
     const result = run([]);
     expect(result).toMatchObject({ status: "unknown", power: { enough: false } });
     expect(result.statusReason).toContain("no job ran twice at the same time in 20 s");
-    expect(result.statusReason).toContain("--faults article");
+    expect(result.statusReason).toContain("--faults default");
   });
 
   test("unknown: too few, with the duration that would do", () => {

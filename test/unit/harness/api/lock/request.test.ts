@@ -96,8 +96,8 @@ test("a size changes a profile that stands among other faults", async () => {
 
 test.each([
   [{ jitter: ["50ms"], faults: ["redis-pause(for=1s)"] }, "write jitter(base=200us, p99=50ms) in --faults"],
-  [{ pause: ["1s"], faults: ["harsh"] }, "--pause changes only the fault profile article or incident"],
-  [{ pause: ["0"], faults: ["none"] }, "leave out --pause and name only the faults that you want"],
+  [{ pause: ["1s"], faults: ["harsh"] }, "--pause changes only the fault profile default or incident"],
+  [{ pause: ["0"], faults: ["none"] }, "remove --pause and name only the faults that you want"],
   [{ clockOffset: ["1m"], preset: ["incident"] }, "write worker-clock(offset=+60s, target=worker:any) in --faults"],
   [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures cost, without faults: remove --jitter"],
   [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures cost, without faults: remove --pause"],

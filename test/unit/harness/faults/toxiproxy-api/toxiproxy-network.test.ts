@@ -35,7 +35,7 @@ describe("refuseIfUnable", () => {
     ["latency", { base: 2 }, ["node:1", "client:1-node:2"], /client:1-node:2/],
     ["bandwidth", { rate: 500 }, [], /KB\/s/],
     ["partition", {}, [], /cannot hold/],
-    ["black-hole", { a: "client:1", b: "node:1" }, [], /sides/],
+    ["black-hole", { a: "client:1", b: "node:1" }, [], /a= and b=/],
     ["reset", { bytes: 5 }, [], /after a time/],
     ["lose-reply", { command: "SET" }, [], /commands/],
     ["error-reply", { command: "SET" }, [], /commands/],

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { lockRoundOf } from "../../../../../harness/lock/checks/round.ts";
-import { doubtOf, holderIn, observe, outcomeOf } from "../../../../../harness/lock/explore/observe.ts";
+import { holderIn, observe, outcomeOf, whyInconclusive } from "../../../../../harness/lock/explore/observe.ts";
 import { attempt, command, event, execution, fault, milestone, planOf, ready, runOf } from "../checks/hand-written.ts";
 import { finding, lock } from "./fake-outcomes.ts";
 
-const doubtIn = (...events) => doubtOf(lockRoundOf({ arm: "my-lock", round: 1, events }, planOf()));
+const doubtIn = (...events) => whyInconclusive(lockRoundOf({ arm: "my-lock", round: 1, events }, planOf()));
 const released = event([3, "release", "ok", { outcome: "released" }]);
 
 test("a lock whose every release ends with an error cannot pass", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { SearchTable, unfinishedTable, withDoubt } from "../../../../../harness/lock/explore/table.ts";
+import { markIfInconclusive, SearchTable, unfinishedTable } from "../../../../../harness/lock/explore/table.ts";
 import { finding, held, notTested, outcomeWith } from "./fake-outcomes.ts";
 
 const schedule = { workers: 2, jobs: [], faults: [], jobsThrow: true, seed: 0 };
@@ -64,8 +64,8 @@ test("a property is left out only if no schedule had it", () => {
 
 test("a doubt takes back what held, and nothing else", () => {
   const rows = [held("a"), notTested("b"), { name: "c", state: "violated" }];
-  expect(withDoubt(rows, undefined)).toEqual(rows);
-  expect(withDoubt(rows, "Unsure.")).toEqual([notTested("a", "Unsure."), rows[1], rows[2]]);
+  expect(markIfInconclusive(rows, undefined)).toEqual(rows);
+  expect(markIfInconclusive(rows, "Unsure.")).toEqual([notTested("a", "Unsure."), rows[1], rows[2]]);
 });
 
 test("a search that could not go on has tested nothing, but its defects stand", () => {
