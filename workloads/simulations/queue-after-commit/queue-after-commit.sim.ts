@@ -17,7 +17,7 @@ const simulation = (VERSION: string) =>
       await sim.run("1s");
       await sim.settle("4s");
       const isMailed = sim.output.some(({ text }) => text === "mailed ann");
-      assert.ok(isMailed || !isSignedUp, "ann has signed up, but got no mail");
+      assert.ok(isMailed || !isSignedUp, "ann has signed up, and got no mail");
     },
     { postgres: "./schema.sql" },
   );
