@@ -42,7 +42,8 @@ export function lockDocument(result: LockResult): ReportDocument {
           charts: firstCharts(result, timedArms(result)),
           figures: firstFigures(result),
           figureNotes: explainFigures(result),
-          terminalSummary: summariseForTerminal(result),
+          // A sweep prints all of its steps, and the summary would show only one.
+          terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
         }),
     causes,
     warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. ${harm}`),

@@ -194,7 +194,7 @@ test.each([
   ["worker-kill", "testRedis starts none"],
   ["redis-busy", "the simulated Redis does not support redis-busy"],
   ["partition(target=client:2)", "there is no client:2"],
-  ["refuse, redis-oom, redis-oom", "node:1 has redis-oom already"],
+  ["refuse, redis-oom, redis-oom", "node:1 already has an active redis-oom"],
   ["", "takes a string"],
 ])("the fault %j is refused, and nothing is left in effect", async (text, message) => {
   const redis = await start({ server: "simulated" });

@@ -281,7 +281,7 @@ describe("two builds in turns", () => {
     [["--run", "base", "head --refuse"], "There is no option --refuse."],
     [["--run", "base"], "--run needs two sides"],
     [["--run", "base lock", "head converge"], "A lock run cannot be compared with a converge run."],
-    [["--run", "base", "head", "--gate-unpaired"], "is only for two stored results"],
+    [["--run", "base", "head", "--gate-unpaired"], "applies only to two stored results"],
   ])("%j is refused", async (args, message) => {
     const { exitCode, stderr } = await compare(builds(), ...args);
     expect(stderr).toContain(message);

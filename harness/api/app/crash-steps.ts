@@ -1,7 +1,7 @@
 // Runs `worker-kill` at every step of one job, on servers of its own, before the timed trials.
 import { join } from "node:path";
 import { DEFAULT_PORT } from "../../app/real/servers.ts";
-import { impossible } from "../../core/errors.ts";
+import { HarnessError, impossible } from "../../core/errors.ts";
 import { endForeign } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { CrashSteps } from "../../results/app-schema.ts";
@@ -10,7 +10,6 @@ import { CrashTestbed } from "../../scenario/jobs/crash/testbed.ts";
 import { JobSource } from "../../scenario/jobs/source.ts";
 import { Deployment } from "../../scenario/warm/deployment.ts";
 import type { CommandIo } from "../io.ts";
-import { HarnessError } from "../library.ts";
 import type { Run } from "../run.ts";
 import { openSurroundings, type SurroundingsOptions } from "./surroundings.ts";
 import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
