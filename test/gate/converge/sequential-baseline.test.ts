@@ -34,10 +34,13 @@ test("generator 4 keeps its rule on the only writer", async () => {
 });
 
 test.each([
-  [{ design: "stock" }, /sell\(\) at \w+ and sell\(\) at \w+ at once end as {stock: 49}, and in turn as {stock: 48}/],
-  [{ design: "receipts" }, /stock: 49.* in turn as .*stock: 48/],
+  [
+    { design: "stock" },
+    /sell\(\) at \w+ and sell\(\) at \w+ end as {stock: 49} when concurrent, but sequentially as {stock: 48}/,
+  ],
+  [{ design: "receipts" }, /stock: 49.* sequentially as .*stock: 48/],
   [{ design: "row", showsTimes: true }, /rename.* and reprice|reprice.* and rename/],
-  [{ clock: "erasing" }, /at once end as {\w+: null}/],
+  [{ clock: "erasing" }, /end as {\w+: null} when concurrent/],
 ])("the lost update of %o is a limit in the verdict's sentence", async (options, example) => {
   const run = await search("apps/shop", options, PLAN);
   expect(run.status).toBe("passed");
