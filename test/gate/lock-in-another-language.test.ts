@@ -33,7 +33,7 @@ describe.skipIf(python === undefined)("with python3 and redis-py", () => {
     const { jobs, acquire } = armOf(result, "redis-py-lock");
     expect(jobs).toMatchObject({ offered: 20, executed: 20 });
     expect(acquire.p50Ms).toBeGreaterThan(0);
-    expect(result.leftOut).toContainEqual(expect.stringContaining("clock offsets of workers"));
+    expect(result.leftOut).toContainEqual(expect.stringContaining("clock offsets"));
   });
 
   test.each([

@@ -29,7 +29,9 @@ test("the first command of the README runs in virtual time, and its verdict says
   expect(stderr).toContain("brew install redis");
   const said = stdout.replace(/\s+/g, " ");
   expect(said).toMatch(SAYS_SO);
-  expect(said).toMatch(/set-nx in virtual time: [^:]*An acquire took the key, but did not grant the lock/);
+  const remark = "An acquire took the key, but did not grant the lock";
+  expect(said).not.toContain(remark);
+  expect(JSON.parse((await harness(["check", "--json"])).stdout).explored[0].harmless).toContain(remark);
   expect(said).toMatch(/Rerun: npx harness lock [^:]*--virtual/);
   expect((await harness(["check"])).stdout.replace(/\s+/g, " ")).toContain("because no Redis was found");
 });

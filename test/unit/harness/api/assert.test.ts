@@ -12,11 +12,11 @@ test("a result that shows it passes, one that shows the opposite throws an Asser
 
 test.each([
   [{}, /^assertConverges expects a result of converge, but got an object of another kind\.$/],
-  [null, /this is null\.$/],
-  [undefined, /this is undefined\.$/],
-  ["document", /this is a string\.$/],
-  [[convergeResult()], /this is an array\.$/],
-  [Promise.resolve(convergeResult()), /this is a promise: await it\.$/],
+  [null, /but got null\.$/],
+  [undefined, /but got undefined\.$/],
+  ["document", /but got a string\.$/],
+  [[convergeResult()], /but got an array\.$/],
+  [Promise.resolve(convergeResult()), /but got a promise: await it\.$/],
   [lockResult(), /but got one of the kind lock\.$/],
   [{ kind: "converge" }, /this one is incomplete: schema: expected "harness.result\/1" \(and \d+ more\)\.$/],
 ])("what is no result of converge is refused, with what it is: %o", (value, message) => {
