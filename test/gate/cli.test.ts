@@ -101,7 +101,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     ]);
     // The superuser may write there, and sees only then that it cannot be done.
     expect(stderr).toMatch(
-      /^(--out|Results cannot be written to) \/proc\/foo: .* Name (a writable folder|another folder)/,
+      /^(--out|Results cannot be written to) \/proc\/foo: .* (Choose a writable folder|Name another folder)/,
     );
     expect(exitCode).toBe(64);
   });

@@ -3,7 +3,7 @@ import { judgeTrials } from "../../harness/lock/judge-trials.ts";
 import { readStoredRun } from "../../harness/lock/result/recheck.ts";
 import { holdWindowsOf, windowsOf } from "../../workloads/scenarios/reach.ts";
 import { knownScenarios } from "../../workloads/scenarios/registry.ts";
-import { runLock } from "../e2e/run-harness.ts";
+import { folderForTest, runLock, startHarness } from "../e2e/run-harness.ts";
 
 test("a trial waits for the takeover, keeps to --concurrency, and counts only if one attempt reached its situation", async () => {
   const { folder } = await runLock([
@@ -44,4 +44,11 @@ test("a trial waits for the takeover, keeps to --concurrency, and counts only if
   expect(isUntested("lock.py", withoutRival, reached.events)).toEqual([false, false]);
   // The search in virtual time creates this situation for a JavaScript lock.
   expect(isUntested("lock.js", withoutRival)).toEqual([false]);
+});
+
+test("short-lease accepts a refusal in a key's last millisecond, and a lock that never expires", async () => {
+  const args =
+    "matrix --virtual --lock set-nx-fenced --lock mutex-server --scenario short-lease --seed 2569473789 --json";
+  const { cells } = JSON.parse((await startHarness(args.split(" "), folderForTest())).stdout);
+  expect(cells).toMatchObject(Array(2).fill({ verdict: "held", checks: [] }));
 });

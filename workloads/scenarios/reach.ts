@@ -1,6 +1,7 @@
 import type { ArmRound } from "../../harness/contracts/check.ts";
 import { parseTargets } from "../../harness/contracts/fault.ts";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
+import type { LockCapabilities } from "../../harness/contracts/lock-adapter.ts";
 import type { ReachCondition } from "../../harness/contracts/scenario.ts";
 
 // Reach conditions: what must happen in a run, so that the scenario can judge the lock. The shared conditions come
@@ -102,7 +103,10 @@ export const isHeldByRival = (holds: readonly HoldWindow[], own: HoldWindow, atN
 export const lateReleaseHadRival: ReachCondition = {
   name: "a worker released its expired lock while another worker held the key",
   usualReason: "Check that the lock expires after the TTL that it is given.",
-  reached(round, { ttlMs }) {
+  reached(round, plan) {
+    // A lock that lasts as long as its connection has no expiry, so its release cannot be late.
+    if (declaredCapabilities(round).lease === "connection") return othersAsked.reached(round, plan);
+    const { ttlMs } = plan;
     const holds = holdWindowsOf(round);
     return callsOf(round, "release").some(({ execution, startNs, endNs }) => {
       const own = holds.find((hold) => hold.execution === execution);
@@ -217,3 +221,7 @@ export const lengthMs = ({ startNs, endNs }: Window): number => (endNs - startNs
 export function eventsOf({ events }: ArmRound, op: HistoryEvent["op"], outcome?: string): HistoryEvent[] {
   return events.filter((event) => event.op === op && (outcome === undefined || event.outcome === outcome));
 }
+
+/** What the lock said about itself when its workers started. */
+export const declaredCapabilities = (round: ArmRound): Partial<LockCapabilities> =>
+  eventsOf(round, "worker", "ready").find(({ detail }) => detail?.capabilities)?.detail?.capabilities ?? {};

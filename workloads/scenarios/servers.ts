@@ -1,9 +1,8 @@
-import type { ArmRound } from "../../harness/contracts/check.ts";
 import { parseTargets } from "../../harness/contracts/fault.ts";
-import type { LockCapabilities } from "../../harness/contracts/lock-adapter.ts";
 import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
 import { firstOf, needsOneServer, needsOwnAcquire, needsSentinel } from "./needs.ts";
 import {
+  declaredCapabilities,
   eventsOf,
   faultDuringAcquire,
   faultWithinHold,
@@ -25,7 +24,7 @@ const LAG_MS = 600;
 const promotedWasAsked: ReachCondition = {
   name: "a lock was requested from the primary that the sentinels promoted",
   reached(round) {
-    if (keepsLocksElsewhere(round)) return true;
+    if (declaredCapabilities(round).usesRedis === false) return true;
     const holds = holdWindowsOf(round);
     return eventsOf(round, "fault", "observed").some(({ atNs, detail }) => {
       const [promoted] = parseTargets(String(detail?.target)).nodes;
@@ -44,11 +43,6 @@ const promotedWasAsked: ReachCondition = {
 
 /** The worker that cannot reach the old primary any more. */
 const CUT_OFF = 2;
-
-const keepsLocksElsewhere = (round: ArmRound): boolean =>
-  eventsOf(round, "worker", "ready").some(
-    ({ detail }) => (detail?.capabilities as Partial<LockCapabilities> | undefined)?.usesRedis === false,
-  );
 
 export const failoverLostWrite: Scenario = {
   name: "failover-lost-write",

@@ -192,11 +192,17 @@ function refusals(round: LockRound): Case[] {
       const alone =
         isQuorum || !capabilities.decides
           ? undefined
-          : stretch.find((attempt) => isPlainRefusal(attempt) && isAlone(attempt));
+          : stretch.find((attempt) => isPlainRefusal(attempt) && isAlone(attempt) && !isInLastMs(round, attempt));
       return alone ? [refusedWhileFree(alone)] : [];
     });
   });
 }
+
+/** Redis counts a TTL in whole milliseconds, so a key can outlive its lease by up to 1 ms. */
+const isInLastMs = (round: LockRound, { execution, invoke }: Attempt): boolean =>
+  round
+    .entriesNamed(execution.key ?? "")
+    .some((entry) => entry.end?.how === "expired" && Math.abs(entry.endNs - invoke.atNs) < 1e6);
 
 /**
  * For each attempt: the latest end of the taken times that began before its answer. Both lists are in the order of their starts, so
