@@ -38,6 +38,7 @@ test.skipIf(python === undefined)("with python3 and redis-py, a stop and a kill 
 
 test.skipIf(python === undefined).each([
   [{ MISTAKE: "plain-del", START_SECONDS: "3" }, "ownership", ["two-step-release"]],
+  [{ MISTAKE: "del-after-error" }, "ownership", ["failed-release"]],
   [{ MISTAKE: "open-on-error" }, "mutual exclusion", ["connection-refused", "connection-reset", "lost-reply"]],
   [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion", ["reply-timeout"]],
   [{ TIMEOUT_SECONDS: "0.9" }, undefined, []],

@@ -1,9 +1,10 @@
 import type { ArmRound } from "../../harness/contracts/check.ts";
-import type { Scenario } from "../../harness/contracts/scenario.ts";
+import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
 import { firstOf, needsCommandTimeout, needsFencing, needsOwnAcquire, needsRedis } from "./needs.ts";
 import {
   callsOf,
   eventsOf,
+  faultAtRelease,
   faultDuringAcquire,
   holdWindowsOf,
   isHeldByRival,
@@ -100,40 +101,58 @@ export const delayedDelete: Scenario = {
   ],
 };
 
-/** Unlike `delayed-delete`, each step waits for the previous one, and a release by a script is not delayed. */
-export const twoStepRelease: Scenario = {
-  name: "two-step-release",
-  summary: "A DEL that is not part of a script reaches Redis only after another worker has taken over the key",
-  correctLock: "The late DEL does not delete the next holder's lock",
-  plan: (lock) => ({
-    workers: 2,
-    ttlMs: DELETE_TTL_MS,
-    visibilityMs: 300,
-    ownTimerMs: takeoverWaitMs(lock),
-    load: { jobs: jobsOfOneKey([{ atMs: 0, forMs: 10 }, ...Array(3).fill({ atMs: 0, forMs: 400 })]) },
-    // Worker 2 waits until worker 1 has the key. Later jobs make sure that worker 2 gets it too.
-    faults:
-      "worker-stop(target=worker:2, at=0ms, for=1s), delay-request(command='DEL|UNLINK', target=client:1, for=1s)",
-    takeoverWaitsMs: { "worker-stop": takeoverWaitMs(lock), "delay-request": takeoverWaitMs(lock) },
-    roundMs: 1_000,
-  }),
-  reach: [
-    {
-      name: "a release was atomic, or its DEL arrived while another worker held the key",
-      reached(round, { ttlMs }) {
-        const holds = holdWindowsOf(round);
-        const [own] = holds;
-        const [delay] = windowsOf(round, "delay-request");
-        const release = callsOf(round, "release").find(({ execution }) => execution === own?.execution);
-        if (own?.worker !== 1 || !delay || !release) return false;
-        return (
-          !sendsPlainDelete(round) ||
-          (release.startNs < own.askedNs + ttlMs * 1e6 && isHeldByRival(holds, own, delay.endNs, ttlMs))
-        );
-      },
-    },
-  ],
+/** Unlike in `delayed-delete`, each step waits for the previous one, and a release by a script is not delayed. */
+function lateDelete(name: string, summary: string, atRelease?: { fault: string; reach: ReachCondition }): Scenario {
+  // Worker 2 waits until worker 1 has the key. Later jobs make sure that worker 2 gets it too.
+  const faults =
+    "worker-stop(target=worker:2, at=0ms, for=1s), delay-request(command='DEL|UNLINK', target=client:1, for=1s)";
+  return {
+    name,
+    summary,
+    correctLock: "The late DEL does not delete the next holder's lock",
+    plan: (lock) => ({
+      workers: 2,
+      ttlMs: DELETE_TTL_MS,
+      visibilityMs: 300,
+      ownTimerMs: takeoverWaitMs(lock),
+      load: { jobs: jobsOfOneKey([{ atMs: 0, forMs: 200 }, ...Array(3).fill({ atMs: 0, forMs: 400 })]) },
+      faults: atRelease ? `${faults}, ${atRelease.fault}` : faults,
+      takeoverWaitsMs: { "worker-stop": takeoverWaitMs(lock), "delay-request": takeoverWaitMs(lock) },
+      roundMs: 1_000,
+    }),
+    reach: [lateDeleteHadRival, ...(atRelease ? [atRelease.reach] : [])],
+  };
+}
+
+const lateDeleteHadRival: ReachCondition = {
+  name: "a release was atomic, or its DEL arrived while another worker held the key",
+  reached(round, { ttlMs }) {
+    const holds = holdWindowsOf(round);
+    const [own] = holds;
+    const [delay] = windowsOf(round, "delay-request");
+    const release = callsOf(round, "release").find(({ execution }) => execution === own?.execution);
+    if (own?.worker !== 1 || !delay || !release) return false;
+    return (
+      !sendsPlainDelete(round) ||
+      (release.startNs < own.askedNs + ttlMs * 1e6 && isHeldByRival(holds, own, delay.endNs, ttlMs))
+    );
+  },
 };
+
+export const lateDeleteTrials: readonly Scenario[] = [
+  lateDelete(
+    "two-step-release",
+    "A DEL that is not part of a script reaches Redis only after another worker has taken over the key",
+  ),
+  lateDelete(
+    "failed-release",
+    "A release script gets a connection error, and any DEL that follows arrives after another worker has taken over the key",
+    {
+      fault: "reset-after-apply(command='EVAL|FCALL', target=client:1, on=grant, for=1s)",
+      reach: faultAtRelease("reset-after-apply"),
+    },
+  ),
+];
 
 const sendsPlainDelete = (round: ArmRound): boolean =>
   eventsOf(round, "trace").some(

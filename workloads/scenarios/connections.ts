@@ -1,6 +1,6 @@
 // Connection faults for locks that cannot be searched in virtual time. Each trial hits an acquire, a held lock and a release.
 import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
-import { callsOf, holdWindowsOf, overlap, windowsOf } from "./reach.ts";
+import { callsOf, faultAtRelease, holdWindowsOf, overlap, windowsOf } from "./reach.ts";
 import { jobsOfOneKey } from "./timing.ts";
 
 interface Durations {
@@ -48,7 +48,7 @@ function connectionTrial(
       faults: `${fault}(${["on=grant", "after=150ms", `for=${faultMs}ms`, ...parameters].join(", ")})`,
       roundMs: holdMs + 100,
     }),
-    reach: [hitContestedAcquire(fault), hitRelease(fault)],
+    reach: [hitContestedAcquire(fault), faultAtRelease(fault)],
   };
 }
 
@@ -67,14 +67,6 @@ const hitContestedAcquire = (fault: string): ReachCondition => ({
       ),
     );
   },
-});
-
-const hitRelease = (fault: string): ReachCondition => ({
-  name: `${fault} hit a release`,
-  reached: (round) =>
-    windowsOf(round, fault).some(({ startNs, endNs }) =>
-      callsOf(round, "release").some((call) => startNs <= call.startNs && call.startNs < endNs),
-    ),
 });
 
 /** Selects every command that has a key. A new connection's handshake passes, so that a retry reaches the fault too. */

@@ -37,6 +37,14 @@ export function faultDuringAcquire(fault: string): ReachCondition {
   };
 }
 
+export const faultAtRelease = (fault: string): ReachCondition => ({
+  name: `${fault} hit a release`,
+  reached: (round) =>
+    windowsOf(round, fault).some(({ startNs, endNs }) =>
+      callsOf(round, "release").some((call) => startNs <= call.startNs && call.startNs < endNs),
+    ),
+});
+
 export const outlivedTtl: ReachCondition = {
   name: "a lock was held for longer than its TTL",
   reached: (round, { ttlMs }) => holdWindowsOf(round).some((hold) => lengthMs(hold) > ttlMs),

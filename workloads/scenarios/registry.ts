@@ -2,11 +2,11 @@ import type { Scenario } from "../../harness/contracts/scenario.ts";
 import {
   delayedDelete,
   delayedFence,
+  lateDeleteTrials,
   lateReplies,
   lateReplyOrphan,
   resetScenarios,
   scriptFlushScenarios,
-  twoStepRelease,
 } from "./commands.ts";
 import { connectionTrials } from "./connections.ts";
 import {
@@ -75,7 +75,7 @@ export const trialScenarios: readonly Scenario[] = [
   shortLease,
   jobThrows,
   slowNetwork,
-  ...[killHolder, twoStepRelease].map(unlessSearched),
+  ...[killHolder, ...lateDeleteTrials].map(unlessSearched),
 ];
 
 /** Every scenario that a trial in a stored plan can name. */
