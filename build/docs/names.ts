@@ -44,9 +44,13 @@ export function namesPage(): string {
   );
 }
 
-function describeCase({ name, summary, correctLock, premises = [] }: Scenario): Entry {
+function describeCase({ name, summary, correctLock, reach, premises = [] }: Scenario): Entry {
   const tolerated = premises.map((premise) => code(`${premise.check}: ${premise.class}`)).join(", ");
-  return { name, summary: `${summary}. Expected: ${correctLock}${tolerated && `. Tolerated findings: ${tolerated}`}` };
+  const conditions = reach.map((condition) => condition.name).join(", and ");
+  return {
+    name,
+    summary: `${summary}. Expected: ${correctLock}. The case counts only if ${conditions}${tolerated && `. Tolerated findings: ${tolerated}`}`,
+  };
 }
 
 const listDataTypes = (): Entry[] =>

@@ -81,7 +81,10 @@ function rowsOf(series: readonly SpectrumSeries[]): string[][] {
 
 function summary(series: readonly SpectrumSeries[]): string {
   return series
-    .map(({ label, latency }) => `${label} p50 ${formatMs(latency.p50Ms)}, p99 ${formatPercentile(latency, "p99Ms")}`)
+    .map(
+      ({ label, latency }) =>
+        `${label} p50 ${formatPercentile(latency, "p50Ms")}, p99 ${formatPercentile(latency, "p99Ms")}`,
+    )
     .join("; ");
 }
 
